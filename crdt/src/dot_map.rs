@@ -24,24 +24,35 @@ pub(crate) struct DotMap {
 type Key = u128;
 
 /// Dots, and their number. A document has some of these for each of its containers, so they are one number too: the
-/// name of the first dot, then its number, and in the lowest bits how many there are.
+/// name of the first dot, then its number, and in the lowest bits how many there are: a number, and above it how often
+/// that is to be made [`STEP`] bits longer. So a few are enough for any run, which takes but a few bytes of input.
 #[derive(Clone, Copy, Debug)]
 struct Entry(u128);
 
 const SEQ_BITS: u32 = limits::SEQ_MAX.count_ones();
 const LEN_BITS: u32 = u128::BITS - Agent::BITS - SEQ_BITS - u32::BITS;
-/// What is longer is several entries; small in debug builds, so that small tests have them.
+const COUNT_BITS: u32 = LEN_BITS - 2;
+const COUNT_MAX: u64 = (1 << COUNT_BITS) - 1;
+const STEP: u32 = if cfg!(debug_assertions) { 5 } else { 14 };
+/// What is longer is several entries, if it is not a multiple; small in debug builds, so that small tests have them.
 const LEN_MAX: u64 = if cfg!(debug_assertions) {
     32
 } else {
-    (1 << LEN_BITS) - 1
+    COUNT_MAX
 };
 
 /// So many parts that are in order are merged; more are sorted by counting.
 const PARTS_MAX: usize = 4;
 
 impl Entry {
+    /// So many dots, or as many of them as one entry can have.
     fn new(start: Key, number: u32, len: u64) -> Self {
+        let (mut steps, mut count) = (0, len);
+        while count > if steps == 0 { LEN_MAX } else { COUNT_MAX } && steps < 3 {
+            steps += 1;
+            count = len >> (steps * STEP);
+        }
+        let len = u64::from(steps) << COUNT_BITS | count.min(COUNT_MAX);
         Self(Self::before(start) | Key::from(number) << LEN_BITS | Key::from(len))
     }
 
@@ -59,7 +70,8 @@ impl Entry {
     }
 
     fn len(self) -> u64 {
-        self.0 as u64 & ((1 << LEN_BITS) - 1)
+        let steps = (self.0 as u32 >> COUNT_BITS) % 4;
+        (self.0 as u64 & COUNT_MAX) << (steps * STEP)
     }
 
     /// One past the last dot.
@@ -103,13 +115,15 @@ impl DotMap {
 
     /// What is to be put in.
     fn entries(&mut self, run: DotRun, number: u32) -> impl Iterator<Item = Entry> {
-        let mut start = Self::key(self.agents.add(run.start.replica), run.start.seq);
-        let mut left = run.len;
+        let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
+        Self::entries_of(start, number, run.len)
+    }
+
+    fn entries_of(mut start: Key, number: u32, mut left: u64) -> impl Iterator<Item = Entry> {
         iter::from_fn(move || {
-            let len = left.min(LEN_MAX);
-            let entry = (len > 0).then(|| Entry::new(start, number, len));
-            (start, left) = (start + Key::from(len), left - len);
-            entry
+            let entry = (left > 0).then(|| Entry::new(start, number, left))?;
+            (start, left) = (entry.end(), left - entry.len());
+            Some(entry)
         })
     }
 
@@ -205,6 +219,15 @@ impl DotMap {
         }
         let skip = (gone.start - whole.start()) as u64;
         let rest = whole.end().saturating_sub(gone.end) as u64;
+        if whole.len() > LEN_MAX {
+            // What is left of it may be several.
+            self.runs.remove(place);
+            let before = Self::entries_of(whole.start(), whole.number(), skip);
+            let after = Self::entries_of(gone.end, whole.number(), rest);
+            return before
+                .chain(after)
+                .for_each(|entry| self.insert_apart(entry));
+        }
         let after = Entry::new(gone.end, whole.number(), rest);
         if skip > 0 {
             *entry = Entry::new(whole.start(), whole.number(), skip);
@@ -305,7 +328,8 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     fn runs() -> impl Strategy<Value = Vec<(bool, u64, u64, u64, u32)>> {
-        prop::collection::vec((any::<bool>(), 0..2u64, 1..60u64, 1..9u64, 0..9u32), 0..60)
+        let lens = prop_oneof![1..9u64, 1..3_000u64];
+        prop::collection::vec((any::<bool>(), 0..2u64, 1..60u64, lens, 0..9u32), 0..60)
     }
 
     fn is_a_map(steps: Vec<(bool, u64, u64, u64, u32)>) {
@@ -314,7 +338,10 @@ mod tests {
             let start = Dot::new(ReplicaId::new(replica), seq);
             let run = DotRun { start, len };
             let dots = (0..len).map(|i| (start.plus(i), number));
-            if inserts {
+            if inserts && run.dots().all(|dot| !model.contains_key(&dot)) {
+                map.insert(run, number);
+                model.extend(dots);
+            } else if inserts {
                 for (dot, number) in dots
                     .filter(|(dot, _)| !model.contains_key(dot))
                     .collect::<Vec<_>>()
