@@ -122,6 +122,27 @@ impl TreeBody {
         Ok(())
     }
 
+    /// Whether a node can have a place again: not where that is in the node itself, unless what closes the cycle had to give way
+    /// before, as it is older.
+    pub(crate) fn may_put(&self, node: Dot, place: &Moved) -> bool {
+        let shape = self.shape();
+        if !shape.is_within(place.under, node) {
+            return true;
+        }
+        let gives_way = |above| match shape.cell_of(above).and_then(|cell| self.cell(cell)) {
+            Some(Cell::Place(other)) => other.stamp < place.stamp,
+            _ => false,
+        };
+        let mut at = place.under;
+        while let Some(above) = at.filter(|&above| above != node) {
+            if gives_way(above) {
+                return true;
+            }
+            at = shape.parent(above);
+        }
+        false
+    }
+
     /// The cell after which a child of this index is to be put; of `without` it is as if it were
     /// not there.
     fn left_of(

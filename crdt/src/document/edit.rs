@@ -349,7 +349,10 @@ impl NodeEdit<'_> {
             for (parent, step) in self.tree.unmarked(self.at) {
                 marks.extend(self.mark(parent, step).map(Write::from));
             }
-            self.tree.set_ready(self.at);
+            // What it is in may be there only for what was in it.
+            if self.tree.is_awake(self.at) {
+                self.tree.set_ready(self.at);
+            }
         }
         let has_lost = part.as_ref().is_some_and(|part| !part.lost.is_empty());
         let vanished = has_lost && !self.is_found();

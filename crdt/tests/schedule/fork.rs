@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_crdt::{
-    Doc, Dot, Item, Kind, Path, ReplicaId, UndoManager, UndoOptions, Unit, Value,
+    limits, Doc, Dot, Item, Kind, Path, ReplicaId, UndoManager, UndoOptions, Unit, Value,
 };
 
 use super::calls::path_of;
@@ -59,6 +59,9 @@ impl Undo {
 struct Fork {
     world: support::World,
     undos: Vec<Option<Undo>>,
+    /// How many characters there were at most of whoever undid something: some may have come back, and whoever typed them
+    /// first can still undo that.
+    typed_again: BTreeMap<(usize, ReplicaId), usize>,
     paths: Vec<Path>,
     now: u64,
 }
@@ -77,6 +80,7 @@ impl World {
         let paths = (1..self.history.names.len()).filter(named);
         let mut fork = Fork {
             paths: paths.map(|place| path_of(&self.history, place)).collect(),
+            typed_again: BTreeMap::new(),
             undos: chosen.iter().map(|&i| self.peers[i].undo.clone()).collect(),
             world: support::World::going_on(
                 chosen.iter().map(|&i| self.peers[i].doc.clone()),
@@ -101,9 +105,9 @@ impl World {
             return;
         };
         let states: Vec<&Replica> = past.iter().chain([&peer.model]).collect();
-        let unclear = states
-            .iter()
-            .rposition(|state| !is_plain(&self.history, state));
+        let unclear = states.iter().rposition(|state| {
+            !is_plain(&self.history, state) || self.reclaimed && has_kept(&self.history, state)
+        });
         let states = &states[unclear.map_or(0, |last| last + 1)..];
         for state in states.iter().rev().skip(1) {
             assert!(fork.undo(0, true), "there is no step to undo");
@@ -165,22 +169,30 @@ impl Fork {
         let Undo {
             manager, own, back, ..
         } = undo;
-        let (there, version) = (
-            written(doc, &self.paths, own, true).0,
-            doc.version().clone(),
-        );
-        let mut theirs = written(doc, &self.paths, own, false);
-        theirs.0.retain(|dot| !back.contains(dot));
+        let (there, typed) = written(doc, &self.paths, own, true);
+        let version = doc.version().clone();
+        let mut theirs = written(doc, &self.paths, own, false).0;
+        theirs.retain(|dot| !back.contains(dot));
         let done = if is_undo {
             manager.undo(doc, self.now)
         } else {
             manager.redo(doc, self.now)
         };
         let after = written(doc, &self.paths, own, true);
-        assert!(theirs.0.is_subset(&after.0), "an undo took what is others'");
+        assert!(theirs.is_subset(&after.0), "an undo took what is others'");
         back.extend(after.0.difference(&there));
-        let fewer = theirs.1.iter().any(|(key, n)| after.1.get(key) < Some(n));
-        assert!(!fewer, "an undo took what others typed");
+        let count = |all: &BTreeMap<_, usize>, key| all.get(key).copied().unwrap_or_default();
+        for (key, &before) in &typed {
+            let left = count(&after.1, key) + count(&self.typed_again, key);
+            let is_own = own.contains(&key.1);
+            assert!(is_own || left >= before, "an undo took what others typed");
+        }
+        for (key, now) in after.1 {
+            if own.contains(&key.1) {
+                let most = self.typed_again.entry(key).or_default();
+                *most = now.max(*most);
+            }
+        }
         assert_eq!(
             done.is_some(),
             *doc.version() != version,
@@ -192,7 +204,8 @@ impl Fork {
     }
 }
 
-/// Whether each key of each map has one thing at most. Of several it is the times that say what shows.
+/// Whether each key of each map has one thing at most, as of several it is the times that say what shows; and whether all counters
+/// have room for what is done again.
 fn is_plain(history: &History, known: &Replica) -> bool {
     let mut keys = BTreeSet::new();
     known.living().iter().all(|op| match &history.ops[op].what {
@@ -205,17 +218,30 @@ fn is_plain(history: &History, known: &Replica) -> bool {
             } => keys.insert((*parent, key.as_str())),
             _ => true,
         },
+        What::Tally { up, .. } => *up < limits::COUNTER_MAX / 2,
         _ => true,
     })
 }
 
-/// What others wrote, in containers that have names: elements, nodes and values by their own, and how
-/// many characters each typed. Unless `full` without the elements and nodes that hold something: one that
-/// was deleted stays for what somebody wrote in it, and goes with that.
-type Theirs = (BTreeSet<Dot>, BTreeMap<(usize, ReplicaId), usize>);
+/// Whether something lives in an element or node that was deleted. Once that goes as well, those who let go of names know nothing
+/// of the element that an undo could bring it back into.
+fn has_kept(history: &History, known: &Replica) -> bool {
+    let living = known.living();
+    let is_kept = |place: usize| match history.names[place].key {
+        Key::Element(element) => !living.contains(element),
+        Key::Name(_) => false,
+    };
+    let mut homes = living.iter().filter_map(|op| history.home(op));
+    homes.any(|home| history.upwards(home).into_iter().any(is_kept))
+}
 
-fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Theirs {
-    let (mut dots, mut chars) = Theirs::default();
+/// What others wrote, in containers that have names: elements, nodes and values by their own; and how
+/// many characters everybody typed. Unless `full` without the elements and nodes that hold something: one that
+/// was deleted stays for what somebody wrote in it, and goes with that.
+type Written = (BTreeSet<Dot>, BTreeMap<(usize, ReplicaId), usize>);
+
+fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Written {
+    let (mut dots, mut chars) = Written::default();
     for (number, path) in paths.iter().enumerate() {
         let found = doc.at(path);
         match path.kind() {
@@ -250,7 +276,6 @@ fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Theirs {
         }
     }
     dots.retain(|dot| !own.contains(&dot.replica));
-    chars.retain(|(_, replica), _| !own.contains(replica));
     (dots, chars)
 }
 

@@ -109,6 +109,26 @@ fn a_deleted_list_element_takes_its_container_along() {
 }
 
 #[test]
+fn a_deleted_node_goes_with_the_last_that_was_written_in_it() {
+    let (mut a, mut b) = (doc(1), doc(2));
+    let mut edit = a.edit(1);
+    let node = edit.tree("t").create(None, 0).unwrap();
+    let _ = edit.commit();
+    exchange(&mut a, &mut b);
+    write(&mut a, 2, |e| assert!(e.tree("t").delete(node).unwrap()));
+    write(&mut b, 3, |e| {
+        e.tree("t").data(node).set("title", "Rome").unwrap();
+    });
+    exchange(&mut a, &mut b);
+    write(&mut a, 4, |e| {
+        assert!(e.tree("t").data(node).delete("title").unwrap());
+        let refused = e.tree("t").data(node).set("title", "Paris");
+        assert_eq!(refused, Err(EditError::Deleted));
+    });
+    exchange(&mut a, &mut b);
+}
+
+#[test]
 fn what_replaces_a_word_stays_before_what_follows_it() {
     for (first, second) in [(1, 2), (2, 1)] {
         let (mut a, mut b) = (doc(first), doc(second));

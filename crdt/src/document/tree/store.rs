@@ -248,7 +248,9 @@ impl Tree {
             return Ok(None);
         };
         let Some((_, id)) = self.homes.first_of(DotRun { start, len: 1 }) else {
-            let anchors = vec![start];
+            // With all else that may be missing: who asks for one, and then for another, never has both.
+            let again = items.bodies[0].1.elements_again();
+            let anchors = [start].into_iter().chain(again).collect();
             return Err(MergeError::MissingAnchors { anchors });
         };
         let body = items.bodies[0].1.lone();

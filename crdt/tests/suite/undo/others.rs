@@ -224,3 +224,43 @@ fn what_was_written_under_an_earlier_id_is_undone() {
     exchange(&mut a, &mut b);
     assert_eq!(b.doc.to_value(), both);
 }
+
+/// Whoever has dropped what comes back has dropped what it hangs on as well, and asks once.
+#[test]
+fn what_comes_back_can_be_merged_where_it_was_dropped() {
+    let (mut a, mut b) = pair(|e| e.list("l").push("one").unwrap());
+    b.edit(|e| e.list("l").push("two").unwrap());
+    b.edit(|e| _ = e.list("l").insert_child(2, Kind::Counter).unwrap());
+    bring(&b.doc, &mut a.doc);
+    a.edit(|e| e.list("l").delete(1..3).unwrap());
+    assert!(a.doc.reclaim(u64::MAX, 0, &[]) > 0);
+    b.edit(|e| e.list("l").delete(1..3).unwrap());
+    bring(&b.doc, &mut a.doc);
+    b.undo().unwrap();
+    exchange(&mut a, &mut b);
+    assert_eq!(a.values().len(), 3);
+}
+
+/// Two put two nodes into each other, and one of the moves counts. The other one counts when that node is moved away, and no more when
+/// that is undone.
+#[test]
+fn a_node_goes_back_into_one_that_had_come_after_it() {
+    let (mut a, mut b) = (Copy::new(1), Copy::new(2));
+    let mut nodes = Vec::new();
+    a.edit(|e| nodes.extend((0..2).map(|i| e.tree("t").create(None, i).unwrap())));
+    exchange(&mut a, &mut b);
+    b.now = a.now + 7;
+    let [one, two] = nodes[..] else {
+        panic!("two were made")
+    };
+    a.edit(|e| e.tree("t").move_to(one, Some(two), 0).unwrap());
+    b.edit(|e| e.tree("t").move_to(two, Some(one), 0).unwrap());
+    exchange(&mut a, &mut b);
+    assert_eq!(a.doc.tree("t").parent(two), Some(one));
+    a.edit(|e| e.tree("t").move_to(two, None, 1).unwrap());
+    assert_eq!(a.doc.tree("t").parent(one), Some(two));
+    a.undo().unwrap();
+    assert_eq!(a.doc.tree("t").parent(two), Some(one));
+    assert_eq!(a.doc.tree("t").parent(one), None);
+    exchange(&mut a, &mut b);
+}

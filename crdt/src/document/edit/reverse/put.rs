@@ -216,7 +216,7 @@ fn cells_again<'a>(
     cells: &'a [(Spot, Cell)],
     is_alive: &dyn Fn(Dot) -> bool,
     is_known: &dyn Fn(Dot) -> bool,
-    may_move: &dyn Fn(Dot, Option<Dot>) -> bool,
+    may_move: &dyn Fn(Dot, &Moved) -> bool,
     names: &mut Names,
     change: &Change,
 ) -> Vec<(&'a Spot, Cell)> {
@@ -232,7 +232,7 @@ fn cells_again<'a>(
         }
     }
     let comes = |&(element, spot, cell): &(Dot, &Spot, &Cell)| match (cell, makers.get(&element)) {
-        (Cell::Place(moved), None) => may_move(element, moved.under),
+        (Cell::Place(moved), None) => may_move(element, moved),
         (Cell::Place(_), Some(_)) => true,
         (_, maker) => maker == Some(&spot.dot),
     };
@@ -275,7 +275,7 @@ fn elements_back(
 ) -> Vec<ListPatch> {
     let is_alive = |element| list.is_alive(element);
     let is_known = |element| list.cells.knows(element);
-    let may_move = |element, _| {
+    let may_move = |element, _: &Moved| {
         let moved = list.places_of(Some(element));
         list.by_dot(element).is_some() && includes(made, &moved)
     };
@@ -295,9 +295,9 @@ fn nodes_back(
     change: &mut Change,
 ) -> Touched<Dot> {
     let shape = tree.shape();
-    let may_move = |node, under| {
+    let may_move = |node, place: &Moved| {
         let moved = tree.places_of(node);
-        shape.has(node) && includes(made, &moved) && !shape.is_within(under, node)
+        shape.has(node) && includes(made, &moved) && tree.may_put(node, place)
     };
     let is_alive = |node| tree.is_alive(node);
     let again = cells_again(cells, &is_alive, &|_| true, &may_move, names, change);
