@@ -11,6 +11,7 @@ use driftwood_sync::Level;
 
 use crate::document::Document;
 use crate::host;
+use crate::loading::About;
 use crate::locks::{try_lock, Answer};
 use crate::record::{self, Kind};
 use crate::store::Key;
@@ -51,8 +52,8 @@ impl Document {
     /// Queues what relays have acknowledged, if that is due.
     pub(crate) fn put_acks(&self) {
         if let Some(store) = self.client.store().filter(|_| self.acks_due.replace(false)) {
-            let bytes = record::encode(Kind::Acks, &self.saved.borrow().acks.encode());
-            store.put(Key::Document(self.name.clone()), bytes);
+            let about = About::encode(&self.saved.borrow().acks, self.salt.get());
+            store.put(Key::Document(self.name.clone()), about);
         }
     }
 

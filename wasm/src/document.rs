@@ -17,7 +17,8 @@ use crate::error::Failure;
 use crate::handles::{Handle, Handles};
 use crate::hatch::{self, Told};
 use crate::host::{self, Timer};
-use crate::loading::{Acks, Loaded};
+use crate::identity::salted;
+use crate::loading::{About, Acks, Loaded};
 use crate::room;
 use crate::table::Table;
 use crate::telling::{Event, Face, Struck};
@@ -73,6 +74,8 @@ pub(crate) struct Document {
     pub(crate) saved: RefCell<Saved>,
     /// Whether it is stored on this device, or lives in memory only.
     pub(crate) persistent: Cell<bool>,
+    /// See [`salted`].
+    pub(crate) salt: Cell<u64>,
     /// The ids that it has written under since it was opened.
     replicas: RefCell<Vec<ReplicaId>>,
     /// Whether its id is its own, for this session, and not leased from the pool.
@@ -118,9 +121,8 @@ impl Document {
         name: DocumentName,
         client: Rc<Client>,
         loaded: Loaded,
-        acks: Option<Acks>,
+        About { acks, salt }: About,
         persistent: bool,
-        private_id: bool,
         face: Face,
     ) -> Rc<Self> {
         let Loaded {
@@ -135,15 +137,18 @@ impl Document {
             repaired: false,
             listed: acks.is_some(),
         };
+        let private_id = client.leased(salt) != Some(doc.replica());
         let local = if persistent {
             version.clone()
         } else {
             VersionVector::new()
         };
-        let is_sure_of_id = client.is_sure_of_id(version.len());
+        // Before its salt is stored nobody else can have one of its ids.
+        let is_sure_of_id = acks.is_none() || client.is_sure_of_id(version.len());
         Rc::new_cyclic(|weak: &Weak<Self>| Self {
             name,
             client,
+            salt: Cell::new(salt),
             replicas: RefCell::new(vec![doc.replica()]),
             doc: RefCell::new(doc),
             handles: RefCell::default(),
@@ -180,6 +185,11 @@ impl Document {
             weak: weak.clone(),
             face,
         })
+    }
+
+    /// The leased id as this document has it, and the other way round.
+    pub(crate) fn salted(&self, replica: ReplicaId) -> ReplicaId {
+        salted(replica, self.salt.get())
     }
 
     /// The id that it writes under now.

@@ -162,8 +162,8 @@ impl Client {
             Output::Forked { document, replica } => {
                 if let Some(document) = self.document(&document) {
                     self.take_new_id(&document);
+                    self.retire(document.salted(replica));
                 }
-                self.retire(replica);
             }
             // Only relays ask who somebody is, and purge.
             Output::Login { .. }

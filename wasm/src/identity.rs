@@ -5,6 +5,9 @@
 //! far an id has come. So until one has shown what it holds of a document, what is written there gets an id that is new.
 //! Whoever starts away from the relays and writes thus adds an id to the document, as others add one whenever a page is
 //! opened; where there are many already, and where no relay will ever say anything, the leased one is trusted.
+//!
+//! A page writes many documents, and an app may merge one into another: a copy of a note that was edited apart, say. So
+//! each document makes its own ids of those of the pool.
 
 use std::cell::RefCell;
 
@@ -18,6 +21,11 @@ use crate::table::Table;
 
 /// With more ids than this a document gets no more for being careful. Each takes up to 16 bytes wherever its version is said.
 const CAREFUL_IDS: usize = 128;
+
+/// The id that one of the pool is in a document with this salt, and the other way round.
+pub(crate) fn salted(replica: ReplicaId, salt: u64) -> ReplicaId {
+    ReplicaId::new(replica.get() ^ salt)
+}
 
 thread_local! {
     static LEFT: RefCell<Table<DocumentName, Left>> = const { RefCell::new(Table::new()) };
@@ -73,12 +81,18 @@ impl Client {
         is_new || self.setup.borrow().relays.is_empty() || ids > CAREFUL_IDS
     }
 
+    /// The leased id, as a document with this salt has it.
+    pub(crate) fn leased(&self, salt: u64) -> Option<ReplicaId> {
+        let leased = self.lease.borrow().as_ref().map(|lease| lease.replica);
+        leased.map(|leased| salted(leased, salt))
+    }
+
     /// Sees to it that a document may be written under the id it has.
     pub(crate) fn before_edit(&self, document: &Document) {
         if document.has_private_id() {
             return;
         }
-        let leased = self.lease.borrow().as_ref().map(|lease| lease.replica);
+        let leased = self.leased(document.salt.get());
         if leased.is_none() || !document.is_sure_of_id.get() {
             let seen = |leased| (leased, document.doc.borrow().version().get(leased));
             document.left_leased_at.set(leased.map(seen));
@@ -100,11 +114,11 @@ impl Client {
             return;
         };
         // A page that was put away may have another one by now.
-        if self.lease.borrow().as_ref().map(|lease| lease.replica) != Some(leased) {
+        if self.leased(document.salt.get()) != Some(leased) {
             return;
         }
         if document.doc.borrow().version().get(leased) > seen {
-            self.retire(leased);
+            self.retire(document.salted(leased));
         } else {
             document.take_replica(leased, false);
             self.announce(document);

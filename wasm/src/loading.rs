@@ -6,6 +6,7 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, Doc, LoadError, ReplicaId, VersionVector};
 
 use crate::error::Failure;
+use crate::host;
 use crate::record::{self, Kind, Unreadable};
 use crate::room;
 use crate::table::Table;
@@ -19,22 +20,43 @@ pub(crate) struct Acks {
     pub(crate) replicated: VersionVector,
 }
 
-impl Acks {
-    /// The payload of their record.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+/// What is stored of a document besides what is in it.
+pub(crate) struct About {
+    /// None if it is not stored yet. A damaged one is as none: relays are asked anew, and so there are new ids.
+    pub(crate) acks: Option<Acks>,
+    /// See [`salted`](crate::identity::salted).
+    pub(crate) salt: u64,
+}
+
+impl About {
+    /// The record of a document.
+    pub(crate) fn encode(acks: &Acks, salt: u64) -> Vec<u8> {
         let mut out = Writer::new();
-        self.relay.write(&mut out);
-        self.replicated.write(&mut out);
-        out.into_vec()
+        acks.relay.write(&mut out);
+        acks.replicated.write(&mut out);
+        out.u64_le(salt);
+        record::encode(Kind::About, &out.into_vec())
     }
 
-    /// From a payload. A damaged one is as none: it is asked anew when a relay is there.
-    pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
+    /// What a record says, if there is one.
+    pub(crate) fn decode(stored: Option<&[u8]>) -> Self {
+        let about = stored.and_then(Self::whole);
+        about.unwrap_or_else(|| Self {
+            acks: None,
+            salt: host::random_u64(),
+        })
+    }
+
+    fn whole(stored: &[u8]) -> Option<Self> {
+        let (Kind::About, payload) = record::decode(stored).ok()? else {
+            return None;
+        };
         let mut input = Reader::new(payload);
         let relay = VersionVector::read(&mut input).ok()?;
         let replicated = VersionVector::read(&mut input).ok()?;
-        input.finish().ok()?;
-        Some(Self { relay, replicated })
+        let salt = input.u64_le().ok()?;
+        let acks = Some(Acks { relay, replicated });
+        input.finish().ok().map(|()| Self { acks, salt })
     }
 }
 

@@ -11,8 +11,7 @@ use crate::client::Client;
 use crate::document::Document;
 use crate::error::Failure;
 use crate::identity::Left;
-use crate::loading::{self, Acks};
-use crate::record::{self, Kind};
+use crate::loading::{self, About};
 use crate::replica_pool::Lease;
 use crate::store::News;
 use crate::telling::{Event, Face};
@@ -34,8 +33,9 @@ impl Client {
         }
         let persistent = found.is_some();
         let (about, records) = found.unwrap_or_default();
+        let about = About::decode(about.as_deref());
         // An id of the pool may have been used before, by records that could not be read here.
-        let leased = self.lease.borrow().as_ref().map(|lease| lease.replica);
+        let leased = self.leased(about.salt);
         let own = Lease::for_session().replica;
         let mut loaded = loading::load(leased.filter(|_| persistent).unwrap_or(own), &records)?;
         let damaged = loaded.damaged.len();
@@ -43,20 +43,7 @@ impl Client {
         if damaged > 0 || left.is_none() {
             loaded = loading::load(own, &records)?;
         }
-        let private = loaded.doc.replica() == own;
-        let acks = about.map(|bytes| match record::decode(&bytes) {
-            Ok((Kind::Acks, payload)) => Acks::decode(payload).unwrap_or_default(),
-            _ => Acks::default(),
-        });
-        let document = Document::new(
-            name.clone(),
-            self.clone(),
-            loaded,
-            acks,
-            persistent,
-            private,
-            face,
-        );
+        let document = Document::new(name.clone(), self.clone(), loaded, about, persistent, face);
         if self.documents.borrow().contains(&name) {
             return Err(Failure::argument("the document is open"));
         }

@@ -9,7 +9,8 @@ use std::rc::Rc;
 
 use crate::client::{Client, Far};
 use crate::host::{self, Listener};
-use crate::loading;
+use crate::identity::salted;
+use crate::loading::{self, About};
 use crate::replica_pool;
 use crate::socket::Socket;
 
@@ -95,22 +96,25 @@ impl Client {
             return;
         };
         let documents = self.all_documents();
-        let wanted = documents.first().map(|document| document.replica());
+        let wanted = documents.first();
+        let wanted = wanted.map(|document| document.salted(document.replica()));
         let lease = replica_pool::lease(&database, wanted).await;
         let mut loads = Vec::new();
         for document in documents
             .iter()
             .filter(|document| document.persistent.get())
         {
-            let Ok((_, records)) = store.read(&document.name).await else {
+            let Ok((about, records)) = store.read(&document.name).await else {
                 continue;
             };
-            let Ok(loaded) = loading::load(lease.replica, &records) else {
+            // It may have been deleted since, and begun anew.
+            let About { salt, .. } = About::decode(about.as_deref());
+            let Ok(loaded) = loading::load(salted(lease.replica, salt), &records) else {
                 continue;
             };
             // What could not be read may hold changes under this id.
             if loaded.damaged.is_empty() {
-                loads.push((document, loaded));
+                loads.push((document, salt, loaded));
             }
         }
         if self.suspended.get() {
@@ -118,9 +122,10 @@ impl Client {
         }
         let replica = lease.replica;
         *self.lease.borrow_mut() = Some(lease);
-        for (document, loaded) in loads {
+        for (document, salt, loaded) in loads {
             if document.absorb(loaded) {
-                document.take_replica(replica, false);
+                document.salt.set(salt);
+                document.take_replica(document.salted(replica), false);
                 self.announce(document);
             }
         }

@@ -23,8 +23,8 @@ pub(crate) enum Kind {
     Delta = 1,
     /// A whole document, as `Doc::save` writes it.
     Snapshot = 2,
-    /// The versions known to be saved by one and by two relays.
-    Acks = 3,
+    /// What is known of a document besides what is in it.
+    About = 3,
     /// An entry of the replica pool.
     Replica = 4,
     /// A document's journal, as `Journal::to_bytes` writes it.
@@ -63,7 +63,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
     let kind = match rest[0] {
         1 => Kind::Delta,
         2 => Kind::Snapshot,
-        3 => Kind::Acks,
+        3 => Kind::About,
         4 => Kind::Replica,
         5 => Kind::Journal,
         _ => return Err(Unreadable::Damaged),

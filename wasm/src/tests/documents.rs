@@ -1,5 +1,5 @@
 use driftwood_crdt::checksum::crc32;
-use driftwood_crdt::ReplicaId;
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Level};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -277,6 +277,42 @@ async fn a_destroyed_document_is_gone() {
         .expect("destroyed");
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "");
+    close(&again).await;
+}
+
+#[wasm_bindgen_test]
+async fn a_page_can_merge_one_document_into_another() {
+    let names = [unique("doc"), unique("doc")];
+    let here = open_plain(&names[0]).await;
+    let there = open_plain(&names[1]).await;
+    write(&here, "a");
+    write(&there, "b");
+    let [one, other] = [&here, &there].map(|document| document.doc.borrow().encode_whole());
+    here.import(&other).expect("it can be merged");
+    there.import(&one).expect("it can be merged");
+    assert_eq!(body(&here).len(), 2);
+    assert_eq!(body(&here), body(&there));
+    close(&here).await;
+    close(&there).await;
+}
+
+#[wasm_bindgen_test]
+async fn what_was_exported_can_be_merged_into_a_document_begun_anew() {
+    let name = unique("doc");
+    let document = open_plain(&name).await;
+    write(&document, "old");
+    let backup = document.doc.borrow().encode_whole();
+    close(&document).await;
+    let id = DocumentName::new(&name).expect("a name");
+    crate::store::destroy(&database().await, &id)
+        .await
+        .expect("destroyed");
+    // As a page that comes later, and remembers nothing.
+    let _forgotten = crate::identity::Left::take(&id, &VersionVector::new());
+    let again = open_plain(&name).await;
+    write(&again, "new");
+    again.import(&backup).expect("it can be merged");
+    assert!(["oldnew", "newold"].contains(&&*body(&again)));
     close(&again).await;
 }
 
