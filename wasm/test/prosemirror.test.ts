@@ -1,6 +1,6 @@
 // @vitest-environment happy-dom
 import { baseKeymap, joinBackward, lift, setBlockType, splitBlock, toggleMark, wrapIn } from "prosemirror-commands";
-import { Node, Schema, Slice, type MarkSpec, type NodeSpec } from "prosemirror-model";
+import { Node, Schema, Slice, type MarkSpec, type NodeSpec, type NodeType } from "prosemirror-model";
 import { liftListItem, sinkListItem, splitListItem, wrapInList } from "prosemirror-schema-list";
 import { AllSelection, EditorState, NodeSelection, Plugin, TextSelection } from "prosemirror-state";
 import type { Command } from "prosemirror-state";
@@ -10,7 +10,7 @@ import { Decoration, DecorationSet, EditorView } from "prosemirror-view";
 import { describe, expect, test, vi } from "vitest";
 
 import { open, type Doc, type DocText } from "driftwood-sync";
-import { driftwood, nodeOf, redo, undo, type EditorOptions } from "driftwood-sync/prosemirror";
+import { driftwood, isFromText, nodeOf, redo, undo, type EditorOptions } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
 import { closeAfter, meet, type Editor as TextEditor } from "./editors.js";
 
@@ -424,6 +424,86 @@ test("a schema gets what it wants", async () => {
   expect(one.text.toString()).toBe("Title\nmore\n\nall plain\n");
   expect(shown(one)).toBe('doc(title("Title"), section(paragraph("more\\n"), paragraph("all plain")))');
   two.view.destroy();
+});
+
+describe("in a schema of blocks in one group, as BlockNote has it,", () => {
+  const blocks = new Schema({
+    nodes: {
+      doc: { content: "group" },
+      group: { content: "block+", toDOM: () => ["div", 0] },
+      block: { content: "(paragraph | heading) group?", attrs: { id: { default: null } }, toDOM: () => ["div", 0] },
+      paragraph: line,
+      heading: line,
+      text: {},
+    },
+  });
+  const { group, block, paragraph, heading } = blocks.nodes as Record<string, NodeType>;
+  const blockOf = (text: string, id: string) => block!.create({ id }, paragraph!.create(null, blocks.text(text)));
+  /** The block in which a text is, of each that is shown. */
+  const ids = ({ view }: Editor) => {
+    const found: string[] = [];
+    view.state.doc.descendants((node) => void (node.type === block && found.push(`${node.attrs["id"]} ${node.firstChild!.textContent}`)));
+    return found;
+  };
+
+  test("blocks stay apart when one is put before the first while that becomes a heading", async () => {
+    const [one, two] = [await editor({ schema: blocks }), await editor({ schema: blocks })];
+    one.view.dispatch(one.view.state.tr.replaceWith(0, one.view.state.doc.content.size, group!.create(null, [blockOf("ebb", "a"), blockOf("flow", "b")])));
+    meet(one, two);
+    one.view.dispatch(one.view.state.tr.insert(1, blockOf("tide", "c")));
+    go(two, "ebb");
+    run(two, setBlockType(heading!));
+    meet(one, two);
+    expect(ids(one)).toEqual(["c tide", "a ebb", "b flow"]);
+    expect(shown(two)).toBe(shown(one));
+  });
+
+  test("who looks at an empty page writes nothing, though each block gets an id", async () => {
+    let next = 0;
+    const number = new Plugin({
+      appendTransaction(_, __, { doc, tr }) {
+        doc.descendants((node, at) => void (node.type === block && node.attrs["id"] === null && tr.setNodeAttribute(at, "id", `id ${(next += 1)}`)));
+        return tr.docChanged ? tr : null;
+      },
+    });
+    const all = [await editor({ schema: blocks }), await editor({ schema: blocks })].map(({ doc, text, view }) => {
+      // An editor of its own begins with an empty block, and not with what the text shows.
+      const first = blocks.node("doc", null, group!.create(null, block!.create({ id: "first" }, paragraph!.create())));
+      view.updateState(EditorState.create({ doc: first, plugins: [...driftwood(doc, text), number] }));
+      return { doc, text, view };
+    });
+    const [one, two] = all as [Editor, Editor];
+    await Promise.resolve();
+    expect(ids(one)).toEqual([expect.stringMatching(/^id \d $/)]);
+    expect(one.text.length).toBe(0);
+    type(one, "ebb");
+    meet(one, two);
+    expect(ids(one)).toEqual([expect.stringMatching(/^id \d ebb$/)]);
+    expect(ids(two)).toEqual(ids(one));
+  });
+
+  test("each plain line is a block", async () => {
+    const one = await editor({ schema: blocks });
+    one.text.insert(0, "ebb\nand\nflow");
+    expect(ids(one)).toEqual(["null ebb", "null and", "null flow"]);
+  });
+});
+
+test("a plugin that changes again and again what it is shown does not hang the page", async () => {
+  // Of two lines that are shown as one, the text keeps what the first one is.
+  const single = new Schema({ nodes: { doc: { content: "line" }, line: { ...line, attrs: { id: { default: null } } }, text: {} } });
+  let added = 0;
+  const number = new Plugin({
+    appendTransaction: (all, _, { tr }) => (all.some(isFromText) && ++added < 99 ? tr.setNodeAttribute(0, "id", added) : null),
+  });
+  const one = await editor({ schema: single, plugins: [number] });
+  one.text.insert(0, "ebb\nflow\n");
+  await new Promise((done) => setTimeout(done));
+  expect(added).toBeLessThan(20);
+  one.text.insert(0, "the ");
+  expect(one.view.state.doc.textContent).toBe("the ebb\nflow");
+  type(one, "all ");
+  expect(one.text.toString()).toBe("all the ebb\nflow\n");
 });
 
 test("an edit that the text does not take is taken back, and said", async () => {

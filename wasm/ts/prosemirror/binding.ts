@@ -13,18 +13,23 @@ import type { EditorView } from "prosemirror-view";
 
 import type { DeltaInsert, DeltaOp, Doc, DocText, TextChange, TextPatch } from "../types.js";
 import { Behind } from "./behind.js";
+import { changedLines } from "./changed.js";
 import { difference, unlike } from "./difference.js";
 import { lineAt, offsetAt, positionAt, widthOf } from "./places.js";
-import { childrenOf, leavesOf, read, readLine } from "./read.js";
+import { leavesOf, read, readLine } from "./read.js";
 import type { Reading } from "./read.js";
 import { showIn, showLineIn } from "./show.js";
-import { linesOf, piecesOf } from "./write.js";
+import { childrenOf, lineOn, linesOf, piecesOf } from "./write.js";
+import type { Line } from "./write.js";
 
 /** The transactions of this editor that changed something since its view was last updated. */
 type Own = readonly Transaction[];
 
 /** How often it is looked whether a character is composed still: on phones nothing tells. */
 const LOOK_MS = 50;
+
+/** So often in a task a plugin may change what it is shown. One that always has something to add would do so for ever. */
+const ANSWERS_MAX = 8;
 
 const key = new PluginKey<Own>("driftwood");
 /** Those that were written to the text. */
@@ -74,6 +79,8 @@ class Binding implements PluginView {
   private writing = false;
   private showing = false;
   private isDue = false;
+  /** How often plugins changed what was shown, in the present task. */
+  private answers = 0;
   /** How long the text was when it was last shown, or written here. */
   private length: number;
   /** The document that shows what the text says. */
@@ -128,8 +135,14 @@ class Binding implements PluginView {
   }
 
   private write(own: Own): void {
+    if (this.showing && (this.answers += 1) === 1) setTimeout(() => (this.answers = 0));
     // Another document was put into the editor: it is the text that counts.
     if (own.some(({ before }, i) => before !== (own[i - 1]?.doc ?? this.shown))) return;
+    // Who only looks at an empty page writes nothing, also where a plugin gives the line an id that is shown there.
+    if (this.showing && this.isOfGaps(own.at(-1)!.doc)) {
+      this.shown = own.at(-1)!.doc;
+      return;
+    }
     this.writing = true;
     try {
       this.doc.transact(() => {
@@ -149,6 +162,20 @@ class Binding implements PluginView {
     }
   }
 
+  /** Whether another document says nothing else than the one that is shown but of lines that the text has not. */
+  private isOfGaps(doc: Node): boolean {
+    if (this.gaps.length === 0) return false;
+    const [old, now] = [linesOf(childrenOf(this.shown)), linesOf(childrenOf(doc))];
+    let offset = 0;
+    const isKept = ({ leaf, end }: Line, i: number): boolean => {
+      const start = offset;
+      offset += widthOf(leaf);
+      const { leaf: other, end: otherEnd } = now[i]!;
+      return leaf.content.eq(other.content) && (this.gaps.includes(start) || isSame(end, otherEnd));
+    };
+    return old.length === now.length && old.every(isKept);
+  }
+
   /** Writes the lines that are shown because the schema wants them, now that somebody writes at all. */
   private complete(): void {
     if (!this.isEnded) this.text.applyDelta([{ retain: this.text.length }, { insert: "\n" }]);
@@ -165,13 +192,9 @@ class Binding implements PluginView {
   }
 
   private writeStep(before: Node, after: Node, map: StepMap): void {
-    const [a, b] = [childrenOf(before), childrenOf(after)];
-    const [start, endA, endB] = unlike(a, b, (x, y) => x === y);
-    const [old, now] = [linesOf(a.slice(start, endA)), linesOf(b.slice(start, endB))];
+    const { old, now, ...place } = changedLines(before, after);
     const [first, endOld, endNow] = unlike(old, now, (x, y) => x.leaf === y.leaf && isSame(x.end, y.end));
-    let offset = 0;
-    for (let i = 0; i < start; i += 1) offset += widthOf(a[i]!);
-    for (let i = 0; i < first; i += 1) offset += widthOf(old[i]!.leaf);
+    const offset = old.slice(0, first).reduce((sum, { leaf }) => sum + widthOf(leaf), place.offset);
     const [gone, come] = [old.slice(first, endOld), now.slice(first, endNow)];
     let from = Infinity;
     map.forEach((position) => (from = Math.min(from, position)));
@@ -189,6 +212,7 @@ class Binding implements PluginView {
       if (origin === "remote") this.showSoon();
       return;
     }
+    if (this.answers > ANSWERS_MAX) return;
     const length = patches.reduce((sum, { deleted, inserted }) => sum - deleted + inserted.length, this.length);
     // Another subscriber had written when this was told, or it was written in this editor: so it is shown already.
     if (now !== this.text.toJSON() || length !== this.text.length) return this.show();
@@ -210,11 +234,10 @@ class Binding implements PluginView {
     if (!patch || more.length > 0 || this.gaps.length > 0 || !this.isEnded || patch.inserted.includes("\n")) return undefined;
     if (this.view.state.doc !== this.shown) return undefined;
     const { at, deleted, inserted } = patch;
-    const { leaf, position, start, top } = lineAt(this.shown, at);
+    const { leaf, position, start, path } = lineAt(this.shown, at);
     const end = start + widthOf(leaf);
     if (at + deleted >= end) return undefined;
-    const said = linesOf([this.shown.child(top)]).find((line) => line.leaf === leaf);
-    const line = said && readLine(said, this.text.toDelta(start, end - deleted + inserted.length));
+    const line = readLine(lineOn(this.shown, path), this.text.toDelta(start, end - deleted + inserted.length));
     return line && showLineIn(this.view.state.tr, position, leaf, line);
   }
 
@@ -240,7 +263,7 @@ class Binding implements PluginView {
     this.isDue = true;
     queueMicrotask(() => {
       this.isDue = false;
-      if (bindings.get(this.view) === this) this.show();
+      if (bindings.get(this.view) === this && this.answers <= ANSWERS_MAX) this.show();
     });
   }
 

@@ -1,13 +1,20 @@
 /** Where the places of a ProseMirror document are in a text that has all its lines, and the other way round. */
 import type { Node } from "prosemirror-model";
 
-import { isLeaf } from "./write.js";
+import { childrenOf, isLeaf } from "./write.js";
+
+/** Of blocks with others in them: a document changes in one place, and all else in it are the same nodes. */
+const widths = new WeakMap<Node, number>();
 
 /** How much of the text a block takes, the ends of its lines included. */
 export function widthOf(node: Node): number {
   if (isLeaf(node)) return widthBefore(node, node.childCount) + 1;
-  let width = 0;
-  node.forEach((child) => (width += widthOf(child)));
+  let width = widths.get(node);
+  if (width === undefined) {
+    width = 0;
+    for (const child of childrenOf(node)) width += widthOf(child);
+    widths.set(node, width);
+  }
   return width;
 }
 
@@ -29,13 +36,14 @@ export interface Place {
   /** Where the line begins: before its node in the document, and in the text. */
   readonly position: number;
   readonly start: number;
-  /** Which of the nodes at the top has it. */
-  readonly top: number;
+  /** Which child has it, from the document down. */
+  readonly path: readonly number[];
 }
 
 /** Finds the line of an offset. */
 export function lineAt(doc: Node, offset: number): Place {
-  let [leaf, position, start, top] = [doc, -1, 0, -1];
+  let [leaf, position, start] = [doc, -1, 0];
+  const path: number[] = [];
   while (!isLeaf(leaf)) {
     let i = 0;
     position += 1;
@@ -45,10 +53,10 @@ export function lineAt(doc: Node, offset: number): Place {
       start += width;
       position += leaf.child(i).nodeSize;
     }
-    if (top < 0) top = i;
+    path.push(i);
     leaf = leaf.child(i);
   }
-  return { leaf, position, start, top };
+  return { leaf, position, start, path };
 }
 
 /** The position in the document of an offset in the text. */

@@ -8,7 +8,7 @@ import { Fragment, Mark, Node } from "prosemirror-model";
 import type { ContentMatch, NodeType, Schema } from "prosemirror-model";
 
 import type { Attributes, DeltaInsert, Value } from "../types.js";
-import { BLOCK, VERBATIM, isLeaf, plainType } from "./write.js";
+import { BLOCK, VERBATIM, childrenOf, isLeaf, plainType } from "./write.js";
 import type { Around, Block, Line } from "./write.js";
 
 /** What a text shows. */
@@ -160,10 +160,20 @@ class Reader {
   /** Nodes as the content of one of this type, with what it must have besides. */
   private fit(type: NodeType, children: readonly Node[]): Fragment {
     const fitted: Node[] = [];
+    // What cannot come after the last of them is in it.
+    let inside: Node[] = [];
+    const fill = (): void => {
+      if (inside.length === 0) return;
+      const last = fitted.pop()!;
+      const all = [...childrenOf(last), ...inside];
+      inside = [];
+      fitted.push(last.copy(this.fit(last.type, all)));
+    };
     let match = type.contentMatch;
     const put = (node: Node | null | undefined): boolean => {
       const filler = node && match.fillBefore(Fragment.from(node));
       if (!filler) return false;
+      fill();
       this.add(filler, fitted);
       fitted.push(node);
       match = match.matchFragment(filler)!.matchType(node.type)!;
@@ -176,12 +186,19 @@ class Reader {
       // A plain line is whatever is wanted there: a title, where there must be one.
       if (child.type === this.plain && !match.matchType(child.type) && put(changed)) return;
       if (put(child) || put(this.wrap(child, match))) return;
-      if (!isLeaf(child)) return child.forEach(place);
+      const last = fitted.at(-1);
+      if (!isLeaf(child)) {
+        // There is one such node only, whatever several people made of it at the same time.
+        if (last?.type === child.type) inside.push(...childrenOf(child));
+        else child.forEach(place);
+        return;
+      }
       if (put(changed)) return;
-      const last = fitted.pop();
-      fitted.push(...(last ? [this.join(last, child)] : [child]));
+      if (last && !isLeaf(last)) inside.push(child);
+      else fitted.splice(-1, 1, last ? this.join(last, child) : child);
     };
     children.forEach(place);
+    fill();
     this.add(match.fillBefore(Fragment.empty, true) ?? Fragment.empty, fitted);
     return Fragment.fromArray(fitted);
   }
@@ -253,11 +270,6 @@ class Reader {
       return undefined;
     }
   }
-}
-
-/** The nodes in a node. */
-export function childrenOf(node: Node): readonly Node[] {
-  return node.content.content;
 }
 
 function isObject(value: unknown): value is { readonly [key: string]: Value } {

@@ -39,23 +39,44 @@ export interface Line {
   readonly end: DeltaInsert;
 }
 
-/** The lines of some nodes that follow each other at the top of a document. */
-export function linesOf(nodes: readonly Node[]): Line[] {
+/** The line to which a path of children leads. */
+export function lineOn(doc: Node, path: readonly number[]): Line {
+  const around: Around[] = [];
+  let [leaf, shared] = [doc, 0];
+  for (const index of path) {
+    if (leaf !== doc) around.push(aroundOf(leaf));
+    if (index > 0) shared = around.length;
+    leaf = leaf.child(index);
+  }
+  return { leaf, end: endOf(leaf, around, shared) };
+}
+
+/** The lines of some nodes that follow each other; `above` is around all of them, and `shared` of that around the line before as well. */
+export function linesOf(nodes: readonly Node[], above: readonly Around[] = [], shared = 0): Line[] {
   const lines: Line[] = [];
-  let shared = 0;
   const add = (node: Node, around: readonly Around[]): void => {
     if (isLeaf(node)) {
       lines.push({ leaf: node, end: endOf(node, around, shared) });
       shared = around.length;
       return;
     }
-    const attrs = attrsOf(node);
-    const inside: Around[] = [...around, attrs ? [node.type.name, attrs] : [node.type.name]];
+    const inside = [...around, aroundOf(node)];
     node.forEach((child) => add(child, inside));
     shared = Math.min(shared, around.length);
   };
-  for (const node of nodes) add(node, []);
+  for (const node of nodes) add(node, above);
   return lines;
+}
+
+/** What a node says of the lines in it. */
+export function aroundOf(node: Node): Around {
+  const attrs = attrsOf(node);
+  return attrs ? [node.type.name, attrs] : [node.type.name];
+}
+
+/** The nodes in a node. */
+export function childrenOf(node: Node): readonly Node[] {
+  return node.content.content;
 }
 
 /** Whether a block is one line: its content is text, or nothing. */
