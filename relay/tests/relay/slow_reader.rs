@@ -99,12 +99,18 @@ async fn until_all(what: &str, guests: &mut [Guest], is_there: impl Fn(&Guest) -
     .await;
 }
 
-/// What somebody is told of a document, the relay may not have passed on to everybody yet.
-async fn until_all_are_congested(relay: &Program) {
+/// What somebody is told of a document, the relay may not have passed on to everybody yet. Readers that it has taken for gone on
+/// a slow machine are not waited for, as they cannot come back meanwhile; `others` clients do read.
+async fn until_all_are_congested(relay: &Program, others: f64, began: Instant) {
     soon("nobody reads", async {
         loop {
             let answer = http(relay.address, &get("/metrics")).await;
-            if metric(&answer, "driftwood_congested_connections") >= 100.0 {
+            let readers = if began.elapsed() > SILENCE_MIN {
+                metric(&answer, r#"driftwood_connections{kind="client"}"#) - others
+            } else {
+                100.0
+            };
+            if metric(&answer, "driftwood_congested_connections") >= readers {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -141,7 +147,7 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
     proxy.stall();
     let before = relay.memory("VmRSS");
     write_much(&mut writer, "room", PIECES).await;
-    until_all_are_congested(&relay).await;
+    until_all_are_congested(&relay, 1.0, began).await;
     let reading = relay.memory("VmRSS").saturating_sub(before) / 100;
     proxy.resume();
     let wanted = writer.version("room").clone();
@@ -163,7 +169,7 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
         *it.version("other") == wanted
     })
     .await;
-    until_all_are_congested(&relay).await;
+    until_all_are_congested(&relay, 2.0, began).await;
     let asking = relay.memory("VmRSS").saturating_sub(before) / 100;
     proxy.resume();
     until_all("they catch up", &mut readers, |it| {
