@@ -171,6 +171,11 @@ fn rows<O: Op>() -> Vec<Row<O>> {
             Bytes,
             measures::saved_without_history,
         ),
+        kept(
+            "d4 save after one more edit (ms)",
+            Ms,
+            measures::save_edited,
+        ),
         kept("e1 load + read (ms)", Ms, measures::load),
         kept(
             "e2 load, merge a delta, edit, read (ms)",

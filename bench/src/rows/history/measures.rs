@@ -167,6 +167,21 @@ pub(super) fn save<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     Ok(Sample::Took(ms))
 }
 
+/// What [`save`] does not show of those who remember what they wrote.
+pub(super) fn save_edited<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
+    let (contender, history) = (case.contender, case.history);
+    let kept = case.kept();
+    let Some(mut loaded) = contender.load_replica(8, &kept.saved) else {
+        return Ok(Sample::Absent);
+    };
+    loaded.merge(&kept.extra);
+    let before = loaded.save();
+    loaded.apply(&history.extra[1]);
+    let (ms, saved) = timed(|| loaded.save());
+    ensure!(saved != before, "{} saved no edit", contender.name);
+    Ok(Sample::Took(ms))
+}
+
 pub(super) fn saved_without_history<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     let Done::Replica(done) = &mut case.kept().done else {
         return Ok(Sample::Absent);
