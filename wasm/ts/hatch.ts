@@ -4,6 +4,8 @@ import { hatch, takeLong } from "./core.js";
 const BYTES = 512;
 const NUMBERS = 16;
 const UNITS = BYTES / 2;
+/** A copy by `set` or `slice` takes as long as that of so many bytes one by one. */
+const FEW = 64;
 
 let memory: WebAssembly.Memory | undefined;
 let bytes = new Uint8Array();
@@ -57,8 +59,7 @@ export function putBytes(from: Uint8Array): boolean {
   const { length } = from;
   if (length > BYTES) return false;
   look();
-  // A copy by `set` takes as long as that of some dozen.
-  if (length > 64) bytes.set(from);
+  if (length > FEW) bytes.set(from);
   else for (let i = 0; i < length; i++) bytes[i] = from[i] as number;
   return true;
 }
@@ -67,7 +68,10 @@ export function putBytes(from: Uint8Array): boolean {
 export function takeBytes(length: number): Uint8Array {
   if (length > BYTES) return takeLong();
   look();
-  return bytes.slice(0, length);
+  if (length > FEW) return bytes.slice(0, length);
+  const taken = new Uint8Array(length);
+  for (let i = 0; i < length; i++) taken[i] = bytes[i] as number;
+  return taken;
 }
 
 /** What a value is, if it is of the kinds that come most; -1 if not. A string is put from `start` on. */

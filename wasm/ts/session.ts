@@ -135,8 +135,9 @@ export class Session {
   write(node: AnyNode, call: (raw: RawDocument) => Mark, detail: Detail, gone?: readonly AnyNode[]): Write {
     const emptied = gone?.flatMap((child) => child.emptying());
     const first = detail.patches?.[0];
-    const elements: [AnyNode, number][] = [];
+    let elements: [AnyNode, number][] | undefined;
     if (gone || (first?.at === 0 && !first.inserted)) {
+      elements = [];
       for (let at = node; at.outer !== undefined; at = at.outer) if (at.outer.kind === "list") elements.push([at, at.index]);
     }
     const mark = this.demand(call);
@@ -145,7 +146,7 @@ export class Session {
     this.#last = mark;
     this.record("local", node, detail);
     if (emptied) for (const [child, content] of emptied) this.record("local", child, content);
-    for (const [element, at] of elements) {
+    if (elements) for (const [element, at] of elements) {
       if (at >= 0 && element.index < 0) this.record("local", element.outer as AnyNode, { patches: [{ at, deleted: 1, inserted: 0 }] });
     }
     this.settle();

@@ -37,7 +37,8 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   }
 
   replace(at: number, count: number, text: string): Write {
-    const [offset, deleted] = [checkedCount(at, "an offset"), checkedCount(count, "a count")];
+    const offset = checkedCount(at, "an offset");
+    const deleted = checkedCount(count, "a count");
     checkedText(text, "the text");
     const call = (raw: RawDocument) => replaceIn(raw, this.handle, offset, deleted, text);
     // A text that is emptied may take the element of a list along in which it is.
