@@ -89,6 +89,7 @@ impl Change {
     }
 
     /// Notes that the change `by` removed these dots.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn removed(&mut self, by: Dot, runs: impl IntoIterator<Item = DotRun>) {
         let minute = self.stamp.into();
         for run in runs {
@@ -115,10 +116,10 @@ impl Change {
 
     /// What was removed, in the order of the changes.
     #[inline]
-    pub(crate) fn take_removals(&mut self) -> Few<Record> {
-        let mut removals = std::mem::take(&mut self.removals);
+    pub(crate) fn removals(&mut self) -> &[Record] {
+        let removals = &mut *self.removals;
         if removals.len() > 1 && !removals.is_sorted_by_key(Record::by) {
-            ordered::sort_by_key(&mut removals, Record::by);
+            ordered::sort_by_key(removals, Record::by);
         }
         removals
     }

@@ -101,6 +101,7 @@ impl Doc {
     }
 
     /// Begins an edit. `now_ms` is the wall clock in milliseconds since 1970.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn edit(&mut self, now_ms: u64) -> Edit<'_> {
         Edit::new(&mut self.inner, now_ms)
     }

@@ -16,6 +16,8 @@ pub(crate) struct DotMap {
     runs: Sorted<Entry>,
     /// Where the last entry was written: the next dots mostly follow.
     last: Place,
+    /// The dots by which that entry can be made longer, and its number; if that is known.
+    room: Option<(DotRun, u32)>,
     /// Where dots were sought last.
     near: Place,
 }
@@ -113,12 +115,6 @@ impl DotMap {
         start..(start + Key::from(run.len)).min(Self::key(agent, limits::SEQ_MAX) + 1)
     }
 
-    /// What is to be put in.
-    fn entries(&mut self, run: DotRun, number: u32) -> impl Iterator<Item = Entry> {
-        let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
-        Self::entries_of(start, number, run.len)
-    }
-
     fn entries_of(mut start: Key, number: u32, mut left: u64) -> impl Iterator<Item = Entry> {
         iter::from_fn(move || {
             let entry = (left > 0).then(|| Entry::new(start, number, left))?;
@@ -130,12 +126,33 @@ impl DotMap {
     /// Gives dots a number; those of one call are new, or were an entry before.
     #[inline]
     pub(crate) fn insert(&mut self, run: DotRun, number: u32) {
-        for entry in self.entries(run, number) {
+        match &mut self.room {
+            Some((room, its))
+                if (room.start, *its) == (run.start, number) && run.len <= room.len =>
+            {
+                room.start.seq += run.len;
+                room.len -= run.len;
+                let last = self.runs.get_mut(self.last).expect("it has the room");
+                last.0 += Key::from(run.len);
+            }
+            _ if run.len == 0 => {}
+            _ => self.insert_anywhere(run, number),
+        }
+    }
+
+    #[inline(never)]
+    fn insert_anywhere(&mut self, run: DotRun, number: u32) {
+        let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
+        for entry in Self::entries_of(start, number, run.len) {
             let last = self.runs.get_mut(self.last);
             if !last.is_some_and(|last| Self::extend(last, entry)) {
                 self.insert_apart(entry);
             }
         }
+        self.room = self.runs.get(self.last).map(|last| {
+            let (start, len) = (run.start.plus(run.len), LEN_MAX.saturating_sub(last.len()));
+            (DotRun { start, len }, number)
+        });
     }
 
     /// Gives many dots numbers at once, as `more` calls back with them; a dot that had one already, if any had.
@@ -144,20 +161,38 @@ impl DotMap {
         more: impl FnOnce(&mut dyn FnMut(DotRun, u32)),
     ) -> Option<Dot> {
         let mut entries: Vec<Entry> = self.runs.iter().copied().collect();
+        let mut end = 0;
         more(&mut |run, number| {
-            for entry in self.entries(run, number) {
+            let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
+            let before = std::mem::replace(&mut end, start + Key::from(run.len));
+            // Most are one entry, and do not go on from the one before.
+            if before != start && (1..=LEN_MAX).contains(&run.len) {
+                return entries.push(Entry::new(start, number, run.len));
+            }
+            for entry in Self::entries_of(start, number, run.len) {
                 let last = entries.last_mut();
                 if !last.is_some_and(|last| Self::extend(last, entry)) {
                     entries.push(entry);
                 }
             }
         });
+        let twice = Self::sort(&mut entries);
+        self.runs = Sorted::copied(&entries);
+        (self.last, self.room, self.near) = Default::default();
+        twice.map(|dot: Key| {
+            let agent = (dot >> SEQ_BITS) as Agent;
+            Dot::new(self.agents.replica(agent), seq(dot))
+        })
+    }
+
+    /// Puts entries in order and joins neighbours; gives a dot that is in two, if any is.
+    fn sort(entries: &mut Vec<Entry>) -> Option<Key> {
         let parts = entries.chunk_by(|a, b| a.start() <= b.start());
         if !cfg!(target_arch = "wasm32") && parts.take(PARTS_MAX + 1).count() > PARTS_MAX {
-            ordered::sort_bits(&mut entries, |entry| seq(entry.start()));
-            ordered::sort_bits(&mut entries, |entry| (entry.start() >> SEQ_BITS) as u64);
+            ordered::sort_bits(entries, |entry| seq(entry.start()));
+            ordered::sort_bits(entries, |entry| (entry.start() >> SEQ_BITS) as u64);
         } else {
-            ordered::sort_by_key(&mut entries, |entry| entry.start());
+            ordered::sort_by_key(entries, |entry| entry.start());
         }
         let mut twice = None;
         entries.dedup_by(|next, before| {
@@ -166,12 +201,7 @@ impl DotMap {
             }
             Self::extend(before, *next)
         });
-        self.runs = Sorted::of(entries.into_iter());
-        (self.last, self.near) = Default::default();
-        twice.map(|dot: Key| {
-            let agent = (dot >> SEQ_BITS) as Agent;
-            Dot::new(self.agents.replica(agent), seq(dot))
-        })
+        twice
     }
 
     fn insert_apart(&mut self, entry: Entry) {
@@ -219,6 +249,10 @@ impl DotMap {
         }
         let skip = (gone.start - whole.start()) as u64;
         let rest = whole.end().saturating_sub(gone.end) as u64;
+        // Where only the start of an entry goes, all end where they did.
+        if skip > 0 || rest == 0 || whole.len() > LEN_MAX {
+            self.room = None;
+        }
         if whole.len() > LEN_MAX {
             // What is left of it may be several.
             self.runs.remove(place);

@@ -22,19 +22,23 @@ impl<T> Few<T> {
         Self(Inner::Many(Vec::with_capacity(room)))
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn push(&mut self, one: T) {
         match &mut self.0 {
             #[cfg(not(target_arch = "wasm32"))]
             Inner::Many(many) if many.capacity() == 0 => self.0 = Inner::One(one),
             Inner::Many(many) => many.push(one),
             #[cfg(not(target_arch = "wasm32"))]
-            Inner::One(_) => {
-                let mut many = Vec::with_capacity(4);
-                many.extend(std::mem::take(self));
-                many.push(one);
-                self.0 = Inner::Many(many);
-            }
+            Inner::One(_) => self.push_second(one),
         }
+    }
+
+    #[cfg(not(target_arch = "wasm32"))]
+    fn push_second(&mut self, second: T) {
+        let mut many = Vec::with_capacity(4);
+        many.extend(std::mem::take(self));
+        many.push(second);
+        self.0 = Inner::Many(many);
     }
 
     /// Keeps the first ones.

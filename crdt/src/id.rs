@@ -44,16 +44,19 @@ impl Agents {
             .binary_search_by_key(&replica, |&agent| self.replica(agent))
     }
 
+    #[inline]
     pub(crate) fn find(&self, replica: ReplicaId) -> Option<Agent> {
-        let agent = self.find_early(replica);
-        agent.or_else(|| Some(self.sorted[self.search(replica).ok()?]))
+        // Documents of one or two authors are most.
+        match self.replicas[..] {
+            [first, ..] if first == replica => Some(0),
+            [_, second, ..] if second == replica => Some(1),
+            _ => self.find_later(replica),
+        }
     }
 
-    /// The number of one of the first replicas: documents of a few authors are most.
-    #[inline]
-    fn find_early(&self, replica: ReplicaId) -> Option<Agent> {
-        let mut early = (0..).zip(self.replicas.iter().take(4));
-        early.find_map(|(agent, &other)| (other == replica).then_some(agent))
+    #[inline(never)]
+    fn find_later(&self, replica: ReplicaId) -> Option<Agent> {
+        Some(self.sorted[self.search(replica).ok()?])
     }
 
     pub(crate) fn id(&self, dot: Dot) -> Option<Id> {
@@ -67,16 +70,12 @@ impl Agents {
     /// numbers.
     #[inline]
     pub(crate) fn add(&mut self, replica: ReplicaId) -> Agent {
-        if let Some(agent) = self.find_early(replica) {
-            return agent;
-        }
-        match self.search(replica) {
-            Ok(at) => self.sorted[at],
-            Err(at) => self.add_at(at, replica),
-        }
+        self.find(replica).unwrap_or_else(|| self.add_new(replica))
     }
 
-    fn add_at(&mut self, at: usize, replica: ReplicaId) -> Agent {
+    #[cold]
+    fn add_new(&mut self, replica: ReplicaId) -> Agent {
+        let (Ok(at) | Err(at)) = self.search(replica);
         let agent = Agent::try_from(self.replicas.len());
         let agent = agent.expect("a document has at most 32,768 replicas");
         // Most sequences are of one.

@@ -144,8 +144,6 @@ pub(crate) struct RemovalLog {
     gaps: Gaps,
     /// The change whose record was to be dropped next, and had to be kept.
     kept: Option<Dot>,
-    /// Where the last entry was put: it is asked for most, and mostly goes on.
-    last: Option<(Agent, Place)>,
 }
 
 /// Records that are kept at most.
@@ -166,22 +164,22 @@ impl RemovalLog {
         self.len == 0
     }
 
-    /// The number of a replica, which the document knows: there is room for all of them.
-    #[inline]
-    fn number(&mut self, replica: ReplicaId) -> Agent {
-        let known = self.names.find(replica);
-        known.unwrap_or_else(|| self.names.add(replica))
+    /// Adds a record of a change that comes after all others of its replica.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn push(&mut self, record: Record) {
+        let entry = Entry::new(&record, self.names.add(record.run.start.replica));
+        let agent = self.names.add(record.by.replica);
+        let last = self
+            .entries
+            .get_mut(usize::from(agent))
+            .and_then(Sorted::last_mut);
+        if !last.is_some_and(|last| last.extend(&entry)) {
+            self.add(agent, entry);
+        }
     }
 
-    /// Adds a record of a change that comes after all others of its replica.
-    pub(crate) fn push(&mut self, record: Record) {
-        let whose = self.number(record.run.start.replica);
-        let agent = self.number(record.by.replica);
-        let entry = Entry::new(&record, whose);
-        let last = self.last.filter(|&(last, _)| last == agent);
-        if last.is_some_and(|(_, place)| self.goes_on(agent, place, &entry)) {
-            return;
-        }
+    #[inline(never)]
+    fn add(&mut self, agent: Agent, entry: Entry) {
         let count = usize::from(agent) + 1;
         if self.entries.len() < count {
             if self.entries.is_empty() {
@@ -191,27 +189,12 @@ impl RemovalLog {
             self.entries.resize_with(count, Sorted::default);
         }
         let entries = &mut self.entries[usize::from(agent)];
-        let place = entries.seek(|other| other.by <= entry.by);
-        let before = place.before();
-        let untried = before.filter(|&before| last.is_none_or(|(_, last)| last != before));
-        if untried.is_some_and(|before| self.goes_on(agent, before, &entry)) {
-            self.last = before.map(|before| (agent, before));
-            return;
-        }
-        let place = self.entries[usize::from(agent)].insert(place, entry);
-        self.last = Some((agent, place));
+        entries.insert(entries.seek(|other| other.by <= entry.by), entry);
         self.len += 1;
         match self.order.back_mut() {
             Some((same, count)) if *same == agent => *count += 1,
             _ => self.order.push_back((agent, 1)),
         }
-    }
-
-    /// Makes an entry longer, if the next one goes on as it.
-    #[inline]
-    fn goes_on(&mut self, agent: Agent, place: Place, next: &Entry) -> bool {
-        let entry = self.entries[usize::from(agent)].get_mut(place);
-        entry.is_some_and(|entry| entry.extend(next))
     }
 
     /// Adds the records of changes that are not in `seen`; the others came before, or never will.
@@ -233,8 +216,9 @@ impl RemovalLog {
     }
 
     /// Drops some at once: those that lie together cost no more than one.
+    #[inline(never)]
     fn drop_oldest(&mut self, is_kept: impl Fn(Dot) -> bool) {
-        (self.kept, self.last) = (None, None);
+        self.kept = None;
         while let Some((agent, count)) = self.order.front_mut() {
             let (floor, kept) = (&mut self.floor, &mut self.kept);
             let replica = self.names.replica(*agent);
@@ -315,57 +299,28 @@ impl RemovalLog {
         DotRun { start, len }
     }
 
-    /// Of what the changes of a run removed, the first two runs.
-    pub(crate) fn first_of(&self, changes: DotRun) -> [Option<(Dot, Minute, DotRun)>; 2] {
-        if let Some((entries, place, last)) = self.last_of(changes.start.replica) {
-            if last.last() < changes.start.seq {
-                return [None; 2];
-            }
-            // What a change removes besides has an entry of its own, right before.
-            let before = || entries.get(place.before()?);
-            let is_its = changes.len == 1 && last.last() == changes.start.seq;
-            let is_alone = || before().is_some_and(|before| before.last() < changes.start.seq);
-            if is_its && (last.count() > 1 || is_alone()) {
-                let run = self.removed_by(&last, changes.start.seq);
-                return [Some((changes.start, last.minute, run)), None];
-            }
-        }
-        let mut first = [None; 2];
-        self.each_of(changes, &mut |by, minute, run| {
-            let next = usize::from(first[0].is_some());
-            first[next] = Some((by, minute, run));
-            next == 0
-        });
-        first
+    /// What the last change of its replica removed, and when, if it is seen at once that it is one run. O(1).
+    #[inline]
+    pub(crate) fn only_of(&self, by: Dot) -> Option<(Minute, DotRun)> {
+        let (last, before) = self.entries_of(by.replica)?.tail().split_last()?;
+        // What a change removes besides has an entry of its own, right before.
+        let is_only = last.last() == by.seq && (last.count() > 1 || before.last()?.last() < by.seq);
+        is_only.then(|| (last.minute, self.removed_by(last, by.seq)))
     }
 
     /// What the last change of a run removed, maybe nothing, and when; `None` if one before it removed something.
     pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, Few<DotRun>)> {
         let last = changes.start.plus(changes.len - 1);
-        let [first, second] = self.first_of(changes);
-        let Some((by, minute, run)) = first else {
-            return Some((Minute::default(), Few::default()));
-        };
-        if by != last {
-            return None;
-        }
-        if second.is_none() {
+        if let Some((minute, run)) = self.only_of(last).filter(|_| changes.len == 1) {
             return Some((minute, run.into()));
         }
-        let mut runs = Few::default();
-        self.each_of(changes, &mut |_, _, run| {
+        let (mut when, mut runs) = (Some(Minute::default()), Few::default());
+        self.each_of(changes, &mut |by, minute, run| {
+            when = (by == last).then_some(minute);
             runs.push(run);
-            true
+            by == last
         });
-        Some((minute, runs))
-    }
-
-    /// The entry that was put last, and where, if it is of this replica; none of that comes after it.
-    fn last_of(&self, replica: ReplicaId) -> Option<(&Sorted<Entry>, Place, Entry)> {
-        let (agent, place) = self.last?;
-        let entries = &self.entries[usize::from(agent)];
-        let is_its = self.names.replica(agent) == replica;
-        Some((entries, place, *entries.get(place).filter(|_| is_its)?))
+        Some((when?, runs))
     }
 
     /// What the changes of a replica after the `after`-th up to the `last`-th removed.

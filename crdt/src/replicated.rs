@@ -122,18 +122,19 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Closes a change that [`Self::begin`] gave.
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn end(&mut self, change: &mut Change) {
         if !self.late.is_empty() && change.last() > self.version.get(self.replica) {
             self.news.take_in(std::mem::take(&mut self.late));
         }
         self.version.advance(self.replica, change.last());
         if change.removed_len() > 0 {
-            self.log(&change.take_removals());
+            self.log(change.removals());
         }
         self.trim();
     }
 
+    #[inline(never)]
     fn log(&mut self, removed: &[Record]) {
         for record in removed {
             self.removals.push(*record);
@@ -141,6 +142,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Forgets old removals, but for those that are still to be sent.
+    #[inline]
     fn trim(&mut self) {
         self.removals.trim(Dot::new(self.replica, self.committed));
     }
@@ -180,6 +182,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// The changes of which [`Self::commit`] would make a delta, if there are any.
+    #[inline]
     pub(crate) fn to_commit(&self) -> Option<DotRun> {
         let len = self.version.get(self.replica) - self.committed;
         let start = Dot::new(self.replica, self.committed + 1);
@@ -197,6 +200,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Notes that the delta of [`Self::to_commit`] was made.
+    #[inline]
     pub(crate) fn set_committed(&mut self) {
         self.committed = self.version.get(self.replica);
         if !self.news.is_empty() {
@@ -381,12 +385,15 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// As [`Self::note_merged`], of a delta of the very next changes of another replica that is known, up to
-    /// `last`, which may have removed a run; no stamp of this copy is in it.
-    pub(crate) fn note_next(&mut self, last: Dot, removed: Option<(Minute, DotRun)>) {
+    /// `last`, which may have removed runs; no stamp of this copy is in it.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn note_next(&mut self, last: Dot, minute: Minute, removed: &[DotRun]) {
         let Dot { replica, seq } = last;
         self.late.advance(replica, seq);
-        if let Some((minute, run)) = removed {
-            self.removals.push(Record::new(last, minute, run));
+        if !removed.is_empty() {
+            for &run in removed {
+                self.log(&[Record::new(last, minute, run)]);
+            }
             self.trim();
         }
         self.version.advance(replica, seq);

@@ -16,6 +16,7 @@
 //! the run.
 
 mod anchor;
+mod beside;
 pub(crate) mod blame;
 mod build;
 mod causal;
@@ -55,7 +56,6 @@ pub use table::RunItems;
 
 use crate::id::Id;
 use crate::{Dot, DotRun, EditError, Minute, ReplicaId};
-use chunks::At;
 use content::{Content, Extent, Unit};
 use homes::Homes;
 use index::{Index, Piece, Place};
@@ -86,8 +86,8 @@ pub struct Sequence<C> {
     index: Index<C>,
     /// Made when an element is first looked for by its name, and let go when none was for long.
     homes: OnceLock<Homes>,
-    /// Where the run was that was asked for last: the next one is mostly the same.
-    near: At,
+    /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `homes`.
+    shift: usize,
     /// How many runs were typed since elements were looked for by their names.
     idle: usize,
     /// How many runs came since it was asked for what hangs on what.
@@ -112,7 +112,7 @@ impl<C: Content> Default for Sequence<C> {
             runs: Runs::default(),
             index: Index::new(),
             homes: OnceLock::new(),
-            near: At::default(),
+            shift: 0,
             idle: 0,
             unasked: 0,
             last_put: None,
@@ -290,16 +290,37 @@ impl<C: Content> Sequence<C> {
 
     /// The span that has the element, deleted or not, and the element's number in it; O(log n).
     fn locate(&self, id: Id) -> Option<(Place, u64)> {
-        let homes = || Homes::of(self.index.spots(false));
         // Most texts of a page have one, and never need to know.
         let leaf = match self.index.leaf_count() {
             1 => 0,
-            _ => self.homes.get_or_init(homes).leaf_of(id)?,
+            _ => self.leaf_of(id)?,
         };
         let spans = self.index.leaf(leaf).iter().enumerate();
         let mut found = spans.filter_map(|(slot, span)| Some((slot, span.find(id)?)));
         let (slot, within) = found.next()?;
         Some((Place { leaf, slot }, within))
+    }
+
+    /// The leaf in which an element is, if it is anywhere.
+    fn leaf_of(&self, id: Id) -> Option<u32> {
+        if self.homes.get().is_none() {
+            let likely = self
+                .index
+                .find(Unit::Chars, self.shift.wrapping_add(id.seq as usize));
+            if let Some((place, _)) =
+                likely.filter(|&(place, _)| self.index.span(place).find(id).is_some())
+            {
+                return Some(place.leaf);
+            }
+        }
+        let homes = || Homes::of(self.index.spots(false));
+        self.homes.get_or_init(homes).leaf_of(id)
+    }
+
+    /// As [`Self::locate`], of what is likely to be beside the last edit.
+    #[inline]
+    fn locate_near(&self, id: Id) -> Option<(Place, u64)> {
+        self.index.near(id).or_else(|| self.locate(id))
     }
 
     /// As [`Self::locate`], but only after a place in the same leaf.

@@ -94,6 +94,18 @@ impl<T> Sorted<T> {
         Self { chunks, len }
     }
 
+    /// The same of entries that lie together.
+    pub(crate) fn copied(entries: &[T]) -> Self
+    where
+        T: Copy,
+    {
+        let chunks = entries.chunks(Self::CHUNK_MAX).map(<[T]>::to_vec);
+        Self {
+            chunks: chunks.collect(),
+            len: entries.len(),
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -166,6 +178,15 @@ impl<T> Sorted<T> {
             return self.chunks[chunk].get_mut(index);
         }
         self.chunks.get_mut(chunk + 1)?.first_mut()
+    }
+
+    /// The last entries, as far as they lie together.
+    pub(crate) fn tail(&self) -> &[T] {
+        self.chunks.last().map_or(&[], |last| last)
+    }
+
+    pub(crate) fn last_mut(&mut self) -> Option<&mut T> {
+        self.chunks.last_mut()?.last_mut()
     }
 
     /// Inserts an entry before the one at a place; gives where it is then.

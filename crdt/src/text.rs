@@ -57,7 +57,7 @@ impl Sequence<Chars> {
     ///
     /// # Errors
     /// As [`Self::delete`].
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn replace(
         &mut self,
         unit: Unit,
@@ -74,6 +74,7 @@ impl Sequence<Chars> {
     }
 
     /// As [`Self::replace`], anywhere.
+    #[inline(never)]
     fn replace_found(
         &mut self,
         unit: Unit,
@@ -99,7 +100,7 @@ impl Sequence<Chars> {
     }
 
     /// Inserts text where the last was typed, if this goes on there; gives where that is. O(height).
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn type_text(
         &mut self,
         unit: Unit,

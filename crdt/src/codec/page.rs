@@ -252,6 +252,7 @@ impl Take for Check {
         self.living += piece.len() * u64::from(piece.is_alive());
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn run(&mut self, run: &RunLink) -> bool {
         self.ties.add(run)
     }

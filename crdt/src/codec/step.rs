@@ -22,7 +22,7 @@ use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
 use crate::sequence::run::{PieceItem, RunItem};
 use crate::{Delta, Dot, DotRun, Minute, ReplicaId, Sibling, Stamp, Value, VersionVector};
-pub(crate) use keystroke::{Keystroke, New};
+pub(crate) use keystroke::{Keystroke, Removed};
 pub(crate) use made::Made;
 pub(super) use read::read;
 
@@ -55,6 +55,16 @@ const BESIDE: u64 = 2;
 /// Whether a delta that begins so is a step.
 pub(super) fn is_step(first: u8) -> bool {
     first & (STEP | SEVERAL) != 0
+}
+
+/// What the first byte of a step says, in the bits of one that removes a run at most; and whether it removes several.
+#[inline]
+fn flags_of(first: u8) -> (u8, bool) {
+    if first & STEP != 0 {
+        return (first, false);
+    }
+    let others = (first & OTHERS >> 1) << 1;
+    (REMOVED | others | first & (FIRST | THING), true)
 }
 
 /// 2020: minutes are counted from here in three bytes, which end in 2051.

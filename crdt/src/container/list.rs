@@ -352,7 +352,7 @@ impl ListBody {
             content: cells.all(),
             extent: even(cells.all().len()),
         };
-        let struck = self.cells.strike(None, Some(&typed))?;
+        let struck = self.cells.strike(&[], Some(&typed))?;
         self.live += cells.all().len();
         Some(ListPatch {
             at: struck.came?.chars,

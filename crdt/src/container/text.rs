@@ -7,7 +7,7 @@
 //! one more than that of every mark of the name that was seen overlapping, so that whoever has seen a
 //! mark wins over it whatever the clocks say. Among equal levels the greatest (stamp, dot) counts.
 
-use crate::ordered::{self, BTreeMap, BTreeSet};
+use crate::ordered::{BTreeMap, BTreeSet};
 use crate::plain::plain;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -20,9 +20,7 @@ use crate::sequence::content::{Chars, Content, Extent, Unit};
 use crate::sequence::run::Side;
 use crate::sequence::Patch;
 use crate::sequence::{Built, RunItems};
-use crate::{
-    Change, Dot, DotRun, DotSet, DotStore, EditError, LwwMap, Stamp, Text, Value, VersionVector,
-};
+use crate::{Change, Dot, DotSet, DotStore, EditError, LwwMap, Stamp, Text, Value, VersionVector};
 
 mod marks;
 mod places;
@@ -367,24 +365,6 @@ impl TextBody {
         }
         self.marks.take_in(Cow::Borrowed(&items.marks), seen);
         told_of(patches, is_marked)
-    }
-
-    /// Removes runs of characters; `None`, with nothing done, if some overlap, or there are marks, which they may be of.
-    pub(crate) fn remove_typed(&mut self, runs: &[DotRun]) -> Option<Vec<TextPatch>> {
-        let mut runs = runs.to_vec();
-        ordered::sort(&mut runs);
-        let overlap = |pair: &[DotRun]| pair[0].contains(pair[1].start);
-        if !self.marks.is_empty() || runs.windows(2).any(overlap) {
-            return None;
-        }
-        runs.dedup_by(|next, last| {
-            let touches = last.start.plus(last.len) == next.start;
-            last.len += if touches { next.len } else { 0 };
-            touches
-        });
-        let mut patches: Vec<Patch<Chars>> = Vec::new();
-        self.chars.remove_runs(&runs, &mut patches);
-        Some(patches.into_iter().map(TextPatch::from).collect())
     }
 
     /// Removes those of the dots that are alive.

@@ -209,7 +209,7 @@ impl TextPart {
     }
 
     /// What was typed by these dots, if that is known at once: as [`Sequence::typed`].
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, &str)> {
         if let Self::Built(text) = self {
             return text.chars.typed(dots);

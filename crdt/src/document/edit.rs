@@ -77,6 +77,7 @@ impl<'a> Edit<'a> {
     }
 
     /// The text of this name.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn text(&mut self, name: &str) -> TextEdit<'_> {
         TextEdit(self.root(name, Kind::Text))
     }
@@ -125,6 +126,7 @@ impl<'a> Edit<'a> {
     }
 
     /// As [`Self::commit`], as the bytes of [`Delta::encode`]: for a keystroke in a fraction of the time.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn commit_encoded(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(codec::STROKE);
         self.commit_into(&mut out);
@@ -133,6 +135,7 @@ impl<'a> Edit<'a> {
 
     /// Appends what [`Self::commit_encoded`] gives, so that a buffer can be used again; O(log n) for a
     /// keystroke.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn commit_into(mut self, out: &mut Vec<u8>) {
         self.end();
         self.inner.commit_into(out);
@@ -184,6 +187,17 @@ impl<'a> Edit<'a> {
     #[inline]
     fn close(&mut self) {
         self.has_ended = true;
+        if self.undo.is_some() {
+            self.remember();
+        }
+        if self.inner.store().has_erasures() {
+            return self.close_erasing();
+        }
+        self.inner.end(&mut self.change);
+    }
+
+    #[inline(never)]
+    fn remember(&mut self) {
         if let Some((undo, now_ms)) = self.undo.take() {
             let record = self.change.record.take();
             undo.remember(
@@ -191,17 +205,14 @@ impl<'a> Edit<'a> {
                 now_ms,
             );
         }
+    }
+
+    /// What the edit erased takes with it what that replaced.
+    #[cold]
+    fn close_erasing(&mut self) {
         let own = self.inner.replica();
         let first = Dot::new(own, self.inner.version().get(own) + 1);
         self.inner.end(&mut self.change);
-        if self.inner.store().has_erasures() {
-            self.erase_former(first);
-        }
-    }
-
-    /// What the changes from this one on erased takes with it what that replaced.
-    #[cold]
-    fn erase_former(&mut self, first: Dot) {
         for (by, runs) in self.inner.store().erased_after(first) {
             let runs = self.inner.with_former(&runs).runs().collect();
             self.inner.store_mut().erase(by, runs);
@@ -210,6 +221,7 @@ impl<'a> Edit<'a> {
 }
 
 impl Drop for Edit<'_> {
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn drop(&mut self) {
         self.end();
     }

@@ -3,6 +3,7 @@
 mod bytes;
 mod merge;
 
+pub(super) use bytes::Replaced;
 pub use bytes::TextStroke;
 
 use super::tree::{Container, ContainerId, Tree, ROOT};
@@ -26,6 +27,12 @@ impl Replicated<Tree> {
             self.set_committed();
             return true;
         }
+        self.commit_step(out)
+    }
+
+    /// The same of any one thing that is written.
+    #[inline(never)]
+    fn commit_step(&mut self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let mut writer = Writer::after(std::mem::take(out));
         let written = self.write_stroke(&mut writer);
@@ -355,6 +362,58 @@ mod tests {
                 (doc.edit(NOW).commit(), doc.delta_since(&crate::VersionVector::new()))
             };
             prop_assert_eq!(mine(&mut short), mine(&mut long));
+        }
+    }
+
+    /// Keystrokes have a reader of their own. Of every shape of them, with any one byte in the place of another, left out or added:
+    /// what that reader takes, the general one takes too, and does the same.
+    #[test]
+    fn no_damage_is_read_otherwise_the_short_way() {
+        let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
+        let mut reader = Doc::new(ReplicaId::new(4));
+        let firsts = [
+            (0, 0..0, "ebb and flow"),
+            (1, 4..4, "tide "),
+            (2, 6..6, "sea"),
+        ];
+        let keystrokes = [
+            (2, 9..9, "s"),
+            (2, 7..7, "é🌊"),
+            (2, 7..8, ""),
+            (2, 6..9, "x"),
+            (2, 1..1, "y"),
+            (0, 2..4, ""),
+            (1, 1..12, "new"),
+            (1, 2..6, ""),
+        ];
+        for (number, (who, range, text)) in firsts.into_iter().chain(keystrokes).enumerate() {
+            let mut edit = docs[who].edit(NOW);
+            edit.text("t").replace(range, text).unwrap();
+            let bytes = edit.commit_encoded();
+            let is_taken =
+                |bytes: &[u8]| reader.clone().merge_keystroke(bytes, |_| false).is_some();
+            assert_eq!(is_taken(&bytes), number >= docs.len(), "{number}");
+            for at in 0..=bytes.len() {
+                let (before, rest) = bytes.split_at(at);
+                let after = rest.get(1..).unwrap_or_default();
+                let with = |byte| [rest, after].map(|rest| [before, &[byte], rest].concat());
+                let damaged = (0..=u8::MAX)
+                    .flat_map(with)
+                    .chain([[before, after].concat()]);
+                for bytes in damaged.filter(|bytes| is_taken(bytes)) {
+                    let [mut short, mut long] = [reader.clone(), reader.clone()];
+                    assert_eq!(
+                        short.merge_encoded(&bytes),
+                        merge_bytes_long(&mut long, &bytes),
+                        "{bytes:x?}"
+                    );
+                    let news = |copy: &Doc| copy.delta_since(reader.version());
+                    assert_eq!(news(&short), news(&long), "{bytes:x?}");
+                }
+            }
+            for doc in docs.iter_mut().chain([&mut reader]) {
+                doc.merge_quietly(&bytes).unwrap();
+            }
         }
     }
 

@@ -17,6 +17,7 @@ use super::departed::Departed;
 use super::erasures::Erasures;
 use super::homes::Homes;
 use super::path::{Key, Kind, Path, Step};
+use super::stroke::Replaced;
 use crate::container::list::Element;
 use crate::container::text::Places;
 use crate::container::{Body, ChangeKind, MapBody, Touched};
@@ -75,6 +76,8 @@ pub(crate) struct Tree {
     placed: Option<(ContainerId, Places)>,
     /// The texts that are ready to be written in.
     written: Written,
+    /// The last write to a text, so that its delta is made without a search.
+    pub(super) replaced: Option<Replaced>,
 }
 
 impl Container {
@@ -105,6 +108,7 @@ impl Default for Tree {
             kept: Kept::default(),
             placed: None,
             written: Written::default(),
+            replaced: None,
         }
     }
 }
@@ -116,13 +120,23 @@ impl Tree {
 
     #[inline]
     pub(crate) fn body_mut(&mut self, id: ContainerId) -> &mut Body {
-        self.ready = self.ready.filter(|&ready| ready == id);
+        if self.ready != Some(id) {
+            self.ready = None;
+        }
+        if self.written.last != id || self.placed.is_some() || !self.kept.has_forgotten(id) {
+            self.leave_derived(id);
+        }
+        &mut self.containers[id].body
+    }
+
+    /// Lets go of what was derived from a container that is about to change.
+    #[inline(never)]
+    fn leave_derived(&mut self, id: ContainerId) {
         self.kept.forget(id);
-        self.placed.take_if(|(text, _)| *text == id);
+        self.take_placed(id);
         if self.written.last != id {
             self.turn_to(id);
         }
-        &mut self.containers[id].body
     }
 
     /// Takes what [`Self::keep_placed`] was given last, if it was for this text, which nobody has changed since.
@@ -130,6 +144,12 @@ impl Tree {
     pub(crate) fn take_placed(&mut self, text: ContainerId) -> Option<Places> {
         let placed = self.placed.take_if(|(other, _)| *other == text);
         placed.map(|(_, places)| places)
+    }
+
+    /// Whether [`Self::take_placed`] would give something.
+    #[inline]
+    pub(crate) fn is_placed(&self, text: ContainerId) -> bool {
+        matches!(self.placed, Some((other, _)) if other == text)
     }
 
     /// Remembers where all marks of a text are: to look that up takes longer than most that is done with it.
@@ -219,12 +239,6 @@ impl Tree {
     #[inline(never)]
     fn find_root(&mut self, name: &str, kind: Kind) -> ContainerId {
         self.child_named_at(ROOT, name.into(), kind)
-    }
-
-    /// The root container whose name has these bytes, if it was named last.
-    #[inline]
-    pub(crate) fn root_named_last(&self, name: &[u8], kind: Kind) -> Option<ContainerId> {
-        self.named_last(ROOT, |step| step.kind == kind && step.key.has_bytes(name))
     }
 
     /// The container in which an element is, if something lives there: then all that this is in is there too.

@@ -7,6 +7,9 @@ use crate::sequence::run::Side;
 /// How many runs are looked at on the way up from the very next element, at most: each is compared with those on the other way.
 const REACH: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
+/// How many runs are looked at on the way up from the right neighbour alone, at first.
+const NEAR: usize = if cfg!(debug_assertions) { 1 } else { 6 };
+
 /// A run that a way up the tree came through.
 #[derive(Clone, Copy)]
 struct Passed {
@@ -37,18 +40,36 @@ impl Runs {
         next: Option<Id>,
         right: Option<Id>,
     ) -> (Option<Id>, Side) {
-        let Some(right) = right.filter(|_| self.has_right(left)) else {
-            return (left, Side::Right);
-        };
-        if next == Some(right) {
-            return (next, Side::Left);
-        }
-        let found = self.climb(left, next, right);
-        debug_assert!(next.is_none() || found == self.climb(left, None, right));
-        found
+        let found = self.anchor_near(left, next, right);
+        let found = found.or_else(|| self.climb(left, next, right?, usize::MAX));
+        found.expect("every way up ends")
     }
 
-    fn climb(&self, left: Option<Id>, next: Option<Id>, right: Id) -> (Option<Id>, Side) {
+    /// The same where a few steps up from the right neighbour tell, of which nothing need be remembered.
+    pub(super) fn anchor_near(
+        &self,
+        left: Option<Id>,
+        next: Option<Id>,
+        right: Option<Id>,
+    ) -> Option<(Option<Id>, Side)> {
+        let Some(right) = right.filter(|_| self.has_right(left)) else {
+            return Some((left, Side::Right));
+        };
+        if next == Some(right) {
+            return Some((next, Side::Left));
+        }
+        let climb = |next, steps| self.climb(left, next, right, steps);
+        debug_assert_eq!(climb(next, usize::MAX), climb(None, usize::MAX));
+        climb(None, NEAR)
+    }
+
+    fn climb(
+        &self,
+        left: Option<Id>,
+        next: Option<Id>,
+        right: Id,
+        steps: usize,
+    ) -> Option<(Option<Id>, Side)> {
         let mut next = Ascent {
             at: next,
             under: None,
@@ -59,16 +80,16 @@ impl Runs {
         // If the way from the right neighbour meets the left one, it is among its right descendants, and of the path between
         // them the topmost element that is followed by a step to the right is the first in reading order.
         let (mut at, mut first) = (right, right);
-        loop {
+        for _ in 0..steps {
             let run = self.run(at);
             if let Some(left) = left.filter(|left| left.agent == at.agent) {
                 if left.seq >= run.seq && left.seq < at.seq {
                     let top = left.plus(1);
-                    return (Some(if top == at { first } else { top }), Side::Left);
+                    return Some((Some(if top == at { first } else { top }), Side::Left));
                 }
                 if run.seq < left.seq {
                     // A replica's elements hang on older ones of its own.
-                    return (Some(left), Side::Right);
+                    return Some((Some(left), Side::Right));
                 }
             }
             if next.at.is_some() {
@@ -82,7 +103,7 @@ impl Runs {
                     let here = passed.iter().find(|(here, _)| here.run == run)?;
                     next.meets(*here, left)
                 });
-                if let Some(met) = met {
+                if met.is_some() {
                     return met;
                 }
             }
@@ -90,16 +111,17 @@ impl Runs {
                 first = Id { seq: run.seq, ..at };
             }
             if run.parent() == left && run.side == Side::Right {
-                return (Some(first), Side::Left);
+                return Some((Some(first), Side::Left));
             }
             let Some(parent) = run.parent() else {
-                return (left, Side::Right);
+                return Some((left, Side::Right));
             };
             if run.side == Side::Right {
                 first = parent;
             }
             at = parent;
         }
+        None
     }
 
     /// Goes through one more run; gives which, if it went on.

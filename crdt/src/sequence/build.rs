@@ -256,11 +256,7 @@ impl<'a> Plan<'a> {
             while let Some(hung) = hung.next_if(is_here) {
                 let on = (hung.parent_seq - seq) as u32;
                 self.kids.push(Kid { run: hung.run, on });
-                let side = match slot {
-                    Slot::Left => Side::Left,
-                    Slot::Before | Slot::After => Side::Right,
-                };
-                run.bears.add(side, on == 0, on + 1 == len);
+                run.bears.add(slot != Slot::Left && on + 1 == len);
             }
         }
     }

@@ -29,7 +29,7 @@ fn below<T: Numbered>(items: &[T], number: u64, ends: (u64, u64)) -> usize {
 /// Items in ascending order of whatever the caller compares them by: one that inserts with one order and
 /// searches with another is wrong. Chunks lie in a vector, beside copies of their first items once there is
 /// more than one, so an insertion moves at most a chunk and, once in a chunk's worth of them, the vector.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Chunks<T> {
     parts: Vec<Vec<T>>,
     heads: Vec<T>,
@@ -81,6 +81,13 @@ impl<T: Copy + Numbered> Chunks<T> {
 
     /// The last item whose number is no greater than this one.
     pub(super) fn last_upto(&self, number: u64) -> Option<(At, &T)> {
+        let chunk = self.parts.len().checked_sub(1)?;
+        // What was typed last is asked for most.
+        let (last, before) = self.parts[chunk].split_last()?;
+        if last.number() <= number {
+            let slot = before.len();
+            return Some((At { chunk, slot }, last));
+        }
         let at = self.prev(self.seek(number + 1))?;
         Some((at, &self.parts[at.chunk][at.slot]))
     }
@@ -101,24 +108,15 @@ impl<T: Copy> Chunks<T> {
         self.parts.last()?.last()
     }
 
-    /// Changes an item without changing its place in the order.
-    #[inline]
-    pub(super) fn update(&mut self, at: At, change: impl FnOnce(&mut T)) {
-        let item = &mut self.parts[at.chunk][at.slot];
-        change(item);
-        if let Some(head) = self.heads.get_mut(at.chunk).filter(|_| at.slot == 0) {
-            *head = *item;
-        }
+    /// An item, to change what it is not searched by: the copy of a chunk's first stays as it is.
+    pub(super) fn item_mut(&mut self, at: At) -> &mut T {
+        &mut self.parts[at.chunk][at.slot]
     }
 
-    /// The last item, of which there is one.
+    /// The same of the last one.
     #[inline]
-    pub(super) fn last_at(&self) -> Option<At> {
-        let chunk = self.parts.len().checked_sub(1)?;
-        Some(At {
-            chunk,
-            slot: self.parts[chunk].len() - 1,
-        })
+    pub(super) fn last_mut(&mut self) -> Option<&mut T> {
+        self.parts.last_mut()?.last_mut()
     }
 
     /// The first item that is not `before` what is looked for; all before it are. O(log n).
@@ -246,6 +244,9 @@ impl<T: Copy> Chunks<T> {
 
     /// Adds an item after all others.
     pub(super) fn push(&mut self, item: T) {
+        if let Some(last) = self.parts.last_mut().filter(|last| last.len() < CHUNK) {
+            return last.push(item);
+        }
         let chunk = self.parts.len().saturating_sub(1);
         let slot = self.parts.last().map_or(0, Vec::len);
         self.insert(At { chunk, slot }, item);

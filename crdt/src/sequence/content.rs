@@ -154,37 +154,38 @@ impl Chars {
     }
 
     /// Inserts text of which it is known how much it is.
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn insert_text(&mut self, at: usize, text: &str, extent: Extent) {
         let byte = self.byte_of(at);
-        self.text.long().insert_str(byte, text);
+        match *text.as_bytes() {
+            [letter @ 0..0x80] => self.text.long().insert(byte, letter.into()),
+            _ => self.text.long().insert_str(byte, text),
+        }
         self.len += extent.chars as u32;
         self.utf16 += extent.utf16 as u32;
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn is_ascii(&self) -> bool {
         self.text.as_bytes().len() == self.len as usize
     }
 
     /// Where the element `at` starts, in bytes.
+    #[inline]
     fn byte_of(&self, at: usize) -> usize {
         if self.is_ascii() {
             return at;
         }
-        let Some(before) = at.checked_sub(1) else {
-            return 0;
-        };
-        // Going on by many is faster than looking at each.
-        let mut chars = self.as_str().chars();
-        chars.nth(before);
-        self.as_str().len() - chars.as_str().len()
+        bytes_in(self.as_str(), at)
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn bytes_of(&self, elements: Range<usize>) -> Range<usize> {
         if self.is_ascii() {
             return elements;
         }
-        self.byte_of(elements.start)..self.byte_of(elements.end)
+        let start = self.byte_of(elements.start);
+        start..start + self.raw_len_from(start, elements.len())
     }
 }
 
@@ -195,13 +196,27 @@ pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &st
 }
 
 /// How much a text is.
+#[inline]
 pub(crate) fn extent(text: &str) -> Extent {
     let (chars, utf16) = lengths(text);
     Extent { chars, utf16 }
 }
 
+#[inline(never)]
 fn utf16_len(text: &str) -> usize {
-    text.chars().map(char::len_utf16).sum()
+    lengths(text).1
+}
+
+/// How many bytes the first characters of a text take.
+#[inline(never)]
+fn bytes_in(text: &str, chars: usize) -> usize {
+    let Some(before) = chars.checked_sub(1) else {
+        return 0;
+    };
+    // Going on by many is faster than looking at each.
+    let mut rest = text.chars();
+    rest.nth(before);
+    text.len() - rest.as_str().len()
 }
 
 /// In characters and in UTF-16 units.
@@ -220,7 +235,14 @@ fn many_lengths(text: &str) -> (usize, usize) {
     }
     let chars = text.chars().count();
     // Characters of four bytes take two units.
-    let long = text.bytes().filter(|&byte| byte >= 0xf0).count();
+    // They are counted in bytes, of which many are added at once.
+    let count = |part: &[u8]| part.iter().map(|&byte| u8::from(byte >= 0xf0)).sum::<u8>();
+    let long: usize = text
+        .as_bytes()
+        .chunks(128)
+        .map(count)
+        .map(usize::from)
+        .sum();
     (chars, chars + long)
 }
 
@@ -258,6 +280,7 @@ impl Content for Chars {
     type View<'a> = &'a str;
     type Told = Self;
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn extent(&self) -> Extent {
         Extent {
             chars: self.len as usize,
@@ -265,6 +288,7 @@ impl Content for Chars {
         }
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn extent_of(&self, elements: Range<usize>) -> Extent {
         let chars = elements.len();
         let utf16 = if self.len == self.utf16 {
@@ -275,6 +299,7 @@ impl Content for Chars {
         Extent { chars, utf16 }
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn view(&self, elements: Range<usize>) -> &str {
         part(self.as_str(), self.bytes_of(elements))
     }
@@ -287,9 +312,7 @@ impl Content for Chars {
         if self.is_ascii() {
             return len;
         }
-        let rest = part(self.as_str(), at..);
-        let end = rest.char_indices().nth(len);
-        end.map_or(rest.len(), |(byte, _)| byte)
+        bytes_in(part(self.as_str(), at..), len)
     }
 
     #[inline]
@@ -309,10 +332,12 @@ impl Content for Chars {
         self.insert_text(at, new, extent(new));
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn insert_sized(&mut self, at: usize, new: &str, extent: Extent) {
         self.insert_text(at, new, extent);
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn remove(&mut self, elements: Range<usize>) {
         let gone = self.extent_of(elements.clone());
         let bytes = self.bytes_of(elements);

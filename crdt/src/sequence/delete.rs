@@ -1,10 +1,8 @@
 //! Elements deleted: their content goes at once, their dots stay.
 
-use std::ops::Range;
-
 use super::content::{Content, Extent, Unit};
 use super::index::Place;
-use super::span::{Life, Span};
+use super::span::Life;
 use super::stretch::{shown_from, Doomed, Stretch};
 use super::{Patch, Sequence};
 use crate::{Change, Dot, DotRun};
@@ -12,6 +10,7 @@ use crate::{Change, Dot, DotRun};
 impl<C: Content> Sequence<C> {
     /// Deletes the elements from `offset` on, which [`Self::resolve`] has bounded, by the change `by`.
     /// O(log n) for each leaf, and O(spans).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn delete_at(&mut self, offset: usize, len: usize, by: Dot, change: &mut Change) {
         let mut left = len as u64;
         // What is said to be removed next: neighbours as one run, wherever they lie.
@@ -38,6 +37,57 @@ impl<C: Content> Sequence<C> {
             left -= len;
         }
         change.removed(by, gone);
+    }
+
+    /// Where runs begin, if they are shown one after the other with nothing between them, as what was selected and deleted is
+    /// unless somebody wrote there meanwhile. O(log n) for each leaf, and O(spans).
+    pub(super) fn selection(&self, runs: &[DotRun]) -> Option<(Place, u64)> {
+        let first = self.locate_near(self.id(runs.first()?.start)?)?;
+        let (mut place, mut within) = first;
+        for run in runs {
+            let (mut id, mut left) = (self.id(run.start)?, run.len);
+            while left > 0 {
+                if within == self.index.span(place).len() {
+                    (place, within) = (self.index.shown_after(place)?, 0);
+                }
+                let rest = self.index.span(place).from(within);
+                if rest.start() != id || rest.life() != Life::Shown {
+                    return None;
+                }
+                let len = rest.len().min(left);
+                (id, left, within) = (id.plus(len), left - len, within + len);
+            }
+        }
+        Some(first)
+    }
+
+    /// Deletes so many shown elements from one on; gives where they were, and how much. O(log n) for each leaf, and O(spans).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(super) fn take_out(
+        &mut self,
+        (mut place, mut within): (Place, u64),
+        mut left: u64,
+    ) -> (Extent, Extent) {
+        self.idle = 0;
+        let before = self.index.seek_before(place);
+        let at = before + self.index.piece(place).extent_to(within as usize);
+        let mut gone = Extent::default();
+        loop {
+            let mut len = 0;
+            for part in shown_from(self.index.leaf(place.leaf), place.slot, within) {
+                len = left.min(len + part.len());
+                if len == left {
+                    break;
+                }
+            }
+            gone += self.bury(place, within, len);
+            left -= len;
+            if left == 0 {
+                return (at, gone);
+            }
+            let next = self.index.seek(Unit::Chars, at.chars);
+            (place, within) = (next.expect("so many are shown").0, 0);
+        }
     }
 
     /// Removes what is alive of these runs, which are in order and do not overlap. O(log n) for each stretch of the text
@@ -101,61 +151,7 @@ impl<C: Content> Sequence<C> {
     /// Deletes `len` shown elements from one on, up to the end of its leaf at most, or some of one span: their content
     /// goes, their dots stay. Gives how much less is shown.
     pub(super) fn bury(&mut self, place: Place, within: u64, len: u64) -> Extent {
-        let span = self.index.span(place);
-        // Mostly it is one span, of which no vector need be made; in a browser, where what is loaded counts more than what
-        // is computed, one way is enough.
-        if within + len > span.len() || cfg!(target_arch = "wasm32") {
-            let stretch = Stretch {
-                slot: place.slot,
-                within,
-                len,
-            };
-            let leaf = self.index.leaf(place.leaf);
-            let (slots, new) = self.runs.bury(leaf, stretch, &mut self.near);
-            return self.put_dead_spans(place, within..within + len, slots, &new);
-        }
-        let dead = Span::new(span.start().plus(within), len, Life::Dead);
-        let head = (within > 0).then(|| span.with_len(within));
-        let tail = (within + len < span.len()).then(|| span.from(within + len));
-        // What lies beside other dead elements of the run is joined to them.
-        let (mut first, mut count, mut whole) = (place.slot, 1, dead);
-        let spans = self.index.leaf(place.leaf);
-        let before = place.slot.checked_sub(1).filter(|_| head.is_none());
-        let before = before.map(|slot| (slot, spans[slot]));
-        let after = spans.get(place.slot + 1).filter(|_| tail.is_none());
-        let after = after.copied();
-        if let Some((slot, before)) = before {
-            if self.runs.continues(before, whole, &mut self.near) {
-                whole = before.with_len(before.len() + whole.len());
-                (first, count) = (slot, count + 1);
-            }
-        }
-        if let Some(after) = after {
-            if self.runs.continues(whole, after, &mut self.near) {
-                whole = whole.with_len(whole.len() + after.len());
-                count += 1;
-            }
-        }
-        let mut parts = [whole; 3];
-        let mut n = 0;
-        for part in head.into_iter().chain([whole]).chain(tail) {
-            parts[n] = part;
-            n += 1;
-        }
-        let slots = first..first + count;
-        self.put_dead_spans(place, within..within + len, slots, &parts[..n])
-    }
-
-    /// Takes the content of these elements, from a span on, and puts other spans in the place of those in `slots`.
-    fn put_dead_spans(
-        &mut self,
-        place: Place,
-        within: Range<u64>,
-        slots: Range<usize>,
-        new: &[Span],
-    ) -> Extent {
-        let within = within.start as usize..within.end as usize;
-        let (gone, put) = self.index.bury(place, within, slots, new);
+        let (gone, put) = self.index.bury(place, within, len, &mut self.runs);
         self.settle(put);
         gone
     }

@@ -18,13 +18,6 @@ pub(super) enum Neighbour {
     End,
 }
 
-/// Where in the tree an element is, seen from another one.
-pub(super) enum Branch {
-    /// Under this child of it, or it is that.
-    Under(Id),
-    Elsewhere,
-}
-
 /// A way through the tree to the neighbour of a new element, one step at a time.
 #[derive(Clone, Copy, Debug)]
 enum Walk {
@@ -49,30 +42,25 @@ impl Runs {
         left.seq + 1 < run.end() || run.bears.at_end()
     }
 
-    /// Whether it is known at once that nothing hangs on the left of an element; O(log runs).
-    pub(super) fn has_no_left(&self, id: Id) -> bool {
-        let run = self.run(id);
-        run.seq == id.seq && !run.bears.at_start()
-    }
-
-    /// Where an element is, seen from `top`; `None` where it takes more than the steps that are left to see.
-    pub(super) fn branch(&self, id: Id, top: Option<Id>, steps: &mut usize) -> Option<Branch> {
-        let mut at = id;
+    /// The first on the way up from an element, itself included, that hangs on this side of another or on nothing; and what it
+    /// hangs on. `None` where that takes more than the steps that are left.
+    pub(super) fn turn(
+        &self,
+        mut at: Id,
+        side: Side,
+        steps: &mut usize,
+    ) -> Option<(Id, Option<Id>)> {
         loop {
             *steps = steps.checked_sub(1)?;
             let run = self.run(at);
-            let in_run = top.filter(|top| top.agent == at.agent && run.seq <= top.seq);
-            if let Some(top) = in_run.filter(|top| top.seq < at.seq) {
-                return Some(Branch::Under(top.plus(1)));
+            if side == Side::Right && run.seq < at.seq {
+                let seq = at.seq - 1;
+                return Some((at, Some(Id { seq, ..at })));
             }
-            let parent = run.parent();
-            if parent == top {
-                return Some(Branch::Under(Id { seq: run.seq, ..at }));
+            match run.parent() {
+                Some(parent) if run.side != side => at = parent,
+                parent => return Some((Id { seq: run.seq, ..at }, parent)),
             }
-            let Some(parent) = parent else {
-                return Some(Branch::Elsewhere);
-            };
-            at = parent;
         }
     }
 

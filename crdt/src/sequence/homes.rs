@@ -19,7 +19,7 @@ impl Numbered for Home {
 }
 
 /// The leaves of one replica's elements.
-#[derive(Clone, PartialEq, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 struct Street {
     homes: Chunks<Home>,
     /// One past the greatest seq.
@@ -27,7 +27,7 @@ struct Street {
 }
 
 /// The leaf of each element, by replica and seq. Runs of elements in one leaf are one entry.
-#[derive(Clone, PartialEq, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Homes {
     streets: Vec<Street>,
 }

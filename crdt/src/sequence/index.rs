@@ -7,6 +7,7 @@
 //! elements, so leaves never become empty and need no rebalancing.
 
 mod builder;
+mod bury;
 #[cfg(any(test, debug_assertions))]
 mod invariants;
 mod near;
@@ -168,6 +169,7 @@ impl<C: Content> Index<C> {
         self.leaves[place.leaf as usize].spans[place.slot]
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn piece(&self, place: Place) -> Piece<'_, C> {
         let leaf = &self.leaves[place.leaf as usize];
         Piece {
@@ -329,13 +331,17 @@ impl<C: Content> Index<C> {
 
     /// Where a span would be inserted to come last; O(log n).
     pub(super) fn last(&self) -> Place {
-        let mut leaf = self.root;
-        for _ in 0..self.height {
-            let children = &self.nodes[leaf as usize].children;
-            leaf = children.last().expect("a node has children").id;
-        }
+        let leaf = self.last_under(self.root, self.height);
         let slot = self.leaf(leaf).len();
         Place { leaf, slot }
+    }
+
+    /// The last leaf under a node of this height.
+    fn last_under(&self, node: u32, height: u32) -> u32 {
+        (0..height).fold(node, |node, _| {
+            let children = &self.nodes[node as usize].children;
+            children.last().expect("a node has children").id
+        })
     }
 
     /// The span at a place or, where that is the end of a leaf, the next one.
@@ -357,6 +363,32 @@ impl<C: Content> Index<C> {
         Some((next, *span))
     }
 
+    /// The span before a place; O(log n).
+    pub(super) fn span_before(&self, place: Place) -> Option<Span> {
+        let leaf = &self.leaves[place.leaf as usize];
+        if let Some(slot) = place.slot.checked_sub(1) {
+            return Some(leaf.spans[slot]);
+        }
+        let (mut rank, mut parent, mut climbed) = (leaf.rank, leaf.parent, 0);
+        while rank == 0 {
+            let node = self.nodes.get(parent as usize)?;
+            (rank, parent, climbed) = (node.rank, node.parent, climbed + 1);
+        }
+        let before = self.nodes[parent as usize].children[rank as usize - 1];
+        self.leaf(self.last_under(before.id, climbed))
+            .last()
+            .copied()
+    }
+
+    /// The next span that is shown; O(log n), however many are not.
+    pub(super) fn shown_after(&self, place: Place) -> Option<Place> {
+        let spans = self.leaf(place.leaf);
+        match (place.slot + 1..spans.len()).find(|&slot| spans[slot].life().is_shown()) {
+            Some(slot) => Some(Place { slot, ..place }),
+            None => Some(self.find(Unit::Chars, self.before(place.next()).chars)?.0),
+        }
+    }
+
     /// How much the first elements of the span at a place show.
     pub(super) fn shown_in(&self, place: Place, within: u64) -> Extent {
         if within == 0 || !self.span(place).life().is_shown() {
@@ -370,6 +402,7 @@ impl<C: Content> Index<C> {
         self.before_leaf(place.leaf) + self.lead(place).shown
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn before_leaf(&self, leaf: u32) -> Extent {
         if self.near.leaf == leaf {
             return self.near.before;
@@ -406,6 +439,7 @@ impl<C: Content> Index<C> {
 
     /// Puts a span that is shown after so many elements of the one at a place; `put` puts in its content, which takes
     /// `extent`. O(log n).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn insert_in(
         &mut self,
         place: Place,
@@ -445,39 +479,6 @@ impl<C: Content> Index<C> {
             self.lengthen(place.leaf, extent);
         }
         self.split_if_full(place)
-    }
-
-    /// Takes the content of these elements of a span, and puts other spans in the place of it and its neighbours, those
-    /// in `slots`; gives how much less is shown, and the new leaf if one had to be made. O(log n).
-    pub(super) fn bury(
-        &mut self,
-        place: Place,
-        within: Range<usize>,
-        slots: Range<usize>,
-        new: &[Span],
-    ) -> (Extent, Put) {
-        let (leaf, at) = self.leaf_to_change(place);
-        let range = at + within.start..at + within.end;
-        let mut gone = Extent::default();
-        if leaf.spans[place.slot].life().is_shown() {
-            gone = leaf.content.extent_of(range.clone());
-        }
-        leaf.content.remove(range);
-        if gone.chars > 0 {
-            self.shorten(place.leaf, gone);
-        }
-        let first = Place {
-            slot: slots.start,
-            ..place
-        };
-        if new.len() == slots.len() {
-            // What is typed away joins what went before, each a span as before.
-            self.step_back(first);
-            let spans = &mut self.leaves[place.leaf as usize].spans[slots];
-            spans.iter_mut().zip(new).for_each(|(old, &new)| *old = new);
-            return (gone, (first, None));
-        }
-        (gone, self.replace(first, slots.len(), new))
     }
 
     /// Puts other spans in the place of some that have the same content; gives where the first is.
@@ -525,15 +526,17 @@ impl<C: Content> Index<C> {
         self.lengthen(place.leaf, new);
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn lengthen(&mut self, leaf: u32, by: Extent) {
         self.resize(leaf, |extent| *extent += by);
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn shorten(&mut self, leaf: u32, by: Extent) {
         self.resize(leaf, |extent| *extent -= by);
     }
 
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn resize(&mut self, id: u32, change: impl Fn(&mut Extent)) {
         if self.near.leaf != id {
             self.near.leaf = NONE;

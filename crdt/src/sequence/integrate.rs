@@ -3,7 +3,7 @@
 use super::content::{even, Content, Extent};
 use super::fugue::Neighbour;
 use super::index::{Place, Put};
-use super::link::RunLink;
+use super::link::{Run, RunLink};
 use super::run::{PieceItem, RunItem};
 use super::span::{Life, Span};
 use super::{told, Patch, Sequence, SPAN_MAX};
@@ -68,7 +68,8 @@ impl<C: Content> Sequence<C> {
                 Neighbour::End => (self.index.last(), 0),
             }
         });
-        self.runs.insert(run);
+        let new = Run::new(seq, run.dots.len, parent, run.side, run.minute);
+        self.runs.insert(start.agent, new);
         place
     }
 
@@ -132,7 +133,7 @@ impl<C: Content> Sequence<C> {
         let place = self.put(place, Span::new(start, SPAN_MAX, life), Some(first));
         let (place, new) = self.index.insert_rest(place, start, life, &content);
         for leaf in new {
-            self.settle((place, Some(leaf)));
+            self.settle_leaf(leaf);
         }
         place
     }
@@ -157,10 +158,7 @@ impl<C: Content> Sequence<C> {
     pub(super) fn put(&mut self, place: Place, span: Span, content: Option<C>) -> Place {
         if let Some(slot) = place.slot.checked_sub(1) {
             let before = Place { slot, ..place };
-            if self
-                .runs
-                .continues(self.index.span(before), span, &mut self.near)
-            {
+            if self.runs.continues(self.index.span(before), span) {
                 self.assign(span.start(), span.len(), place.leaf);
                 let put = if let Some(content) = content {
                     self.index.append(before, content)
@@ -178,13 +176,20 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Notes what moved to a new leaf; gives where the span is that was put.
+    #[inline]
     pub(super) fn settle(&mut self, (place, new): Put) -> Place {
-        if let (Some(new), Some(homes)) = (new, self.homes.get_mut()) {
+        if let Some(new) = new {
+            self.settle_leaf(new);
+        }
+        place
+    }
+
+    fn settle_leaf(&mut self, new: u32) {
+        if let Some(homes) = self.homes.get_mut() {
             for &span in self.index.leaf(new) {
                 homes.assign(span.start(), span.len(), new);
             }
         }
-        place
     }
 
     /// Cuts a span in two; gives the place of the second part.

@@ -67,34 +67,26 @@ impl Numbered for Run {
     }
 }
 
-/// What other runs hang on a run, or once did.
+/// What other runs hang on a run, or once did. Those on the left are noted only while a sequence is built at once: later
+/// nobody asks, and so most of what is typed need not look up the run that it hangs on.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Bears(u8);
 
 impl Bears {
     const SOME: u8 = 1;
-    const AT_START: u8 = 2;
-    const AT_END: u8 = 4;
+    const AT_END: u8 = 2;
 
-    /// Notes one that hangs on this side of an element, of which is said whether it is the first and the last of its run.
+    /// Notes one, and whether it hangs on the right of the last element.
     #[inline]
-    pub(super) fn add(&mut self, side: Side, is_first: bool, is_last: bool) {
+    pub(super) fn add(&mut self, is_at_end: bool) {
         self.0 |= Self::SOME;
-        if side == Side::Left && is_first {
-            self.0 |= Self::AT_START;
-        }
-        self.set_at_end(self.at_end() || side == Side::Right && is_last);
+        self.set_at_end(self.at_end() || is_at_end);
     }
 
-    /// Whether none ever did.
+    /// Whether none was ever noted.
     #[inline]
     pub(super) fn is_nothing(self) -> bool {
         self.0 == 0
-    }
-
-    /// Whether one may hang on the left of the first element.
-    pub(super) fn at_start(self) -> bool {
-        self.0 & Self::AT_START != 0
     }
 
     /// Whether one hangs on the right of the last element.

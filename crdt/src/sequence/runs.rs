@@ -12,7 +12,7 @@ use crate::sequence::run::Side;
 use crate::{Dot, DotRun, Minute, ReplicaId};
 
 /// All runs, by replica and by what they hang on.
-#[derive(Clone, PartialEq, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Runs {
     pub(super) agents: Agents,
     /// By number of replica, in order of seq.
@@ -20,6 +20,8 @@ pub(super) struct Runs {
     /// In order of hook, then of child. Made when it is first asked for, and let go when nobody asks: of most of what is typed
     /// the place is known without.
     children: OnceLock<Chunks<Listed>>,
+    /// Where a run was sought last: a guess, as an edit asks for the same one several times.
+    near: At,
 }
 
 impl Runs {
@@ -76,28 +78,22 @@ impl Runs {
         Some(self.find(self.agents.id(dot)?)?.1.minute)
     }
 
-    /// Whether a run starts with this element; `near` is where the last one was found.
-    pub(super) fn is_start(&self, id: Id, near: &mut At) -> bool {
-        let last = self.runs(id.agent).and_then(|runs| runs.get(*near));
-        let has_it = |run: &&Run| run.seq <= id.seq && id.seq < run.end();
-        let found = last.filter(has_it).or_else(|| {
-            let (at, run) = self.find(id)?;
-            *near = at;
-            Some(run)
-        });
-        found.is_some_and(|run| run.seq == id.seq)
+    /// As [`Self::find`], and remembers where that was.
+    #[inline]
+    pub(super) fn seek(&mut self, id: Id) -> Option<Run> {
+        let (at, &run) = self.find(id)?;
+        self.near = at;
+        Some(run)
     }
 
     /// The run that has this element; O(log runs).
     pub(super) fn find(&self, id: Id) -> Option<(At, &Run)> {
         let runs = self.runs(id.agent)?;
-        // What was typed last is asked for most.
-        let last = runs.last().filter(|run| run.seq <= id.seq);
-        let found = match last {
-            Some(last) => (runs.last_at()?, last),
-            None => runs.last_upto(id.seq)?,
-        };
-        Some(found).filter(|(_, run)| id.seq < run.end())
+        let has_it = |run: &&Run| id.seq.wrapping_sub(run.seq) < run.len;
+        if let Some(run) = runs.get(self.near).filter(has_it) {
+            return Some((self.near, run));
+        }
+        runs.last_upto(id.seq).filter(|(_, run)| has_it(run))
     }
 
     pub(super) fn run(&self, id: Id) -> &Run {
@@ -138,13 +134,12 @@ impl Runs {
     #[inline]
     pub(super) fn lengthen_last(&mut self, agent: Agent, by: u64) {
         let runs = &mut self.of[usize::from(agent)];
-        let at = runs.last_at().expect("the replica has a run");
-        runs.update(at, |run| run.len += by);
+        runs.last_mut().expect("the replica has a run").len += by;
     }
 
-    /// Adds a run, or makes the one longer that it goes on from.
-    pub(super) fn insert(&mut self, run: &RunLink) {
-        let agent = self.agents.add(run.dots.start.replica);
+    /// Adds a run of a replica that has a number, or makes the one longer that it goes on from.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub(super) fn insert(&mut self, agent: Agent, new: Run) {
         if self.of.len() <= usize::from(agent) {
             // Most sequences are of one.
             if self.of.is_empty() {
@@ -152,32 +147,24 @@ impl Runs {
             }
             self.of.resize_with(usize::from(agent) + 1, Chunks::default);
         }
-        let start = Id {
-            agent,
-            seq: run.dots.start.seq,
-        };
-        let known = |dot| self.agents.id(dot).expect("the parent is in the sequence");
-        let parent = run.parent.map(known);
-        if let Some(parent) = parent {
-            let (at, before) = self.find(parent).expect("the parent is there");
-            let is_at_end = run.side == Side::Right && before.end() == parent.seq + 1;
-            let goes_on = is_at_end && parent.plus(1) == start && before.minute == run.minute;
-            let runs = &mut self.of[usize::from(parent.agent)];
-            if goes_on {
-                runs.update(at, |before| {
-                    before.len += run.dots.len;
-                    before.bears.set_at_end(false);
-                });
+        if let Some(parent) = new.parent().filter(|_| new.side == Side::Right) {
+            let (at, _) = self.find(parent).expect("the parent is there");
+            let before = self.of[usize::from(parent.agent)].item_mut(at);
+            let is_at_end = before.end() == parent.seq + 1;
+            let is_next = parent.agent == agent && parent.seq + 1 == new.seq;
+            if is_at_end && is_next && before.minute == new.minute {
+                before.len += new.len;
+                before.bears.set_at_end(false);
                 return;
             }
-            runs.update(at, |before| {
-                let is_first = before.seq == parent.seq;
-                before.bears.add(run.side, is_first, is_at_end);
-            });
+            before.bears.add(is_at_end);
         }
-        let new = Run::new(start.seq, run.dots.len, parent, run.side, run.minute);
         let runs = &mut self.of[usize::from(agent)];
-        runs.insert(runs.seek(start.seq), new);
+        if runs.last().is_none_or(|last| last.seq < new.seq) {
+            runs.push(new);
+        } else {
+            runs.insert(runs.seek(new.seq), new);
+        }
         if let Some(children) = self.children.get() {
             let listed = self.listing(agent, &new);
             let at = self.listed_at(children, &listed);
@@ -192,6 +179,7 @@ impl Runs {
             agents,
             of,
             children: children.into(),
+            near: At::default(),
         }
     }
 
@@ -217,7 +205,7 @@ impl Runs {
                 return;
             };
             if whole.seq < seq {
-                runs.update(at, |run| run.len = seq - run.seq);
+                runs.item_mut(at).len = seq - whole.seq;
                 self.look_at_end(Id {
                     agent,
                     seq: seq - 1,
@@ -244,7 +232,8 @@ impl Runs {
             .filter(|(_, run)| run.end() == id.seq + 1 && !run.bears.is_nothing());
         let Some((at, _)) = found else { return };
         let is_there = self.has_child(id);
-        self.of[usize::from(id.agent)].update(at, |run| run.bears.set_at_end(is_there));
+        let run = self.of[usize::from(id.agent)].item_mut(at);
+        run.bears.set_at_end(is_there);
     }
 
     /// Whether another run hangs on the right of an element.
@@ -264,7 +253,12 @@ impl Runs {
     ) -> impl Iterator<Item = RunLink> + '_ {
         let runs = self.agents.find(replica).and_then(|agent| self.runs(agent));
         let runs = runs.into_iter().flat_map(move |runs| {
-            let at = runs.first_not(|run| run.end() <= first);
+            let before = runs.last_upto(first);
+            let at =
+                before.map_or_else(
+                    At::default,
+                    |(at, run)| if run.end() > first { at } else { at.next() },
+                );
             runs.iter_from(at).take_while(move |run| run.seq <= last)
         });
         plain(runs.map(move |run| {
@@ -342,10 +336,9 @@ impl Runs {
             assert_eq!(run.parent(), parent);
             assert_eq!(self.slot_of(run.side, parent, child), listed.slot);
             let bears = |parent| self.run(parent).bears;
-            assert!(parent.is_none_or(|parent| !bears(parent).is_nothing()));
-            assert!(parent.is_none_or(|parent| listed.slot != Slot::Left
-                || bears(parent).at_start()
-                || self.run(parent).seq != parent.seq));
+            assert!(
+                run.side == Side::Left || parent.is_none_or(|parent| !bears(parent).is_nothing())
+            );
             let before = parent.filter(|p| listed.slot != Slot::Left && p.plus(1) == child);
             assert!(
                 before.is_none_or(|before| self.continuation(before).is_some()

@@ -70,6 +70,10 @@ impl Span {
         self.tail >> 16
     }
 
+    pub(super) fn last(self) -> Id {
+        self.start().plus(self.len() - 1)
+    }
+
     /// One past the last element.
     pub(super) fn end(self) -> Id {
         self.start().plus(self.len())
@@ -92,7 +96,7 @@ impl Span {
 
     /// How many elements of content it has.
     pub(super) fn content_len(self) -> usize {
-        if self.life().has_content() {
+        if self.head & 3 < Life::Dead as u64 {
             self.len() as usize
         } else {
             0
@@ -114,12 +118,25 @@ impl Span {
 
     /// With more elements at its end, or fewer.
     pub(super) fn with_len(self, len: u64) -> Self {
-        Self::new(self.start(), len, self.life())
+        debug_assert!(len > 0 && len <= Self::LEN_MAX);
+        let tail = len << 16 | u64::from(self.agent());
+        Self { tail, ..self }
+    }
+
+    /// With so many more elements at its end.
+    pub(super) fn longer(self, by: u64) -> Self {
+        debug_assert!(self.len() + by <= Self::LEN_MAX);
+        let tail = self.tail + (by << 16);
+        Self { tail, ..self }
     }
 
     /// Its elements from the one numbered `at` on.
     pub(super) fn from(self, at: u64) -> Self {
-        Self::new(self.start().plus(at), self.len() - at, self.life())
+        debug_assert!(at < self.len());
+        Self {
+            head: self.head + (at << 2),
+            tail: self.tail - (at << 16),
+        }
     }
 }
 

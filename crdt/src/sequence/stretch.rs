@@ -1,8 +1,5 @@
-//! Stretches of a leaf that go together, and what is left of their spans.
+//! Stretches of a leaf that go together.
 
-use std::ops::Range;
-
-use super::chunks::At;
 use super::runs::Runs;
 use super::span::{Life, Span};
 use super::SPAN_MAX;
@@ -70,8 +67,7 @@ impl<'a> Doomed<'a> {
                 Life::Shown if within == 0 => {}
                 _ => break,
             }
-            let last = span.from(span.len() - 1).start();
-            let Some(at) = self.find(last, agents) else {
+            let Some(at) = self.find(span.last(), agents) else {
                 break;
             };
             slot = before;
@@ -94,9 +90,9 @@ impl<'a> Doomed<'a> {
 }
 
 impl Runs {
-    /// Whether one span could be the rest of the other, and both together are not too long; `near` is where a run was
-    /// found last.
-    pub(super) fn continues(&self, before: Span, span: Span, near: &mut At) -> bool {
+    /// Whether one span could be the rest of the other, and both together are not too long.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub(super) fn continues(&mut self, before: Span, span: Span) -> bool {
         let max = if span.life() == Life::Dead {
             Span::LEN_MAX
         } else {
@@ -105,50 +101,8 @@ impl Runs {
         before.end() == span.start()
             && before.life() == span.life()
             && before.len() + span.len() <= max
-            && !self.is_start(span.start(), near)
-    }
-
-    /// The spans of a leaf in whose place others come when a stretch is deleted, and those others: what lies beside
-    /// other deleted elements of its run is joined to them.
-    pub(super) fn bury(
-        &self,
-        leaf: &[Span],
-        stretch: Stretch,
-        near: &mut At,
-    ) -> (Range<usize>, Vec<Span>) {
-        let Stretch { slot, within, len } = stretch;
-        let mut slots = slot..slot;
-        let mut new = Vec::with_capacity(8);
-        if within > 0 {
-            new.push(leaf[slot].with_len(within));
-        } else if slot > 0 && leaf[slot - 1].life() == Life::Dead {
-            slots.start -= 1;
-            new.push(leaf[slot - 1]);
-        }
-        let (mut skip, mut left, mut tail) = (within, len, None);
-        while let Some(&span) = leaf.get(slots.end).filter(|_| tail.is_none()) {
-            let span = span.from(skip);
-            let mut dead = span;
-            if span.life() != Life::Dead {
-                let count = span.len().min(left);
-                if count == 0 {
-                    break;
-                }
-                dead = Span::new(span.start(), count, Life::Dead);
-                tail = (count < span.len()).then(|| span.from(count));
-                left -= count;
-            }
-            match new.last_mut() {
-                Some(last) if self.continues(*last, dead, near) => {
-                    *last = last.with_len(last.len() + dead.len());
-                }
-                // The next one that was dead before stays as it is.
-                _ if left == 0 && span.life() == Life::Dead => break,
-                _ => new.push(dead),
-            }
-            (slots.end, skip) = (slots.end + 1, 0);
-        }
-        new.extend(tail);
-        (slots, new)
+            && self
+                .seek(span.start())
+                .is_none_or(|run| run.seq != span.seq())
     }
 }

@@ -1,4 +1,4 @@
-//! The short way for a keystroke: one run that goes and one that comes, with nothing to look up but
+//! The short way for a keystroke: a selection that goes and a run that comes, with nothing to look up but
 //! where they are.
 
 use super::content::{Content, Extent};
@@ -8,7 +8,7 @@ use super::link::RunLink;
 use super::run::Side;
 use super::span::Life;
 use super::{Sequence, SPAN_MAX};
-use crate::DotRun;
+use crate::{Dot, DotRun};
 
 /// A run that is new, all alive and shown.
 #[derive(Clone, Copy, Debug)]
@@ -42,20 +42,32 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Where a run is, if all of it is shown and lies in one span; O(log n).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn whole(&self, run: DotRun) -> Option<(Place, u64)> {
         let id = self.id(run.start)?;
-        // What was typed last is asked for most, or what is beside what was deleted last.
-        let found = |place| Some((place, self.index.span(place).find(id)?));
-        let typed = self.index.pens().find_map(found);
-        let near = || self.index.near().find_map(found);
-        let (place, within) = typed.or_else(near).or_else(|| self.locate(id))?;
+        let (place, within) = self.locate_near(id)?;
         let span = self.index.span(place);
         let is_whole = span.life() == Life::Shown && within + run.len <= span.len();
         is_whole.then_some((place, within))
     }
 
     /// The elements of these dots, if they are one run in one span, and all that is new of it; O(log n).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
+        let Some((content, minute)) = self.index.written_on(dots) else {
+            return self.typed_anywhere(dots);
+        };
+        let link = RunLink {
+            dots,
+            parent: Some(Dot::new(dots.start.replica, dots.start.seq - 1)),
+            side: Side::Right,
+            minute,
+        };
+        Some((link, content))
+    }
+
+    #[inline(never)]
+    fn typed_anywhere(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
         // What is more lies in several spans.
         let is_short = dots.len <= SPAN_MAX;
         let (place, within) = is_short.then(|| self.whole(dots))??;
@@ -64,32 +76,52 @@ impl<C: Content> Sequence<C> {
         Some((run, self.index.piece(place).view(range)))
     }
 
-    /// Removes a run and adds another one: what [`DotStore`](crate::DotStore)'s `remove` and `join` would do. `None`, with
-    /// nothing done, if the one is not shown in one span, or the other hangs on nothing known. O(log n).
+    /// Removes runs and adds another one: what [`DotStore`](crate::DotStore)'s `remove` and `join` would do. `None`, with
+    /// nothing done, if those are no [selection](Self::selection), or this hangs on nothing known. O(log n) for a few.
+    #[inline(always)]
     pub(crate) fn strike(
         &mut self,
-        removed: Option<DotRun>,
+        removed: &[DotRun],
+        new: Option<&Typed<'_, C>>,
+    ) -> Option<Struck> {
+        if let ([], Some(typed)) = (removed, new) {
+            if let came @ Some(_) = self.put_at_pen(typed) {
+                return Some(Struck { gone: None, came });
+            }
+        }
+        self.strike_anywhere(removed, new)
+    }
+
+    /// Puts a run at a pen, if it goes on there; gives where that is. O(height).
+    #[inline(always)]
+    fn put_at_pen(&mut self, typed: &Typed<'_, C>) -> Option<Extent> {
+        let link = Some(&typed.link).filter(|link| goes_on(link))?;
+        let at = self.index.pen_before(link.dots.start, link.minute)?;
+        let put = |all: &mut C, at| all.insert_sized(at, typed.content, typed.extent);
+        self.go_on(typed.extent, put).map(|()| at)
+    }
+
+    #[inline(never)]
+    fn strike_anywhere(
+        &mut self,
+        removed: &[DotRun],
         new: Option<&Typed<'_, C>>,
     ) -> Option<Struck> {
         let gone = match removed {
-            Some(run) => Some((self.whole(run)?, run.len)),
-            None => None,
+            [] => None,
+            runs => Some((self.selection(runs)?, runs.iter().map(|run| run.len).sum())),
         };
-        let parent = new.as_ref().and_then(|typed| typed.link.parent);
-        if parent.is_some_and(|parent| !self.knows(parent)) {
-            return None;
+        if let Some(parent) = new.and_then(|typed| typed.link.parent) {
+            // Each is mostly beside the other, and is asked for again.
+            if let Some(((place, _), _)) = gone {
+                self.index.seek_before(place);
+            }
+            let (place, _) = self.locate_near(self.id(parent)?)?;
+            self.index.seek_before(place);
         }
         let gone = gone.map(|(place, len)| self.take_out(place, len));
         let came = new.map(|typed| self.put_new(typed));
         Some(Struck { gone, came })
-    }
-
-    /// Deletes elements that [`Self::whole`] found; gives where they were, and how much.
-    pub(super) fn take_out(&mut self, (place, within): (Place, u64), len: u64) -> (Extent, Extent) {
-        self.idle = 0;
-        let before = self.index.seek_before(place);
-        let at = before + self.index.piece(place).extent_to(within as usize);
-        (at, self.bury(place, within, len))
     }
 
     /// Puts a run that is new and alive where it belongs; gives where that is.
@@ -100,30 +132,22 @@ impl<C: Content> Sequence<C> {
             extent,
         } = typed;
         let start = link.dots.start;
-        let next = Some(start).filter(|_| goes_on(&link));
-        let next = next.and_then(|start| self.id(start));
-        if let Some(pen) = next.and_then(|next| self.index.pen_before(next)) {
-            let put = |all: &mut C, at| all.insert_sized(at, content, extent);
-            if let Some(at) = self.go_on(pen, start, link.minute, extent, put) {
-                return at;
-            }
-        }
         let new = New::Seen(content, extent);
         if let Some(place) = self.typed_after(&link) {
-            let (at, span) = (self.index.seek_before(place.next()), self.index.span(place));
-            self.type_on(place, span, start, new);
+            let at = self.index.seek_before(place) + self.index.piece(place).extent();
+            self.type_on(place, start, link.minute, new);
             return at;
         }
         let (place, within) = self.hang(&link);
         let at = self.index.seek_before(place) + self.index.shown_in(place, within);
-        self.put_run((place, within), start, new);
+        self.put_run((place, within), start, link.minute, new);
         at
     }
 
     /// The span after which the run goes on that its replica typed last.
     fn typed_after(&self, run: &RunLink) -> Option<Place> {
         let parent = run.parent.filter(|_| goes_on(run))?;
-        let (place, within) = self.locate(self.id(parent)?)?;
+        let (place, within) = self.locate_near(self.id(parent)?)?;
         let span = self.index.span(place);
         let is_last = within + 1 == span.len();
         (is_last && self.types_on(span, run.dots.start, run.minute)).then_some(place)

@@ -9,7 +9,9 @@ use crate::{Dot, DotRun, ReplicaId};
 /// each replica's own, as far as that waits for no other. Where there is one, nothing hangs on itself.
 #[derive(Default)]
 pub(crate) struct Ties {
-    /// All elements so far, neighbours as one run.
+    /// The last elements, as far as they are neighbours.
+    open: Option<DotRun>,
+    /// All before these, neighbours as one run.
     known: Vec<DotRun>,
     /// The same as a bit for each seq, as long as that does not take much more than the runs.
     bits: Vec<u64>,
@@ -61,35 +63,47 @@ impl Ties {
     }
 
     /// Adds the next run; whether what it hangs on may be there. In its replica that is an older element.
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn add(&mut self, run: &RunLink) -> bool {
         let DotRun { start, len } = run.dots;
-        let last = self.replicas.last().copied();
-        let last = last.filter(|last| last.replica == start.replica);
-        let begin = last.unwrap_or_else(|| self.begin(start.replica));
         self.count += 1;
-        if let Some(parent) = run.parent {
-            if parent.replica != start.replica {
-                self.across.push((start, parent));
-            } else if parent.seq >= start.seq || !self.knows(begin, self.known.len(), parent.seq) {
-                return false;
+        let first = match &mut self.open {
+            Some(open) if open.start.plus(open.len) == start => {
+                open.len += len;
+                open.start.seq
             }
+            _ => {
+                if self.close() != Some(start.replica) {
+                    self.begin(start.replica);
+                }
+                self.open = Some(run.dots);
+                start.seq
+            }
+        };
+        match (run.parent, self.replicas.last()) {
+            (Some(parent), _) if parent.replica != start.replica => {
+                self.across.push((start, parent));
+                true
+            }
+            (Some(Dot { seq, .. }), Some(&begin)) => {
+                let is_known = self.knows(begin, self.known.len(), seq);
+                seq < start.seq && (is_known || first <= seq)
+            }
+            _ => true,
         }
-        self.mark(begin.word, start.seq, run.dots.end());
-        // Nobody can guess whether it goes on where the last one ends: one is written in any case.
-        let last = self.known.last().copied().unwrap_or(run.dots);
-        let goes_on = last.start.replica == start.replica && last.end() == start.seq;
-        let first = if goes_on { last.start } else { start };
-        self.known.truncate(self.known.len() - usize::from(goes_on));
-        self.known.push(DotRun {
-            start: first,
-            len: start.seq - first.seq + len,
-        });
-        true
+    }
+
+    /// Puts the last elements with the others; gives whose they are.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn close(&mut self) -> Option<ReplicaId> {
+        let run = self.open?;
+        self.mark(self.replicas.last()?.word, run.start.seq, run.end());
+        self.known.push(run);
+        Some(run.start.replica)
     }
 
     #[cold]
-    fn begin(&mut self, replica: ReplicaId) -> Begin {
+    fn begin(&mut self, replica: ReplicaId) {
         if let Some((last, before)) = self.known.last().zip(self.replicas.last()) {
             let end = before.word.saturating_add(words(last.end()));
             self.bits.truncate(end);
@@ -100,10 +114,10 @@ impl Ties {
             word: self.bits.len(),
         };
         self.replicas.push(begin);
-        begin
     }
 
     /// Sets the bits of some elements, or gives up on bits.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn mark(&mut self, begin: usize, start: u64, end: u64) {
         let words = begin.saturating_add(words(end));
         if self.is_sparse || words > WORDS_FREE + WORDS * self.count {
@@ -126,6 +140,7 @@ impl Ties {
     }
 
     /// Whether an element is in one of the runs of a replica, which end at number `end`.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn knows(&self, begin: Begin, end: usize, seq: u64) -> bool {
         if !self.is_sparse {
             let word = usize::try_from(seq / 64).ok();
@@ -140,6 +155,7 @@ impl Ties {
     /// All elements, neighbours as one run, if everything hangs on something; and whether it is known that
     /// nothing hangs on itself.
     pub(crate) fn finish(mut self) -> Option<(Vec<DotRun>, bool)> {
+        self.close();
         let mut ties = Vec::with_capacity(self.across.len());
         let replicas = &self.replicas;
         for &(start, on) in &self.across {

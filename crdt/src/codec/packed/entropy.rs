@@ -197,7 +197,20 @@ fn decode(
         lane.bytes = input.bytes()?;
     }
     let mut outs = part.chunks_mut(lane_len(part.len()));
-    let outs: [_; LANES] = std::array::from_fn(|_| outs.next().unwrap_or_default());
+    let mut outs: [_; LANES] = std::array::from_fn(|_| outs.next().unwrap_or_default());
+    // Where it is known to be so many, there is no loop.
+    if !cfg!(target_arch = "wasm32") {
+        let rounds = outs[LANES - 1].len() / AT_ONCE;
+        let mut whole = outs
+            .each_mut()
+            .map(|out| &mut out.as_chunks_mut::<AT_ONCE>().0[..rounds]);
+        for round in 0..rounds {
+            for (lane, out) in lanes.iter_mut().zip(&mut whole) {
+                lane.read(codes, &mut out[round]);
+            }
+        }
+        outs = outs.map(|out| &mut out[rounds * AT_ONCE..]);
+    }
     let mut outs = outs.map(|out| out.chunks_mut(AT_ONCE));
     while outs[0].len() > 0 {
         for (lane, out) in lanes.iter_mut().zip(&mut outs) {
@@ -240,6 +253,7 @@ struct Lane<'a> {
 impl Lane<'_> {
     /// Reads as many bytes as there is room for, [`AT_ONCE`] at most.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn read(&mut self, codes: &Codes, out: &mut [u8]) {
         let next = self.bytes.get(self.at / 8..).unwrap_or_default();
         let word = next.first_chunk().copied();

@@ -1,85 +1,130 @@
-//! A keystroke in a text, read and written without a delta in between.
+//! A keystroke in a text, read and written without a delta in between, and without saying what is wrong with anything else.
 
-use super::read::{read_head, read_typed, Head};
-use super::{is_one, place, BESIDE, CHARACTER, EPOCH, MINUTES, NOTHING, REMOVED, STEP};
-use super::{TEXT, THING};
+use super::{flags_of, is_step, SEQUENCE, STEP, TEXT, THING};
+use super::{place, BESIDE, CHARACTER, EPOCH, FIRST, MINUTES, NOTHING, OTHERS, PLACE, REMOVED};
 use crate::codec::packed::PLAIN_MAX;
-use crate::codec::runs::{LEFT, RIGHT};
-use crate::codec::varint::Reader;
-use crate::limits;
-use crate::sequence::content::Chars;
+use crate::codec::removals::DOT_RUN_BYTES;
+use crate::codec::runs::{self, LEFT, NEXT, TOP};
+use crate::sequence::content::{self, Chars};
+use crate::sequence::link::RunLink;
 use crate::sequence::stroke::Typed;
-use crate::{Dot, DotRun, Minute, VersionVector};
+use crate::{limits, Dot, DotRun, Minute, ReplicaId, VersionVector};
 
-/// What is new in a text, and the name of that if it hangs on nothing there.
-pub(crate) type New<'a> = (Option<&'a [u8]>, Typed<'a, Chars>);
+/// Bytes of a keystroke besides its text, at most: a flag, a replica, a minute and six numbers.
+const HEAD_MAX: usize = 64;
 
-/// A step that writes to a text beside something or at the top of the document, or only removes a run.
-pub(crate) struct Keystroke<'a> {
+/// A step that writes to a text beside something, or only removes.
+pub(crate) struct Keystroke<'a, 'r> {
     /// Its last change.
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
-    pub(crate) removed: Option<DotRun>,
-    pub(crate) new: Option<New<'a>>,
+    pub(crate) removed: &'r [DotRun],
+    pub(crate) new: Option<Typed<'a, Chars>>,
 }
 
-impl<'a> Keystroke<'a> {
+/// Room for the runs that a keystroke removes: one takes no memory.
+#[derive(Default)]
+pub(crate) struct Removed {
+    one: Option<DotRun>,
+    several: Vec<DotRun>,
+}
+
+impl<'a, 'r> Keystroke<'a, 'r> {
     /// Reads a delta of the very next changes of a replica that a copy at `version` knows, if it is a
     /// keystroke: then [`Delta::decode`](crate::Delta::decode) reads it too, and reads the same.
-    #[allow(
-        clippy::inline_always,
-        reason = "what it gives is large, and would be moved"
-    )]
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(crate) fn read(bytes: &'a [u8], version: &VersionVector) -> Option<Self> {
-        let flags = *bytes.first()?;
-        if flags & STEP == 0 || (flags & TEXT == 0 && flags & THING != NOTHING) {
+    pub(crate) fn read(
+        bytes: &'a [u8],
+        version: &VersionVector,
+        room: &'r mut Removed,
+    ) -> Option<Self> {
+        let mut input = Input(bytes);
+        let [first] = input.raw()?;
+        let (flags, is_several) = flags_of(Some(first).filter(|&first| is_step(first))?);
+        let is_deletion = flags & (REMOVED | THING) == REMOVED | NOTHING;
+        if flags & FIRST != 0 || flags & TEXT == 0 && !is_deletion {
             return None;
         }
-        let mut input = Reader::new(bytes);
-        input.byte().ok()?;
-        let head = read_head(&mut input, flags).ok()?;
-        let Head { who, minute, .. } = &head;
-        if who.seen == 0 || version.get(who.own) != who.seen {
+        let seen = input.seen()?;
+        if seen.seq == 0 || version.get(seen.replica) != seen.seq {
             return None;
         }
-        // Who is listed must be used: where something was seen of all, all are.
-        let mut others = who.others.iter();
-        if !others.all(|&(other, seen)| seen > 0 && version.get(other) >= seen) {
-            return None;
+        let mut names = Names {
+            seen,
+            others: &[],
+            unused: 0,
+        };
+        if flags & OTHERS != 0 {
+            (names, input) = Names::read(seen, input, version)?;
         }
-        let mut last = Dot::new(who.own, who.seen + u64::from(head.removed.is_some()));
-        let mut new = None;
-        if flags & THING != NOTHING {
-            let code = input.varint().ok()?;
-            // Else the way to it is one name.
-            let name = match code {
-                BESIDE => None,
-                _ if code % 4 != 0 => return None,
-                _ => Some(input.raw(usize::try_from(code / 4).ok()?).ok()?),
+        let [a, b, c] = input.raw()?;
+        let minute = Minute::new(EPOCH + u32::from_le_bytes([a, b, c, 0]));
+        let (mut last, mut removed, mut new) = (seen, &[][..], None);
+        if flags & REMOVED != 0 {
+            let (replica, code) = (names.replica(&mut input)?, input.varint()?);
+            let start = names.dot(replica, code >> 1)?;
+            let len = if code & 1 == 0 {
+                1
+            } else {
+                input.varint()? + 2
             };
-            let typed = read_typed(&mut input, &head, flags).ok()?;
-            if name.is_some() == typed.link.parent.is_some() {
+            if !version.contains(start.plus(len - 1)) {
                 return None;
             }
-            last.seq += typed.link.dots.len;
-            new = Some((name, typed));
+            removed = std::slice::from_ref(room.one.insert(DotRun { start, len }));
+            if is_several {
+                (room.several, names, input) = names.read_several(removed[0], input, version)?;
+                removed = &room.several;
+            }
+            last.seq += 1;
         }
-        input.finish().ok()?;
-        // What does nothing is no step.
-        if last.seq == who.seen || last.seq > limits::SEQ_MAX {
-            return None;
+        if !is_deletion {
+            let place = flags & PLACE;
+            if input.raw()? != [BESIDE as u8] || place == TOP {
+                return None;
+            }
+            let parent = if place == NEXT {
+                Some(seen)
+            } else {
+                let replica = names.replica(&mut input)?;
+                let parent = names.dot(replica, input.varint()?);
+                Some(parent.filter(|&parent| place == LEFT || parent != seen)?)
+            };
+            let is_one = flags & SEQUENCE == CHARACTER;
+            if !is_one && input.varint()? != input.0.len() as u64 {
+                return None;
+            }
+            let content = text(std::mem::take(&mut input.0))?;
+            let extent = content::extent(content);
+            let (start, len) = (seen.plus(1), extent.chars as u64);
+            if len == 0 || is_one != (len == 1) {
+                return None;
+            }
+            let link = RunLink {
+                dots: DotRun { start, len },
+                parent,
+                side: runs::side(place),
+                minute,
+            };
+            new = Some(Typed {
+                link,
+                content,
+                extent,
+            });
+            last.seq += len;
         }
-        Some(Self {
+        let is_whole = input.0.is_empty() && names.unused == 0 && last.seq <= limits::SEQ_MAX;
+        is_whole.then_some(Self {
             last,
-            minute: *minute,
-            removed: head.removed,
+            minute,
+            removed,
             new,
         })
     }
 
     /// Appends it, of a copy that has seen nothing of others since its last delta; `seen` is the seq of its change before.
-    /// `None`, with nothing appended, if it names others or does not fit otherwise.
+    /// `None`, with nothing appended, if it names others, removes several runs or does not fit otherwise.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn write(&self, seen: u64, out: &mut Vec<u8>) -> Option<()> {
         let minute = self.minute.get().checked_sub(EPOCH);
         // The first of a replica is written otherwise.
@@ -89,90 +134,213 @@ impl<'a> Keystroke<'a> {
             let own = Some(dot.seq).filter(|_| dot.replica == self.last.replica)?;
             seen.checked_sub(own)
         };
-        let mut line = Line::default();
-        let thing = match &self.new {
-            None => NOTHING,
-            Some((_, Typed { link, content, .. })) if is_one(content) => CHARACTER | place(link),
-            Some((_, Typed { link, .. })) => TEXT | place(link),
+        let mut head = Head {
+            bytes: &mut [0; HEAD_MAX],
+            len: 1,
         };
-        let removed = if self.removed.is_some() { REMOVED } else { 0 };
-        line.byte(STEP | removed | thing);
-        line.raw(self.last.replica.get().to_le_bytes());
-        line.varint(seen);
+        let (mut flags, mut text) = (STEP, "");
+        head.raw(self.last.replica.get().to_le_bytes());
+        head.varint(seen);
         let [a, b, c, _] = minute.to_le_bytes();
-        line.raw([a, b, c]);
-        if let Some(run) = self.removed {
-            line.varint(back(run.start)? << 1 | u64::from(run.len > 1));
+        head.raw([a, b, c]);
+        if !self.removed.is_empty() {
+            let [run] = self.removed else { return None };
+            flags |= REMOVED;
+            head.varint(back(run.start)? << 1 | u64::from(run.len > 1));
             if run.len > 1 {
-                line.varint(run.len - 2);
+                head.varint(run.len - 2);
             }
         }
-        let Some((name, Typed { link, content, .. })) = &self.new else {
-            out.extend_from_slice(line.bytes());
-            return Some(());
-        };
-        // What is larger may be compressed.
-        let name = name.unwrap_or_default();
-        if name.len() + content.len() > PLAIN_MAX - 2 * LINE {
-            return None;
+        if let Some(Typed { link, content, .. }) = &self.new {
+            let place = place(link);
+            head.byte(BESIDE as u8);
+            if place != NEXT {
+                head.varint(back(link.parent?)?);
+            }
+            flags |= place | if link.dots.len == 1 { CHARACTER } else { TEXT };
+            if link.dots.len > 1 {
+                head.varint(content.len() as u64);
+            }
+            // What is larger may be compressed.
+            text = Some(*content).filter(|text| head.len + text.len() <= PLAIN_MAX)?;
         }
-        line.varint(match link.parent {
-            Some(_) => BESIDE,
-            None => (name.len() as u64) << 2,
-        });
-        let mut middle = Line::default();
-        let place = place(link);
-        if let Some(parent) = link.parent.filter(|_| place == LEFT || place == RIGHT) {
-            middle.varint(back(parent)?);
-        }
-        if !is_one(content) {
-            middle.varint(content.len() as u64);
-        }
-        for part in [line.bytes(), name, middle.bytes(), content.as_bytes()] {
-            out.extend_from_slice(part);
+        head.bytes[0] = flags;
+        out.extend_from_slice(&head.bytes[..head.len]);
+        match text.as_bytes() {
+            [] => {}
+            [letter] => out.push(*letter),
+            more => out.extend_from_slice(more),
         }
         Some(())
     }
 }
 
-/// Bytes of a line, at most: a flag, a replica, three numbers, a minute, and the length of a name.
-const LINE: usize = 56;
+/// Bytes as text; a letter is looked up, which is quicker than to check it.
+#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+fn text(bytes: &[u8]) -> Option<&str> {
+    const BYTES: [u8; 128] = {
+        let (mut all, mut byte) = ([0; 128], 0);
+        while byte < 128 {
+            all[byte as usize] = byte;
+            byte += 1;
+        }
+        all
+    };
+    const ASCII: Result<&str, std::str::Utf8Error> = std::str::from_utf8(&BYTES);
+    match *bytes {
+        [letter] => ASCII.ok()?.get(usize::from(letter)..)?.get(..1),
+        _ => std::str::from_utf8(bytes).ok(),
+    }
+}
 
-/// A few bytes on their way.
-struct Line {
-    bytes: [u8; LINE],
+/// The replicas that a keystroke names.
+struct Names<'a> {
+    /// The change of its own before it.
+    seen: Dot,
+    /// The list of the others, as it was written.
+    others: &'a [u8],
+    /// A bit for each of them of which nothing was seen and no dot was read yet: nobody is listed for nothing.
+    unused: u64,
+}
+
+impl<'a> Names<'a> {
+    /// Reads the list of others, if all that it says of them is in `version`; gives what follows it too.
+    fn read(seen: Dot, mut input: Input<'a>, version: &VersionVector) -> Option<(Self, Input<'a>)> {
+        let count = input
+            .varint()
+            .filter(|count| (1..=u64::BITS.into()).contains(count))?;
+        let (list, mut unused, mut before) = (input.0, 0, None);
+        for number in 0..count {
+            let other = input.seen()?;
+            let is_next = before < Some(other.replica) && other.replica != seen.replica;
+            if !is_next || !version.contains(other) {
+                return None;
+            }
+            before = Some(other.replica);
+            unused |= u64::from(other.seq == 0) << number;
+        }
+        let others = &list[..list.len() - input.0.len()];
+        Some((
+            Self {
+                seen,
+                others,
+                unused,
+            },
+            input,
+        ))
+    }
+
+    /// Reads the runs that are removed after the first, if `version` has them; gives all, and what is needed to read on.
+    fn read_several(
+        mut self,
+        first: DotRun,
+        mut input: Input<'a>,
+        version: &VersionVector,
+    ) -> Option<(Vec<DotRun>, Self, Input<'a>)> {
+        let more = usize::try_from(input.varint()?).ok()?;
+        if more == 0 || more > input.0.len() / DOT_RUN_BYTES {
+            return None;
+        }
+        let mut runs = Vec::with_capacity(1 + more);
+        runs.push(first);
+        for _ in 0..more {
+            let replica = self.replica(&mut input)?;
+            let (start, len) = (self.dot(replica, input.varint()?)?, input.varint()?);
+            if !version.contains(start.plus(len.checked_sub(1)?)) {
+                return None;
+            }
+            runs.push(DotRun { start, len });
+        }
+        Some((runs, self, input))
+    }
+
+    /// Reads whose the next dot is.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn replica(&mut self, input: &mut Input<'_>) -> Option<ReplicaId> {
+        let (mut named, mut others) = (self.seen, Input(self.others));
+        if !self.others.is_empty() {
+            let [number] = input.raw()?;
+            for _ in 0..number {
+                named = others.seen()?;
+            }
+            if number > 0 {
+                self.unused &= !(1 << (number - 1));
+            }
+        }
+        Some(named.replica)
+    }
+
+    /// The dot of a replica that this number stands for.
+    #[inline]
+    fn dot(&self, replica: ReplicaId, mut seq: u64) -> Option<Dot> {
+        if replica == self.seen.replica {
+            seq = self.seen.seq.checked_sub(seq)?;
+        }
+        (1..=limits::SEQ_MAX)
+            .contains(&seq)
+            .then(|| Dot::new(replica, seq))
+    }
+}
+
+/// The bytes that are yet to be read.
+struct Input<'a>(&'a [u8]);
+
+impl Input<'_> {
+    #[inline]
+    fn raw<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (&first, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(first)
+    }
+
+    /// A number of 56 bits at most, in no more bytes than it needs.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn varint(&mut self) -> Option<u64> {
+        let mut number = 0;
+        for at in 0..8 {
+            let [byte] = self.raw()?;
+            number |= u64::from(byte & 0x7f) << (7 * at);
+            if byte < 0x80 {
+                return (byte > 0 || at == 0).then_some(number);
+            }
+        }
+        None
+    }
+
+    /// A replica, and how far it was seen.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn seen(&mut self) -> Option<Dot> {
+        let replica = ReplicaId::new(u64::from_le_bytes(self.raw()?));
+        Some(Dot::new(replica, self.varint()?))
+    }
+}
+
+/// What stands before the text, on its way.
+struct Head<'a> {
+    bytes: &'a mut [u8; HEAD_MAX],
     len: usize,
 }
 
-impl Default for Line {
-    fn default() -> Self {
-        Self {
-            bytes: [0; LINE],
-            len: 0,
-        }
-    }
-}
-
-impl Line {
+impl Head<'_> {
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn raw<const N: usize>(&mut self, bytes: [u8; N]) {
-        self.bytes[self.len..self.len + N].copy_from_slice(&bytes);
+        let room = self.bytes[self.len..].first_chunk_mut();
+        *room.expect("no head is longer") = bytes;
         self.len += N;
     }
 
+    #[inline(always)]
     fn byte(&mut self, byte: u8) {
         self.bytes[self.len] = byte;
         self.len += 1;
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn varint(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.byte(number as u8 | 0x80);
             number >>= 7;
         }
         self.byte(number as u8);
-    }
-
-    fn bytes(&self) -> &[u8] {
-        &self.bytes[..self.len]
     }
 }

@@ -1,10 +1,10 @@
 //! Steps read from bytes.
 
+use super::{flags_of, MANY, PLACE, REMOVED, SEQUENCE, TALLY, TEXT, THING, VALUE};
 use super::{
     Made, Seen, Step, Who, BESIDE, CHARACTER, ELEMENT, EPOCH, FIRST, LIST, MINUTE, NOTHING, OTHERS,
     OTHER_BYTES,
 };
-use super::{MANY, PLACE, REMOVED, SEQUENCE, STEP, TALLY, TEXT, THING, VALUE};
 use crate::codec::containers::Order;
 use crate::codec::items::{kind_of, read_key};
 use crate::codec::names::read_counter;
@@ -116,10 +116,10 @@ fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Stamp, DecodeErr
 }
 
 /// What stands before the thing that is written.
-pub(super) struct Head {
-    pub(super) who: Who,
-    pub(super) minute: Minute,
-    pub(super) removed: Option<DotRun>,
+struct Head {
+    who: Who,
+    minute: Minute,
+    removed: Option<DotRun>,
 }
 
 impl Head {
@@ -130,12 +130,7 @@ impl Head {
 }
 
 /// Reads what follows the first byte.
-#[allow(
-    clippy::inline_always,
-    reason = "what it gives is large, and would be moved"
-)]
-#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-pub(super) fn read_head(input: &mut Reader<'_>, flags: u8) -> Result<Head, DecodeError> {
+fn read_head(input: &mut Reader<'_>, flags: u8) -> Result<Head, DecodeError> {
     let own = ReplicaId::new(input.u64_le()?);
     let is_first = flags & FIRST != 0;
     let seen = if is_first { 0 } else { input.varint()? };
@@ -162,13 +157,7 @@ pub(super) fn read_head(input: &mut Reader<'_>, flags: u8) -> Result<Head, Decod
 
 /// Reads what follows the first byte.
 pub(in crate::codec) fn read(input: &mut Reader<'_>, first: u8) -> Result<Delta, DecodeError> {
-    let is_several = first & STEP == 0;
-    let flags = if is_several {
-        let others = (first & OTHERS >> 1) << 1;
-        REMOVED | others | first & (FIRST | THING)
-    } else {
-        first
-    };
+    let (flags, is_several) = flags_of(first);
     let head = read_head(input, flags)?;
     let mut removed: Vec<DotRun> = head.removed.into_iter().collect();
     if is_several {
@@ -324,12 +313,7 @@ fn read_path(
 }
 
 /// What is typed into a text.
-#[allow(
-    clippy::inline_always,
-    reason = "what it gives is large, and would be moved"
-)]
-#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-pub(super) fn read_typed<'a>(
+fn read_typed<'a>(
     input: &mut Reader<'a>,
     head: &Head,
     flags: u8,

@@ -5,9 +5,10 @@ use std::ops::Range;
 use super::NodeEdit;
 use crate::container::text::{Expand, Places, TextBody, EMBED, EMBED_CHAR};
 use crate::container::{Body, ChangeKind, TextPart, TextPatch};
+use crate::document::stroke::Replaced;
 use crate::document::tree::check_key;
 use crate::sequence::content::{Extent, Unit};
-use crate::{Dot, DotRun, DotSet, EditError, Marks, Value};
+use crate::{DotSet, EditError, Marks, Value};
 
 /// A text that is being edited.
 #[derive(Debug)]
@@ -167,26 +168,37 @@ impl TextEdit<'_> {
         if range.start == range.end && new.is_empty() {
             return text(&self.0).chars.resolve(unit, range.start).map(drop);
         }
-        let places = self.0.tree.take_placed(self.0.at);
-        if self.0.is_plain() {
+        if self.0.is_plain() && !self.0.tree.is_placed(self.0.at) {
             if let Some(replaced) = self.0.replace_plain(unit, &range, new) {
                 return replaced;
             }
         }
+        self.replace_noted(unit, range, new)
+    }
+
+    /// As [`Self::replace_in`], where there are marks, or somebody wants to know.
+    #[inline(never)]
+    fn replace_noted(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        new: &str,
+    ) -> Result<(), EditError> {
+        let places = self.0.tree.take_placed(self.0.at);
+        let mut replaced = None;
         self.0.losing(|body| match body {
             Body::Text(text) => text.dots_in(unit, range.clone()),
             _ => DotSet::new(),
         });
         let (at, deleted) = self.0.write_made(
             |body, change| {
-                let first = change.last() + 1;
+                let before = change.last();
                 let (at, deleted) = part_mut(body).replace(unit, range, new, change)?;
-                // The deletion took the last dot, and made nothing.
-                let end = change.last() + u64::from(deleted.chars == 0);
-                change.made = Some(DotRun {
-                    start: Dot::new(change.replica(), first),
-                    len: end - first,
-                });
+                change.made = Some(
+                    replaced
+                        .insert(Replaced::since(before, change, deleted))
+                        .made,
+                );
                 Ok((at, deleted))
             },
             |&(at, deleted)| {
@@ -197,6 +209,7 @@ impl TextEdit<'_> {
                 }])
             },
         )?;
+        self.0.tree.replaced = replaced;
         if let Some(mut places) = places {
             let inserted = new.chars().count();
             self.body()
@@ -228,16 +241,19 @@ impl NodeEdit<'_> {
         new: &str,
     ) -> Option<Result<(), EditError>> {
         let chars = text_mut(self.tree.body_mut(self.at)).unmarked()?;
-        let start = Dot::new(self.change.replica(), self.change.last() + 1);
-        let gone = match chars.replace(unit, range.clone(), new, self.change) {
-            Ok((_, replaced)) => replaced.chars,
+        let before = self.change.last();
+        let deleted = match chars.replace(unit, range.clone(), new, self.change) {
+            Ok((_, deleted)) => deleted,
             Err(refused) => return Some(Err(refused)),
         };
-        // The deletion took the last dot, and made nothing.
-        let end = self.change.last() + u64::from(gone == 0);
-        let len = end - start.seq;
-        self.tree.homes.settle(self.at, Some(DotRun { start, len }));
-        self.tree.count(self.at, (len as usize, gone), self.noted);
+        let replaced = Replaced::since(before, self.change, deleted);
+        self.tree.replaced = Some(replaced);
+        self.tree.homes.settle(self.at, Some(replaced.made));
+        self.tree.count(
+            self.at,
+            (replaced.made.len as usize, deleted.chars),
+            self.noted,
+        );
         Some(Ok(()))
     }
 }

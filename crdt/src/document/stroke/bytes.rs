@@ -1,59 +1,76 @@
 //! A keystroke as bytes: written, and merged where it is of another copy.
 
 use super::merge::text_patches;
-use crate::codec::{self, Keystroke, New};
+use crate::codec::{self, Keystroke, Removed};
 use crate::container::{Body, ChangeKind, Changes};
-use crate::document::path::{Key, Kind, Path};
-use crate::document::tree::{ContainerId, Noted, Tree, ROOT};
+use crate::document::path::Path;
+use crate::document::tree::{ContainerId, Noted, Tree};
 use crate::document::Doc;
 use crate::sequence::content::{even, Extent};
 use crate::sequence::stroke::{Struck, Typed};
-use crate::{Delta, DotRun, ImportError, Replicated};
+use crate::{Change, Delta, Dot, DotRun, ImportError, Minute, Replicated};
+
+/// The dots that one replacement in a text took.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::document) struct Replaced {
+    /// Those of the new characters, which may be none.
+    pub(in crate::document) made: DotRun,
+    /// Whether the next one deleted some, and made nothing.
+    has_deleted: bool,
+}
+
+impl Replaced {
+    /// The one that an edit wrote after the change with this seq.
+    #[inline]
+    pub(in crate::document) fn since(seq: u64, change: &Change, deleted: Extent) -> Self {
+        let has_deleted = deleted.chars > 0;
+        let made = DotRun {
+            start: Dot::new(change.replica(), seq + 1),
+            len: change.last() - seq - u64::from(has_deleted),
+        };
+        Self { made, has_deleted }
+    }
+}
 
 impl Replicated<Tree> {
-    /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke in a text at the top that names nobody
+    /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke in a text that names nobody
     /// else; else does nothing. O(log n).
+    #[inline]
     pub(super) fn write_keystroke(&self, out: &mut Vec<u8>) -> Option<()> {
-        let dots = self.to_commit()?;
-        let tree = self.store();
-        if !self.news()?.is_empty() || tree.has_erasures() {
+        let (dots, tree) = (self.to_commit()?, self.store());
+        let Replaced { made, has_deleted } = tree.replaced?;
+        let is_all = made.start == dots.start && made.len + u64::from(has_deleted) == dots.len;
+        if !is_all || !self.news()?.is_empty() {
             return None;
         }
         let last = dots.start.plus(dots.len - 1);
-        let removal = match self.removals().first_of(dots) {
-            [None, None] => None,
-            [Some((by, minute, run)), None] if by == last => Some((minute, run)),
-            _ => return None,
-        };
-        let (new, minute, len) = match tree.homes.first_of(dots) {
-            None => (None, removal?.0, 1),
-            Some((made, id)) => {
-                let (name, typed) = tree.typed_in(id, made)?;
-                let DotRun { start, len } = typed.link.dots;
-                if start != dots.start {
-                    return None;
-                }
-                // The removal takes a dot of its own, which makes nothing.
-                let own = DotRun {
-                    start: last,
-                    len: 1,
-                };
-                if removal.is_some() && tree.homes.first_of(own).is_some() {
-                    return None;
-                }
-                let minute = typed.link.minute;
-                let len = len + u64::from(removal.is_some());
-                (Some((name, typed)), minute, len)
-            }
-        };
-        let is_whole = len == dots.len && removal.is_none_or(|(other, _)| other == minute);
-        let removed = removal.map(|(_, run)| run);
-        let stroke = is_whole.then_some(Keystroke {
+        let mut stroke = Keystroke {
             last,
-            minute,
-            removed,
-            new,
-        })?;
+            minute: Minute::default(),
+            removed: &[],
+            new: None,
+        };
+        let run;
+        if has_deleted {
+            (stroke.minute, run) = self.removals().only_of(last)?;
+            stroke.removed = std::slice::from_ref(&run);
+        }
+        if made.len > 0 {
+            let Body::Text(text) = &tree.get(tree.written_text()?).body else {
+                return None;
+            };
+            let (link, content) = text.typed(made)?;
+            // Nobody asks how many code units it has.
+            let extent = even(made.len as usize);
+            (stroke.minute, stroke.new) = (
+                link.minute,
+                Some(Typed {
+                    link,
+                    content,
+                    extent,
+                }),
+            );
+        }
         stroke.write(dots.start.seq - 1, out)
     }
 }
@@ -107,7 +124,10 @@ impl Doc {
     /// # Errors
     /// When [`Delta::decode`] refuses the bytes, or [`Self::merge`] what they say. The copy is then unchanged.
     pub fn merge_encoded(&mut self, bytes: &[u8]) -> Result<Changes, ImportError> {
-        self.merge_bytes(bytes, Noted::default)
+        match self.merge_keystroke(bytes, |_| false) {
+            Some(changes) => Ok(changes),
+            None => self.merge_decoded(bytes, Noted::default()),
+        }
     }
 
     /// As [`Self::merge_encoded`], where nobody wants to know what changed.
@@ -115,24 +135,27 @@ impl Doc {
     /// # Errors
     /// As [`Self::merge_encoded`].
     pub fn merge_quietly(&mut self, bytes: &[u8]) -> Result<(), ImportError> {
-        self.merge_bytes(bytes, Noted::silent).map(drop)
+        let mut noted = Noted::silent();
+        if self.strike(bytes, &mut noted).is_none() {
+            return self.merge_decoded(bytes, noted).map(drop);
+        }
+        self.inner.store_mut().sweep();
+        Ok(())
     }
 
-    fn merge_bytes(&mut self, bytes: &[u8], noted: fn() -> Noted) -> Result<Changes, ImportError> {
-        if let Some(changes) = self.strike(bytes, noted(), |_| false) {
-            return Ok(changes);
-        }
+    #[inline(never)]
+    fn merge_decoded(&mut self, bytes: &[u8], noted: Noted) -> Result<Changes, ImportError> {
         if codec::is_paged(bytes) && self.version().is_empty() {
-            return self.take_paged(bytes, noted());
+            return self.take_paged(bytes, noted);
         }
         let delta = Delta::decode(bytes)?;
         match self.merge_stroke(&delta) {
             Some(changes) => Ok(changes),
-            None => Ok(self.take(delta, noted())?),
+            None => Ok(self.take(delta, noted)?),
         }
     }
 
-    /// What [`Self::merge_encoded`] does with a keystroke of another copy in a text that was named last, the very
+    /// What [`Self::merge_encoded`] does with a keystroke of another copy beside something in a text, the very
     /// next of its changes. `None`, with nothing done, if the bytes are anything else. O(log n).
     ///
     /// Mostly `tell` is called with all that changed. If it says that it could not take that, and where there is
@@ -142,88 +165,81 @@ impl Doc {
         bytes: &[u8],
         tell: impl FnOnce(&TextStroke<'_>) -> bool,
     ) -> Option<Changes> {
-        self.strike(bytes, Noted::default(), tell)
+        let mut noted = Noted::default();
+        let (id, struck, typed) = self.strike(bytes, &mut noted)?;
+        let tree = self.inner.store_mut();
+        let is_told = noted.is_empty()
+            && TextStroke::of(tree, id, &struck, typed).is_some_and(|stroke| tell(&stroke));
+        let changes = if is_told {
+            Changes::default()
+        } else {
+            tree.report_with(noted, id, ChangeKind::Text(text_patches(&struck, typed)))
+        };
+        tree.sweep();
+        Some(changes)
     }
 
-    fn strike(
+    /// Merges a keystroke; gives its text, what it did there, and what it typed. The tree is yet to be swept.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn strike<'a>(
         &mut self,
-        bytes: &[u8],
-        mut noted: Noted,
-        tell: impl FnOnce(&TextStroke<'_>) -> bool,
-    ) -> Option<Changes> {
-        let stroke = Keystroke::read(bytes, self.version())?;
+        bytes: &'a [u8],
+        noted: &mut Noted,
+    ) -> Option<(ContainerId, Struck, &'a str)> {
+        let mut room = Removed::default();
+        let stroke = Keystroke::read(bytes, self.version(), &mut room);
+        let stroke = stroke.as_ref()?;
         if stroke.last.replica == self.replica() {
             return None;
         }
-        let tree = self.inner.store_mut();
-        let (id, struck) = tree.strike_text(&stroke, &mut noted)?;
-        let mut changes = Changes::default();
-        let typed = stroke.new.map_or("", |(_, typed)| typed.content);
-        let is_told = noted.is_silent()
-            || noted.is_empty()
-                && TextStroke::of(tree, id, &struck, typed).is_some_and(|stroke| tell(&stroke));
-        if !is_told {
-            let patches = text_patches(&struck, typed);
-            changes = tree.report_with(noted, id, ChangeKind::Text(patches));
-        }
-        tree.sweep();
-        let removed = stroke.removed.map(|run| (stroke.minute, run));
-        self.inner.note_next(stroke.last, removed);
-        Some(changes)
+        let (id, struck) = self.inner.store_mut().strike_text(stroke, noted)?;
+        self.inner
+            .note_next(stroke.last, stroke.minute, stroke.removed);
+        Some((
+            id,
+            struck,
+            stroke.new.as_ref().map_or("", |typed| typed.content),
+        ))
     }
 }
 
 impl Tree {
-    /// What was typed in a text by these dots, and its name if that hangs on nothing there: then it is at the top.
-    fn typed_in(&self, id: ContainerId, made: DotRun) -> Option<New<'_>> {
-        let container = self.get(id);
-        let Body::Text(text) = &container.body else {
-            return None;
-        };
-        let (link, content) = text.typed(made)?;
-        let name = match (link.parent, &container.step) {
-            (Some(_), _) => None,
-            (None, Some(step)) if container.parent == ROOT => match &step.key {
-                Key::Name(name) => Some(name.as_bytes()),
-                Key::Element(_) => return None,
-            },
-            _ => return None,
-        };
-        // Nobody asks how many code units it has.
-        let extent = even(made.len as usize);
-        Some((
-            name,
-            Typed {
-                link,
-                content,
-                extent,
-            },
-        ))
-    }
-
     /// Does what a keystroke says, if all of it is in one text; gives which, and what it did. Else `None`,
     /// with nothing done.
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn strike_text(
         &mut self,
-        stroke: &Keystroke<'_>,
+        stroke: &Keystroke<'_, '_>,
         noted: &mut Noted,
     ) -> Option<(ContainerId, Struck)> {
-        let new = stroke.new.as_ref().map(|(_, typed)| typed);
-        let named = match &stroke.new {
-            Some((Some(name), _)) => Some(self.root_named_last(name, Kind::Text)?),
-            Some((None, typed)) => Some(self.awake_beside(typed.link.parent?)?),
-            None => None,
+        let new = stroke.new.as_ref();
+        // Mostly it is where the last one was, and a text takes nothing that is of another.
+        let mut guess = self.written_text();
+        let (id, struck) = loop {
+            let id = guess.or_else(|| self.struck_by(stroke))?;
+            let Body::Text(text) = self.body_mut(id) else {
+                return None;
+            };
+            if let Some(struck) = text.chars.strike(stroke.removed, new) {
+                break (id, struck);
+            }
+            guess.take()?;
         };
-        let id = self.only_home(stroke.removed.as_slice(), named)?;
-        let Body::Text(text) = self.body_mut(id) else {
-            return None;
-        };
-        let struck = text.chars.strike(stroke.removed, new)?;
         let made = new.map(|typed| typed.link.dots);
         self.homes.settle(id, made);
-        let len = |run: Option<DotRun>| run.map_or(0, |run| run.len as usize);
-        self.count(id, (len(made), len(stroke.removed)), noted);
+        let came = made.map_or(0, |run| run.len as usize);
+        let went = struck.gone.map_or(0, |(_, gone)| gone.chars);
+        self.count(id, (came, went), noted);
         Some((id, struck))
+    }
+
+    /// The one container that a keystroke is of.
+    #[inline(never)]
+    fn struck_by(&mut self, stroke: &Keystroke<'_, '_>) -> Option<ContainerId> {
+        let named = match &stroke.new {
+            Some(typed) => Some(self.awake_beside(typed.link.parent?)?),
+            None => None,
+        };
+        self.only_home(stroke.removed, named)
     }
 }

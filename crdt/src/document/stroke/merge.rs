@@ -305,23 +305,11 @@ fn strike_text(
     removed: &[DotRun],
     typed: Option<&Typed<'_, Chars>>,
 ) -> Option<Vec<TextPatch>> {
-    let (mut patches, lone) = match removed {
-        [] => (Vec::new(), None),
-        [run] => (Vec::new(), Some(*run)),
-        many => {
-            let parent = typed.and_then(|typed| typed.link.parent);
-            if parent.is_some_and(|parent| !text.chars.knows(parent)) {
-                return None;
-            }
-            (text.remove_typed(many)?, None)
-        }
-    };
-    let struck = text.chars.strike(lone, typed)?;
-    patches.extend(text_patches(
+    let struck = text.chars.strike(removed, typed)?;
+    Some(text_patches(
         &struck,
         typed.map_or("", |typed| typed.content),
-    ));
-    Some(patches)
+    ))
 }
 
 pub(super) fn text_patches(struck: &Struck, typed: &str) -> Vec<TextPatch> {

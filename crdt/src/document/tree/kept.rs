@@ -90,8 +90,14 @@ impl Kept {
         });
     }
 
-    /// Notes that a container may be changed now.
+    /// Whether [`Self::forget`] has nothing to do.
     #[inline]
+    pub(super) fn has_forgotten(&mut self, id: ContainerId) -> bool {
+        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        kept.written == Some(id)
+    }
+
+    /// Notes that a container may be changed now.
     pub(super) fn forget(&mut self, id: ContainerId) {
         let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         if kept.written != Some(id) {

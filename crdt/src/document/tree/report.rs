@@ -17,6 +17,7 @@ pub(crate) struct Noted {
 }
 
 impl Default for Noted {
+    #[inline]
     fn default() -> Self {
         Self {
             containers: Some(Sorted::default()),
@@ -27,6 +28,7 @@ impl Default for Noted {
 
 impl Noted {
     /// Notes nothing.
+    #[inline]
     pub(crate) fn silent() -> Self {
         Self {
             containers: None,
@@ -40,11 +42,13 @@ impl Noted {
     }
 
     /// Whether it notes nothing.
+    #[inline]
     pub(crate) fn is_silent(&self) -> bool {
         self.containers.is_none()
     }
 
     /// Whether nothing was noted.
+    #[inline]
     pub(in crate::document) fn is_empty(&self) -> bool {
         self.containers.as_ref().is_none_or(Sorted::is_empty)
     }

@@ -10,43 +10,48 @@ const CHUNK: usize = 256;
 /// Containers, numbered from 0 on. In chunks, so that growing leaves little room unused.
 #[derive(Clone, Debug)]
 pub(super) struct Shelf {
-    /// All but the last are full, and none is empty.
+    /// The first chunk, which is reached with one step less: most documents have no other.
+    first: Vec<Container>,
+    /// All before the last are full, and none is empty.
     chunks: Vec<Vec<Container>>,
 }
 
 impl Shelf {
     pub(super) fn new(first: Container) -> Self {
         Self {
-            chunks: vec![vec![first]],
+            first: vec![first],
+            chunks: Vec::new(),
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        let last = self.chunks.last().map_or(0, Vec::len);
-        self.chunks.len().saturating_sub(1) * CHUNK + last
+        self.chunks.len() * CHUNK + self.chunks.last().unwrap_or(&self.first).len()
     }
 
     #[inline]
     pub(super) fn get(&self, id: ContainerId) -> Option<&Container> {
         let id = id as usize;
-        self.chunks.get(id / CHUNK)?.get(id % CHUNK)
+        let later = || {
+            self.chunks
+                .get(id.checked_sub(CHUNK)? / CHUNK)?
+                .get(id % CHUNK)
+        };
+        self.first.get(id).or_else(later)
     }
 
     /// Adds one after all others; gives its number.
     pub(super) fn push(&mut self, container: Container) -> ContainerId {
         let id = self.len() as ContainerId;
-        match self.chunks.last_mut().filter(|last| last.len() < CHUNK) {
-            Some(last) => last.push(container),
-            None => self.chunks.push(vec![container]),
+        match self.chunks.last_mut().unwrap_or(&mut self.first) {
+            last if last.len() < CHUNK => last.push(container),
+            _ => self.chunks.push(vec![container]),
         }
         id
     }
 
     /// Takes the last one away.
     pub(super) fn pop(&mut self) {
-        let Some(last) = self.chunks.last_mut() else {
-            return;
-        };
+        let last = self.chunks.last_mut().unwrap_or(&mut self.first);
         last.pop();
         if last.is_empty() {
             self.chunks.pop();
@@ -55,7 +60,7 @@ impl Shelf {
 
     /// All of them, in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Container> {
-        self.chunks.iter().flatten()
+        (0..self.len() as ContainerId).map(|id| &self[id])
     }
 }
 
@@ -65,7 +70,10 @@ impl Index<ContainerId> for Shelf {
     #[inline]
     fn index(&self, id: ContainerId) -> &Container {
         let id = id as usize;
-        &self.chunks[id / CHUNK][id % CHUNK]
+        match self.first.get(id) {
+            Some(early) => early,
+            None => &self.chunks[id / CHUNK - 1][id % CHUNK],
+        }
     }
 }
 
@@ -73,6 +81,9 @@ impl IndexMut<ContainerId> for Shelf {
     #[inline]
     fn index_mut(&mut self, id: ContainerId) -> &mut Container {
         let id = id as usize;
-        &mut self.chunks[id / CHUNK][id % CHUNK]
+        match self.first.get_mut(id) {
+            Some(early) => early,
+            None => &mut self.chunks[id / CHUNK - 1][id % CHUNK],
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! these take a third of the memory when they are put away.
 
 use super::{ContainerId, Tree, ROOT};
-use crate::container::Body;
+use crate::container::{Body, TextPart};
 
 /// How many texts stay ready to be written in; few in debug builds, so that small tests put some away.
 const READY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
@@ -25,6 +25,14 @@ impl Default for Written {
 }
 
 impl Tree {
+    /// The container that was changed last, if it is a text in which something lives and that is ready to be written in.
+    #[inline]
+    pub(in crate::document) fn written_text(&self) -> Option<ContainerId> {
+        let last = self.containers.get(self.written.last)?;
+        let is_text = matches!(last.body, Body::Text(TextPart::Built(_)));
+        (is_text && last.live > 0).then_some(self.written.last)
+    }
+
     /// Notes that another container is changed now.
     #[inline(never)]
     pub(super) fn turn_to(&mut self, id: ContainerId) {

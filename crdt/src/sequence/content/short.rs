@@ -11,6 +11,7 @@ pub(super) enum Str {
 }
 
 impl Str {
+    #[inline]
     pub(super) fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Short { len, bytes } => &bytes[..usize::from(*len)],
@@ -18,6 +19,7 @@ impl Str {
         }
     }
 
+    #[inline]
     pub(super) fn as_str(&self) -> &str {
         match self {
             Self::Short { .. } => {
@@ -46,6 +48,7 @@ impl Str {
         }
     }
 
+    #[cold]
     fn lengthen(&mut self) {
         *self = Self::Long(self.as_str().to_owned());
     }

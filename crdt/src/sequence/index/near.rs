@@ -1,8 +1,8 @@
 //! Where something was found last: the next edit is mostly near.
 
 use super::{Extent, Index, Leaf, Pens, Place};
+use crate::id::Id;
 use crate::sequence::content::{even, Content, Unit};
-use crate::sequence::span::Life;
 
 /// The leaf in which something was found last, what is shown before it, and what of it comes before the span
 /// that was found: the next edit is mostly near.
@@ -43,30 +43,39 @@ impl Near {
 }
 
 impl<C: Content> Index<C> {
-    /// Where something was found last, and what is beside it: what was put in its place is there.
-    pub(in crate::sequence) fn near(&self) -> impl Iterator<Item = Place> {
+    /// Where an element is, and its number in its span, if that is the one that was found last or is beside it.
+    pub(in crate::sequence) fn near(&self, id: Id) -> Option<(Place, u64)> {
         let (leaf, slot) = (self.near.leaf, self.near.lead.slot);
-        let there = self.leaves.get(leaf as usize);
-        let count = there.map_or(0, |there| there.spans.len());
-        let slots = [Some(slot), slot.checked_sub(1), Some(slot + 1)];
-        let slots = slots.into_iter().flatten();
-        slots
-            .filter(move |&slot| slot < count)
-            .map(move |slot| Place { leaf, slot })
+        let spans = &self.leaves.get(leaf as usize)?.spans;
+        let at = |slot: usize| Some((Place { leaf, slot }, spans.get(slot)?.find(id)?));
+        at(slot)
+            .or_else(|| at(slot + 1))
+            .or_else(|| at(slot.checked_sub(1)?))
+            .or_else(|| at(slot + 2))
     }
 
-    /// What in its leaf comes before a span; counted on from the one that was found last, if it may be.
+    /// What in its leaf comes before a span; counted from the one that was found last, if it may be.
+    #[inline]
     pub(super) fn lead(&self, place: Place) -> Lead {
-        let from = self.near.lead;
-        let is_near = self.near.leaf == place.leaf && from.slot <= place.slot;
-        if is_near && from.slot == place.slot {
-            return from;
+        if self.near.leaf == place.leaf && self.near.lead.slot == place.slot {
+            return self.near.lead;
         }
-        let from = if is_near { from } else { Lead::default() };
-        self.leaves[place.leaf as usize].lead(from, place.slot)
+        self.count_lead(place)
+    }
+
+    #[inline(never)]
+    fn count_lead(&self, place: Place) -> Lead {
+        let (leaf, from) = (&self.leaves[place.leaf as usize], self.near.lead);
+        let is_near = self.near.leaf == place.leaf;
+        if is_near && from.slot == place.slot + 1 {
+            return leaf.lead_before(from);
+        }
+        let goes_on = is_near && from.slot < place.slot;
+        leaf.lead(if goes_on { from } else { Lead::default() }, place.slot)
     }
 
     /// As [`Self::before`], and remembers where that was.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(in crate::sequence) fn seek_before(&mut self, place: Place) -> Extent {
         self.near = Near {
             leaf: place.leaf,
@@ -76,82 +85,84 @@ impl<C: Content> Index<C> {
         self.near.before + self.near.lead.shown
     }
 
-    /// The leaf in which the unit `offset` lies, what is shown before it, and a span at or before the offset.
+    /// The start of the leaf in which the unit `offset` lies.
+    #[inline(never)]
     fn find_leaf(&self, unit: Unit, offset: usize) -> Option<Near> {
         if offset >= self.extent.get(unit) {
             return None;
         }
-        let Near { leaf, before, lead } = self.near;
-        if let Some(within) = offset.checked_sub(before.get(unit)) {
-            let near = self.leaves.get(leaf as usize);
-            if near.is_some_and(|near| within < near.extent.get(unit)) {
-                let is_after = within >= lead.shown.get(unit);
-                return Some(if is_after {
-                    self.near
-                } else {
-                    Near::at_start(leaf, before)
-                });
-            }
-        }
         let mut before = Extent::default();
         let mut leaf = self.root;
         for _ in 0..self.height {
-            let mut chosen = None;
             for child in &self.nodes[leaf as usize].children {
+                leaf = child.id;
                 let after = before + child.extent;
                 if offset < after.get(unit) {
-                    chosen = Some(child.id);
                     break;
                 }
                 before = after;
             }
-            leaf = chosen.expect("the offset is less than the length of this node");
         }
         Some(Near::at_start(leaf, before))
     }
 
     /// The span in which the unit `offset` lies, and what is shown before that span; O(log n).
     pub(in crate::sequence) fn find(&self, unit: Unit, offset: usize) -> Option<(Place, Extent)> {
-        let near = self.find_in(self.find_leaf(unit, offset)?, unit, offset);
+        let near = self.find_span(unit, offset)?;
         Some(near.found())
     }
 
     /// As [`Self::find`], and remembers where that was.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek(
         &mut self,
         unit: Unit,
         offset: usize,
     ) -> Option<(Place, Extent)> {
-        self.near = self.find_in(self.find_leaf(unit, offset)?, unit, offset);
+        self.near = self.find_span(unit, offset)?;
         Some(self.near.found())
     }
 
-    /// Goes on to the span in which the unit `offset` lies, which is in this leaf.
-    fn find_in(&self, mut near: Near, unit: Unit, offset: usize) -> Near {
-        let leaf = &self.leaves[near.leaf as usize];
-        let within = offset - near.before.get(unit);
-        let (found, uneven) = (&mut near.lead, !leaf.is_even());
-        for span in &leaf.spans[found.slot..] {
-            let len = span.shown_len();
-            let extent = if uneven {
-                leaf.content.extent_of(found.at..found.at + len)
-            } else {
-                even(len)
-            };
-            let after = found.shown + extent;
-            if within < after.get(unit) {
-                return near;
-            }
-            *found = Lead {
-                slot: found.slot + 1,
-                at: found.at + span.content_len(),
-                shown: after,
-            };
+    /// Goes to the span in which the unit `offset` lies: from the one that was found last, if it is in that leaf.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn find_span(&self, unit: Unit, offset: usize) -> Option<Near> {
+        let mut near = self.near;
+        let within = offset.wrapping_sub(near.before.get(unit));
+        let leaf = self.leaves.get(near.leaf as usize);
+        if leaf.is_none_or(|leaf| within >= leaf.extent.get(unit)) {
+            near = self.find_leaf(unit, offset)?;
         }
-        unreachable!("the offset is less than the length of this leaf")
+        let (leaf, within) = (
+            &self.leaves[near.leaf as usize],
+            offset - near.before.get(unit),
+        );
+        if !leaf.is_even() {
+            near.lead = leaf.find_uneven(near.lead, unit, within);
+            return Some(near);
+        }
+        let Lead {
+            mut slot,
+            mut at,
+            shown,
+        } = near.lead;
+        let mut shown = shown.chars;
+        while within < shown {
+            slot -= 1;
+            shown -= leaf.spans[slot].shown_len();
+            at -= leaf.spans[slot].content_len();
+        }
+        while within >= shown + leaf.spans[slot].shown_len() {
+            shown += leaf.spans[slot].shown_len();
+            at += leaf.spans[slot].content_len();
+            slot += 1;
+        }
+        let shown = even(shown);
+        near.lead = Lead { slot, at, shown };
+        Some(near)
     }
 
     /// The leaf of a span that is to be changed, and how much content comes before it.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn leaf_to_change(&mut self, place: Place) -> (&mut Leaf<C>, usize) {
         let at = self.lead(place).at;
         self.pens = Pens::default();
@@ -161,19 +172,34 @@ impl<C: Content> Index<C> {
 
     /// Before a span is changed: what comes before later ones is not known any more.
     #[inline]
-    pub(super) fn step_back(&mut self, Place { leaf, slot }: Place) {
-        if self.near.leaf == leaf && self.near.lead.slot > slot {
-            self.step_near_back(leaf, slot);
+    pub(super) fn step_back(&mut self, place: Place) {
+        if self.near.leaf == place.leaf && self.near.lead.slot > place.slot {
+            self.near.lead = self.count_lead(place);
         }
     }
+}
 
-    fn step_near_back(&mut self, leaf: u32, slot: usize) {
-        let near = &mut self.near;
-        let is_nothing = self.leaves[leaf as usize].spans[slot].life() == Life::Dead;
-        if is_nothing && near.lead.slot == slot + 1 {
-            near.lead.slot = slot;
-        } else {
-            near.lead = Lead::default();
+impl<C: Content> Leaf<C> {
+    /// What comes before the span before one.
+    fn lead_before(&self, lead: Lead) -> Lead {
+        let (slot, span) = (lead.slot - 1, self.spans[lead.slot - 1]);
+        let at = lead.at - span.content_len();
+        let shown = lead.shown - self.content.extent_of(at..at + span.shown_len());
+        Lead { slot, at, shown }
+    }
+
+    /// Goes from one span to that in which the unit `offset` lies, where some characters are two units long.
+    #[inline(never)]
+    fn find_uneven(&self, mut lead: Lead, unit: Unit, offset: usize) -> Lead {
+        while offset < lead.shown.get(unit) {
+            lead = self.lead_before(lead);
+        }
+        loop {
+            let next = self.lead(lead, lead.slot + 1);
+            if offset < next.shown.get(unit) {
+                return lead;
+            }
+            lead = next;
         }
     }
 }

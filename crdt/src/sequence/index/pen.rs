@@ -1,9 +1,10 @@
 //! Where elements were typed last, at two places: the next one mostly follows.
 
-use super::{Index, Lead, Place, CONTENT_MAX};
+use super::{Index, Place, CONTENT_MAX};
 use crate::id::Id;
-use crate::sequence::content::{Content, Extent, Unit};
-use crate::sequence::span::Span;
+use crate::sequence::content::{Content, Extent};
+use crate::sequence::SPAN_MAX;
+use crate::{Dot, DotRun, Minute};
 
 /// The end of a span that was written last.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +14,9 @@ struct Pen {
     end: Extent,
     /// How many elements of the leaf's content come up to there.
     at: usize,
+    /// The dot with which the run there would go on, and in which minute.
+    next: Dot,
+    minute: Minute,
 }
 
 /// Two pens, the one that was used last first: two who write at two places take turns. Any other change of the index
@@ -25,7 +29,7 @@ pub(super) struct Pens {
 
 impl Pens {
     /// The first pen of which this is so, which is held from now on.
-    #[inline]
+    #[inline(always)]
     fn hold_if(&mut self, is_it: impl Fn(&Pen) -> bool) -> Option<&mut Pen> {
         if !self.held.as_ref().is_some_and(&is_it) {
             self.other.as_ref().filter(|pen| is_it(pen))?;
@@ -36,46 +40,47 @@ impl Pens {
 }
 
 impl<C: Content> Index<C> {
-    /// Puts a pen at the end of a span that is shown.
-    pub(in crate::sequence) fn hold_pen(&mut self, place: Place) {
+    /// Puts a pen at the end of a span that is shown, and is the last of its replica.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn hold_pen(&mut self, place: Place, next: Dot, minute: Minute) {
         if self.pens.hold_if(|pen| pen.place == place).is_some() {
             return;
         }
         // What is deleted next is mostly near, too.
-        self.seek_before(place);
-        let Lead { at, shown, .. } = self.lead(place.next());
-        let end = self.near.before + shown;
+        let end = self.seek_before(place) + self.piece(place).extent();
+        let at = self.near.lead.at + self.span(place).content_len();
         self.pens = Pens {
-            held: Some(Pen { place, end, at }),
+            held: Some(Pen {
+                place,
+                end,
+                at,
+                next,
+                minute,
+            }),
             other: self.pens.held,
         };
     }
 
-    /// Where the pens are.
-    pub(in crate::sequence) fn pens(&self) -> impl Iterator<Item = Place> {
-        let Pens { held, other } = self.pens;
-        held.into_iter().chain(other).map(|pen| pen.place)
+    /// The content of these elements and their minute, if they were written last, after others of their run.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn written_on(&self, dots: DotRun) -> Option<(C::View<'_>, Minute)> {
+        let pen = self.pens.held.as_ref()?;
+        let leaf = &self.leaves[pen.place.leaf as usize];
+        let is_it =
+            pen.next == dots.start.plus(dots.len) && leaf.spans[pen.place.slot].len() > dots.len;
+        is_it.then(|| {
+            (
+                leaf.content.view(pen.at - dots.len as usize..pen.at),
+                pen.minute,
+            )
+        })
     }
 
-    /// Where the pen at this offset is, and what is shown before it; it is held from now on.
-    #[inline]
-    pub(in crate::sequence) fn pen_at(
-        &mut self,
-        unit: Unit,
-        offset: usize,
-    ) -> Option<(Place, Extent)> {
-        let pen = self.pens.hold_if(|pen| pen.end.get(unit) == offset)?;
-        Some((pen.place, pen.end))
-    }
-
-    /// As [`Self::pen_at`], of the pen that this element follows on.
-    pub(in crate::sequence) fn pen_before(&mut self, id: Id) -> Option<(Place, Extent)> {
-        let leaves = &self.leaves;
-        let pen = self.pens.hold_if(|pen| {
-            let Place { leaf, slot } = pen.place;
-            leaves[leaf as usize].spans[slot].end() == id
-        })?;
-        Some((pen.place, pen.end))
+    /// What is shown before the pen whose run would go on with this element; it is held from now on.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn pen_before(&mut self, next: Dot, minute: Minute) -> Option<Extent> {
+        let pen = self.pens.hold_if(|pen| pen.next == next)?;
+        (pen.minute == minute).then_some(pen.end)
     }
 
     /// Checks that the pens are where they are said to be.
@@ -83,29 +88,44 @@ impl<C: Content> Index<C> {
     pub(super) fn assert_pens(&self) {
         let Pens { held, other } = self.pens;
         assert!(held.is_some() || other.is_none(), "the other is the second");
-        for Pen { place, end, at } in held.into_iter().chain(other) {
+        for Pen {
+            place,
+            end,
+            at,
+            next,
+            ..
+        } in held.into_iter().chain(other)
+        {
             let leaf = &self.leaves[place.leaf as usize];
             assert!(self.span(place).life().is_shown(), "a pen is at a span");
+            assert_eq!(self.span(place).end().seq, next.seq, "its next dot");
             assert_eq!(end, self.before(place.next()), "what is before a pen");
             assert_eq!(at, leaf.content_before(place.slot + 1), "its content");
         }
     }
 
-    /// Makes the span at the pen that is held longer, if its leaf has room; `put` puts the content in. O(height).
-    #[inline]
+    /// Makes the span at the pen that is held longer, if it and its leaf have room; `put` puts the content in. Gives the first
+    /// new element, and its leaf. O(height).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn write(
         &mut self,
-        span: Span,
         by: Extent,
         put: impl FnOnce(&mut C, usize),
-    ) -> Option<()> {
+    ) -> Option<(Id, u32)> {
         let Pens { held, other } = &mut self.pens;
         let pen = held.as_mut()?;
-        let Pen { place, at, end } = *pen;
+        let Pen { place, at, end, .. } = *pen;
         let leaf = &mut self.leaves[place.leaf as usize];
-        if leaf.content.extent().chars + by.chars > CONTENT_MAX {
+        let (span, len) = (&mut leaf.spans[place.slot], by.chars as u64);
+        if len == 0
+            || span.len() + len > SPAN_MAX
+            || leaf.content.extent().chars + by.chars > CONTENT_MAX
+        {
             return None;
         }
+        let start = span.end();
+        *span = span.longer(len);
+        pen.next.seq += len;
         pen.at += by.chars;
         pen.end += by;
         // Where both are in one leaf, what is shown later comes later there too.
@@ -115,10 +135,12 @@ impl<C: Content> Index<C> {
                 later.at += by.chars;
             }
         }
-        leaf.spans[place.slot] = span.with_len(span.len() + by.chars as u64);
         put(&mut leaf.content, at);
-        self.step_back(place);
+        if self.near.leaf == place.leaf && self.near.lead.slot > place.slot {
+            self.near.lead.at += by.chars;
+            self.near.lead.shown += by;
+        }
         self.lengthen(place.leaf, by);
-        Some(())
+        Some((start, place.leaf))
     }
 }

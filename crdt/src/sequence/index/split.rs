@@ -12,13 +12,20 @@ use crate::sequence::SPAN_MAX;
 
 impl<C: Content> Index<C> {
     /// Cuts the leaf in two if it has too much; gives where the span is then.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn split_if_full(&mut self, place: Place) -> Put {
         let leaf = &self.leaves[place.leaf as usize];
         let content = leaf.content.extent().chars;
         if leaf.spans.len() <= FANOUT && (content <= CONTENT_MAX || leaf.spans.len() < 2) {
             return (place, None);
         }
-        let count = leaf.spans.len();
+        self.split(place)
+    }
+
+    #[inline(never)]
+    fn split(&mut self, place: Place) -> Put {
+        let leaf = &self.leaves[place.leaf as usize];
+        let (count, content) = (leaf.spans.len(), leaf.content.extent().chars);
         // What grows at its end leaves full leaves behind.
         let at = if leaf.next == NONE && place.slot + 1 == count {
             count - 1
@@ -47,7 +54,9 @@ impl<C: Content> Index<C> {
             self.near.lead = Lead::default();
         }
         let leaf = &mut self.leaves[id as usize];
-        let (at, before) = (leaf.content_before(slot), leaf.extent_before(slot));
+        let Lead {
+            at, shown: before, ..
+        } = leaf.lead(Lead::default(), slot);
         let spans = leaf.spans.split_off(slot);
         leaf.spans.shrink_to(slot + STEP);
         let rest = Leaf {
@@ -180,9 +189,8 @@ impl<C: Content> Index<C> {
 
     /// Tells the children of a node from this rank on whose and which they are.
     pub(super) fn adopt(&mut self, parent: u32, from: usize, leaves: bool) {
-        let children = &self.nodes[parent as usize].children;
-        let ids: Vec<u32> = children[from..].iter().map(|child| child.id).collect();
-        for (rank, id) in (from as u32..).zip(ids) {
+        for rank in from as u32..self.nodes[parent as usize].children.len() as u32 {
+            let id = self.nodes[parent as usize].children[rank as usize].id;
             if leaves {
                 let leaf = &mut self.leaves[id as usize];
                 (leaf.parent, leaf.rank) = (parent, rank);

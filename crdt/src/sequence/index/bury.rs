@@ -1,0 +1,108 @@
+//! Elements of a leaf deleted, in one pass over their spans.
+
+use std::ops::Range;
+
+use super::{Index, Leaf, Place, Put};
+use crate::sequence::content::{Content, Extent};
+use crate::sequence::runs::Runs;
+use crate::sequence::span::{Life, Span};
+
+impl<C: Content> Index<C> {
+    /// Deletes `len` elements that have content, after so many of the span at a place, all in its leaf and all shown or none.
+    /// What then lies beside other deleted elements of its run is joined to them. Gives how much less is shown.
+    /// O(height + spans).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn bury(
+        &mut self,
+        place: Place,
+        within: u64,
+        len: u64,
+        runs: &mut Runs,
+    ) -> (Extent, Put) {
+        let (leaf, at) = self.leaf_to_change(place);
+        let is_shown = leaf.spans[place.slot].life().is_shown();
+        let start = at + within as usize;
+        let range = start..start + len as usize;
+        let gone = if is_shown {
+            leaf.content.extent_of(range.clone())
+        } else {
+            Extent::default()
+        };
+        leaf.content.remove(range);
+        let count = leaf.spans.len();
+        let slot = leaf.bury(place.slot, within, len, runs);
+        let has_more = leaf.spans.len() > count;
+        if self.near.leaf == place.leaf {
+            // One that is joined to had no content, so as much comes before it.
+            self.near.lead.slot = self.near.lead.slot.min(slot);
+        }
+        self.shorten(place.leaf, gone);
+        let place = Place { slot, ..place };
+        (
+            gone,
+            if has_more {
+                self.split_if_full(place)
+            } else {
+                (place, None)
+            },
+        )
+    }
+}
+
+impl<C: Content> Leaf<C> {
+    /// What [`Index::bury`] does to the spans; gives the first that changed.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn bury(&mut self, slot: usize, within: u64, mut left: u64, runs: &mut Runs) -> usize {
+        let mut first = slot;
+        let mut span = self.spans[slot].from(within);
+        // The slots of the spans that were read, and that nothing was put in.
+        let mut free = slot..slot + 1;
+        if within > 0 {
+            self.spans[slot] = self.spans[slot].with_len(within);
+            free.start += 1;
+        }
+        loop {
+            let mut len = span.len();
+            if span.life() != Life::Dead {
+                len = len.min(left);
+                left -= len;
+            }
+            let mut dead = Span::new(span.start(), len, Life::Dead);
+            let next = self.spans.get(free.end).filter(|_| left == 0);
+            if let Some(next) = next.filter(|&&next| runs.continues(dead, next)) {
+                dead = dead.longer(next.len());
+                free.end += 1;
+            }
+            match self.spans[..free.start].last_mut() {
+                Some(last) if runs.continues(*last, dead) => {
+                    *last = last.longer(dead.len());
+                    first = first.min(free.start - 1);
+                }
+                _ => self.fill(&mut free, dead),
+            }
+            if left == 0 {
+                if len < span.len() {
+                    self.fill(&mut free, span.from(len));
+                }
+                if !free.is_empty() {
+                    self.spans.drain(free);
+                }
+                return first;
+            }
+            span = self.spans[free.end];
+            free.end += 1;
+        }
+    }
+
+    /// Puts a span in the first of the free slots, or makes one for it there.
+    #[inline]
+    fn fill(&mut self, free: &mut Range<usize>, span: Span) {
+        if free.start < free.end {
+            self.spans[free.start] = span;
+        } else {
+            self.insert_span(free.start, span);
+            free.end += 1;
+        }
+        free.start += 1;
+    }
+}
