@@ -40,27 +40,17 @@ impl Runs {
         next: Option<Id>,
         right: Option<Id>,
     ) -> (Option<Id>, Side) {
-        let found = self.anchor_near(left, next, right);
-        let found = found.or_else(|| self.climb(left, next, right?, usize::MAX));
-        found.expect("every way up ends")
-    }
-
-    /// The same where a few steps up from the right neighbour tell, of which nothing need be remembered.
-    pub(super) fn anchor_near(
-        &self,
-        left: Option<Id>,
-        next: Option<Id>,
-        right: Option<Id>,
-    ) -> Option<(Option<Id>, Side)> {
         let Some(right) = right.filter(|_| self.has_right(left)) else {
-            return Some((left, Side::Right));
+            return (left, Side::Right);
         };
         if next == Some(right) {
-            return Some((next, Side::Left));
+            return (next, Side::Left);
         }
         let climb = |next, steps| self.climb(left, next, right, steps);
         debug_assert_eq!(climb(next, usize::MAX), climb(None, usize::MAX));
-        climb(None, NEAR)
+        // Mostly a few steps up from the right neighbour tell, of which nothing need be remembered.
+        let found = climb(None, NEAR).or_else(|| climb(next, usize::MAX));
+        found.expect("every way up ends")
     }
 
     fn climb(

@@ -304,9 +304,6 @@ impl<C: Content> Sequence<C> {
         new: Id,
     ) -> (Option<Id>, Side) {
         self.leave_put(left, new);
-        if let Some(found) = self.runs.anchor_near(left, next, right) {
-            return found;
-        }
         let known = self.last_put.as_deref().zip(right);
         let found = match known {
             Some((&(_, first), last)) if self.is_run_from(first, last) => (right, Side::Left),
