@@ -1,10 +1,8 @@
 //! What a local edit takes: dots, a stamp, and the record of what it removed.
 
-use crate::few::Few;
 use crate::ordered::{self, BTreeMap};
 use crate::plain::plain;
 
-use crate::removal_log::Record;
 use crate::undo::write::Record as Undoing;
 use crate::{Dot, DotRun, EditError, Minute, ReplicaId, Stamp};
 
@@ -20,6 +18,14 @@ pub struct Removal {
 /// What each change removed, by the dot of the change.
 pub type Removals = BTreeMap<Dot, Removal>;
 
+/// A run that a change of an edit removed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gone {
+    /// The seq of the change.
+    pub(crate) by: u64,
+    pub(crate) run: DotRun,
+}
+
 /// An edit in the making. Every write to a store takes its dots from here, deletions included, and
 /// says here what it removed.
 #[derive(Debug)]
@@ -29,7 +35,7 @@ pub struct Change {
     last: u64,
     stamp: Stamp,
     /// What was removed, in the order in which it was said.
-    removals: Few<Record>,
+    pub(crate) removals: Vec<Gone>,
     /// The limit that leaves no room for more changes, and its value.
     pub(crate) full: Option<(&'static str, u64)>,
     /// What it takes to undo the edit, if somebody wants to.
@@ -48,7 +54,7 @@ impl Change {
             replica,
             last,
             stamp,
-            removals: Few::default(),
+            removals: Vec::new(),
             full: None,
             record: None,
             made: None,
@@ -91,9 +97,9 @@ impl Change {
     /// Notes that the change `by` removed these dots.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn removed(&mut self, by: Dot, runs: impl IntoIterator<Item = DotRun>) {
-        let minute = self.stamp.into();
+        debug_assert_eq!(by.replica, self.replica, "it is a change of this edit");
         for run in runs {
-            self.removals.push(Record::new(by, minute, run));
+            self.removals.push(Gone { by: by.seq, run });
         }
     }
 
@@ -106,8 +112,8 @@ impl Change {
     /// one with seq `last`.
     pub(crate) fn removed_after(&self, len: usize, last: u64) -> impl Iterator<Item = DotRun> + '_ {
         let said = self.removals[len..].iter();
-        let after = said.filter(move |record| record.by().seq > last);
-        plain(after.map(Record::run))
+        let after = said.filter(move |gone| gone.by > last);
+        plain(after.map(|gone| gone.run))
     }
 
     pub(crate) fn last(&self) -> u64 {
@@ -116,11 +122,11 @@ impl Change {
 
     /// What was removed, in the order of the changes.
     #[inline]
-    pub(crate) fn removals(&mut self) -> &[Record] {
-        let removals = &mut *self.removals;
-        if removals.len() > 1 && !removals.is_sorted_by_key(Record::by) {
-            ordered::sort_by_key(removals, Record::by);
+    pub(crate) fn removals(&mut self) -> &[Gone] {
+        let by = |gone: &Gone| gone.by;
+        if !self.removals.is_sorted_by_key(by) {
+            ordered::sort_by_key(&mut self.removals, by);
         }
-        removals
+        &self.removals
     }
 }

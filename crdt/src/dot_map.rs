@@ -143,6 +143,18 @@ impl DotMap {
     #[inline(never)]
     fn insert_anywhere(&mut self, run: DotRun, number: u32) {
         let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
+        let is_last = self
+            .runs
+            .tail()
+            .last()
+            .is_some_and(|last| last.end() < start);
+        if let Some(len) = LEN_MAX.checked_sub(run.len).filter(|_| is_last) {
+            // So it is with what is written after something was deleted, which took a dot.
+            self.last = self.runs.push(Entry::new(start, number, run.len));
+            let start = run.start.plus(run.len);
+            self.room = Some((DotRun { start, len }, number));
+            return;
+        }
         for entry in Self::entries_of(start, number, run.len) {
             let last = self.runs.get_mut(self.last);
             if !last.is_some_and(|last| Self::extend(last, entry)) {

@@ -6,32 +6,11 @@ use std::collections::VecDeque;
 
 use gaps::Gaps;
 
+use crate::change::Gone;
 use crate::few::Few;
 use crate::id::{Agent, Agents, Id};
 use crate::sorted::{Place, Sorted};
 use crate::{Dot, DotRun, DotSet, Interval, Minute, Removal, Removals, ReplicaId, VersionVector};
-
-/// A change and one run that it removed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Record {
-    by: Dot,
-    run: DotRun,
-    minute: Minute,
-}
-
-impl Record {
-    pub(crate) fn new(by: Dot, minute: Minute, run: DotRun) -> Self {
-        Self { by, run, minute }
-    }
-
-    pub(crate) fn by(&self) -> Dot {
-        self.by
-    }
-
-    pub(crate) fn run(&self) -> DotRun {
-        self.run
-    }
-}
 
 /// How what is in an entry lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +23,7 @@ enum Way {
     Down,
 }
 
-/// A record; or those of changes in a row that each removed one dot, these in a row too: what is typed away, counted on,
+/// A record, which is a change and one run that it removed; or those of changes in a row that each removed one dot, these in a row too: what is typed away, counted on,
 /// or set again and again in turn. In 32 bytes, as there are many.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
@@ -60,10 +39,9 @@ struct Entry {
 }
 
 impl Entry {
-    fn new(record: &Record, whose: Agent) -> Self {
-        let Record { by, run, minute } = *record;
+    fn new(Gone { by, run }: Gone, minute: Minute, whose: Agent) -> Self {
         Self {
-            by: by.seq,
+            by,
             start: run.start.seq,
             many: run.len << 2 | Way::Run as u64,
             minute,
@@ -164,45 +142,53 @@ impl RemovalLog {
         self.len == 0
     }
 
-    /// Adds a record of a change that comes after all others of its replica.
+    /// Adds the records of changes of a replica that come after all its others, in their order.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(crate) fn push(&mut self, record: Record) {
-        let entry = Entry::new(&record, self.names.add(record.run.start.replica));
-        let agent = self.names.add(record.by.replica);
-        let last = self
-            .entries
-            .get_mut(usize::from(agent))
-            .and_then(Sorted::last_mut);
-        if !last.is_some_and(|last| last.extend(&entry)) {
-            self.add(agent, entry);
+    pub(crate) fn push(&mut self, of: ReplicaId, minute: Minute, all: impl Iterator<Item = Gone>) {
+        let agent = self.names.add(of);
+        if self.entries.len() <= usize::from(agent) {
+            self.make_room(agent);
+        }
+        let entries = &mut self.entries[usize::from(agent)];
+        let before = entries.len();
+        for gone in all {
+            let entry = Entry::new(gone, minute, self.names.add(gone.run.start.replica));
+            debug_assert!(entries.tail().last().is_none_or(|last| last.by <= entry.by));
+            if !entries.last_mut().is_some_and(|last| last.extend(&entry)) {
+                entries.push(entry);
+            }
+        }
+        let added = entries.len() - before;
+        if added > 0 {
+            self.len += added;
+            match self.order.back_mut() {
+                Some((same, count)) if *same == agent => *count += added,
+                _ => self.order.push_back((agent, added)),
+            }
         }
     }
 
+    /// The same of one change.
     #[inline(never)]
-    fn add(&mut self, agent: Agent, entry: Entry) {
+    pub(crate) fn push_of(&mut self, by: Dot, minute: Minute, runs: &[DotRun]) {
+        let gone = runs.iter().map(|&run| Gone { by: by.seq, run });
+        self.push(by.replica, minute, gone);
+    }
+
+    #[cold]
+    fn make_room(&mut self, agent: Agent) {
         let count = usize::from(agent) + 1;
-        if self.entries.len() < count {
-            if self.entries.is_empty() {
-                // Most documents are of one.
-                self.entries.reserve_exact(count);
-            }
-            self.entries.resize_with(count, Sorted::default);
+        if self.entries.is_empty() {
+            // Most documents are of one.
+            self.entries.reserve_exact(count);
         }
-        let entries = &mut self.entries[usize::from(agent)];
-        entries.insert(entries.seek(|other| other.by <= entry.by), entry);
-        self.len += 1;
-        match self.order.back_mut() {
-            Some((same, count)) if *same == agent => *count += 1,
-            _ => self.order.push_back((agent, 1)),
-        }
+        self.entries.resize_with(count, Sorted::default);
     }
 
     /// Adds the records of changes that are not in `seen`; the others came before, or never will.
     pub(crate) fn extend(&mut self, removals: &Removals, seen: &VersionVector) {
         for (&by, removal) in removals.iter().filter(|(&by, _)| !seen.contains(by)) {
-            for &run in &removal.runs {
-                self.push(Record::new(by, removal.minute, run));
-            }
+            self.push_of(by, removal.minute, &removal.runs);
         }
     }
 
@@ -455,7 +441,7 @@ mod tests {
                 start: dot(2, 2 * seq),
                 len: 1,
             };
-            log.push(Record::new(dot(1, seq), Minute::default(), run));
+            log.push_of(dot(1, seq), Minute::default(), &[run]);
             log.trim(dot(1, 10));
         }
         let now = VersionVector::from_iter([(ReplicaId::new(1), all)]);
@@ -488,7 +474,7 @@ mod tests {
                 start: dot(9, 2 * i + 1),
                 len: 1 + i % 2,
             };
-            log.push(Record::new(by, Minute::default(), run));
+            log.push_of(by, Minute::default(), &[run]);
             log.trim(dot(9, 0));
             heard.push((by, run));
         }

@@ -1,6 +1,7 @@
 //! A store together with its version: a CRDT that can be used.
 
-use crate::removal_log::{Record, RemovalLog};
+use crate::change::Gone;
+use crate::removal_log::RemovalLog;
 use crate::{
     limits, Change, Delta, Dot, DotRun, DotSet, DotStore, Interval, MergeError, Minute, Removals,
 };
@@ -34,10 +35,15 @@ pub struct Replicated<S> {
     news: VersionVector,
     /// What was seen after the last own change. The next delta names it too, but does not imply it.
     late: VersionVector,
+    /// Room for what the next edit removes, which has it meanwhile.
+    room: Vec<Gone>,
 }
 
 /// More than one edit ever takes.
 const SEQ_ROOM: u64 = 1 << 40;
+
+/// For so many runs that are removed the room is kept from one edit to the next.
+const GONE_ROOM: usize = 64;
 
 impl<S: DotStore> Replicated<S> {
     /// An empty copy whose changes are named after `replica`.
@@ -51,6 +57,7 @@ impl<S: DotStore> Replicated<S> {
             committed: 0,
             news: VersionVector::new(),
             late: VersionVector::new(),
+            room: Vec::new(),
         }
     }
 
@@ -106,6 +113,7 @@ impl<S: DotStore> Replicated<S> {
         self.stamp = self.stamp.next(now_ms);
         let last = self.version.get(self.replica);
         let mut change = Change::new(self.replica, last, self.stamp);
+        std::mem::swap(&mut change.removals, &mut self.room);
         if last == 0 || last > limits::SEQ_MAX - SEQ_ROOM {
             change.full = self.full(last);
         }
@@ -129,16 +137,19 @@ impl<S: DotStore> Replicated<S> {
         }
         self.version.advance(self.replica, change.last());
         if change.removed_len() > 0 {
-            self.log(change.removals());
+            self.log(change);
         }
+        self.room = std::mem::take(&mut change.removals);
         self.trim();
     }
 
     #[inline(never)]
-    fn log(&mut self, removed: &[Record]) {
-        for record in removed {
-            self.removals.push(*record);
-        }
+    fn log(&mut self, change: &mut Change) {
+        let minute = change.stamp().into();
+        let gone = change.removals().iter().copied();
+        self.removals.push(self.replica, minute, gone);
+        change.removals.clear();
+        change.removals.shrink_to(GONE_ROOM);
     }
 
     /// Forgets old removals, but for those that are still to be sent.
@@ -200,7 +211,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Notes that the delta of [`Self::to_commit`] was made.
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn set_committed(&mut self) {
         self.committed = self.version.get(self.replica);
         if !self.news.is_empty() {
@@ -391,9 +402,7 @@ impl<S: DotStore> Replicated<S> {
         let Dot { replica, seq } = last;
         self.late.advance(replica, seq);
         if !removed.is_empty() {
-            for &run in removed {
-                self.log(&[Record::new(last, minute, run)]);
-            }
+            self.removals.push_of(last, minute, removed);
             self.trim();
         }
         self.version.advance(replica, seq);

@@ -189,6 +189,21 @@ impl<T> Sorted<T> {
         self.chunks.last_mut()?.last_mut()
     }
 
+    /// Adds an entry after all others; gives where it is.
+    #[inline]
+    pub(crate) fn push(&mut self, entry: T) -> Place {
+        let chunk = self.chunks.len().saturating_sub(1);
+        let index = self.tail().len();
+        match self.chunks.last_mut() {
+            Some(last) if index < Self::CHUNK_MAX => {
+                last.push(entry);
+                self.len += 1;
+                Place { chunk, index }
+            }
+            _ => self.insert(Place { chunk, index }, entry),
+        }
+    }
+
     /// Inserts an entry before the one at a place; gives where it is then.
     pub(crate) fn insert(&mut self, place: Place, entry: T) -> Place {
         let Place { chunk, index } = place;
@@ -206,7 +221,10 @@ impl<T> Sorted<T> {
         let next = chunk + 1;
         if index == entries.len() {
             // What comes in order leaves full chunks behind.
-            self.chunks.insert(next, vec![entry]);
+            let is_last = next == self.chunks.len();
+            let mut new = Vec::with_capacity(if is_last { Self::CHUNK_MAX } else { 1 });
+            new.push(entry);
+            self.chunks.insert(next, new);
             return Place {
                 chunk: next,
                 index: 0,

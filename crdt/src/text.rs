@@ -108,9 +108,8 @@ impl Sequence<Chars> {
         text: &str,
         change: &mut Change,
     ) -> Option<Extent> {
-        let put = |chars: &mut Chars, at, extent| chars.insert_text(at, text, extent);
         let measure = || content::extent(text);
-        let (_, at) = self.type_next(unit, offset, measure, change, put)?;
+        let (_, at) = self.type_next(unit, offset, text, measure, change)?;
         Some(at)
     }
 

@@ -127,9 +127,11 @@ impl<'a> Edit<'a> {
 
     /// As [`Self::commit`], as the bytes of [`Delta::encode`]: for a keystroke in a fraction of the time.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
-    pub fn commit_encoded(self) -> Vec<u8> {
+    pub fn commit_encoded(mut self) -> Vec<u8> {
         let mut out = Vec::with_capacity(codec::STROKE);
-        self.commit_into(&mut out);
+        // Handed on by value, the edit would be copied.
+        self.end();
+        self.inner.commit_into(&mut out);
         out
     }
 

@@ -114,6 +114,7 @@ impl Default for Tree {
 }
 
 impl Tree {
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(crate) fn get(&self, id: ContainerId) -> &Container {
         &self.containers[id]
     }

@@ -40,7 +40,10 @@ impl Runs {
         next: Option<Id>,
         right: Option<Id>,
     ) -> (Option<Id>, Side) {
-        let Some(right) = right.filter(|_| self.has_right(left)) else {
+        // A replica's elements hang on older ones of its own.
+        let is_older =
+            |right: Id| left.is_some_and(|left| left.agent == right.agent && right.seq < left.seq);
+        let Some(right) = right.filter(|&right| !is_older(right) && self.has_right(left)) else {
             return (left, Side::Right);
         };
         if next == Some(right) {

@@ -44,15 +44,19 @@ impl<C: Content> Sequence<C> {
             Some(_) => place.next(),
             None => place,
         };
-        if let Some(left) = left {
-            self.runs.seek(left);
-        }
+        let next_span = self.index.span_from(next);
         // Right after the left neighbour is the place whenever nothing hangs on that or the right neighbour is the
         // very next element.
-        if !self.runs.has_right(left) {
-            return (left, Side::Right, here);
+        let goes_on =
+            |span: Span| span.is_inner() && left.map(|id| id.plus(1)) == Some(span.start());
+        if !next_span.is_some_and(goes_on) {
+            if let Some(left) = left {
+                self.runs.seek(left);
+            }
+            if !self.runs.has_right(left) {
+                return (left, Side::Right, here);
+            }
         }
-        let next_span = self.index.span_from(next);
         let next_id = next_span.map(Span::start);
         if next_span.is_some_and(|span| span.life().is_shown()) {
             return (next_id, Side::Left, here);
@@ -152,7 +156,7 @@ impl<C: Content> Sequence<C> {
             let (mut count, mut asked) = (all, all);
             while count > 0 {
                 let (span, before) = (spans[asked - 1], &spans[..asked - 1]);
-                let (child, above) = self.runs.turn(span.start(), Side::Right, steps)?;
+                let (child, above) = self.runs.turn_right(span, steps)?;
                 let has_it = |span: &Span| above.is_some_and(|above| span.find(above).is_some());
                 let passes = if above == top {
                     self.is_before(child, start)

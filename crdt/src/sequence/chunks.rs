@@ -224,7 +224,9 @@ impl<T: Copy> Chunks<T> {
         }
         // What grows at its end leaves full chunks behind.
         if is_last && at.slot == chunk.len() {
-            self.parts.push(vec![item]);
+            let mut new = Vec::with_capacity(CHUNK);
+            new.push(item);
+            self.parts.push(new);
             self.heads.push(item);
             return next;
         }

@@ -105,7 +105,7 @@ pub trait Content: Clone + PartialEq + Debug + Default {
     }
     /// Removes these elements.
     fn remove(&mut self, elements: Range<usize>);
-    /// Keeps the first `at` elements, in no more room than they take, and gives the rest.
+    /// Keeps the first `at` elements and gives the rest.
     #[must_use]
     fn split_off(&mut self, at: usize) -> Self;
     /// Adds what follows.
@@ -155,11 +155,13 @@ impl Chars {
 
     /// Inserts text of which it is known how much it is.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(crate) fn insert_text(&mut self, at: usize, text: &str, extent: Extent) {
-        let byte = self.byte_of(at);
+    fn insert_text(&mut self, at: usize, text: &str, extent: Extent) {
+        let all = self.text.long();
+        let is_ascii = all.len() == self.len as usize;
+        let byte = if is_ascii { at } else { bytes_in(all, at) };
         match *text.as_bytes() {
-            [letter @ 0..0x80] => self.text.long().insert(byte, letter.into()),
-            _ => self.text.long().insert_str(byte, text),
+            [letter @ 0..0x80] => all.insert(byte, letter.into()),
+            _ => all.insert_str(byte, text),
         }
         self.len += extent.chars as u32;
         self.utf16 += extent.utf16 as u32;
@@ -179,11 +181,16 @@ impl Chars {
         bytes_in(self.as_str(), at)
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn bytes_of(&self, elements: Range<usize>) -> Range<usize> {
         if self.is_ascii() {
             return elements;
         }
+        self.uneven_bytes_of(elements)
+    }
+
+    #[inline(never)]
+    fn uneven_bytes_of(&self, elements: Range<usize>) -> Range<usize> {
         let start = self.byte_of(elements.start);
         start..start + self.raw_len_from(start, elements.len())
     }
@@ -276,6 +283,11 @@ fn lesser_room(len: usize, room: usize) -> Option<usize> {
     (room > LITTLE && len < room / 4).then_some(len * 2)
 }
 
+/// The room for so much that was cut off where somebody writes, who mostly goes on.
+fn with_room(len: usize) -> usize {
+    len + len.min(256)
+}
+
 impl Content for Chars {
     type View<'a> = &'a str;
     type Told = Self;
@@ -299,7 +311,7 @@ impl Content for Chars {
         Extent { chars, utf16 }
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn view(&self, elements: Range<usize>) -> &str {
         part(self.as_str(), self.bytes_of(elements))
     }
@@ -342,7 +354,11 @@ impl Content for Chars {
         let gone = self.extent_of(elements.clone());
         let bytes = self.bytes_of(elements);
         let text = self.text.long();
-        text.drain(bytes);
+        if bytes.len() == 1 {
+            text.remove(bytes.start);
+        } else {
+            text.drain(bytes);
+        }
         if let Some(room) = lesser_room(text.len(), text.capacity()) {
             text.shrink_to(room);
         }
@@ -353,8 +369,13 @@ impl Content for Chars {
     fn split_off(&mut self, at: usize) -> Self {
         let byte = self.byte_of(at);
         let text = self.text.long();
-        let rest = Self::from(text.split_off(byte));
-        text.shrink_to_fit();
+        let mut rest = String::with_capacity(with_room(text.len() - byte));
+        rest.push_str(part(text, byte..));
+        text.truncate(byte);
+        if let Some(room) = lesser_room(text.len(), text.capacity()) {
+            text.shrink_to(room);
+        }
+        let rest = Self::from(rest);
         self.len -= rest.len;
         self.utf16 -= rest.utf16;
         rest

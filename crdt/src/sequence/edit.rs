@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use super::content::{even, Content, Extent, Unit};
+use super::content::{Content, Extent, Unit};
 use super::index::{Place, FANOUT};
 use super::link::{Run, RunLink, Slot};
 use super::run::{PieceItem, RunItem, Side};
@@ -158,16 +158,16 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Inserts where the last element was inserted, if `offset` is there and these are the next of its
-    /// run: gives the first one's dot, and what is shown before it. `measure` says how much there is to insert, which is
-    /// shown, and `put` puts it into what others have. O(height).
+    /// run: gives the first one's dot, and what is shown before it. `measure` says how much `new` is, which is
+    /// shown. O(height).
     #[inline(always)]
     pub(crate) fn type_next(
         &mut self,
         unit: Unit,
         offset: usize,
+        new: C::View<'_>,
         measure: impl FnOnce() -> Extent,
         change: &mut Change,
-        put: impl FnOnce(&mut C, usize, Extent),
     ) -> Option<(Dot, Extent)> {
         let start = Dot::new(change.replica(), change.last() + 1);
         let before = self.index.pen_before(start, change.stamp().into())?;
@@ -175,19 +175,16 @@ impl<C: Content> Sequence<C> {
             return None;
         }
         let extent = measure();
-        self.go_on(extent, |all, at| put(all, at, extent))?;
+        self.go_on(new, extent)?;
         Some((change.dots(extent.chars as u64), before))
     }
 
     /// Puts the next elements of its run at the pen that is held, if there is room. O(height).
     #[inline(always)]
-    pub(super) fn go_on(&mut self, extent: Extent, put: impl FnOnce(&mut C, usize)) -> Option<()> {
-        // One letter is most, and it is quicker to add what is known beforehand.
-        let (start, leaf) = if !cfg!(target_arch = "wasm32") && extent.utf16 == 1 {
-            self.index.write(even(1), put)?
-        } else {
-            self.index.write(extent, put)?
-        };
+    pub(super) fn go_on(&mut self, new: C::View<'_>, extent: Extent) -> Option<()> {
+        let blank = self.index.write(extent)?;
+        blank.content.insert_sized(blank.at, new, extent);
+        let (start, leaf) = (blank.start, blank.leaf);
         let len = extent.chars as u64;
         self.runs.lengthen_last(start.agent, len);
         self.assign(start, len, leaf);
@@ -225,23 +222,15 @@ impl<C: Content> Sequence<C> {
         let extent = new.extent();
         let len = extent.chars as u64;
         self.runs.lengthen_last(span.agent(), len);
-        let mut new = Some(new);
-        let is_shown = new.as_ref().is_some_and(New::is_shown);
-        if span.life() == Life::Shown && is_shown {
+        if span.life() == Life::Shown && new.is_shown() {
             self.index.hold_pen(place, start, minute);
-            let put = |all: &mut C, at| {
-                if let Some(new) = new.take() {
-                    new.put(all, at);
-                }
-            };
-            if self.index.write(extent, put).is_some() {
-                self.assign(span.end(), len, place.leaf);
+            if let Some(blank) = self.index.write(extent) {
+                new.put(blank.content, blank.at);
+                return self.assign(span.end(), len, place.leaf);
             }
         }
-        if let Some(new) = new {
-            let place = self.put_content(place.next(), start, new.into_own(), &mut |_, _| ());
-            self.hold_pen(place, start.plus(len), minute);
-        }
+        let place = self.put_content(place.next(), start, new.into_own(), &mut |_, _| ());
+        self.hold_pen(place, start.plus(len), minute);
     }
 
     /// Inserts content between two elements that are needed and between which none is; gives the

@@ -2,6 +2,7 @@
 
 use super::link::{hook, Listed, Slot};
 use super::runs::Runs;
+use super::span::Span;
 use crate::id::Id;
 use crate::sequence::run::Side;
 
@@ -62,6 +63,17 @@ impl Runs {
                 parent => return Some((Id { seq: run.seq, ..at }, parent)),
             }
         }
+    }
+
+    /// As [`Self::turn`] to the right, from the first element of a span.
+    pub(super) fn turn_right(&self, span: Span, steps: &mut usize) -> Option<(Id, Option<Id>)> {
+        let at = span.start();
+        if !span.is_inner() {
+            return self.turn(at, Side::Right, steps);
+        }
+        *steps = steps.checked_sub(1)?;
+        let seq = at.seq - 1;
+        Some((at, Some(Id { seq, ..at })))
     }
 
     /// Where a run that is not here yet belongs; its parent is here.

@@ -31,8 +31,8 @@ pub(super) const FANOUT: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 /// Elements with content in one leaf, at most: a keystroke moves half of them in memory.
 const CONTENT_MAX: usize = if cfg!(debug_assertions) { 48 } else { 2_048 };
 
-/// Spans that a leaf makes room for at a time: with room for as many again as it has, half of all would be empty.
-const STEP: usize = 8;
+/// Spans that a leaf has before it is cut in two, at most: one that is put into the midst of another makes two more.
+const ROOM: usize = FANOUT + 2;
 
 /// No node.
 const NONE: u32 = u32::MAX;
@@ -448,22 +448,23 @@ impl<C: Content> Index<C> {
         extent: Extent,
         put: impl FnOnce(&mut C, usize),
     ) -> Put {
-        let (leaf, at) = self.leaf_to_change(place);
-        let mut new = place;
-        let mut skip = 0;
-        if let Some(whole) = leaf.spans.get_mut(place.slot).filter(|_| within > 0) {
-            let old = *whole;
-            new = place.next();
-            skip = old.content_len().min(within as usize);
+        self.pens = Pens::default();
+        self.seek_before(place);
+        let (leaf, lead) = (&mut self.leaves[place.leaf as usize], &mut self.near.lead);
+        if within > 0 {
+            let old = leaf.spans[place.slot];
+            let first = old.with_len(within);
+            leaf.spans[place.slot] = first;
+            *lead = leaf.lead_after(*lead, first);
             if within < old.len() {
-                *whole = old.with_len(within);
-                leaf.insert_span(new.slot, old.from(within));
+                leaf.insert_span(lead.slot, old.from(within));
             }
         }
-        leaf.insert_span(new.slot, span);
-        put(&mut leaf.content, at + skip);
+        let Lead { slot, at, .. } = *lead;
+        leaf.insert_span(slot, span);
+        put(&mut leaf.content, at);
         self.lengthen(place.leaf, extent);
-        self.split_if_full(new)
+        self.split_if_full(Place { slot, ..place })
     }
 
     /// Adds content at the end of a span that has some, and as many elements; O(log n).
@@ -545,8 +546,7 @@ impl<C: Content> Index<C> {
         let leaf = &mut self.leaves[id as usize];
         change(&mut leaf.extent);
         let (mut rank, mut parent) = (leaf.rank, leaf.parent);
-        while parent != NONE {
-            let node = &mut self.nodes[parent as usize];
+        while let Some(node) = self.nodes.get_mut(parent as usize) {
             change(&mut node.children[rank as usize].extent);
             (rank, parent) = (node.rank, node.parent);
         }
@@ -569,7 +569,7 @@ impl<C: Content> Leaf<C> {
         let spans = &mut self.spans;
         if spans.len() == spans.capacity() {
             // Many have one and never another.
-            spans.reserve_exact(spans.len().clamp(1, STEP));
+            spans.reserve_exact(spans.len().min(ROOM.saturating_sub(spans.len())).max(1));
         }
         spans.insert(slot, span);
     }

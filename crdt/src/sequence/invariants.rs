@@ -24,6 +24,7 @@ impl<C: Content> Sequence<C> {
                 .find(span.start())
                 .expect("every span is of a run");
             assert!(span.end().seq <= run.end(), "a span is of one run");
+            assert!(!span.is_inner() || run.seq < span.seq(), "it begins none");
             count += span.len();
         }
         let known: u64 = self.runs.all().map(|run| run.dots.len).sum();

@@ -32,11 +32,15 @@ impl Life {
 /// Neighbouring elements with neighbouring dots and one fate. Their content is with the leaf.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Span {
-    /// The first seq, above two bits of life.
+    /// The first seq, above the bit [`INNER`] and two bits of life.
     head: u64,
     /// How many, above sixteen bits of agent.
     tail: u64,
 }
+
+/// Says that a span was cut off another, so that no run begins with it. Of a span without this nothing is known.
+const INNER: u64 = 4;
+const LIFE: u64 = 3;
 
 impl Span {
     /// The longest span.
@@ -46,7 +50,7 @@ impl Span {
     pub(super) fn new(start: Id, len: u64, life: Life) -> Self {
         debug_assert!(len > 0 && len <= Self::LEN_MAX);
         Self {
-            head: start.seq << 2 | life as u64,
+            head: start.seq << 3 | life as u64,
             tail: len << 16 | u64::from(start.agent),
         }
     }
@@ -56,7 +60,7 @@ impl Span {
     }
 
     pub(super) fn seq(self) -> u64 {
-        self.head >> 2
+        self.head >> 3
     }
 
     pub(super) fn start(self) -> Id {
@@ -80,12 +84,23 @@ impl Span {
     }
 
     pub(super) fn life(self) -> Life {
-        match self.head & 3 {
+        match self.head & LIFE {
             0 => Life::Shown,
             1 => Life::Hidden,
             2 => Life::Kept,
             _ => Life::Dead,
         }
+    }
+
+    /// Whether it is known without a look at its run that its first element hangs on the one with the dot before.
+    pub(super) fn is_inner(self) -> bool {
+        self.head & INNER != 0
+    }
+
+    /// The same elements, deleted.
+    pub(super) fn dead(self) -> Self {
+        let head = self.head | Life::Dead as u64;
+        Self { head, ..self }
     }
 
     /// The number of the element in the span.
@@ -96,7 +111,7 @@ impl Span {
 
     /// How many elements of content it has.
     pub(super) fn content_len(self) -> usize {
-        if self.head & 3 < Life::Dead as u64 {
+        if self.head & LIFE < Life::Dead as u64 {
             self.len() as usize
         } else {
             0
@@ -134,7 +149,7 @@ impl Span {
     pub(super) fn from(self, at: u64) -> Self {
         debug_assert!(at < self.len());
         Self {
-            head: self.head + (at << 2),
+            head: (self.head + (at << 3)) | if at > 0 { INNER } else { 0 },
             tail: self.tail - (at << 16),
         }
     }

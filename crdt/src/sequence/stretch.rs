@@ -101,8 +101,12 @@ impl Runs {
         before.end() == span.start()
             && before.life() == span.life()
             && before.len() + span.len() <= max
-            && self
-                .seek(span.start())
-                .is_none_or(|run| run.seq != span.seq())
+            && (span.is_inner() || !self.begins(span.start()))
+    }
+
+    /// Whether a run begins with an element.
+    #[inline(never)]
+    fn begins(&mut self, id: Id) -> bool {
+        self.seek(id).is_some_and(|run| run.seq == id.seq)
     }
 }

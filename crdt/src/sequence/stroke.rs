@@ -97,8 +97,7 @@ impl<C: Content> Sequence<C> {
     fn put_at_pen(&mut self, typed: &Typed<'_, C>) -> Option<Extent> {
         let link = Some(&typed.link).filter(|link| goes_on(link))?;
         let at = self.index.pen_before(link.dots.start, link.minute)?;
-        let put = |all: &mut C, at| all.insert_sized(at, typed.content, typed.extent);
-        self.go_on(typed.extent, put).map(|()| at)
+        self.go_on(typed.content, typed.extent).map(|()| at)
     }
 
     #[inline(never)]

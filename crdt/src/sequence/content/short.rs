@@ -22,11 +22,14 @@ impl Str {
     #[inline]
     pub(super) fn as_str(&self) -> &str {
         match self {
-            Self::Short { .. } => {
-                std::str::from_utf8(self.as_bytes()).expect("made of whole texts")
-            }
+            Self::Short { .. } => self.short(),
             Self::Long(text) => text,
         }
+    }
+
+    #[inline(never)]
+    fn short(&self) -> &str {
+        std::str::from_utf8(self.as_bytes()).expect("made of whole texts")
     }
 
     pub(super) fn into_string(self) -> String {

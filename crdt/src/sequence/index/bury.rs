@@ -67,7 +67,7 @@ impl<C: Content> Leaf<C> {
                 len = len.min(left);
                 left -= len;
             }
-            let mut dead = Span::new(span.start(), len, Life::Dead);
+            let mut dead = span.with_len(len).dead();
             let next = self.spans.get(free.end).filter(|_| left == 0);
             if let Some(next) = next.filter(|&&next| runs.continues(dead, next)) {
                 dead = dead.longer(next.len());

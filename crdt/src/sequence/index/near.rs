@@ -3,6 +3,7 @@
 use super::{Extent, Index, Leaf, Pens, Place};
 use crate::id::Id;
 use crate::sequence::content::{even, Content, Unit};
+use crate::sequence::span::Span;
 
 /// The leaf in which something was found last, what is shown before it, and what of it comes before the span
 /// that was found: the next edit is mostly near.
@@ -75,14 +76,21 @@ impl<C: Content> Index<C> {
     }
 
     /// As [`Self::before`], and remembers where that was.
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek_before(&mut self, place: Place) -> Extent {
+        if self.near.found().0 != place {
+            self.go_to(place);
+        }
+        self.near.before + self.near.lead.shown
+    }
+
+    #[inline(never)]
+    fn go_to(&mut self, place: Place) {
         self.near = Near {
             leaf: place.leaf,
             before: self.before_leaf(place.leaf),
-            lead: self.lead(place),
+            lead: self.count_lead(place),
         };
-        self.near.before + self.near.lead.shown
     }
 
     /// The start of the leaf in which the unit `offset` lies.
@@ -91,19 +99,30 @@ impl<C: Content> Index<C> {
         if offset >= self.extent.get(unit) {
             return None;
         }
-        let mut before = Extent::default();
-        let mut leaf = self.root;
+        if self.extent.chars == self.extent.utf16 {
+            let (leaf, left) = self.descend(offset, |left, child| left.checked_sub(child.chars));
+            return Some(Near::at_start(leaf, even(offset - left)));
+        }
+        let (leaf, before) = self.descend(Extent::default(), |before, child| {
+            Some(before + child).filter(|after| after.get(unit) <= offset)
+        });
+        Some(Near::at_start(leaf, before))
+    }
+
+    /// Goes down to a leaf, past each child for which `pass` gives the next state.
+    #[inline(always)]
+    fn descend<S: Copy>(&self, mut state: S, pass: impl Fn(S, Extent) -> Option<S>) -> (u32, S) {
+        let mut id = self.root;
         for _ in 0..self.height {
-            for child in &self.nodes[leaf as usize].children {
-                leaf = child.id;
-                let after = before + child.extent;
-                if offset < after.get(unit) {
+            for child in &self.nodes[id as usize].children {
+                let Some(next) = pass(state, child.extent) else {
+                    id = child.id;
                     break;
-                }
-                before = after;
+                };
+                state = next;
             }
         }
-        Some(Near::at_start(leaf, before))
+        (id, state)
     }
 
     /// The span in which the unit `offset` lies, and what is shown before that span; O(log n).
@@ -180,6 +199,16 @@ impl<C: Content> Index<C> {
 }
 
 impl<C: Content> Leaf<C> {
+    /// What comes before the span after this one.
+    #[inline]
+    pub(super) fn lead_after(&self, lead: Lead, span: Span) -> Lead {
+        Lead {
+            slot: lead.slot + 1,
+            at: lead.at + span.content_len(),
+            shown: lead.shown + self.content.extent_of(lead.at..lead.at + span.shown_len()),
+        }
+    }
+
     /// What comes before the span before one.
     fn lead_before(&self, lead: Lead) -> Lead {
         let (slot, span) = (lead.slot - 1, self.spans[lead.slot - 1]);

@@ -1,6 +1,6 @@
 //! Where elements were typed last, at two places: the next one mostly follows.
 
-use super::{Index, Place, CONTENT_MAX};
+use super::{Index, Lead, Place, CONTENT_MAX};
 use crate::id::Id;
 use crate::sequence::content::{Content, Extent};
 use crate::sequence::SPAN_MAX;
@@ -27,6 +27,15 @@ pub(super) struct Pens {
     other: Option<Pen>,
 }
 
+/// Elements that have their place, and no content yet.
+pub(in crate::sequence) struct Blank<'a, C> {
+    pub(in crate::sequence) start: Id,
+    pub(in crate::sequence) leaf: u32,
+    /// That of the leaf, and how many of its elements come before these.
+    pub(in crate::sequence) content: &'a mut C,
+    pub(in crate::sequence) at: usize,
+}
+
 impl Pens {
     /// The first pen of which this is so, which is held from now on.
     #[inline(always)]
@@ -47,8 +56,10 @@ impl<C: Content> Index<C> {
             return;
         }
         // What is deleted next is mostly near, too.
-        let end = self.seek_before(place) + self.piece(place).extent();
-        let at = self.near.lead.at + self.span(place).content_len();
+        self.seek_before(place);
+        let leaf = &self.leaves[place.leaf as usize];
+        let Lead { at, shown, .. } = leaf.lead_after(self.near.lead, leaf.spans[place.slot]);
+        let end = self.near.before + shown;
         self.pens = Pens {
             held: Some(Pen {
                 place,
@@ -104,14 +115,9 @@ impl<C: Content> Index<C> {
         }
     }
 
-    /// Makes the span at the pen that is held longer, if it and its leaf have room; `put` puts the content in. Gives the first
-    /// new element, and its leaf. O(height).
+    /// Makes the span at the pen that is held longer, if it and its leaf have room. The caller puts the content in. O(height).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(in crate::sequence) fn write(
-        &mut self,
-        by: Extent,
-        put: impl FnOnce(&mut C, usize),
-    ) -> Option<(Id, u32)> {
+    pub(in crate::sequence) fn write(&mut self, by: Extent) -> Option<Blank<'_, C>> {
         let Pens { held, other } = &mut self.pens;
         let pen = held.as_mut()?;
         let Pen { place, at, end, .. } = *pen;
@@ -135,12 +141,16 @@ impl<C: Content> Index<C> {
                 later.at += by.chars;
             }
         }
-        put(&mut leaf.content, at);
         if self.near.leaf == place.leaf && self.near.lead.slot > place.slot {
             self.near.lead.at += by.chars;
             self.near.lead.shown += by;
         }
         self.lengthen(place.leaf, by);
-        Some((start, place.leaf))
+        Some(Blank {
+            start,
+            leaf: place.leaf,
+            content: &mut self.leaves[place.leaf as usize].content,
+            at,
+        })
     }
 }

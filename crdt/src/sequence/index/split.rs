@@ -2,9 +2,7 @@
 
 use std::ops::Range;
 
-use super::{
-    Child, Extent, Index, Lead, Leaf, Node, Pens, Place, Put, CONTENT_MAX, FANOUT, NONE, STEP,
-};
+use super::{Child, Extent, Index, Lead, Leaf, Node, Pens, Place, Put, CONTENT_MAX, FANOUT, NONE};
 use crate::id::Id;
 use crate::sequence::content::Content;
 use crate::sequence::span::{Life, Span};
@@ -57,8 +55,9 @@ impl<C: Content> Index<C> {
         let Lead {
             at, shown: before, ..
         } = leaf.lead(Lead::default(), slot);
-        let spans = leaf.spans.split_off(slot);
-        leaf.spans.shrink_to(slot + STEP);
+        let mut spans = Vec::with_capacity(leaf.spans.capacity());
+        spans.extend_from_slice(&leaf.spans[slot..]);
+        leaf.spans.truncate(slot);
         let rest = Leaf {
             spans,
             content: leaf.content.split_off(at),
