@@ -11,6 +11,7 @@ mod columns;
 mod containers;
 mod delta;
 mod entries;
+mod input;
 mod items;
 mod map_page;
 mod names;

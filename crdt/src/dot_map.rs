@@ -46,6 +46,9 @@ const LEN_MAX: u64 = if cfg!(debug_assertions) {
 /// So many parts that are in order are merged; more are sorted by counting.
 const PARTS_MAX: usize = 4;
 
+/// So many entries are each put among others that are in order; more are sorted with them.
+const FEW: usize = 8;
+
 impl Entry {
     /// So many dots, or as many of them as one entry can have.
     fn new(start: Key, number: u32, len: u64) -> Self {
@@ -172,11 +175,12 @@ impl DotMap {
         &mut self,
         more: impl FnOnce(&mut dyn FnMut(DotRun, u32)),
     ) -> Option<Dot> {
-        let mut entries: Vec<Entry> = self.runs.iter().copied().collect();
-        let mut end = 0;
+        let mut entries = Vec::new();
+        let (mut end, mut is_in_order) = (0, true);
         more(&mut |run, number| {
             let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
             let before = std::mem::replace(&mut end, start + Key::from(run.len));
+            is_in_order &= before <= start;
             // Most are one entry, and do not go on from the one before.
             if before != start && (1..=LEN_MAX).contains(&run.len) {
                 return entries.push(Entry::new(start, number, run.len));
@@ -188,13 +192,29 @@ impl DotMap {
                 }
             }
         });
-        let twice = Self::sort(&mut entries);
+        let twice = if is_in_order && self.runs.len() <= FEW {
+            let old = self.runs.iter();
+            old.fold(None, |twice, &old| {
+                Self::add_to(&mut entries, old).or(twice)
+            })
+        } else {
+            entries.extend(self.runs.iter());
+            Self::sort(&mut entries)
+        };
         self.runs = Sorted::copied(&entries);
         (self.last, self.room, self.near) = Default::default();
         twice.map(|dot: Key| {
             let agent = (dot >> SEQ_BITS) as Agent;
             Dot::new(self.agents.replica(agent), seq(dot))
         })
+    }
+
+    /// Puts an entry among others, which are in order; gives a dot that one of these has too, if any has.
+    fn add_to(entries: &mut Vec<Entry>, entry: Entry) -> Option<Key> {
+        let at = entries.partition_point(|other| other.end() <= entry.start());
+        let next = entries.get(at).map(|next| next.start().max(entry.start()));
+        entries.insert(at, entry);
+        next.filter(|&dot| entry.has(dot))
     }
 
     /// Puts entries in order and joins neighbours; gives a dot that is in two, if any is.

@@ -292,28 +292,6 @@ impl<'a> Reader<'a> {
         self.long_varint()
     }
 
-    /// The same where short numbers and longer ones take turns, so that it costs more to guess which comes than to
-    /// look at three bytes at once.
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
-    pub(super) fn mixed_varint(&mut self) -> Result<u64, DecodeError> {
-        let rest = self.bytes.get(self.offset..);
-        if let Some(&next) = rest.and_then(|rest| rest.first_chunk()) {
-            let next = u32::from_le_bytes(next);
-            // The lowest of these bits is that of the last byte.
-            let ends = !next & 0x80_8080;
-            let own = next & (ends ^ ends.wrapping_sub(1));
-            let before = ends.trailing_zeros() & 0x18;
-            // It is 0 only where it is the first.
-            let last = own >> before | u32::from(before == 0);
-            if ends > 0 && last > 0 {
-                self.offset += before as usize / 8 + 1;
-                let bits = own & 0x7f | (own & 0x7f00) >> 1 | (own & 0x7f_0000) >> 2;
-                return Ok(bits.into());
-            }
-        }
-        self.longer_varint()
-    }
-
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn long_varint(&mut self) -> Result<u64, DecodeError> {
         // Of two or three bytes are most of the others.
@@ -547,10 +525,7 @@ mod tests {
         #[test]
         fn a_number_has_one_encoding(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
             let mut input = Reader::new(&bytes);
-            let mut mixed = input.clone();
             let read = input.varint();
-            prop_assert_eq!(&mixed.mixed_varint(), &read);
-            prop_assert_eq!(mixed.offset(), input.offset());
             if let Ok(number) = read {
                 let mut out = Writer::new();
                 out.varint(number);

@@ -61,9 +61,8 @@ impl TextItems {
 
     /// Whether it is sure, without a sequence of them, that they are one.
     fn hang_together(&self) -> bool {
-        let mut ties = Ties::of(self.runs.len());
-        let hang = self.runs.links().all(|run| ties.add(&run));
-        hang && ties.finish().is_some_and(|(_, holds)| holds)
+        let ties = Ties::among(self.runs.len(), || self.runs.links());
+        ties.is_some_and(|ties| ties.finish().1)
     }
 
     /// The text that they are, if they are one; `built` is its sequence, if that was made.

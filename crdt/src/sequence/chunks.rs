@@ -94,7 +94,6 @@ impl<T: Copy + Numbered> Chunks<T> {
 }
 
 impl<T: Copy> Chunks<T> {
-    #[cfg(any(test, debug_assertions))]
     pub(super) fn len(&self) -> usize {
         self.parts.iter().map(Vec::len).sum()
     }
@@ -164,6 +163,11 @@ impl<T: Copy> Chunks<T> {
                 slot: 0,
             },
         }
+    }
+
+    /// All items, chunk by chunk.
+    pub(super) fn parts(&self) -> &[Vec<T>] {
+        &self.parts
     }
 
     /// All items.

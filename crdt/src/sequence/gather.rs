@@ -24,13 +24,7 @@ impl<'a, C: Content + 'a> Gather<'a, C> {
 
     /// The next part of the run.
     pub(super) fn push(&mut self, len: u64, is_alive: bool, view: Option<C::View<'a>>) {
-        // How they are cut is no part of the state.
-        match self.pieces.last_mut() {
-            Some(last) if last.is_alive() == is_alive => {
-                *last = Piece::new(last.len() + len, is_alive);
-            }
-            _ => self.pieces.push(Piece::new(len, is_alive)),
-        }
+        Piece::new(len, is_alive).add_to(&mut self.pieces);
         self.living += view.map_or(0, C::raw_len);
         self.views.extend(view);
     }

@@ -243,10 +243,22 @@ impl<C: Content> Index<C> {
         self.leaves.len()
     }
 
+    /// All spans, in any order.
+    pub(super) fn spans(&self) -> Vec<Span> {
+        let mut spans = Vec::with_capacity(self.span_count());
+        for leaf in &self.leaves {
+            spans.extend_from_slice(&leaf.spans);
+        }
+        spans
+    }
+
+    fn span_count(&self) -> usize {
+        self.leaves.iter().map(|leaf| leaf.spans.len()).sum()
+    }
+
     /// Where all spans are, leaf by leaf, with their content in that of `all` leaves, or in that of their own.
     pub(super) fn spots(&self, all: bool) -> Vec<Spot> {
-        let count = self.leaves.iter().map(|leaf| leaf.spans.len()).sum();
-        let mut spots = Vec::with_capacity(count);
+        let mut spots = Vec::with_capacity(self.span_count());
         let mut start = 0;
         for (number, leaf) in (0..).zip(&self.leaves) {
             let mut at = 0;

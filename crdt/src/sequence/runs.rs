@@ -118,10 +118,32 @@ impl Runs {
         }))
     }
 
-    /// When each was inserted.
-    pub(super) fn minutes(&self) -> impl Iterator<Item = Minute> + '_ {
-        let runs = self.of.iter().flat_map(Chunks::iter);
-        plain(runs.map(|run| run.minute))
+    /// Tells of each of these, in less time.
+    #[inline]
+    pub(super) fn each(&self, mut each: impl FnMut(&RunLink)) {
+        for agent in self.agents.in_order() {
+            let replica = self.agents.replica(agent);
+            for part in self.runs(agent).map_or(&[][..], Chunks::parts) {
+                for run in part {
+                    each(&self.link(replica, run, run.seq, run.len));
+                }
+            }
+        }
+    }
+
+    /// Who has some, in order, and how many.
+    pub(super) fn counts(&self) -> impl Iterator<Item = (ReplicaId, usize)> + '_ {
+        self.agents.in_order().filter_map(|agent| {
+            let count = self.runs(agent)?.len();
+            (count > 0).then(|| (self.agents.replica(agent), count))
+        })
+    }
+
+    /// When the first was inserted.
+    pub(super) fn first_minute(&self) -> Option<Minute> {
+        let parts = self.of.iter().flat_map(Chunks::parts);
+        let firsts = parts.filter_map(|part| part.iter().map(|run| run.minute).min());
+        firsts.min()
     }
 
     /// The last run of a replica.

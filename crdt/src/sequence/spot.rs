@@ -1,11 +1,11 @@
 //! All spans of a sequence in order of dot, to be gone through at once.
 
 use super::content::Content;
-use super::index::Index;
 use super::link::RunLink;
 use super::span::Span;
+use super::table::Piece;
 use super::Sequence;
-use crate::ordered;
+use crate::{ordered, ReplicaId};
 
 /// A span, and where its content is: in which leaf, and from where on, as [`Content::view_from`] counts.
 #[derive(Clone, Copy, Debug)]
@@ -13,20 +13,6 @@ pub(super) struct Spot {
     pub(super) span: Span,
     pub(super) leaf: u32,
     pub(super) at: u32,
-}
-
-impl<C: Content> Index<C> {
-    /// All spans in order of dot; O(n) for a document of any likely size. `ranks` has the rank of each replica by its
-    /// number. Content is found in that of `all` leaves, or in that of its own.
-    fn in_order(&self, ranks: &[u16], all: bool) -> Vec<Spot> {
-        let mut spots = self.spots(all);
-        ordered::sort_bits(&mut spots, |spot| spot.span.seq());
-        if ranks.len() > 1 {
-            let rank = |spot: &Spot| ranks[usize::from(spot.span.agent())];
-            ordered::sort_bits(&mut spots, |spot| rank(spot).into());
-        }
-        spots
-    }
 }
 
 /// All spans of a sequence, sorted, on the way through them.
@@ -40,10 +26,40 @@ pub(super) struct InOrder<'a, C> {
 }
 
 impl<C: Content> Sequence<C> {
+    /// Puts what has a span each in order of dot; O(n) for a document of any likely size.
+    fn sort<T: Copy>(&self, all: &mut Vec<T>, span: impl Fn(&T) -> Span) {
+        ordered::sort_bits(all, |one| span(one).seq());
+        let ranks = self.runs.agents.ranks();
+        if ranks.len() > 1 {
+            ordered::sort_bits(all, |one| ranks[usize::from(span(one).agent())].into());
+        }
+    }
+
+    /// Tells of every run, in order of dot, and what of it is alive. O(n).
+    pub(crate) fn each_run(&self, mut each: impl FnMut(&RunLink, &[Piece])) {
+        let mut spans = self.index.spans();
+        self.sort(&mut spans, |&span| span);
+        let (mut spans, mut pieces) = (spans.iter(), Vec::new());
+        self.runs.each(|run| {
+            let mut left = run.dots.len;
+            while left > 0 {
+                let span = spans.next().expect("the elements have their places");
+                Piece::new(span.len(), span.life().is_alive()).add_to(&mut pieces);
+                left -= span.len();
+            }
+            each(run, &pieces);
+            pieces.clear();
+        });
+    }
+
+    /// Who has runs here, in order, and how many.
+    pub(crate) fn run_counts(&self) -> impl Iterator<Item = (ReplicaId, usize)> + '_ {
+        self.runs.counts()
+    }
+
     pub(super) fn in_order<'a>(&'a self, copied: Option<&'a C>) -> InOrder<'a, C> {
-        let spots = self
-            .index
-            .in_order(&self.runs.agents.ranks(), copied.is_some());
+        let mut spots = self.index.spots(copied.is_some());
+        self.sort(&mut spots, |spot| spot.span);
         InOrder {
             sequence: self,
             copied,
@@ -54,11 +70,10 @@ impl<C: Content> Sequence<C> {
 }
 
 impl<'a, C: Content> InOrder<'a, C> {
-    /// Tells what became of a run, part by part, with what is alive if that is `wanted`. Runs come in order.
+    /// Tells what became of a run, part by part, with what is alive. Runs come in order.
     pub(super) fn each_part(
         &mut self,
         run: &RunLink,
-        wanted: bool,
         mut part: impl FnMut(u64, bool, Option<C::View<'a>>),
     ) {
         let end = run.dots.end();
@@ -76,7 +91,7 @@ impl<'a, C: Content> InOrder<'a, C> {
             let len = spot.span.end().seq.min(end) - next.seq;
             let is_alive = spot.span.life().is_alive();
             let content = || self.view(spot, within as usize, len as usize);
-            part(len, is_alive, (is_alive && wanted).then(content));
+            part(len, is_alive, is_alive.then(content));
             next.seq += len;
         }
     }

@@ -81,34 +81,25 @@ impl<C: Content> Sequence<C> {
 
     /// Gives out all runs with dots in an interval, and what is alive of them.
     pub(crate) fn give(&self, interval: Interval<'_>, sink: &mut dyn Sink<C>) {
-        self.give_with(interval, true, sink);
-    }
-
-    /// The same, without what they hold if that is not `wanted`.
-    pub(crate) fn give_with(&self, interval: Interval<'_>, wanted: bool, sink: &mut dyn Sink<C>) {
         let count = self.count_in(interval);
         // Of many runs the spans are found all at once, of few for each by itself.
         let many = count / RUNS_A_LEAF >= self.index.leaf_count();
-        let copied = if many && wanted {
-            self.index.copied()
-        } else {
-            None
-        };
+        let copied = if many { self.index.copied() } else { None };
         let mut all = many.then(|| self.in_order(copied.as_ref()));
-        let mut parts = Gather::with_capacity(if wanted { count } else { 0 });
+        let mut parts = Gather::with_capacity(count);
         let spans = interval.spans();
         let links =
             spans.flat_map(|(replica, first, last)| self.runs.between(replica, first, last));
         for link in links {
             match &mut all {
-                Some(all) => all.each_part(&link, wanted, |len, is_alive, view| {
+                Some(all) => all.each_part(&link, |len, is_alive, view| {
                     parts.push(len, is_alive, view);
                 }),
                 None => {
                     for (part, piece, skip) in self.spans_of(link.dots) {
                         let content = || piece.view(skip..skip + part.len as usize);
                         let is_alive = piece.span.life().is_alive();
-                        parts.push(part.len, is_alive, (is_alive && wanted).then(content));
+                        parts.push(part.len, is_alive, is_alive.then(content));
                     }
                 }
             }
@@ -119,7 +110,7 @@ impl<C: Content> Sequence<C> {
 
     /// When the first of its runs were inserted.
     pub(crate) fn first_minute(&self) -> Option<Minute> {
-        self.runs.minutes().min()
+        self.runs.first_minute()
     }
 
     /// Whose elements it has.

@@ -70,6 +70,15 @@ impl Piece {
     pub(crate) fn is_alive(self) -> bool {
         self.0 & 1 == 1
     }
+
+    /// Puts it after the others of its run. How they are cut is no part of the state.
+    #[inline]
+    pub(super) fn add_to(self, pieces: &mut Vec<Self>) {
+        match pieces.last_mut() {
+            Some(last) if last.is_alive() == self.is_alive() => last.0 += self.len() << 1,
+            _ => pieces.push(self),
+        }
+    }
 }
 
 impl Head {

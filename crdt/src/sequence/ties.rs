@@ -3,45 +3,72 @@
 use super::link::RunLink;
 use crate::{Dot, DotRun, ReplicaId};
 
-/// Runs that come in order of dot, and what they hang on.
+/// The elements of runs that come in order of dot.
+pub(crate) struct Known {
+    /// The last ones, as far as they are neighbours; none before the first run.
+    open: DotRun,
+    /// All before these, neighbours as one run.
+    closed: Vec<DotRun>,
+}
+
+impl Known {
+    /// With room for so many runs.
+    pub(crate) fn of(runs: usize) -> Self {
+        let start = Dot::new(ReplicaId::new(0), 0);
+        Self {
+            open: DotRun { start, len: 0 },
+            closed: Vec::with_capacity(runs),
+        }
+    }
+
+    /// Adds the next run.
+    #[inline(always)]
+    pub(crate) fn add(&mut self, run: DotRun) {
+        if self.open.start.plus(self.open.len) == run.start {
+            self.open.len += run.len;
+        } else {
+            self.close();
+            self.open = run;
+        }
+    }
+
+    #[inline(always)]
+    fn close(&mut self) {
+        if self.open.len > 0 {
+            self.closed.push(self.open);
+        }
+    }
+}
+
+/// What runs hang on.
 ///
 /// A run hangs on what its replica had seen. So there is an order in which each comes after what it hangs on:
 /// each replica's own, as far as that waits for no other. Where there is one, nothing hangs on itself.
-#[derive(Default)]
 pub(crate) struct Ties {
-    /// The last elements, as far as they are neighbours.
-    open: Option<DotRun>,
-    /// All before these, neighbours as one run.
+    /// All elements, neighbours as one run.
     known: Vec<DotRun>,
-    /// The same as a bit for each seq, as long as that does not take much more than the runs.
+    /// The same as a bit for each seq; none where that takes much more than the runs.
     bits: Vec<u64>,
-    /// Where in both of these each replica begins.
-    replicas: Vec<Begin>,
-    is_sparse: bool,
-    /// How many runs there were.
-    count: usize,
-    /// What hangs on elements of others: its first element, and the one that it hangs on.
-    across: Vec<(Dot, Dot)>,
+    /// Whose they are, in order.
+    owners: Vec<Owner>,
+    /// That of the run which was added last.
+    own: Owner,
+    /// What hangs on elements of others.
+    across: Vec<Tie>,
 }
 
+/// A replica, its number, and where its bits are.
 #[derive(Clone, Copy)]
-struct Begin {
+struct Owner {
     replica: ReplicaId,
-    run: usize,
-    word: usize,
+    number: usize,
+    first_word: usize,
+    words: u64,
 }
 
 /// Words of bits for each run, and for nothing; beyond that runs are searched.
-const WORDS: usize = 8;
-const WORDS_FREE: usize = 1_024;
-
-/// Words that are added at once.
-const WORDS_MORE: usize = 64;
-
-/// The words for the elements of a replica before a seq, and one more.
-fn words(end: u64) -> usize {
-    usize::try_from(end / 64 + 2).unwrap_or(usize::MAX)
-}
+const WORDS: u64 = 8;
+const WORDS_FREE: u64 = 1_024;
 
 /// How often a replica may wait for another, for each time that one hangs on another's.
 const WAITS: usize = 8;
@@ -50,137 +77,140 @@ const WAITS: usize = 8;
 const FEW: usize = if cfg!(debug_assertions) { 3 } else { 32 };
 
 impl Ties {
-    /// Of so many runs.
-    pub(crate) fn of(runs: usize) -> Self {
-        if runs > FEW {
-            return Self::default();
+    /// Among these elements. O(runs).
+    pub(crate) fn of(mut known: Known) -> Self {
+        let most = WORDS_FREE + WORDS * known.closed.capacity() as u64;
+        known.close();
+        let known = known.closed;
+        let (mut owners, mut all_words) = (Vec::new(), 0u64);
+        let mut rest = &known[..];
+        while let Some(first) = rest.first() {
+            let replica = first.start.replica;
+            let count = rest.partition_point(|run| run.start.replica == replica);
+            let words = rest[count - 1].end() / 64 + 1;
+            owners.push(Owner {
+                replica,
+                number: owners.len(),
+                first_word: all_words as usize,
+                words,
+            });
+            all_words = all_words.saturating_add(words);
+            rest = &rest[count..];
         }
+        let is_dense = known.len() > FEW && all_words <= most;
+        let bits = if is_dense {
+            bits_of(&known, &owners, all_words as usize)
+        } else {
+            Vec::new()
+        };
         Self {
-            known: Vec::with_capacity(runs),
-            is_sparse: true,
-            ..Self::default()
+            own: owners.first().copied().unwrap_or(Owner {
+                replica: ReplicaId::new(0),
+                number: 0,
+                first_word: 0,
+                words: 0,
+            }),
+            known,
+            bits,
+            owners,
+            across: Vec::new(),
         }
     }
 
-    /// Adds the next run; whether what it hangs on may be there. In its replica that is an older element.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(crate) fn add(&mut self, run: &RunLink) -> bool {
-        let DotRun { start, len } = run.dots;
-        self.count += 1;
-        let first = match &mut self.open {
-            Some(open) if open.start.plus(open.len) == start => {
-                open.len += len;
-                open.start.seq
-            }
-            _ => {
-                if self.close() != Some(start.replica) {
-                    self.begin(start.replica);
-                }
-                self.open = Some(run.dots);
-                start.seq
-            }
+    /// Those of so many runs, which `links` gives in order of dot; `None` if one hangs on nothing.
+    pub(crate) fn among<I: Iterator<Item = RunLink>>(
+        runs: usize,
+        links: impl Fn() -> I,
+    ) -> Option<Self> {
+        let mut known = Known::of(runs);
+        links().for_each(|run| known.add(run.dots));
+        let mut ties = Self::of(known);
+        let hangs = |run: RunLink| {
+            run.parent
+                .is_none_or(|parent| ties.add(run.dots.start, parent))
         };
-        match (run.parent, self.replicas.last()) {
-            (Some(parent), _) if parent.replica != start.replica => {
-                self.across.push((start, parent));
-                true
-            }
-            (Some(Dot { seq, .. }), Some(&begin)) => {
-                let is_known = self.knows(begin, self.known.len(), seq);
-                seq < start.seq && (is_known || first <= seq)
-            }
-            _ => true,
-        }
+        links().all(hangs).then_some(ties)
     }
 
-    /// Puts the last elements with the others; gives whose they are.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn close(&mut self) -> Option<ReplicaId> {
-        let run = self.open?;
-        self.mark(self.replicas.last()?.word, run.start.seq, run.end());
-        self.known.push(run);
-        Some(run.start.replica)
+    /// Notes that the run from `start` on hangs on an element; whether that may be. In its replica it is an older one. Runs
+    /// come in order of dot.
+    #[inline(always)]
+    pub(crate) fn add(&mut self, start: Dot, parent: Dot) -> bool {
+        if start.replica == self.own.replica && parent.replica == start.replica {
+            return parent.seq < start.seq && self.knows(&self.own, parent.seq);
+        }
+        self.add_any(start, parent).is_some()
     }
 
-    #[cold]
-    fn begin(&mut self, replica: ReplicaId) {
-        if let Some((last, before)) = self.known.last().zip(self.replicas.last()) {
-            let end = before.word.saturating_add(words(last.end()));
-            self.bits.truncate(end);
-        }
-        let begin = Begin {
-            replica,
-            run: self.known.len(),
-            word: self.bits.len(),
+    #[inline(never)]
+    fn add_any(&mut self, start: Dot, parent: Dot) -> Option<()> {
+        let owner = |replica| {
+            let number = self
+                .owners
+                .binary_search_by_key(&replica, |owner| owner.replica);
+            Some(self.owners[number.ok()?])
         };
-        self.replicas.push(begin);
-    }
-
-    /// Sets the bits of some elements, or gives up on bits.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn mark(&mut self, begin: usize, start: u64, end: u64) {
-        let words = begin.saturating_add(words(end));
-        if self.is_sparse || words > WORDS_FREE + WORDS * self.count {
-            self.is_sparse = true;
-            return;
-        }
-        if words > self.bits.len() {
-            self.bits.resize(words + WORDS_MORE, 0);
-        }
-        let mut at = start;
-        while at < end {
-            let next = end.min(at + 64);
-            let ones = u64::MAX >> (64 - (next - at));
-            // Mostly these are all, and lie in one word; that they may lie in two is no reason to ask.
-            let (word, skip) = (begin + (at / 64) as usize, at % 64);
-            self.bits[word] |= ones << skip;
-            self.bits[word + 1] |= ones >> 1 >> (63 - skip);
-            at = next;
-        }
-    }
-
-    /// Whether an element is in one of the runs of a replica, which end at number `end`.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn knows(&self, begin: Begin, end: usize, seq: u64) -> bool {
-        if !self.is_sparse {
-            let word = usize::try_from(seq / 64).ok();
-            let word = word.and_then(|word| self.bits.get(begin.word.checked_add(word)?));
-            return word.is_some_and(|word| word >> (seq % 64) & 1 == 1);
-        }
-        let runs = &self.known[begin.run..end];
-        let after = runs.partition_point(|run| run.start.seq <= seq);
-        after > 0 && seq < runs[after - 1].end()
-    }
-
-    /// All elements, neighbours as one run, if everything hangs on something; and whether it is known that
-    /// nothing hangs on itself.
-    pub(crate) fn finish(mut self) -> Option<(Vec<DotRun>, bool)> {
-        self.close();
-        let mut ties = Vec::with_capacity(self.across.len());
-        let replicas = &self.replicas;
-        for &(start, on) in &self.across {
-            let number = |replica| replicas.binary_search_by_key(&replica, |begin| begin.replica);
-            let other = number(on.replica).ok()?;
-            let next = replicas.get(other + 1);
-            let end = next.map_or(self.known.len(), |next| next.run);
-            // Its bits end where those of the next replica begin.
-            let is_beyond = next.is_some_and(|next| {
-                !self.is_sparse && on.seq / 64 >= (next.word - replicas[other].word) as u64
-            });
-            if is_beyond || !self.knows(replicas[other], end, on.seq) {
-                return None;
-            }
-            ties.push(Tie {
-                replica: number(start.replica).ok()?,
+        let (own, other) = (owner(start.replica)?, owner(parent.replica)?);
+        self.own = own;
+        if own.number != other.number {
+            self.across.push(Tie {
+                replica: own.number,
                 seq: start.seq,
-                other,
-                on: on.seq,
+                other: other.number,
+                on: parent.seq,
             });
+        } else if parent.seq >= start.seq {
+            return None;
         }
-        let holds = have_an_order(&ties, replicas.len());
-        self.known.shrink_to_fit();
-        Some((self.known, holds))
+        self.knows(&other, parent.seq).then_some(())
     }
+
+    #[inline(always)]
+    fn knows(&self, owner: &Owner, seq: u64) -> bool {
+        if seq / 64 >= owner.words {
+            return false;
+        }
+        match self
+            .bits
+            .get(owner.first_word.wrapping_add((seq / 64) as usize))
+        {
+            Some(word) => word >> (seq % 64) & 1 == 1,
+            None => self.finds(Dot::new(owner.replica, seq)),
+        }
+    }
+
+    #[inline(never)]
+    fn finds(&self, dot: Dot) -> bool {
+        let after = self.known.partition_point(|run| run.start <= dot);
+        after > 0 && self.known[after - 1].contains(dot)
+    }
+
+    /// All elements, neighbours as one run; and whether it is known that nothing hangs on itself.
+    pub(crate) fn finish(self) -> (Vec<DotRun>, bool) {
+        let holds = have_an_order(&self.across, self.owners.len());
+        (self.known, holds)
+    }
+}
+
+/// A bit for each seq of each owner, set for those of these runs.
+fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
+    let mut all = vec![0u64; words];
+    let (bits, mut owner) = (&mut all[..], 0);
+    // First all from a run's start up to the end of that word are turned, and all from its end.
+    for run in known {
+        owner += usize::from(owners[owner].replica != run.start.replica);
+        let first = owners[owner].first_word;
+        for seq in [run.start.seq, run.start.seq + run.len] {
+            bits[first + (seq / 64) as usize] ^= u64::MAX << (seq % 64);
+        }
+    }
+    // Where a word ends inside of a run, all of the next are turned too.
+    let mut inside = 0;
+    for word in bits {
+        *word ^= inside;
+        inside = (*word >> 63).wrapping_neg();
+    }
+    all
 }
 
 /// That a run of a replica hangs on an element of another.
@@ -294,9 +324,7 @@ mod tests {
             ),
         ) {
             let runs = runs(&of);
-            let mut ties = Ties::of(runs.len());
-            let hang = runs.iter().all(|run| ties.add(run));
-            let found = if hang { ties.finish() } else { None };
+            let found = Ties::among(runs.len(), || runs.iter().copied()).map(Ties::finish);
             let heads: Vec<Head> = (0..).zip(&runs).map(|(at, run)| Head::new(run, at, 0)).collect();
             let pieces: Vec<Piece> = runs.iter().map(|run| Piece::new(run.dots.len, false)).collect();
             let built = Text::in_reading_order(&heads, &pieces, &Chars::default());

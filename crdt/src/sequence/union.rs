@@ -44,7 +44,7 @@ impl<C: Content> Sequence<C> {
             let start = new.peek().map(|(_, link)| link.dots.start);
             let before = |link: &RunLink| start.is_none_or(|start| link.dots.start < start);
             let link = if let Some(link) = own.next_if(before) {
-                spans.each_part(&link, true, |len, is_alive, view| {
+                spans.each_part(&link, |len, is_alive, view| {
                     parts.push(len, is_alive, view);
                 });
                 link

@@ -50,17 +50,12 @@ pub(super) fn read(input: &mut Reader<'_>, max: usize) -> Result<Vec<u8>, Decode
     let len = input.varint()?;
     let len = usize::try_from(len).ok().filter(|&len| len <= max);
     let len = len.ok_or_else(|| input.error("not compressed as it says"))?;
-    let mut out = Vec::new();
+    let mut out = vec![0; len];
     let mut codes = Vec::new();
-    while out.len() < len {
-        let start = out.len();
-        let count = PART.min(len - start);
+    for part in out.chunks_mut(PART) {
         match input.byte()? {
-            PLAIN => out.extend_from_slice(input.raw(count)?),
-            CODED => {
-                out.resize(start + count, 0);
-                decode(input, &mut out[start..], &mut codes)?;
-            }
+            PLAIN => part.copy_from_slice(input.raw(part.len())?),
+            CODED => decode(input, part, &mut codes)?,
             _ => return Err(input.error("not compressed as it says")),
         }
     }
@@ -179,16 +174,24 @@ fn decode(
     part: &mut [u8],
     codes: &mut Vec<Code>,
 ) -> Result<(), DecodeError> {
-    codes.clear();
-    codes.resize(KINDS_END * WHOLE, Code(0));
+    if codes.is_empty() {
+        *codes = vec![0; KINDS_END * WHOLE];
+    }
     let mut half = None;
     for kind in KINDS {
+        let codes = &mut codes[kind * WHOLE..][..WHOLE];
         let widths = read_widths(input, &mut half)?;
+        if widths == [0; 256] {
+            codes.fill(0);
+            continue;
+        }
         for (byte, start) in starts(&widths) {
             let short = widths[byte] - 1;
-            let code = Code::new(byte as u8, BITS - u32::from(short), kind);
-            let start = kind * WHOLE + start;
-            codes[start..start + (1 << short)].fill(code);
+            codes[start..start + (1 << short)].fill(code(
+                byte as u8,
+                BITS - u32::from(short),
+                kind,
+            ));
         }
     }
     let codes: &Codes = codes[..].try_into().expect("made so long");
@@ -229,15 +232,12 @@ fn decode(
 /// For each kind, and whatever comes next, what begins there.
 type Codes = [Code; KINDS_END * WHOLE];
 
-/// A byte, where among the [`Codes`] those begin that come after it, and how many bits its code has.
-#[derive(Clone, Copy)]
-struct Code(u32);
+/// From the lowest bits up: how many bits a byte's code has, the byte, and in the upper half where among the [`Codes`] those begin
+/// that come after it.
+type Code = u32;
 
-impl Code {
-    fn new(byte: u8, bits: u32, kind: usize) -> Self {
-        let next = kind_after(byte, kind) as u32;
-        Self(bits << 16 | next << BITS | u32::from(byte))
-    }
+fn code(byte: u8, bits: u32, kind: usize) -> Code {
+    (kind_after(byte, kind) as u32) << (16 + BITS) | u32::from(byte) << 8 | bits
 }
 
 /// Where a lane is read.
@@ -255,23 +255,30 @@ impl Lane<'_> {
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn read(&mut self, codes: &Codes, out: &mut [u8]) {
-        let next = self.bytes.get(self.at / 8..).unwrap_or_default();
-        let word = next.first_chunk().copied();
-        let word = u64::from_be_bytes(word.unwrap_or_else(|| last_word(next)));
-        let mut word = word << (self.at % 8);
+        let from = self.at / 8;
+        let word = match self.bytes.get(from..from + 8) {
+            Some(next) => *next.first_chunk().expect("so many were asked for"),
+            None => last_word(self.bytes, from),
+        };
+        let mut word = u64::from_be_bytes(word) << (self.at % 8);
+        // Of whole codes the sum has that of their bits in its lowest byte.
+        let (mut next, mut sum) = (self.codes, 0u32);
         for byte in out {
-            let Code(code) = codes[(self.codes | (word >> (64 - BITS)) as usize) % codes.len()];
-            *byte = code as u8;
-            self.codes = code as usize & (KINDS_END - 1) << BITS;
-            word <<= code >> 16;
-            self.at += (code >> 16) as usize;
+            let code = codes[(next | (word >> (64 - BITS)) as usize) % codes.len()];
+            *byte = (code >> 8) as u8;
+            next = (code >> 16) as usize;
+            word = word.wrapping_shl(code);
+            sum = sum.wrapping_add(code);
         }
+        self.codes = next;
+        self.at += usize::from(sum as u8);
     }
 }
 
-/// The last bytes, and nothing after them.
+/// The last bytes from one on, and nothing after them.
 #[cold]
-fn last_word(bytes: &[u8]) -> [u8; 8] {
+fn last_word(bytes: &[u8], from: usize) -> [u8; 8] {
+    let bytes = bytes.get(from..).unwrap_or_default();
     let mut last = [0; 8];
     last[..bytes.len()].copy_from_slice(bytes);
     last

@@ -14,88 +14,108 @@ pub(super) type Parts = [Vec<u8>; 5];
 
 /// The parts of a block; `None` if it is none.
 pub(super) fn split(mut block: &[u8]) -> Option<Parts> {
-    let mut parts = Parts::default();
-    let [tokens, lens, literals, low, high] = &mut parts;
-    while let Some((&token, rest)) = block.split_first() {
-        tokens.push(token);
+    // A token and an offset are three bytes.
+    let most = block.len() / 3 + 1;
+    let [mut tokens, mut low, mut high] = [(); 3].map(|()| vec![0; most]);
+    let (mut lens, mut literals) = (Vec::new(), vec![0; block.len() + AT_ONCE]);
+    let (mut count, mut at) = (0, 0);
+    loop {
+        let (&token, rest) = block.split_first()?;
+        tokens[count] = token;
         block = rest;
-        let literal = take_len(token >> 4, &mut block, lens)?;
-        let (literal, rest) = block.split_at_checked(literal)?;
-        literals.extend_from_slice(literal);
+        let literal = take_len(token >> 4, &mut block, &mut lens)?;
+        block = put(block, literal, literals.get_mut(at..)?)?;
+        at += literal;
         // The last literal is followed by nothing.
-        let Some((offset, rest)) = rest.split_first_chunk::<2>() else {
-            return rest.is_empty().then_some(parts);
+        let [first, second, rest @ ..] = block else {
+            break;
         };
-        low.push(offset[0]);
-        high.push(offset[1]);
+        (low[count], high[count]) = (*first, *second);
+        count += 1;
         block = rest;
-        take_len(token & 0xf, &mut block, lens)?;
+        take_len(token & 0xf, &mut block, &mut lens)?;
     }
-    None
+    tokens.truncate(count + 1);
+    literals.truncate(at);
+    low.truncate(count);
+    high.truncate(count);
+    block
+        .is_empty()
+        .then_some([tokens, lens, literals, low, high])
 }
 
 /// Reads a length, and notes how it goes on.
+#[inline(always)]
 fn take_len(first: u8, rest: &mut &[u8], lens: &mut Vec<u8>) -> Option<usize> {
     let before = *rest;
     let len = read_len(first, rest)?;
-    lens.extend_from_slice(&before[..before.len() - rest.len()]);
+    if len >= LONG {
+        lens.extend_from_slice(&before[..before.len() - rest.len()]);
+    }
     Some(len)
 }
 
 /// The `len` bytes that a block of these parts comes to; `None` if it comes to others.
 pub(super) fn join(parts: &Parts, len: usize) -> Option<Vec<u8>> {
     let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
-    let mut offsets = low.iter().zip(high);
-    let mut out = vec![0; len];
-    let mut at = 0;
-    for &token in tokens {
+    let copies = low.len().min(high.len());
+    let mut all = vec![0; len + AT_ONCE];
+    let (out, mut at) = (&mut all[..], 0);
+    for (number, &token) in tokens.iter().enumerate() {
         let literal = read_len(token >> 4, &mut lens)?;
-        match (
-            literals.first_chunk::<AT_ONCE>(),
-            out[at..].first_chunk_mut(),
-        ) {
-            (Some(from), Some(to)) if literal <= AT_ONCE => *to = *from,
-            _ => out
-                .get_mut(at..at + literal)?
-                .copy_from_slice(literals.get(..literal)?),
-        }
-        literals = &literals[literal..];
+        literals = put(literals, literal, out.get_mut(at..)?)?;
         at += literal;
-        let Some((&low, &high)) = offsets.next() else {
+        if number >= copies {
             break;
-        };
-        let offset = usize::from(u16::from_le_bytes([low, high]));
+        }
+        let offset = usize::from(u16::from_le_bytes([low[number], high[number]]));
         let count = COPIED_MIN + read_len(token & 0xf, &mut lens)?;
-        let start = at.checked_sub(offset).filter(|_| offset > 0)?;
-        copy(&mut out, start, at, count)?;
+        let start = at.checked_sub(offset)?;
+        if count <= AT_ONCE.min(offset) {
+            let bytes: [u8; AT_ONCE] = *out.get(start..)?.first_chunk()?;
+            *out.get_mut(at..)?.first_chunk_mut()? = bytes;
+        } else {
+            repeat(out.get_mut(start..)?, offset, count)?;
+        }
         at += count;
     }
-    (at == len && literals.is_empty() && lens.is_empty()).then_some(out)
+    all.truncate(len);
+    (at == len && literals.is_empty() && lens.is_empty()).then_some(all)
 }
 
-/// Copies so many bytes from before, which may be among those that are copied; `None` if there is no room for them.
-#[inline]
-fn copy(out: &mut [u8], start: usize, at: usize, count: usize) -> Option<()> {
-    let end = at.checked_add(count).filter(|&end| end <= out.len())?;
-    let step = at - start;
-    if step >= AT_ONCE && end + AT_ONCE <= out.len() {
-        for from in (start..start + count).step_by(AT_ONCE) {
-            let bytes: [u8; AT_ONCE] = *out[from..].first_chunk()?;
-            *out[from + step..].first_chunk_mut()? = bytes;
-        }
-        return Some(());
+/// Copies the first so many bytes, and maybe some more; gives the rest. `None` if there are fewer, or there is no room.
+#[inline(always)]
+fn put<'a>(from: &'a [u8], count: usize, to: &mut [u8]) -> Option<&'a [u8]> {
+    match (from.first_chunk::<AT_ONCE>(), to.first_chunk_mut()) {
+        (Some(from), Some(to)) if count <= AT_ONCE => *to = *from,
+        _ => to.get_mut(..count)?.copy_from_slice(from.get(..count)?),
     }
-    // What there is from `start` on repeats itself, and so gets longer with each copy.
-    let mut to = at;
+    from.get(count..)
+}
+
+/// Lets so many more bytes follow the first `step`, each as the one that far before it, and maybe some more; `None` if there
+/// is no room for these.
+#[inline(never)]
+fn repeat(out: &mut [u8], step: usize, count: usize) -> Option<()> {
+    let end = step.checked_add(count).filter(|_| step > 0)?;
+    let out = out.get_mut(..end.checked_add(AT_ONCE)?)?;
+    // What there is repeats itself, and so gets longer with each copy.
+    let mut to = step;
     while to < end {
-        let more = (to - start).min(end - to);
-        out.copy_within(start..start + more, to);
+        let more = to.min(end - to);
+        if more <= AT_ONCE {
+            let bytes: [u8; AT_ONCE] = *out.first_chunk()?;
+            *out[to..].first_chunk_mut()? = bytes;
+        } else {
+            out.copy_within(..more, to);
+        }
         to += more;
     }
     Some(())
 }
 
 /// A length of which a token has the first part.
+#[inline(always)]
 fn read_len(first: u8, rest: &mut &[u8]) -> Option<usize> {
     let mut len = usize::from(first);
     let mut goes_on = len == LONG;

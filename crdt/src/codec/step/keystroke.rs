@@ -2,6 +2,7 @@
 
 use super::{flags_of, is_step, SEQUENCE, STEP, TEXT, THING};
 use super::{place, BESIDE, CHARACTER, EPOCH, FIRST, MINUTES, NOTHING, OTHERS, PLACE, REMOVED};
+use crate::codec::input::Input;
 use crate::codec::packed::PLAIN_MAX;
 use crate::codec::removals::DOT_RUN_BYTES;
 use crate::codec::runs::{self, LEFT, NEXT, TOP};
@@ -45,7 +46,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         if flags & FIRST != 0 || flags & TEXT == 0 && !is_deletion {
             return None;
         }
-        let seen = input.seen()?;
+        let seen = read_seen(&mut input)?;
         if seen.seq == 0 || version.get(seen.replica) != seen.seq {
             return None;
         }
@@ -213,7 +214,7 @@ impl<'a> Names<'a> {
             .filter(|count| (1..=u64::BITS.into()).contains(count))?;
         let (list, mut unused, mut before) = (input.0, 0, None);
         for number in 0..count {
-            let other = input.seen()?;
+            let other = read_seen(&mut input)?;
             let is_next = before < Some(other.replica) && other.replica != seen.replica;
             if !is_next || !version.contains(other) {
                 return None;
@@ -263,7 +264,7 @@ impl<'a> Names<'a> {
         if !self.others.is_empty() {
             let [number] = input.raw()?;
             for _ in 0..number {
-                named = others.seen()?;
+                named = read_seen(&mut others)?;
             }
             if number > 0 {
                 self.unused &= !(1 << (number - 1));
@@ -284,37 +285,11 @@ impl<'a> Names<'a> {
     }
 }
 
-/// The bytes that are yet to be read.
-struct Input<'a>(&'a [u8]);
-
-impl Input<'_> {
-    #[inline]
-    fn raw<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (&first, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(first)
-    }
-
-    /// A number of 56 bits at most, in no more bytes than it needs.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn varint(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for at in 0..8 {
-            let [byte] = self.raw()?;
-            number |= u64::from(byte & 0x7f) << (7 * at);
-            if byte < 0x80 {
-                return (byte > 0 || at == 0).then_some(number);
-            }
-        }
-        None
-    }
-
-    /// A replica, and how far it was seen.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn seen(&mut self) -> Option<Dot> {
-        let replica = ReplicaId::new(u64::from_le_bytes(self.raw()?));
-        Some(Dot::new(replica, self.varint()?))
-    }
+/// Reads a replica, and how far it was seen.
+#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+fn read_seen(input: &mut Input<'_>) -> Option<Dot> {
+    let replica = ReplicaId::new(u64::from_le_bytes(input.raw()?));
+    Some(Dot::new(replica, input.varint()?))
 }
 
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]

@@ -126,13 +126,13 @@ impl Tree {
         match &self.get(id).body {
             Body::Text(text) => {
                 let known = text.page().cloned();
-                let write = || codec::write_page(&text.chars, all);
+                let write = || codec::write_page(&text.chars);
                 self.page_of(id, known, write)
             }
             Body::List(list) if WRITES_ALL => {
                 let known = list.page().cloned();
                 let is_plain = || list.cells.contents().all(CellsView::are_values);
-                let write = || codec::write_page(&list.cells, all);
+                let write = || codec::write_page(&list.cells);
                 self.page_of(id, known, || is_plain().then(write).flatten())
             }
             Body::Map(map) if WRITES_ALL => {
