@@ -1,7 +1,7 @@
 //! What crosses to JavaScript: one thin class, spread over a file for each kind of container. Its
 //! types are in `ts/core.d.ts`, and its only user is the facade in `ts/`.
 
-use std::cell::RefCell;
+use std::cell::Cell;
 use std::rc::Rc;
 
 use driftwood_crdt::{Dot, Item, Kind, ListRef, NodeEdit, NodeRef, Step, VersionVector};
@@ -22,23 +22,23 @@ use crate::store;
 use crate::telling::{Face, Struck};
 
 thread_local! {
-    static PANIC: RefCell<Option<Function>> = const { RefCell::new(None) };
+    static PANIC: Cell<Option<Function>> = const { Cell::new(None) };
 }
 
-/// Has `report` called with the message when this module panics. Nothing in it may be called
-/// afterwards: its memory is in an unknown state.
+/// Has `report` called when this module panics. Nothing in it may be called afterwards: its memory is in an unknown state.
 #[wasm_bindgen(js_name = onPanic)]
 pub fn on_panic(report: Function) {
-    PANIC.with(|panic| *panic.borrow_mut() = Some(report));
-    std::panic::set_hook(Box::new(|info| {
-        let message = info.to_string();
-        PANIC.with(|panic| {
-            if let Some(report) = panic.borrow().as_ref() {
-                // Nothing can be done about a failure to report a failure.
-                let _ = report.call1(&JsValue::UNDEFINED, &message.into());
-            }
-        });
-    }));
+    PANIC.set(Some(report));
+    std::panic::set_hook(Box::new(|_| report_panic()));
+}
+
+/// In the package this is all that a panic does, before it traps: see `xtask/src/panics.rs`, which goes by the name.
+#[inline(never)]
+fn report_panic() {
+    if let Some(report) = PANIC.take() {
+        // Nothing can be done about a failure to report a failure.
+        let _ = report.call0(&JsValue::UNDEFINED);
+    }
 }
 
 /// Opens a document; see `ts/core.d.ts`. The promise rejects with `FORMAT_TOO_NEW`, `LIMIT_NAME`.

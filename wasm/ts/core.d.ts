@@ -11,8 +11,8 @@ export default function init(options: { module_or_path: Source | Promise<Source>
 /** The same at once, of a module that is compiled. */
 export function initSync(options: { module: WebAssembly.Module }): { memory: WebAssembly.Memory };
 
-/** Called with the message when Rust panics; nothing in the module may be called afterwards. */
-export function onPanic(report: (message: string) => void): void;
+/** Called when Rust panics; nothing in the module may be called afterwards. */
+export function onPanic(report: () => void): void;
 
 /**
  * What a document tells its face. It is called from inside the module: it may call `describe` and `elementIndex`, and nothing

@@ -58,6 +58,8 @@ export class DocumentFace implements Doc {
   #told: Status | undefined;
   #statusDue = false;
   #presenceDue = false;
+  /** Whether the module has panicked, and cannot be asked for news. */
+  #hasFailed = false;
 
   constructor(
     readonly name: string,
@@ -74,6 +76,7 @@ export class DocumentFace implements Doc {
     this.#presence = new PresenceState(this.#session);
     this.#journal = new JournalFace(this.#session);
     this.#forget = onPoison((error) => {
+      this.#hasFailed = true;
       this.#session.saving.end(error);
       this.#events.error.call(error);
     });
@@ -194,6 +197,7 @@ export class DocumentFace implements Doc {
     this.#statusDue = true;
     queueMicrotask(() => {
       this.#statusDue = false;
+      if (this.#hasFailed) return;
       const status = this.status;
       this.#session.saving.look();
       if (status === this.#told) return;

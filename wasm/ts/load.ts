@@ -29,7 +29,7 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   const isOurs = isLocated && found instanceof WebAssembly.Module;
   const { memory } = isOurs ? initSync({ module: found }) : await init({ module_or_path: found });
   openHatch(memory);
-  onPanic((message) => poisonWith(message));
+  onPanic(() => poisonWith("a panic"));
 }
 
 function poisonWith(message: string): DriftwoodError {
@@ -69,6 +69,9 @@ export async function guardedAsync<T>(call: () => Promise<T>): Promise<T> {
 
 function fromModule(error: unknown): DriftwoodError {
   // After a trap the module's memory cannot be trusted, and its borrow flags are stuck.
-  if (error instanceof WebAssembly.RuntimeError) return poison ?? poisonWith(error.message);
-  return asDriftwoodError(error);
+  if (!(error instanceof WebAssembly.RuntimeError)) return asDriftwoodError(error);
+  const failure = poisonWith(error.message);
+  // A panic has no words, but the trace of its trap says where it was.
+  failure.cause ??= error;
+  return failure;
 }

@@ -3,7 +3,7 @@
 use crate::glue::Imports;
 use crate::setup::{self, WASM_TARGET};
 use crate::workspace::Workspace;
-use crate::{order, process, size, wasm};
+use crate::{order, panics, process, size, wasm};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
@@ -96,6 +96,7 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
     let cache = workspace.cache().join(WASM_TARGET);
     let (raw, optimised) = (cache.join("raw"), cache.join("optimised.wasm"));
     let bytes = fs::read(&module).with_context(|| format!("wasm-pack made no {MODULE}"))?;
+    let bytes = panics::wordless(&bytes)?;
     let of = [SMALL.join(" ").as_bytes(), &bytes].concat();
     if !optimised.is_file() || fs::read(&raw).ok().as_ref() != Some(&of) {
         println!("Build: optimising the wasm module (about a minute)");
@@ -105,7 +106,8 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
             process::run(wasm_opt.arg(from).args(how).arg("-o").arg(to))
         };
         let small = cache.join("small.wasm");
-        wasm_opt(&module, &SMALL, &small)?;
+        fs::write(&small, &bytes).context("writing to cargo's target folder")?;
+        wasm_opt(&small, &SMALL, &small)?;
         let bytes = fs::read(&small).context("reading what wasm-opt wrote")?;
         fs::write(&small, order::by_names(&bytes)?).context("writing to cargo's target folder")?;
         wasm_opt(&small, &SORT, &optimised)?;

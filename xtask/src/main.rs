@@ -14,6 +14,7 @@ mod hygiene;
 mod mutants;
 mod native;
 mod order;
+mod panics;
 mod process;
 mod schedules;
 mod setup;

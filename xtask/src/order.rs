@@ -107,8 +107,8 @@ mod tests {
             b"x",
         ];
         let functions = sources.map(|code| Function {
-            name: String::new(),
             code,
+            ..Function::default()
         });
         let order = by_likeness(&functions);
         assert_eq!(order.iter().collect::<BTreeSet<_>>().len(), 6, "{order:?}");

@@ -30,7 +30,8 @@ fn without(module: &[u8], unwanted: &[&str]) -> Result<Vec<u8>> {
     Ok(bare)
 }
 
-fn leb128(to: &mut Vec<u8>, mut number: usize) {
+/// Appends a number as modules have it.
+pub(crate) fn leb128(to: &mut Vec<u8>, mut number: usize) {
     while number > 0x7f {
         to.push(number as u8 | 0x80);
         number >>= 7;
@@ -83,10 +84,13 @@ fn imports(module: &[u8]) -> Result<u32> {
     Ok(count)
 }
 
-/// A function: what it is called, and its code.
+/// A function: its number, what it is called, its code, and where in the module that is.
+#[derive(Default)]
 pub(crate) struct Function<'a> {
+    pub(crate) index: u32,
     pub(crate) name: String,
     pub(crate) code: &'a [u8],
+    pub(crate) start: usize,
 }
 
 /// The functions of a module, in its order.
@@ -98,7 +102,7 @@ pub(crate) fn functions(module: &[u8]) -> Result<Vec<Function<'_>>> {
     let (mut code, mut names) = (Vec::new(), BTreeMap::new());
     for payload in Parser::new(0).parse_all(module) {
         match payload.context("reading the WebAssembly module")? {
-            Payload::CodeSectionEntry(body) => code.push(&module[body.range()]),
+            Payload::CodeSectionEntry(body) => code.push(body.range()),
             Payload::CustomSection(section) if section.name() == "name" => {
                 let reader = BinaryReader::new(section.data(), section.data_offset());
                 for part in NameSectionReader::new(reader) {
@@ -113,9 +117,11 @@ pub(crate) fn functions(module: &[u8]) -> Result<Vec<Function<'_>>> {
             _ => {}
         }
     }
-    let functions = (imported..).zip(code).map(|(index, code)| {
-        let name = names.remove(&index).unwrap_or_default();
-        Function { name, code }
+    let functions = (imported..).zip(code).map(|(index, code)| Function {
+        index,
+        name: names.remove(&index).unwrap_or_default(),
+        start: code.start,
+        code: &module[code],
     });
     Ok(functions.collect())
 }

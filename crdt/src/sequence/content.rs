@@ -354,11 +354,7 @@ impl Content for Chars {
         let gone = self.extent_of(elements.clone());
         let bytes = self.bytes_of(elements);
         let text = self.text.long();
-        if bytes.len() == 1 {
-            text.remove(bytes.start);
-        } else {
-            text.drain(bytes);
-        }
+        text.drain(bytes);
         if let Some(room) = lesser_room(text.len(), text.capacity()) {
             text.shrink_to(room);
         }
