@@ -26,16 +26,19 @@ pub(crate) struct Gone {
     pub(crate) run: DotRun,
 }
 
+/// For so many of these the room is kept from one edit to the next.
+const ROOM_MAX: usize = 64;
+
 /// An edit in the making. Every write to a store takes its dots from here, deletions included, and
 /// says here what it removed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Change {
     replica: ReplicaId,
     /// The seq of the last dot that was taken.
     last: u64,
     stamp: Stamp,
     /// What was removed, in the order in which it was said.
-    pub(crate) removals: Vec<Gone>,
+    removals: Vec<Gone>,
     /// The limit that leaves no room for more changes, and its value.
     pub(crate) full: Option<(&'static str, u64)>,
     /// What it takes to undo the edit, if somebody wants to.
@@ -48,7 +51,6 @@ pub struct Change {
 
 impl Change {
     /// An edit of `replica`, whose last change had seq `last`.
-    #[inline]
     pub(crate) fn new(replica: ReplicaId, last: u64, stamp: Stamp) -> Self {
         Self {
             replica,
@@ -60,6 +62,13 @@ impl Change {
             made: None,
             keeps_values: false,
         }
+    }
+
+    /// Makes the next edit of one that has ended: its room is used again.
+    #[inline]
+    pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Stamp) {
+        (self.replica, self.last, self.stamp) = (replica, last, stamp);
+        (self.full, self.made, self.keeps_values) = (None, None, false);
     }
 
     /// Who makes the edit.
@@ -120,13 +129,17 @@ impl Change {
         self.last
     }
 
-    /// What was removed, in the order of the changes.
+    /// Hands over what was removed, in the order of the changes, and forgets it.
     #[inline]
-    pub(crate) fn removals(&mut self) -> &[Gone] {
+    pub(crate) fn take_removals(&mut self, take: impl FnOnce(&[Gone])) {
         let by = |gone: &Gone| gone.by;
         if !self.removals.is_sorted_by_key(by) {
             ordered::sort_by_key(&mut self.removals, by);
         }
-        &self.removals
+        take(&self.removals);
+        self.removals.clear();
+        if self.removals.capacity() > ROOM_MAX {
+            self.removals = Vec::new();
+        }
     }
 }

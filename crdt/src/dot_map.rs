@@ -66,6 +66,13 @@ impl Entry {
         dot << (u32::BITS + LEN_BITS)
     }
 
+    /// Whether it is less than that. In halves, as for a comparison of 128 bits a search would take a branch at each step, and
+    /// guess half of them wrong.
+    fn is_below(self, limit: u128) -> bool {
+        let borrow = u64::from((self.0 as u64) < limit as u64);
+        ((self.0 >> 64) as u64) < (limit >> 64) as u64 + borrow
+    }
+
     fn start(self) -> Key {
         self.0 >> (u32::BITS + LEN_BITS)
     }
@@ -85,7 +92,8 @@ impl Entry {
     }
 
     fn has(self, dot: Key) -> bool {
-        dot.wrapping_sub(self.start()) < Key::from(self.len())
+        let within = u64::try_from(dot.wrapping_sub(self.start()));
+        within.is_ok_and(|within| within < self.len())
     }
 }
 
@@ -146,15 +154,17 @@ impl DotMap {
     #[inline(never)]
     fn insert_anywhere(&mut self, run: DotRun, number: u32) {
         let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
-        let is_last = self
-            .runs
-            .tail()
-            .last()
-            .is_some_and(|last| last.end() < start);
-        if let Some(len) = LEN_MAX.checked_sub(run.len).filter(|_| is_last) {
-            // So it is with what is written after something was deleted, which took a dot.
-            self.last = self.runs.push(Entry::new(start, number, run.len));
-            let start = run.start.plus(run.len);
+        let last = self.runs.last_mut().filter(|last| last.end() <= start);
+        // What is new mostly comes after all else.
+        if let Some(last) = last.filter(|_| run.len <= LEN_MAX) {
+            let mut entry = Entry::new(start, number, run.len);
+            self.last = if Self::extend(last, entry) {
+                entry = *last;
+                self.runs.last_place()
+            } else {
+                self.runs.push(entry)
+            };
+            let (start, len) = (run.start.plus(run.len), LEN_MAX - entry.len());
             self.room = Some((DotRun { start, len }, number));
             return;
         }
@@ -238,7 +248,7 @@ impl DotMap {
 
     fn insert_apart(&mut self, entry: Entry) {
         let first = Entry::before(entry.start());
-        let place = self.runs.seek(|other| other.0 < first);
+        let place = self.runs.seek(|other| other.is_below(first));
         if let Some(place) = place.before() {
             let before = self.runs.get_mut(place);
             if before.is_some_and(|before| Self::extend(before, entry)) {
@@ -310,7 +320,7 @@ impl DotMap {
     /// The place of the first entry that starts after this dot.
     fn seek_after(&self, dot: Key) -> Place {
         let next = Entry::before(dot + 1);
-        let is_before = |entry: &Entry| entry.0 < next;
+        let is_before = |entry: &Entry| entry.is_below(next);
         self.runs
             .seek_near(seq(dot), |entry| seq(entry.start()), is_before)
     }
@@ -350,14 +360,16 @@ impl DotMap {
 
     /// The place of the entry that has a dot, or of the next one.
     fn first_from(&self, dot: Key) -> Place {
-        // What was written last is asked for most.
-        let mut known = [self.last, self.near].into_iter();
-        let known = known.find(|&place| self.has(place, dot));
-        known.unwrap_or_else(|| {
-            let next = self.seek_after(dot);
-            let before = next.before().filter(|&place| self.has(place, dot));
-            before.unwrap_or(next)
-        })
+        // What was sought or written last is asked for most.
+        if self.has(self.near, dot) {
+            return self.near;
+        }
+        if self.has(self.last, dot) {
+            return self.last;
+        }
+        let next = self.seek_after(dot);
+        let before = next.before().filter(|&place| self.has(place, dot));
+        before.unwrap_or(next)
     }
 
     fn has(&self, place: Place, dot: Key) -> bool {

@@ -67,10 +67,9 @@ pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
     }
     sort_bits(items, |item| dot(item).seq);
     // Their names differ in all bits, but there are few of them.
-    let mut replicas: Vec<ReplicaId> = items.iter().map(|item| dot(item).replica).collect();
-    replicas.dedup();
-    sort(&mut replicas);
-    replicas.dedup();
+    let mut all = std::collections::BTreeSet::new();
+    all.extend(items.iter().map(|item| dot(item).replica));
+    let replicas: Vec<ReplicaId> = all.into_iter().collect();
     let number = |replica| replicas.partition_point(|&other| other < replica);
     sort_bits(items, |item| number(dot(item).replica) as u64);
 }

@@ -23,10 +23,12 @@ pub trait Rank: Ord {
 
 impl Rank for [u8] {
     fn rank(&self) -> u64 {
-        let mut first = [0; 8];
-        let len = self.len().min(8);
-        first[..len].copy_from_slice(&self[..len]);
-        u64::from_be_bytes(first)
+        if let Some(&first) = self.first_chunk() {
+            return u64::from_be_bytes(first);
+        }
+        // To copy so few takes longer.
+        let bytes = self.iter().rev();
+        bytes.fold(0, |rank, &byte| rank >> 8 | u64::from(byte) << 56)
     }
 }
 

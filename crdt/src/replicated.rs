@@ -1,6 +1,5 @@
 //! A store together with its version: a CRDT that can be used.
 
-use crate::change::Gone;
 use crate::removal_log::RemovalLog;
 use crate::{
     limits, Change, Delta, Dot, DotRun, DotSet, DotStore, Interval, MergeError, Minute, Removals,
@@ -35,15 +34,12 @@ pub struct Replicated<S> {
     news: VersionVector,
     /// What was seen after the last own change. The next delta names it too, but does not imply it.
     late: VersionVector,
-    /// Room for what the next edit removes, which has it meanwhile.
-    room: Vec<Gone>,
+    /// The edit in the making, or the last one: to make one for each keystroke, and drop it, was an eighth of its time.
+    change: Change,
 }
 
 /// More than one edit ever takes.
 const SEQ_ROOM: u64 = 1 << 40;
-
-/// For so many runs that are removed the room is kept from one edit to the next.
-const GONE_ROOM: usize = 64;
 
 impl<S: DotStore> Replicated<S> {
     /// An empty copy whose changes are named after `replica`.
@@ -57,7 +53,7 @@ impl<S: DotStore> Replicated<S> {
             committed: 0,
             news: VersionVector::new(),
             late: VersionVector::new(),
-            room: Vec::new(),
+            change: Change::new(replica, 0, Stamp::default()),
         }
     }
 
@@ -102,22 +98,33 @@ impl<S: DotStore> Replicated<S> {
         now_ms: u64,
         edit: impl FnOnce(&mut S, &mut Change) -> R,
     ) -> (R, Delta<S::Items>) {
-        let mut change = self.begin(now_ms);
-        let result = edit(&mut self.store, &mut change);
-        self.end(&mut change);
+        self.begin(now_ms);
+        let result = edit(&mut self.store, &mut self.change);
+        self.end();
         (result, self.commit())
     }
 
+    /// Begins an edit, which lasts until [`Self::end`].
     #[inline]
-    pub(crate) fn begin(&mut self, now_ms: u64) -> Change {
+    pub(crate) fn begin(&mut self, now_ms: u64) {
         self.stamp = self.stamp.next(now_ms);
         let last = self.version.get(self.replica);
-        let mut change = Change::new(self.replica, last, self.stamp);
-        std::mem::swap(&mut change.removals, &mut self.room);
+        self.change.renew(self.replica, last, self.stamp);
         if last == 0 || last > limits::SEQ_MAX - SEQ_ROOM {
-            change.full = self.full(last);
+            self.change.full = self.full(last);
         }
-        change
+    }
+
+    /// The store, and the edit that was begun.
+    #[inline]
+    pub(crate) fn editing(&mut self) -> (&mut S, &mut Change) {
+        (&mut self.store, &mut self.change)
+    }
+
+    /// That edit alone.
+    #[inline]
+    pub(crate) fn change(&mut self) -> &mut Change {
+        &mut self.change
     }
 
     /// Which limit leaves no room for more changes, and its value.
@@ -129,27 +136,32 @@ impl<S: DotStore> Replicated<S> {
         is_full.then_some(("replicas of one document", limits::REPLICAS_MAX as u64))
     }
 
-    /// Closes a change that [`Self::begin`] gave.
+    /// Ends the edit that was begun.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(crate) fn end(&mut self, change: &mut Change) {
-        if !self.late.is_empty() && change.last() > self.version.get(self.replica) {
-            self.news.take_in(std::mem::take(&mut self.late));
+    pub(crate) fn end(&mut self) {
+        if !self.late.is_empty() {
+            self.imply_late();
         }
-        self.version.advance(self.replica, change.last());
-        if change.removed_len() > 0 {
-            self.log(change);
+        self.version.advance(self.replica, self.change.last());
+        if self.change.removed_len() > 0 {
+            self.log();
         }
-        self.room = std::mem::take(&mut change.removals);
         self.trim();
     }
 
+    /// If the edit made a change, what was seen before that is implied by it.
     #[inline(never)]
-    fn log(&mut self, change: &mut Change) {
-        let minute = change.stamp().into();
-        let gone = change.removals().iter().copied();
-        self.removals.push(self.replica, minute, gone);
-        change.removals.clear();
-        change.removals.shrink_to(GONE_ROOM);
+    fn imply_late(&mut self) {
+        if self.change.last() > self.version.get(self.replica) {
+            self.news.take_in(std::mem::take(&mut self.late));
+        }
+    }
+
+    #[inline(never)]
+    fn log(&mut self) {
+        let (log, minute) = (&mut self.removals, self.change.stamp().into());
+        self.change
+            .take_removals(|gone| log.push(self.replica, minute, gone.iter().copied()));
     }
 
     /// Forgets old removals, but for those that are still to be sent.

@@ -185,6 +185,14 @@ impl<T> Sorted<T> {
         self.chunks.last().map_or(&[], |last| last)
     }
 
+    /// Where the last entry is; there is one.
+    pub(crate) fn last_place(&self) -> Place {
+        Place {
+            chunk: self.chunks.len() - 1,
+            index: self.tail().len() - 1,
+        }
+    }
+
     pub(crate) fn last_mut(&mut self) -> Option<&mut T> {
         self.chunks.last_mut()?.last_mut()
     }

@@ -14,6 +14,7 @@ use crate::map::MapItem;
 use crate::sequence::content::Chars;
 use crate::{
     limits, Delta, Dot, DotRun, DotStore, Kind, LoadError, LwwMap, ReplicaId, Stamp, Value,
+    VersionVector,
 };
 
 /// The format that this version writes, and the newest it reads.
@@ -238,7 +239,7 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
             (_, Some(_)) => return Err(input.error("pages out of order")),
             (Kind::List, None) if READS_ALL && any => {
                 let (page, cells, known) = page::read(of, bytes)?;
-                let all_inside = known.iter().all(|run| inside(run.start.plus(run.len - 1)));
+                let all_inside = are_inside(&known, &whole.to);
                 (
                     page.excess(),
                     all_inside,
@@ -247,7 +248,7 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
             }
             (Kind::Text, None) => {
                 let (page, chars, known) = page::read(of, bytes)?;
-                let all_inside = known.iter().all(|run| inside(run.start.plus(run.len - 1)));
+                let all_inside = are_inside(&known, &whole.to);
                 (
                     page.excess(),
                     all_inside,
@@ -266,6 +267,17 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
         pages.extend(apart.map(|apart| Paged { container, apart }));
     }
     Ok((whole, pages))
+}
+
+/// Whether runs, which are in order of dot, are all in a version.
+fn are_inside(mut runs: &[DotRun], version: &VersionVector) -> bool {
+    while let Some(last) = runs.last() {
+        if !version.contains(last.start.plus(last.len - 1)) {
+            return false;
+        }
+        runs = &runs[..runs.partition_point(|run| run.start.replica < last.start.replica)];
+    }
+    true
 }
 
 /// Whether the last key of the pages comes before the first of the next.

@@ -34,7 +34,6 @@ pub use tree::TreeEdit;
 #[must_use = "commit gives the delta to send"]
 pub struct Edit<'a> {
     inner: &'a mut Replicated<Tree>,
-    change: Change,
     has_ended: bool,
     noted: Noted,
     /// Who remembers the edit once it ends, so that it can be undone.
@@ -44,10 +43,9 @@ pub struct Edit<'a> {
 impl<'a> Edit<'a> {
     #[inline]
     pub(super) fn new(inner: &'a mut Replicated<Tree>, now_ms: u64) -> Self {
-        let change = inner.begin(now_ms);
+        inner.begin(now_ms);
         Self {
             inner,
-            change,
             has_ended: false,
             // Nobody has said yet that they want to know.
             noted: Noted::silent(),
@@ -63,7 +61,7 @@ impl<'a> Edit<'a> {
 
     /// From here on, what is written is remembered, until the edit ends.
     pub(crate) fn record(&mut self) {
-        self.change.record = Some(Box::default());
+        self.inner.change().record = Some(Box::default());
     }
 
     /// The map of this name.
@@ -109,11 +107,11 @@ impl<'a> Edit<'a> {
 
     #[inline]
     fn node(&mut self, find: impl FnOnce(&mut Tree) -> ContainerId) -> NodeEdit<'_> {
-        let tree = self.inner.store_mut();
+        let (tree, change) = self.inner.editing();
         let at = find(tree);
         NodeEdit {
             tree,
-            change: &mut self.change,
+            change,
             noted: &mut self.noted,
             at,
         }
@@ -127,17 +125,15 @@ impl<'a> Edit<'a> {
 
     /// As [`Self::commit`], as the bytes of [`Delta::encode`]: for a keystroke in a fraction of the time.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
-    pub fn commit_encoded(mut self) -> Vec<u8> {
+    pub fn commit_encoded(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(codec::STROKE);
-        // Handed on by value, the edit would be copied.
-        self.end();
-        self.inner.commit_into(&mut out);
+        self.commit_into(&mut out);
         out
     }
 
     /// Appends what [`Self::commit_encoded`] gives, so that a buffer can be used again; O(log n) for a
     /// keystroke.
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn commit_into(mut self, out: &mut Vec<u8>) {
         self.end();
         self.inner.commit_into(out);
@@ -158,7 +154,7 @@ impl<'a> Edit<'a> {
     /// # Ok::<(), EditError>(())
     /// ```
     pub fn keep_values(&mut self) {
-        self.change.keeps_values = true;
+        self.inner.change().keeps_values = true;
     }
 
     /// From here on, what changes for a reader is gathered, for [`Self::commit_with_changes`].
@@ -189,23 +185,20 @@ impl<'a> Edit<'a> {
     #[inline]
     fn close(&mut self) {
         self.has_ended = true;
-        if self.undo.is_some() {
+        if self.inner.change().record.is_some() {
             self.remember();
         }
         if self.inner.store().has_erasures() {
             return self.close_erasing();
         }
-        self.inner.end(&mut self.change);
+        self.inner.end();
     }
 
     #[inline(never)]
     fn remember(&mut self) {
-        if let Some((undo, now_ms)) = self.undo.take() {
-            let record = self.change.record.take();
-            undo.remember(
-                record.map(|record| record.writes).unwrap_or_default(),
-                now_ms,
-            );
+        let record = self.inner.change().record.take();
+        if let Some(((undo, now_ms), record)) = self.undo.take().zip(record) {
+            undo.remember(record.writes, now_ms);
         }
     }
 
@@ -214,7 +207,7 @@ impl<'a> Edit<'a> {
     fn close_erasing(&mut self) {
         let own = self.inner.replica();
         let first = Dot::new(own, self.inner.version().get(own) + 1);
-        self.inner.end(&mut self.change);
+        self.inner.end();
         for (by, runs) in self.inner.store().erased_after(first) {
             let runs = self.inner.with_former(&runs).runs().collect();
             self.inner.store_mut().erase(by, runs);

@@ -172,6 +172,11 @@ impl Chars {
         self.text.as_bytes().len() == self.len as usize
     }
 
+    #[inline(never)]
+    fn utf16_of(&self, elements: Range<usize>) -> usize {
+        lengths(self.view(elements)).1
+    }
+
     /// Where the element `at` starts, in bytes.
     #[inline]
     fn byte_of(&self, at: usize) -> usize {
@@ -197,7 +202,8 @@ impl Chars {
 }
 
 /// A part of a text. Where `text[bytes]` fails it quotes the text, and what that takes is 5 KB more to load in a browser.
-#[inline]
+#[cfg_attr(target_arch = "wasm32", inline)]
+#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
 pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &str {
     text.get(bytes).expect("no character is cut in two")
 }
@@ -207,11 +213,6 @@ pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &st
 pub(crate) fn extent(text: &str) -> Extent {
     let (chars, utf16) = lengths(text);
     Extent { chars, utf16 }
-}
-
-#[inline(never)]
-fn utf16_len(text: &str) -> usize {
-    lengths(text).1
 }
 
 /// How many bytes the first characters of a text take.
@@ -300,13 +301,13 @@ impl Content for Chars {
         }
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn extent_of(&self, elements: Range<usize>) -> Extent {
         let chars = elements.len();
         let utf16 = if self.len == self.utf16 {
             chars
         } else {
-            utf16_len(self.view(elements))
+            self.utf16_of(elements)
         };
         Extent { chars, utf16 }
     }

@@ -88,11 +88,13 @@ impl Edit<'_> {
     pub(crate) fn came_again(&mut self, news: Vec<(Dot, DotRun)>) {
         for (new, old) in news {
             if self.inner.store().is_element(new) {
-                self.change.removed(new, [old]);
+                self.inner.change().removed(new, [old]);
                 continue;
             }
             for (i, start) in (0..).zip(old.dots()) {
-                self.change.removed(new.plus(i), [DotRun { start, len: 1 }]);
+                self.inner
+                    .change()
+                    .removed(new.plus(i), [DotRun { start, len: 1 }]);
             }
         }
     }

@@ -30,7 +30,8 @@ impl<C: Content> Index<C> {
         };
         leaf.content.remove(range);
         let count = leaf.spans.len();
-        let slot = leaf.bury(place.slot, within, len, runs);
+        let slot = leaf.rub(place.slot, within, len);
+        let slot = slot.unwrap_or_else(|| leaf.bury(place.slot, within, len, runs));
         let has_more = leaf.spans.len() > count;
         if self.near.leaf == place.leaf {
             // One that is joined to had no content, so as much comes before it.
@@ -50,8 +51,34 @@ impl<C: Content> Index<C> {
 }
 
 impl<C: Content> Leaf<C> {
+    /// As [`Self::bury`], of what is deleted letter by letter: the end of a span goes over to the deleted one after it, or its
+    /// start to the one before. `None`, with nothing done, of anything else.
+    #[inline(always)]
+    fn rub(&mut self, slot: usize, within: u64, len: u64) -> Option<usize> {
+        let first = if within > 0 {
+            slot
+        } else {
+            slot.checked_sub(1)?
+        };
+        let [before, after] = self.spans.get_mut(first..)?.first_chunk_mut()?;
+        if before.end() != after.start() || !after.is_inner() {
+            return None;
+        }
+        let is_room = |dead: &Span| dead.life() == Life::Dead && dead.len() + len <= Span::LEN_MAX;
+        if within > 0 && within + len == before.len() && is_room(after) {
+            *after = before.from(within).longer(after.len()).dead();
+            *before = before.with_len(within);
+        } else if within == 0 && len < after.len() && is_room(before) {
+            *before = before.longer(len);
+            *after = after.from(len);
+        } else {
+            return None;
+        }
+        Some(first)
+    }
+
     /// What [`Index::bury`] does to the spans; gives the first that changed.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(never)]
     fn bury(&mut self, slot: usize, within: u64, mut left: u64, runs: &mut Runs) -> usize {
         let mut first = slot;
         let mut span = self.spans[slot].from(within);
