@@ -105,8 +105,9 @@ fn read_parts(input: &mut Reader<'_>, len: usize) -> Result<Parts, DecodeError> 
     let mut parts = Parts::default();
     // With nothing to copy it is a little longer than that.
     let mut left = len + len / 255 + 2;
+    let mut codes = Vec::new();
     for part in &mut parts {
-        *part = entropy::read(input, left)?;
+        *part = entropy::read(input, left, &mut codes)?;
         left -= part.len();
     }
     if input.rest().iter().any(|&byte| byte != 0) {

@@ -4,12 +4,14 @@
 //! numbers and its offset is found by walking up. A leaf has its spans, 16 bytes each, and beside them
 //! the content of all of them in one piece, so that text is read without a look at ids, and what is
 //! deleted is gone at once. Spans are only removed where a neighbour in the same leaf takes their
-//! elements, so leaves never become empty and need no rebalancing.
+//! elements, so leaves never become empty and need no rebalancing. The nodes above the leaf that is being written in hear of that
+//! only when another one is ([`lag`]).
 
 mod builder;
 mod bury;
 #[cfg(any(test, debug_assertions))]
 mod invariants;
+mod lag;
 mod near;
 mod pen;
 mod split;
@@ -419,6 +421,16 @@ impl<C: Content> Index<C> {
         if self.near.leaf == leaf {
             return self.near.before;
         }
+        let sum = self.told_before(leaf);
+        let place = Place { leaf, slot: 0 };
+        match self.lag() {
+            Some(lag) if self.compare(self.near.place(), place).is_lt() => lag.ahead(sum),
+            _ => sum,
+        }
+    }
+
+    /// How much is shown before a leaf, as far as the nodes were told.
+    fn told_before(&self, leaf: u32) -> Extent {
         let leaf = &self.leaves[leaf as usize];
         let mut sum = Extent::default();
         let (mut rank, mut parent) = (leaf.rank, leaf.parent);
@@ -551,16 +563,16 @@ impl<C: Content> Index<C> {
 
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn resize(&mut self, id: u32, change: impl Fn(&mut Extent)) {
-        if self.near.leaf != id {
-            self.near.leaf = NONE;
-        }
         change(&mut self.extent);
-        let leaf = &mut self.leaves[id as usize];
-        change(&mut leaf.extent);
-        let (mut rank, mut parent) = (leaf.rank, leaf.parent);
-        while let Some(node) = self.nodes.get_mut(parent as usize) {
-            change(&mut node.children[rank as usize].extent);
-            (rank, parent) = (node.rank, node.parent);
+        change(&mut self.leaves[id as usize].extent);
+        if self.near.leaf != id {
+            self.tell_above(id, &change);
+            if self
+                .compare(Place { leaf: id, slot: 0 }, self.near.place())
+                .is_lt()
+            {
+                change(&mut self.near.before);
+            }
         }
     }
 }

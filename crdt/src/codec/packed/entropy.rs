@@ -45,17 +45,20 @@ pub(super) fn write(out: &mut Writer, bytes: &[u8]) {
     }
 }
 
-/// Reads what [`write`] has written, `max` bytes at most.
-pub(super) fn read(input: &mut Reader<'_>, max: usize) -> Result<Vec<u8>, DecodeError> {
+/// Reads what [`write`] has written, `max` bytes at most. `codes` is room to work in, empty at first.
+pub(super) fn read(
+    input: &mut Reader<'_>,
+    max: usize,
+    codes: &mut Vec<Code>,
+) -> Result<Vec<u8>, DecodeError> {
     let len = input.varint()?;
     let len = usize::try_from(len).ok().filter(|&len| len <= max);
     let len = len.ok_or_else(|| input.error("not compressed as it says"))?;
     let mut out = vec![0; len];
-    let mut codes = Vec::new();
     for part in out.chunks_mut(PART) {
         match input.byte()? {
             PLAIN => part.copy_from_slice(input.raw(part.len())?),
-            CODED => decode(input, part, &mut codes)?,
+            CODED => decode(input, part, codes)?,
             _ => return Err(input.error("not compressed as it says")),
         }
     }
@@ -234,7 +237,7 @@ type Codes = [Code; KINDS_END * WHOLE];
 
 /// From the lowest bits up: how many bits a byte's code has, the byte, and in the upper half where among the [`Codes`] those begin
 /// that come after it.
-type Code = u32;
+pub(super) type Code = u32;
 
 fn code(byte: u8, bits: u32, kind: usize) -> Code {
     (kind_after(byte, kind) as u32) << (16 + BITS) | u32::from(byte) << 8 | bits
@@ -432,7 +435,7 @@ mod tests {
 
     fn read_all(written: &[u8], max: usize) -> Result<Vec<u8>, DecodeError> {
         let mut input = Reader::new(written);
-        let bytes = read(&mut input, max)?;
+        let bytes = read(&mut input, max, &mut Vec::new())?;
         assert!(input.rest().is_empty());
         Ok(bytes)
     }

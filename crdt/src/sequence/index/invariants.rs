@@ -8,6 +8,17 @@ impl<C: Content> Index<C> {
     /// Checks every link and every cached length.
     pub(in crate::sequence) fn assert_invariants(&self) {
         self.assert_pens();
+        let mut told = self.clone();
+        told.catch_up();
+        told.assert_nodes();
+        for leaf in 0..self.leaves.len() as u32 {
+            let before = told.told_before(leaf);
+            assert_eq!(self.before_leaf(leaf), before, "the lag is made up for");
+        }
+    }
+
+    /// The same of nodes that were told of everything.
+    fn assert_nodes(&self) {
         let mut layer = vec![self.root];
         assert!(self.height == 0 || self.nodes[self.root as usize].parent == NONE);
         for depth in 0..self.height {

@@ -33,13 +33,17 @@ impl Near {
         }
     }
 
-    /// Where that is, and what is shown before it.
-    fn found(self) -> (Place, Extent) {
-        let place = Place {
+    /// Where that is.
+    pub(super) fn place(self) -> Place {
+        Place {
             leaf: self.leaf,
             slot: self.lead.slot,
-        };
-        (place, self.before + self.lead.shown)
+        }
+    }
+
+    /// The same, and what is shown before it.
+    fn found(self) -> (Place, Extent) {
+        (self.place(), self.before + self.lead.shown)
     }
 }
 
@@ -47,7 +51,7 @@ impl<C: Content> Index<C> {
     /// Where an element is, and its number in its span, if that is the one that was found last or is beside it.
     pub(in crate::sequence) fn near(&self, id: Id) -> Option<(Place, u64)> {
         let (leaf, slot) = (self.near.leaf, self.near.lead.slot);
-        let spans = &self.leaves.get(leaf as usize)?.spans;
+        let spans = self.leaf(leaf);
         let at = |slot: usize| Some((Place { leaf, slot }, spans.get(slot)?.find(id)?));
         at(slot)
             .or_else(|| at(slot + 1))
@@ -78,7 +82,7 @@ impl<C: Content> Index<C> {
     /// As [`Self::before`], and remembers where that was.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek_before(&mut self, place: Place) -> Extent {
-        if self.near.found().0 != place {
+        if self.near.place() != place {
             self.go_to(place);
         }
         self.near.before + self.near.lead.shown
@@ -86,6 +90,9 @@ impl<C: Content> Index<C> {
 
     #[inline(never)]
     fn go_to(&mut self, place: Place) {
+        if self.near.leaf != place.leaf {
+            self.catch_up();
+        }
         self.near = Near {
             leaf: place.leaf,
             before: self.before_leaf(place.leaf),
@@ -93,20 +100,24 @@ impl<C: Content> Index<C> {
         };
     }
 
-    /// The start of the leaf in which the unit `offset` lies.
+    /// The start of the leaf in which the unit `offset` lies, which is not the one that was found last.
     #[inline(never)]
     fn find_leaf(&self, unit: Unit, offset: usize) -> Option<Near> {
         if offset >= self.extent.get(unit) {
             return None;
         }
+        let lag = self.lag().filter(|_| offset >= self.near.before.get(unit));
+        let lag = lag.unwrap_or_default();
         if self.extent.chars == self.extent.utf16 {
-            let (leaf, left) = self.descend(offset, |left, child| left.checked_sub(child.chars));
+            let told = lag.behind(Unit::Chars, offset);
+            let (leaf, left) = self.descend(told, |left, child| left.checked_sub(child.chars));
             return Some(Near::at_start(leaf, even(offset - left)));
         }
+        let told = lag.behind(unit, offset);
         let (leaf, before) = self.descend(Extent::default(), |before, child| {
-            Some(before + child).filter(|after| after.get(unit) <= offset)
+            Some(before + child).filter(|after| after.get(unit) <= told)
         });
-        Some(Near::at_start(leaf, before))
+        Some(Near::at_start(leaf, lag.ahead(before)))
     }
 
     /// Goes down to a leaf, past each child for which `pass` gives the next state.
@@ -138,7 +149,11 @@ impl<C: Content> Index<C> {
         unit: Unit,
         offset: usize,
     ) -> Option<(Place, Extent)> {
-        self.near = self.find_span(unit, offset)?;
+        let near = self.find_span(unit, offset)?;
+        if near.leaf != self.near.leaf {
+            self.catch_up();
+        }
+        self.near = near;
         Some(self.near.found())
     }
 
@@ -147,8 +162,7 @@ impl<C: Content> Index<C> {
     fn find_span(&self, unit: Unit, offset: usize) -> Option<Near> {
         let mut near = self.near;
         let within = offset.wrapping_sub(near.before.get(unit));
-        let leaf = self.leaves.get(near.leaf as usize);
-        if leaf.is_none_or(|leaf| within >= leaf.extent.get(unit)) {
+        if within >= self.leaves[near.leaf as usize].extent.get(unit) {
             near = self.find_leaf(unit, offset)?;
         }
         let (leaf, within) = (

@@ -47,6 +47,7 @@ impl<C: Content> Index<C> {
     }
 
     fn split_leaf(&mut self, id: u32, slot: usize) -> u32 {
+        self.catch_up();
         let new = self.leaves.len() as u32;
         if self.near.leaf == id && self.near.lead.slot > slot {
             self.near.lead = Lead::default();
@@ -113,6 +114,7 @@ impl<C: Content> Index<C> {
 
     /// Puts a new leaf after one.
     fn add_leaf(&mut self, before: u32, spans: Vec<Span>, content: C) -> u32 {
+        self.catch_up();
         let new = self.leaves.len() as u32;
         let old = &mut self.leaves[before as usize];
         let (place, extent) = ((old.parent, old.rank), old.extent);
