@@ -11,27 +11,25 @@ use std::iter::Peekable;
 
 use super::chunks::Chunks;
 use super::content::Content;
-use super::link::{Bears, Listed, Run, Slot};
+use super::link::{Bears, Run, Slot};
 use super::run::Side;
 use super::runs::Runs;
 use super::table::{Columns, Head, Piece, RunItems};
 use super::Sequence;
 use crate::id::{Agent, Agents, Id};
 use crate::ordered;
-use walk::{walk, Build};
+use walk::walk;
 
 /// A sequence that was built to be checked, and takes the place of an empty one.
 pub(crate) type Built<C> = Box<Sequence<C>>;
 
 /// The sequence of these runs; `None` when something hangs on what is not among them, or on itself. O(n log n).
 pub(super) fn build<C: Content>(items: &Columns<'_, C>) -> Option<Sequence<C>> {
-    let plan = Plan::new(items, true)?;
-    let Build { leaves, stays, .. } = walk(items, &plan, None)?;
-    let (index, homes) = (leaves.finish(), stays.homes(&plan));
+    let plan = Plan::new(items)?;
+    let index = walk(items, &plan, None)?.leaves.finish();
     Some(Sequence {
         runs: plan.into_runs(),
         index,
-        homes: homes.into(),
         ..Sequence::default()
     })
 }
@@ -40,7 +38,7 @@ impl<C: Content> RunItems<C> {
     /// What their sequence shows, without making it; `None` as with [`build`].
     pub(crate) fn shown(&self) -> Option<C> {
         let items = self.columns();
-        let plan = Plan::new(&items, false)?;
+        let plan = Plan::new(&items)?;
         let shown = walk(&items, &plan, Some(Vec::new()))?.shown?;
         Some(C::concat(&shown))
     }
@@ -65,10 +63,9 @@ struct Plan<'a> {
     heads: Cow<'a, [Head]>,
     /// What is looked at of each run on the way; and one after the last, which says where the kids of that end.
     runs: Vec<Planned>,
-    /// In the order of [`Runs`]: those that hang on the sequence itself come last.
+    /// By slot, then by what they hang on: those that hang on the sequence itself come last.
     kids: Vec<Kid>,
     roots: Kids,
-    children: Chunks<Listed>,
 }
 
 /// What is looked at of a run on the way through the tree, in as few bytes as can be: it is not in the order of
@@ -149,9 +146,8 @@ fn goes_on(before: &Head, run: &Head) -> bool {
 }
 
 impl<'a> Plan<'a> {
-    /// `None` when something hangs on nothing, and of a run that is longer than what bytes can hold of its elements. The runs are
-    /// listed as children if they are to be kept.
-    fn new<C: Content>(items: &'a Columns<'_, C>, are_kept: bool) -> Option<Self> {
+    /// `None` when something hangs on nothing, and of a run that is longer than what bytes can hold of its elements.
+    fn new<C: Content>(items: &'a Columns<'_, C>) -> Option<Self> {
         let heads = joined(&items.heads);
         let mut agents = Agents::default();
         let mut runs = Vec::with_capacity(heads.len() + 1);
@@ -181,14 +177,13 @@ impl<'a> Plan<'a> {
             runs,
             kids: Vec::new(),
             roots: Kids::default(),
-            children: Chunks::default(),
         };
-        plan.hang(are_kept)?;
+        plan.hang()?;
         Some(plan)
     }
 
     /// Finds what hangs on each run, in one pass for each slot; `None` when something hangs on nothing.
-    fn hang(&mut self, are_kept: bool) -> Option<()> {
+    fn hang(&mut self) -> Option<()> {
         let mut hung = Vec::with_capacity(self.heads.len());
         let mut roots = Vec::new();
         for ((run, head), planned) in (0..).zip(&*self.heads).zip(&self.runs) {
@@ -212,9 +207,6 @@ impl<'a> Plan<'a> {
         ordered::sort_bits(&mut hung, |hung| {
             (hung.slot as u64) << 16 | u64::from(hung.parent_agent)
         });
-        if are_kept {
-            self.list(&hung, &roots);
-        }
         self.kids.reserve_exact(self.heads.len());
         let mut hung = hung.iter().peekable();
         for slot in [Slot::Left, Slot::Before, Slot::After] {
@@ -261,24 +253,6 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Lists all runs as children.
-    fn list(&mut self, hung: &[Hung], roots: &[u32]) {
-        let hung = hung.iter().map(|hung| {
-            let parent = Id {
-                agent: hung.parent_agent,
-                seq: hung.parent_seq,
-            };
-            (hung.slot, Some(parent), hung.run)
-        });
-        let roots = roots.iter().map(|&run| (Slot::After, None, run));
-        let runs = &self.runs;
-        let all = hung.chain(roots).map(|(slot, parent, run)| {
-            let child = runs[run as usize].start();
-            Listed::new(slot, parent, child)
-        });
-        self.children = Chunks::of(all);
-    }
-
     fn kids_of(&self, run: u32, slot: Slot) -> Kids {
         let (run, slot) = (run as usize, slot as usize);
         Kids {
@@ -306,7 +280,7 @@ impl<'a> Plan<'a> {
         let mut of: Vec<_> = of.collect();
         // Mostly there is one, and room for four was made.
         of.shrink_to_fit();
-        Runs::new(self.agents, of, self.children)
+        Runs::new(self.agents, of)
     }
 }
 

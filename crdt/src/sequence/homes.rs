@@ -7,9 +7,9 @@ use crate::ordered;
 
 /// The elements from a seq on, up to the next of these, are in this leaf, those of them that there are.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
-pub(super) struct Home {
-    pub(super) seq: u64,
-    pub(super) leaf: u32,
+struct Home {
+    seq: u64,
+    leaf: u32,
 }
 
 impl Numbered for Home {
@@ -41,19 +41,6 @@ impl Homes {
             homes.assign(span.start(), span.len(), leaf);
         }
         homes
-    }
-
-    /// Of the homes of each replica, by number, in order of seq, neighbours in other leaves; and one past its
-    /// greatest seq.
-    pub(super) fn new(of: impl Iterator<Item = (Vec<Home>, u64)>) -> Self {
-        let streets = of.map(|(homes, end)| Street {
-            homes: Chunks::of(homes.into_iter()),
-            end,
-        });
-        let mut streets: Vec<Street> = streets.collect();
-        // Mostly there is one, and room for four was made.
-        streets.shrink_to_fit();
-        Self { streets }
     }
 
     /// The leaf in which the element is, if it is anywhere; O(log n).

@@ -195,13 +195,12 @@ impl Runs {
         }
     }
 
-    /// Of each replica, by number, its runs; and all of them as children, in order.
-    pub(super) fn new(agents: Agents, of: Vec<Chunks<Run>>, children: Chunks<Listed>) -> Self {
+    /// Of each replica, by number, its runs.
+    pub(super) fn new(agents: Agents, of: Vec<Chunks<Run>>) -> Self {
         Self {
             agents,
             of,
-            children: children.into(),
-            near: At::default(),
+            ..Self::default()
         }
     }
 

@@ -1,9 +1,7 @@
 //! One walk through the tree of runs, in reading order.
 
 use super::{Kids, Plan, Shape};
-use crate::ordered;
 use crate::sequence::content::Content;
-use crate::sequence::homes::{Home, Homes};
 use crate::sequence::index::Builder;
 use crate::sequence::link::Slot;
 use crate::sequence::span::{Life, Span};
@@ -21,7 +19,6 @@ pub(super) fn walk<'a, C: Content>(
         items,
         plan,
         leaves: Builder::default(),
-        stays: Stays::new(if shown.is_none() { plan.heads.len() } else { 0 }),
         shown,
         visited: 0,
         read: 0,
@@ -56,8 +53,6 @@ struct Within {
     skip: u32,
     /// Where its content is.
     at: usize,
-    /// The leaf that the element before it came into.
-    leaf: u32,
 }
 
 /// The runs that are being visited, from the top. In chunks, since it may be as long as there are runs, and
@@ -94,68 +89,11 @@ impl Way {
     }
 }
 
-/// In which leaves the elements of runs came.
-pub(super) struct Stays {
-    /// That of the first element of each run.
-    first: Vec<u32>,
-    /// Those of others, where it is another: the run, the first element that is there, and the leaf. Elements of
-    /// a run come in order.
-    more: Vec<(u32, Home)>,
-}
-
-/// No leaf.
-const NONE: u32 = u32::MAX;
-
-impl Stays {
-    fn new(runs: usize) -> Self {
-        Self {
-            first: vec![NONE; runs],
-            more: Vec::new(),
-        }
-    }
-
-    fn note(&mut self, run: u32, seq: u64, place: &mut Within, leaf: u32) {
-        match std::mem::replace(&mut place.leaf, leaf) {
-            same if same == leaf => {}
-            NONE => self.first[run as usize] = leaf,
-            _ => self.more.push((run, Home { seq, leaf })),
-        }
-    }
-
-    /// Homes, in order of dot.
-    pub(super) fn homes(mut self, plan: &Plan<'_>) -> Homes {
-        ordered::sort_by_key(&mut self.more, |&(run, _)| run);
-        let mut more = self.more.iter().peekable();
-        let heads = (0..).zip(&*plan.heads).zip(&self.first);
-        let mut runs = heads.peekable();
-        Homes::new(std::iter::from_fn(|| {
-            let ((_, first), _) = runs.peek()?;
-            let replica = first.start.replica;
-            let (mut homes, mut end) = (Vec::new(), 0);
-            while let Some(((run, head), &leaf)) =
-                runs.next_if(|((_, head), _)| head.start.replica == replica)
-            {
-                let seq = head.start.seq;
-                // Neighbours in one leaf have one home.
-                if homes.last().is_none_or(|last: &Home| last.leaf != leaf) {
-                    homes.push(Home { seq, leaf });
-                }
-                while let Some((_, home)) = more.next_if(|&&(other, _)| other == run) {
-                    homes.push(*home);
-                }
-                end = head.dots().end();
-            }
-            Some((homes, end))
-        }))
-    }
-}
-
 /// On the way through the tree, with what came so far.
 pub(super) struct Build<'a, C: Content> {
     items: &'a Columns<'a, C>,
     plan: &'a Plan<'a>,
     pub(super) leaves: Builder<'a, C>,
-    pub(super) stays: Stays,
     /// What is shown, if that is all that is asked for.
     pub(super) shown: Option<Vec<C::View<'a>>>,
     /// How many runs were reached.
@@ -209,7 +147,6 @@ impl<C: Content> Build<'_, C> {
             piece: 0,
             skip: 0,
             at: planned.at as usize,
-            leaf: NONE,
         };
         if planned.shape == Shape::Pieces {
             place.piece = self.plan.heads[run as usize].piece;
@@ -269,8 +206,6 @@ impl<C: Content> Build<'_, C> {
                 let max = if visit.next == 0 { 0 } else { max };
                 self.leaves
                     .push(Span::new(start, len.into(), life), view, max);
-                self.stays
-                    .note(visit.run, start.seq, place, self.leaves.leaf());
             }
             visit.next += len;
             place.skip += len;
