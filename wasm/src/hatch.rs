@@ -12,6 +12,8 @@ use wasm_bindgen::prelude::*;
 const BYTES: usize = 512;
 /// How many of them are for numbers where a change is told.
 const NUMBERS: usize = 16;
+/// How many code units the rest has.
+const UNITS: usize = (BYTES - NUMBERS) / 2;
 
 /// Aligned for numbers. First what is handed in and out, then what is told.
 #[repr(C, align(8))]
@@ -19,28 +21,32 @@ struct Hatch([u8; BYTES], Told);
 
 /// What a single change did: where, how much went, how much came, and a string.
 #[repr(C)]
-pub(crate) struct Told([u8; BYTES]);
+pub(crate) struct Told {
+    numbers: [u32; NUMBERS / 4],
+    units: [u16; UNITS],
+}
 
 impl Told {
     /// Puts the numbers.
-    pub(crate) fn put(&mut self, numbers: [usize; 3]) {
-        for (place, number) in self.0.chunks_exact_mut(4).zip(numbers) {
-            // No text or list is longer than memory.
-            place.copy_from_slice(&(number as u32).to_le_bytes());
-        }
+    pub(crate) fn put(&mut self, [at, deleted, inserted]: [usize; 3]) {
+        // No text or list is longer than memory.
+        self.numbers = [at as u32, deleted as u32, inserted as u32, 0];
     }
 
     /// Puts a string, and its length as the last number; whether it fits.
     pub(crate) fn put_str(&mut self, at: usize, deleted: usize, text: &str) -> bool {
-        // Of UTF-8 no byte is more than one code unit.
-        if text.len() > (BYTES - NUMBERS) / 2 {
-            return false;
-        }
         let mut len = 0;
-        let units = self.0[NUMBERS..].chunks_exact_mut(2);
-        for (pair, unit) in units.zip(text.encode_utf16()) {
-            pair.copy_from_slice(&unit.to_le_bytes());
-            len += 1;
+        match *text.as_bytes() {
+            [] => {}
+            [letter] => (self.units[0], len) = (letter.into(), 1),
+            // Of UTF-8 no byte is more than one code unit.
+            _ if text.len() > UNITS => return false,
+            _ => {
+                for unit in text.encode_utf16() {
+                    self.units[len] = unit;
+                    len += 1;
+                }
+            }
         }
         self.put([at, deleted, len]);
         true
@@ -48,7 +54,10 @@ impl Told {
 }
 
 thread_local! {
-    static HATCH: RefCell<Hatch> = const { RefCell::new(Hatch([0; BYTES], Told([0; BYTES]))) };
+    static HATCH: RefCell<Hatch> = const {
+        let (numbers, units) = ([0; NUMBERS / 4], [0; UNITS]);
+        RefCell::new(Hatch([0; BYTES], Told { numbers, units }))
+    };
     /// Room for bytes on their way, which is used again.
     static ROOM: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// What did not fit.
@@ -116,12 +125,15 @@ pub(crate) fn string(start: usize, len: usize) -> Option<String> {
 
 /// As [`string`] of the first code units; a single character takes no memory.
 pub(crate) fn with_str<R>(len: usize, take: impl FnOnce(&str) -> R) -> Option<R> {
-    if len != 1 {
-        return Some(take(&string(0, len)?));
+    match len {
+        0 => Some(take("")),
+        1 => {
+            let unit =
+                HATCH.with_borrow(|Hatch(bytes, _)| u16::from_le_bytes([bytes[0], bytes[1]]));
+            Some(take(char::from_u32(unit.into())?.encode_utf8(&mut [0; 4])))
+        }
+        _ => Some(take(&string(0, len)?)),
     }
-    let unit = HATCH.with_borrow(|hatch| units(hatch, 0, 1).next())?;
-    let character = char::from_u32(unit.into())?;
-    Some(take(character.encode_utf8(&mut [0; 4])))
 }
 
 /// A value of the kinds that come most: what `handIn` in `ts/hatch.ts` says it is, its string from `start` on.

@@ -225,7 +225,8 @@ impl Tree {
     pub(crate) fn find_or_name(&mut self, steps: &[Step]) -> ContainerId {
         let mut id = ROOT;
         for step in steps {
-            id = self.child_named(id, step);
+            let last = self.named_last(id, |last| last == step);
+            id = last.unwrap_or_else(|| self.child_named(id, step));
         }
         id
     }
@@ -266,9 +267,15 @@ impl Tree {
     }
 
     /// Whether it is the container of a path.
-    pub(crate) fn is_at(&self, id: ContainerId, path: &Path) -> bool {
-        let steps = self.ancestors(id).filter_map(|c| c.step.as_ref());
-        steps.eq(path.steps().iter().rev())
+    pub(crate) fn is_at(&self, mut id: ContainerId, path: &Path) -> bool {
+        for step in path.steps().iter().rev() {
+            let container = self.get(id);
+            if container.step.as_ref() != Some(step) {
+                return false;
+            }
+            id = container.parent;
+        }
+        id == ROOT
     }
 
     /// The container and what it is in, up to the top.

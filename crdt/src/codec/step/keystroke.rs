@@ -135,44 +135,42 @@ impl<'a, 'r> Keystroke<'a, 'r> {
             let own = Some(dot.seq).filter(|_| dot.replica == self.last.replica)?;
             seen.checked_sub(own)
         };
-        let (mut flags, mut text) = (STEP, "");
-        let removed = match self.removed {
-            [] => None,
-            [run] => Some((back(run.start)?, run.len)),
-            _ => return None,
+        let mut head = Head {
+            bytes: &mut [0; HEAD_MAX],
+            len: 1,
         };
-        let mut parent = None;
+        let (mut flags, mut text) = (STEP, "");
+        head.raw(self.last.replica.get().to_le_bytes());
+        head.varint(seen);
+        let [a, b, c, _] = minute.to_le_bytes();
+        head.raw([a, b, c]);
+        if !self.removed.is_empty() {
+            let [run] = self.removed else { return None };
+            flags |= REMOVED;
+            head.varint(back(run.start)? << 1 | u64::from(run.len > 1));
+            if run.len > 1 {
+                head.varint(run.len - 2);
+            }
+        }
         if let Some(Typed { link, content, .. }) = &self.new {
             let place = place(link);
+            head.byte(BESIDE as u8);
             if place != NEXT {
-                parent = Some(back(link.parent?)?);
+                head.varint(back(link.parent?)?);
             }
             flags |= place | if link.dots.len == 1 { CHARACTER } else { TEXT };
+            if link.dots.len > 1 {
+                head.varint(content.len() as u64);
+            }
             // What is larger may be compressed.
-            text = Some(*content).filter(|text| HEAD_MAX + text.len() <= PLAIN_MAX)?;
+            text = Some(*content).filter(|text| head.len + text.len() <= PLAIN_MAX)?;
         }
-        out.push(flags | if removed.is_some() { REMOVED } else { 0 });
-        out.extend_from_slice(&self.last.replica.get().to_le_bytes());
-        push_varint(out, seen);
-        out.extend_from_slice(&minute.to_le_bytes()[..3]);
-        if let Some((back, len)) = removed {
-            push_varint(out, back << 1 | u64::from(len > 1));
-            if len > 1 {
-                push_varint(out, len - 2);
-            }
-        }
-        if self.new.is_some() {
-            out.push(BESIDE as u8);
-            if let Some(back) = parent {
-                push_varint(out, back);
-            }
-            if flags & SEQUENCE != CHARACTER {
-                push_varint(out, text.len() as u64);
-            }
-            match text.as_bytes() {
-                [letter] => out.push(*letter),
-                more => out.extend_from_slice(more),
-            }
+        head.bytes[0] = flags;
+        out.extend_from_slice(&head.bytes[..head.len]);
+        match text.as_bytes() {
+            [] => {}
+            [letter] => out.push(*letter),
+            more => out.extend_from_slice(more),
         }
         Some(())
     }
@@ -292,11 +290,32 @@ fn read_seen(input: &mut Input<'_>) -> Option<Dot> {
     Some(Dot::new(replica, input.varint()?))
 }
 
-#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-fn push_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
+/// What stands before the text, on its way.
+struct Head<'a> {
+    bytes: &'a mut [u8; HEAD_MAX],
+    len: usize,
+}
+
+impl Head<'_> {
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn raw<const N: usize>(&mut self, bytes: [u8; N]) {
+        let room = self.bytes[self.len..].first_chunk_mut();
+        *room.expect("no head is longer") = bytes;
+        self.len += N;
     }
-    out.push(number as u8);
+
+    #[inline(always)]
+    fn byte(&mut self, byte: u8) {
+        self.bytes[self.len] = byte;
+        self.len += 1;
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn varint(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.byte(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.byte(number as u8);
+    }
 }
