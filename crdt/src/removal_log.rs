@@ -142,7 +142,7 @@ impl RemovalLog {
         self.len == 0
     }
 
-    /// Adds the records of changes of a replica that come after all its others, in their order.
+    /// Adds the records of changes of a replica, which as a rule come after all its others.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn push(&mut self, of: ReplicaId, minute: Minute, all: impl Iterator<Item = Gone>) {
         let agent = self.names.add(of);
@@ -153,8 +153,11 @@ impl RemovalLog {
         let before = entries.len();
         for gone in all {
             let entry = Entry::new(gone, minute, self.names.add(gone.run.start.replica));
-            debug_assert!(entries.tail().last().is_none_or(|last| last.by <= entry.by));
-            if !entries.last_mut().is_some_and(|last| last.extend(&entry)) {
+            let last = entries.last_mut();
+            let is_last = last.as_ref().is_none_or(|last| last.by <= entry.by);
+            if !is_last {
+                entries.insert(entries.seek(|other| other.by <= entry.by), entry);
+            } else if !last.is_some_and(|last| last.extend(&entry)) {
                 entries.push(entry);
             }
         }

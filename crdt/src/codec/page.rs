@@ -11,7 +11,7 @@ use super::varint::{DecodeError, Reader, Writer};
 use crate::container::{Page, PAGE_MIN};
 use crate::sequence::content::{Chars, Content};
 use crate::{DotRun, ReplicaId, Sequence};
-use read::{Checked, Runs};
+use read::{Checked, Columns};
 pub(crate) use write::write;
 
 /// The first byte of a page that is not compressed.
@@ -95,7 +95,7 @@ pub(super) fn read<C: Shown>(
     };
     let mut input = Reader::with_room(plain, room);
     input.weigh(replicas.len())?;
-    let checked = Runs::read(&mut input, &replicas)?.check();
+    let checked = Columns::read(&mut input, &replicas)?.check();
     let Checked {
         living,
         known,
@@ -126,6 +126,8 @@ pub(crate) fn build<C: Content>(page: &Page, shown: &C) -> Sequence<C> {
 }
 
 fn sequence<C: Content>(plain: &[u8], replicas: &[ReplicaId], shown: &C) -> Option<Sequence<C>> {
-    let (heads, pieces) = Runs::read(&mut Reader::new(plain), replicas).ok()?.all()?;
+    let (heads, pieces) = Columns::read(&mut Reader::new(plain), replicas)
+        .ok()?
+        .all()?;
     Sequence::in_reading_order(&heads, &pieces, shown)
 }

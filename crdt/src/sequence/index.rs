@@ -33,7 +33,7 @@ pub(super) const FANOUT: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 /// Elements with content in one leaf, at most: a keystroke moves half of them in memory.
 const CONTENT_MAX: usize = if cfg!(debug_assertions) { 48 } else { 2_048 };
 
-/// Spans that a leaf has before it is cut in two, at most: one that is put into the midst of another makes two more.
+/// Spans that a leaf makes room for, at most: one that is put into the midst of another makes two more before it is cut in two.
 const ROOM: usize = FANOUT + 2;
 
 /// No node.
@@ -474,17 +474,17 @@ impl<C: Content> Index<C> {
     ) -> Put {
         self.pens = Pens::default();
         self.seek_before(place);
-        let (leaf, lead) = (&mut self.leaves[place.leaf as usize], &mut self.near.lead);
+        let (leaf, near) = (&mut self.leaves[place.leaf as usize], &mut self.near);
         if within > 0 {
             let old = leaf.spans[place.slot];
             let first = old.with_len(within);
             leaf.spans[place.slot] = first;
-            *lead = leaf.lead_after(*lead, first);
+            near.lead = leaf.lead_after(near.lead, first);
             if within < old.len() {
-                leaf.insert_span(lead.slot, old.from(within));
+                leaf.insert_span(near.lead.slot, old.from(within));
             }
         }
-        let Lead { slot, at, .. } = *lead;
+        let Lead { slot, at, .. } = near.lead;
         leaf.insert_span(slot, span);
         put(&mut leaf.content, at);
         self.lengthen(place.leaf, extent);
@@ -567,10 +567,8 @@ impl<C: Content> Index<C> {
         change(&mut self.leaves[id as usize].extent);
         if self.near.leaf != id {
             self.tell_above(id, &change);
-            if self
-                .compare(Place { leaf: id, slot: 0 }, self.near.place())
-                .is_lt()
-            {
+            let place = Place { leaf: id, slot: 0 };
+            if self.compare(place, self.near.place()).is_lt() {
                 change(&mut self.near.before);
             }
         }

@@ -381,3 +381,17 @@ fn pages_that_contradict_the_rest_are_refused() {
         "a character less than there are elements"
     );
 }
+
+#[test]
+fn a_page_has_nothing_that_its_document_has_not_seen() {
+    let strokes = [(100, 0, "one".to_owned()), (700, 0, "other".to_owned())];
+    for ahead in 0..2 {
+        let mut docs = written(&strokes);
+        exchange(&mut docs);
+        let (head, page, rest) = taken_apart(&docs[ahead].save());
+        assert!(try_it(&sealed((&head, &page, &rest))));
+        strike(&mut docs[ahead], 0, &(400, 0, "x".to_owned()));
+        let (_, later, _) = taken_apart(&docs[ahead].save());
+        assert!(!try_it(&sealed((&head, &later, &rest))), "{ahead}");
+    }
+}

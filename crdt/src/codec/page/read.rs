@@ -14,7 +14,7 @@ use crate::sequence::ties::{Known, Ties};
 use crate::{limits, Dot, DotRun, Minute, ReplicaId};
 
 /// The columns of a page.
-pub(super) struct Runs<'a> {
+pub(super) struct Columns<'a> {
     /// Whose runs there are, and the numbers of those of each.
     owners: Vec<(ReplicaId, Range<usize>)>,
     /// The minute that the first is counted from.
@@ -39,7 +39,7 @@ pub(super) struct Checked {
     pub(super) holds: bool,
 }
 
-impl<'a> Runs<'a> {
+impl<'a> Columns<'a> {
     /// Reads up to what the page shows.
     pub(super) fn read(
         input: &mut Reader<'a>,

@@ -133,3 +133,33 @@ impl<C: Content> Leaf<C> {
         free.start += 1;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{ReplicaId, Replicated, Text, Unit};
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    /// The dots go on from one minute to the next, but the run does not.
+    #[test]
+    fn letters_deleted_one_by_one_are_one_span_for_each_run() {
+        for offsets in [[5, 4, 3, 2, 1, 0], [0; 6]] {
+            let mut copy = Replicated::<Text>::new(ReplicaId::new(1));
+            for (minute, letters) in [(0, "abc"), (1, "def")] {
+                let at = 3 * minute as usize;
+                let (typed, _) = copy.edit(60_000 * minute, |text, change| {
+                    text.insert(Unit::Chars, at, letters, change)
+                });
+                typed.unwrap();
+            }
+            for at in offsets {
+                let (deleted, _) = copy.edit(60_000, |text, change| {
+                    text.delete(Unit::Chars, at..at + 1, change)
+                });
+                deleted.unwrap();
+                copy.store().assert_invariants();
+            }
+            assert_eq!(copy.store().index.spans().len(), 2);
+        }
+    }
+}
