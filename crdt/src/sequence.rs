@@ -313,7 +313,7 @@ impl<C: Content> Sequence<C> {
                 return Some(place.leaf);
             }
         }
-        let homes = || Homes::of(self.index.spots(false));
+        let homes = || Homes::of(&self.index);
         self.homes.get_or_init(homes).leaf_of(id)
     }
 

@@ -1,8 +1,9 @@
 //! In which leaf each element is.
 
 use super::chunks::{Chunks, Numbered};
-use super::spot::Spot;
-use crate::id::Id;
+use super::content::Content;
+use super::index::Index;
+use crate::id::{Agent, Id};
 use crate::ordered;
 
 /// The elements from a seq on, up to the next of these, are in this leaf, those of them that there are.
@@ -33,12 +34,28 @@ pub(super) struct Homes {
 }
 
 impl Homes {
-    /// Of all spans.
-    pub(super) fn of(mut spots: Vec<Spot>) -> Self {
+    /// Of all spans; O(n), and 32 bytes on the way for each that does not go on from the one before it.
+    pub(super) fn of<C: Content>(index: &Index<C>) -> Self {
         let mut homes = Self::default();
-        ordered::sort_bits(&mut spots, |spot| spot.span.seq());
-        for Spot { span, leaf, .. } in spots {
-            homes.assign(span.start(), span.len(), leaf);
+        let mut firsts = Vec::new();
+        for leaf in 0..index.leaf_count() as u32 {
+            let mut end = None;
+            for span in index.leaf(leaf) {
+                let Id { agent, seq } = span.start();
+                if end.replace(span.end()) != Some(span.start()) {
+                    firsts.push((seq, leaf, agent));
+                }
+                let street = homes.street(agent);
+                street.end = street.end.max(span.end().seq);
+            }
+        }
+        firsts.shrink_to_fit();
+        ordered::sort_bits(&mut firsts, |&(seq, ..)| seq);
+        for (seq, leaf, agent) in firsts {
+            let street = homes.street(agent);
+            if !street.ends_in(leaf) {
+                street.homes.push(Home { seq, leaf });
+            }
         }
         homes
     }
@@ -61,7 +78,13 @@ impl Homes {
     }
 
     fn assign_any(&mut self, start: Id, len: u64, leaf: u32) {
-        let agent = usize::from(start.agent);
+        self.street(start.agent)
+            .assign(start.seq, start.seq + len, leaf);
+    }
+
+    #[inline]
+    fn street(&mut self, agent: Agent) -> &mut Street {
+        let agent = usize::from(agent);
         if self.streets.len() <= agent {
             // Most sequences have one.
             if self.streets.is_empty() {
@@ -69,7 +92,7 @@ impl Homes {
             }
             self.streets.resize(agent + 1, Street::default());
         }
-        self.streets[agent].assign(start.seq, start.seq + len, leaf);
+        &mut self.streets[agent]
     }
 }
 

@@ -10,7 +10,7 @@ impl<C: Content> Sequence<C> {
     pub fn assert_invariants(&self) {
         self.index.assert_invariants();
         self.runs.assert_invariants();
-        let anew = Homes::of(self.index.spots(false));
+        let anew = Homes::of(&self.index);
         let homes = self.homes.get().unwrap_or(&anew);
         let mut count = 0;
         for piece in self.index.pieces() {
