@@ -56,6 +56,12 @@ impl DotRun {
         self.start.seq + self.len
     }
 
+    /// How many of these runs, which are in order of dot, are of the replica of the first; O(log that).
+    pub(crate) fn count_of_first(runs: &[Self]) -> usize {
+        let is_its = |at: usize| runs[at].start.replica == runs[0].start.replica;
+        crate::guess::count_before(runs.len(), 0, is_its)
+    }
+
     /// Whether the dot is one of them.
     pub fn contains(&self, dot: Dot) -> bool {
         dot.replica == self.start.replica

@@ -40,6 +40,14 @@ impl Agents {
     }
 
     fn search(&self, replica: ReplicaId) -> Result<usize, usize> {
+        // Those of what is loaded come in order.
+        if self
+            .sorted
+            .last()
+            .is_some_and(|&last| self.replica(last) < replica)
+        {
+            return Err(self.sorted.len());
+        }
         self.sorted
             .binary_search_by_key(&replica, |&agent| self.replica(agent))
     }
@@ -56,6 +64,10 @@ impl Agents {
 
     #[inline(never)]
     fn find_later(&self, replica: ReplicaId) -> Option<Agent> {
+        // Who is new is asked for several times.
+        if self.replicas.last() == Some(&replica) {
+            return Some((self.replicas.len() - 1) as Agent);
+        }
         Some(self.sorted[self.search(replica).ok()?])
     }
 

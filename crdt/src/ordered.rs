@@ -68,7 +68,13 @@ pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
     sort_bits(items, |item| dot(item).seq);
     // Their names differ in all bits, but there are few of them.
     let mut all = std::collections::BTreeSet::new();
-    all.extend(items.iter().map(|item| dot(item).replica));
+    let mut recent = [None; 2];
+    for replica in items.iter().map(|item| Some(dot(item).replica)) {
+        if !recent.contains(&replica) {
+            recent = [replica, recent[0]];
+            all.extend(replica);
+        }
+    }
     let replicas: Vec<ReplicaId> = all.into_iter().collect();
     let number = |replica| replicas.partition_point(|&other| other < replica);
     sort_bits(items, |item| number(dot(item).replica) as u64);

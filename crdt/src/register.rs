@@ -117,7 +117,12 @@ impl<V> MvRegister<V> {
     /// All siblings, to be changed; leaves none.
     fn take(&mut self) -> Vec<Sibling<V>> {
         match std::mem::take(self).siblings {
-            Siblings::One(one) => vec![one],
+            Siblings::One(one) => {
+                // Of most that have more than one there are two.
+                let mut both = Vec::with_capacity(2);
+                both.push(one);
+                both
+            }
             Siblings::Many(many) => many,
         }
     }
@@ -150,8 +155,6 @@ impl<V> MvRegister<V> {
             siblings.binary_search_by_key(&sibling.dot, |s| s.dot)
         };
         if let Err(place) = place {
-            // Of most that have more than one there are two.
-            siblings.reserve_exact(usize::from(siblings.len() < 2));
             siblings.insert(place, sibling);
         }
         self.siblings = Siblings::Many(siblings);

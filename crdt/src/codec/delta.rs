@@ -237,7 +237,9 @@ pub(super) fn mentioned(full: &Full<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
     let mut last = None;
     let mut note = |replica| {
         if last.replace(replica) != Some(replica) {
-            if let Err(place) = names.binary_search(&replica) {
+            if names.last() < Some(&replica) {
+                names.push(replica);
+            } else if let Err(place) = names.binary_search(&replica) {
                 names.insert(place, replica);
             }
         }

@@ -271,11 +271,13 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
 
 /// Whether runs, which are in order of dot, are all in a version.
 fn are_inside(mut runs: &[DotRun], version: &VersionVector) -> bool {
-    while let Some(last) = runs.last() {
+    while !runs.is_empty() {
+        let (of_one, rest) = runs.split_at(DotRun::count_of_first(runs));
+        let last = of_one[of_one.len() - 1];
         if !version.contains(last.start.plus(last.len - 1)) {
             return false;
         }
-        runs = &runs[..runs.partition_point(|run| run.start.replica < last.start.replica)];
+        runs = rest;
     }
     true
 }

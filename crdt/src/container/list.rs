@@ -132,7 +132,7 @@ impl ListBody {
     }
 
     /// The element that a shown cell stands for.
-    fn element<'a>(&'a self, dot: Dot, cell: CellRef<'a>) -> Option<(Dot, Element<'a>)> {
+    pub(super) fn element<'a>(&'a self, dot: Dot, cell: CellRef<'a>) -> Option<(Dot, Element<'a>)> {
         // Only of what was moved it has to be looked up.
         match cell.about() {
             Some(of) => Some((of, self.by_dot(of)?)),

@@ -4,12 +4,13 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 
-use super::cell::Cells;
+use super::cell::{CellRef, Cells, CellsView};
 use super::list::{Element, ListBody};
 use super::part::Shared;
 use super::text::{Segment, TextBody};
 use super::unread;
 use crate::ordered::BTreeMap;
+use crate::plain::plain;
 use crate::sequence::content::{Chars, Content, Extent};
 use crate::sequence::dense::Dense;
 use crate::{Dot, Minute, ReplicaId, Sequence};
@@ -264,21 +265,35 @@ impl ListPart {
         }
     }
 
-    /// What is in it, in order; with names, unless all are plain values.
-    #[cfg(target_arch = "wasm32")]
-    pub(crate) fn shown(&self) -> impl Iterator<Item = (Option<Dot>, Element<'_>)> {
-        let elements = self.elements();
-        elements.map(|(dot, element)| (Some(dot), element))
-    }
-
-    /// What is in it, in order; with names, unless all are plain values.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(crate) fn shown(&self) -> impl Iterator<Item = (Option<Dot>, Element<'_>)> {
-        let cells = self.unread().into_iter();
-        let cells = cells.flat_map(|cells| cells.all().iter().filter_map(Element::of));
-        let built = self.unread().is_none().then(|| self.elements());
-        let built = built.into_iter().flatten();
-        let built = built.map(|(dot, element)| (Some(dot), element));
-        cells.map(|element| (None, element)).chain(built)
+    /// What is in a list, if there is one, in order; with names, but for some plain values.
+    ///
+    /// It is one loop: iterators inside of each other took as long to read a list of numbers as it takes to load it.
+    pub(crate) fn shown(list: Option<&Self>) -> impl Iterator<Item = (Option<Dot>, Element<'_>)> {
+        let unread = list.and_then(Self::unread).map(Cells::all);
+        let built = list.filter(|_| unread.is_none()).map(|list| &**list);
+        let mut parts = built.map(|list| list.cells.shown());
+        // What is left of the part that was reached, and the dot of the next of these cells.
+        let (mut ints, mut cells) = unread.map(CellsView::both).unwrap_or_default();
+        let mut next: Option<Dot> = None;
+        plain(std::iter::from_fn(
+            #[inline(always)]
+            move || loop {
+                if let Some(&int) = ints.split_off_first() {
+                    return Some((None, Element::Int(int)));
+                }
+                let Some(cell) = cells.split_off_first().map(CellRef::Any) else {
+                    let (start, part) = parts.as_mut()?.next()?;
+                    (next, (ints, cells)) = (Some(start), part.both());
+                    continue;
+                };
+                let Some((list, dot)) = built.zip(next) else {
+                    return Some((None, Element::of(cell)?));
+                };
+                next = Some(dot.plus(1));
+                if let Some((dot, element)) = list.element(dot, cell) {
+                    return Some((Some(dot), element));
+                }
+            },
+        ))
     }
 }

@@ -366,7 +366,7 @@ impl<'a> ListRef<'a> {
 
     /// What is in it, in order, one after the other.
     pub fn iter(&self) -> impl Iterator<Item = Item> + 'a {
-        let elements = self.list().into_iter().flat_map(ListPart::shown);
+        let elements = ListPart::shown(self.list());
         plain(elements.map(|(_, element)| element.into()))
     }
 

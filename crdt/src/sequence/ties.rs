@@ -86,7 +86,7 @@ impl Ties {
         let mut rest = &known[..];
         while let Some(first) = rest.first() {
             let replica = first.start.replica;
-            let count = rest.partition_point(|run| run.start.replica == replica);
+            let count = DotRun::count_of_first(rest);
             let words = rest[count - 1].end() / 64 + 1;
             owners.push(Owner {
                 replica,

@@ -96,12 +96,17 @@ impl<'a> CellsView<'a> {
         others.all(|cell| matches!(cell, Cell::Value(_)))
     }
 
+    /// They as numbers, and as cells that can be any: one of both is empty.
+    pub(in crate::container) fn both(self) -> (&'a [i64], &'a [Cell]) {
+        match self {
+            Self::Ints(ints) => (ints, &[]),
+            Self::Any(cells) => (&[], cells),
+        }
+    }
+
     /// Those that are more than numbers, if there are any.
     pub(in crate::container) fn others(self) -> &'a [Cell] {
-        match self {
-            Self::Ints(_) => &[],
-            Self::Any(cells) => cells,
-        }
+        self.both().1
     }
 }
 

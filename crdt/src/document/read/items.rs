@@ -103,7 +103,7 @@ impl<'a> ListRef<'a> {
     /// As [`Self::iter`], without a copy.
     pub fn items(&self) -> impl Iterator<Item = ItemRef<'a>> {
         let (list, mut next) = (*self, Listed::default());
-        let elements = self.list().into_iter().flat_map(ListPart::shown);
+        let elements = ListPart::shown(self.list());
         plain(elements.map(move |(dot, element)| list.item_of(dot, element, &mut next)))
     }
 
