@@ -100,6 +100,25 @@ impl Doc {
         }
     }
 
+    /// As [`Self::commit_into`], where nobody wants that delta: it is not made, and the next one begins after it. Others get
+    /// those edits by [`Self::encode_since`]. Until a commit all that they removed is remembered. O(1).
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+    /// doc.edit(0).text("body").insert(0, "Hello")?;
+    /// doc.commit_quietly();
+    /// assert!(doc.edit(0).commit().is_empty());
+    /// other.merge_quietly(&doc.encode_since(other.version()))?;
+    /// assert_eq!(other.text("body").to_string(), "Hello");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn commit_quietly(&mut self) {
+        if self.has_uncommitted() {
+            self.inner.set_committed();
+        }
+    }
+
     /// Begins an edit. `now_ms` is the wall clock in milliseconds since 1970.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn edit(&mut self, now_ms: u64) -> Edit<'_> {

@@ -287,13 +287,20 @@ impl Document {
         if !self.commit_due.replace(false) {
             return;
         }
+        let (imported, is_behind) = (self.imported.take(), self.behind.replace(false));
+        let is_alone = self.client.is_alone_with(self);
+        let is_told = self.tells_deltas.get();
+        if (is_alone || is_behind) && !is_told && self.journal.borrow().is_none() {
+            self.doc.borrow_mut().commit_quietly();
+        }
         let mut delta = Vec::new();
         let is_edited = self.encode_edits(&mut delta);
-        if is_edited && self.tells_deltas.get() {
+        if is_edited && is_told {
             self.tell(Event::Delta(delta.clone()));
         }
-        let imported = self.imported.take();
-        if self.behind.replace(false) {
+        if is_alone {
+            self.client.hold(self);
+        } else if is_behind {
             let since = self.saved.borrow().queued.clone();
             let all = self.doc.borrow().encode_since(&since);
             self.client.local_bytes(&self.name, all.into());

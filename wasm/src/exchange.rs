@@ -106,6 +106,20 @@ impl Client {
         });
     }
 
+    /// Whether nobody would read the bytes of a local change: there is no store for the document, and no link.
+    pub(crate) fn is_alone_with(&self, document: &Document) -> bool {
+        !document.persistent.get() && self.links.borrow().is_empty()
+    }
+
+    /// Tells the node how far such a document has come. Who is linked later asks for what it lacks.
+    pub(crate) fn hold(&self, document: &Document) {
+        let version = document.doc.borrow().version().clone();
+        document.saved.borrow_mut().queued.merge(&version);
+        document.tell(Event::Status);
+        let document = document.name.clone();
+        self.input(Input::Flushed { document, version });
+    }
+
     fn carry_out(&self, output: Output) {
         match output {
             Output::Send { link, frame, .. } => self.send(link, &frame),
