@@ -115,6 +115,27 @@ describe("two copies", () => {
     await b.close();
   });
 
+  test("tell only of what follows, where nobody took the changes before; the status has them all", async () => {
+    const [a, b] = [await open(name(), { storage: "memory" }), await open(name(), { storage: "memory" })];
+    const text = a.text("body");
+    await nextTask();
+    const statuses: Status[] = [];
+    a.on("status", (status) => statuses.push(status));
+    text.insert(0, "Unheard of, and long enough to be seen in a delta");
+    text.delete(0, 2);
+    await nextTask();
+    expect(statuses.at(-1)?.unsaved).toBe(a.status.unsaved);
+    b.import(a.export());
+    const deltas: Uint8Array[] = [];
+    a.on("delta", (delta) => deltas.push(delta));
+    text.insert(0, "H");
+    await nextTask();
+    expect(deltas.map((delta) => delta.length < 20)).toEqual([true]);
+    b.import(deltas[0] as Uint8Array);
+    expect(b.toJSON()).toEqual(a.toJSON());
+    await Promise.all([a.close(), b.close()]);
+  });
+
   test("give what was written in the very task, and take more in it", async () => {
     const [a, b, c] = [await open(name()), await open(name()), await open(name())];
     for (let round = 0; round < 3; round++) {

@@ -2,7 +2,6 @@ import { checkedBytes, checkedCharacters, checkedFunction, checkedName, checkedT
 import type { Changes, Handle, RawDocument, Sink } from "./core.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError, linkError } from "./error.js";
-import { takeBytes } from "./hatch.js";
 import { JournalFace } from "./journal.js";
 import { guardedAsync, onPoison } from "./load.js";
 import { type AnyNode, ContainerNode, KINDS } from "./node.js";
@@ -16,8 +15,6 @@ import type {
 } from "./types.js";
 import { UndoFace } from "./undo.js";
 
-/** Made once: a transaction may be a keystroke. */
-const takeDelta = (raw: RawDocument) => raw.takeDelta();
 const STATES = ["local", "connecting", "online", "offline", "refused"] as const;
 
 /** What the module may say before the document is there. */
@@ -117,8 +114,7 @@ export class DocumentFace implements Doc {
       return this.#session.transact(checkedFunction(fn), options?.undo);
     } finally {
       if (this.#events.delta.size > 0 && !this.#session.inTransaction) {
-        const length = this.#session.ask(takeDelta);
-        const delta = length > 0 ? takeBytes(length) : undefined;
+        const delta = this.#session.takeDelta();
         if (this.#deltas.length > 0) this.#tellDeltas();
         if (delta !== undefined) this.#events.delta.call(delta);
       }

@@ -13,17 +13,20 @@ export interface Dated {
   readonly at: number;
 }
 
-interface Entry<Args extends unknown[]> {
-  readonly call: (...args: Args) => void;
+/** What a listener is told: one thing, or two. */
+type Told = [first: unknown, second?: unknown];
+
+interface Entry {
+  readonly call: (...args: Told) => void;
   /** Which of the audience it was. */
   readonly came: number;
   ended: boolean;
 }
 
 /** Functions to call, each on its own: one that throws does not keep the others from being called. */
-export class Listeners<Args extends unknown[]> {
+export class Listeners<Args extends Told> {
   /** Another one for each change: whoever goes through it goes on with the one that was. */
-  #entries: readonly Entry<Args>[] = [];
+  #entries: readonly Entry[] = [];
 
   constructor(private readonly audience: Audience = { size: 0, came: 0 }) {}
 
@@ -33,7 +36,7 @@ export class Listeners<Args extends unknown[]> {
 
   /** Adds one. The same function added twice is called twice. */
   add(call: (...args: Args) => void): () => void {
-    const entry: Entry<Args> = { call: checkedFunction(call), came: (this.audience.came += 1), ended: false };
+    const entry: Entry = { call: checkedFunction(call) as Entry["call"], came: (this.audience.came += 1), ended: false };
     this.#entries = [...this.#entries, entry];
     this.audience.size += 1;
     return () => {
@@ -44,8 +47,9 @@ export class Listeners<Args extends unknown[]> {
     };
   }
 
-  call(...args: Args): void {
-    for (const entry of this.#entries) tell(entry, args);
+  /** Calls those who are told one thing. That may be the delta of a keystroke, so there is no list of arguments. */
+  call<Event>(this: Listeners<[Event]>, event: Event): void {
+    for (const entry of this.#entries) tell(entry, event);
   }
 
   /** What calls those who are here now, and tells them what happened: who came in the midst of it only what came after. */
@@ -54,16 +58,17 @@ export class Listeners<Args extends unknown[]> {
     return this.#entries.map((entry) => {
       const later = news.filter(({ at }) => at >= entry.came);
       const told = later.length === news.length ? all : later.length > 0 && args(later);
-      return () => { if (told) tell(entry, told); };
+      return () => { if (told) tell(entry, told[0], told[1]); };
     });
   }
 }
 
-function tell<Args extends unknown[]>(entry: Entry<Args>, args: Args): void {
+function tell(entry: Entry, first: unknown, second?: unknown): void {
   // One of those before may have ended this subscription.
   if (entry.ended) return;
   try {
-    entry.call(...args);
+    if (second === undefined) entry.call(first);
+    else entry.call(first, second);
   } catch (error) {
     reportUncaught(error);
   }

@@ -47,9 +47,14 @@ export function onPoison(watcher: (error: DriftwoodError) => void): () => void {
   return () => watchers.delete(watcher);
 }
 
+/** Throws once the module has panicked. */
+export function checkSound(): void {
+  if (poison !== undefined) throw poison;
+}
+
 /** Makes a call into the module; what it throws is a {@link DriftwoodError}. */
 export function guarded<T, A>(call: (on: A) => T, on: A): T {
-  if (poison !== undefined) throw poison;
+  checkSound();
   try {
     return call(on);
   } catch (error) {
@@ -59,7 +64,7 @@ export function guarded<T, A>(call: (on: A) => T, on: A): T {
 
 /** The same for a call that answers later. */
 export async function guardedAsync<T>(call: () => Promise<T>): Promise<T> {
-  if (poison !== undefined) throw poison;
+  checkSound();
   try {
     return await call();
   } catch (error) {
@@ -67,7 +72,8 @@ export async function guardedAsync<T>(call: () => Promise<T>): Promise<T> {
   }
 }
 
-function fromModule(error: unknown): DriftwoodError {
+/** What to throw for what a call into the module threw. */
+export function fromModule(error: unknown): DriftwoodError {
   // After a trap the module's memory cannot be trusted, and its borrow flags are stuck.
   if (!(error instanceof WebAssembly.RuntimeError)) return asDriftwoodError(error);
   const failure = poisonWith(error.message);

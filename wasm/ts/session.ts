@@ -3,14 +3,14 @@ import { checkedCharacters } from "./check.js";
 import { CounterNode } from "./counter.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError } from "./error.js";
-import { putBytes } from "./hatch.js";
+import { putBytes, takeBytes } from "./hatch.js";
 import { ListNode } from "./list.js";
-import { guarded } from "./load.js";
+import { checkSound, fromModule, guarded } from "./load.js";
 import { MapNode } from "./map.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
 import { Saving } from "./saving.js";
 import { SetNode } from "./set.js";
-import { TextNode } from "./text.js";
+import { replaceIn, TextNode } from "./text.js";
 import { TreeContainer } from "./tree.js";
 import type { Container, Kind, Origin, Write } from "./types.js";
 
@@ -33,7 +33,7 @@ type Path = readonly (string | number)[];
 export class Session {
   readonly saving: Saving;
   /** Called after local writes were told. */
-  readonly written: Listeners<[]>;
+  readonly written: Listeners<[Origin]>;
   /** How many undo managers there are. */
   recorders = 0;
   closed = false;
@@ -67,12 +67,16 @@ export class Session {
 
   /** A call that writes. */
   demand<T>(call: (raw: RawDocument) => T, origin: Origin = "local"): T {
+    this.#prepare(origin);
+    return guarded(call, this.raw);
+  }
+
+  #prepare(origin: Origin): void {
     if (this.closed) throw new DriftwoodError("CLOSED", "the document was closed");
     this.#checkHere();
     // This is told apart from what came before, for which things are as they are now.
     const last = this.#batches.at(-1);
     if (last !== undefined && last.origin !== origin) last.calls ??= this.#ready(last);
-    return guarded(call, this.raw);
   }
 
   #checkHere(): void {
@@ -141,16 +145,47 @@ export class Session {
       for (let at = node; at.outer !== undefined; at = at.outer) if (at.outer.kind === "list") elements.push([at, at.index]);
     }
     const mark = this.demand(call);
-    // Nothing was written, such as where what is not there was deleted.
-    if (mark === this.#last) return this.saving.write(mark);
-    this.#last = mark;
-    this.record("local", node, detail);
+    if (!this.#wrote(mark, node, detail)) return this.saving.write(mark);
     if (emptied) for (const [child, content] of emptied) this.record("local", child, content);
     if (elements) for (const [element, at] of elements) {
       if (at >= 0 && element.index < 0) this.record("local", element.outer as AnyNode, { patches: [{ at, deleted: 1, inserted: 0 }] });
     }
     this.settle();
     return this.saving.write(mark);
+  }
+
+  /** As {@link write}, of what comes most, so without a function made for it: a replacement that does not empty its text. */
+  replace(text: AnyNode, at: number, deleted: number, inserted: string, detail: Detail): Write {
+    this.#prepare("local");
+    checkSound();
+    let mark: Mark;
+    try {
+      mark = replaceIn(this.raw, text.handle, at, deleted, inserted);
+    } catch (error) {
+      throw fromModule(error);
+    }
+    if (this.#wrote(mark, text, detail)) this.settle();
+    return this.saving.write(mark);
+  }
+
+  /** The delta of what was written since the last one, if anything was; it may be a keystroke too. */
+  takeDelta(): Uint8Array | undefined {
+    this.#checkHere();
+    checkSound();
+    try {
+      const length = this.raw.takeDelta();
+      return length > 0 ? takeBytes(length) : undefined;
+    } catch (error) {
+      throw fromModule(error);
+    }
+  }
+
+  /** Records a write, unless nothing was written, such as where what is not there was deleted. */
+  #wrote(mark: Mark, node: AnyNode, detail: Detail): boolean {
+    if (mark === this.#last) return false;
+    this.#last = mark;
+    this.record("local", node, detail);
+    return true;
   }
 
   get inTransaction(): boolean {
@@ -267,7 +302,7 @@ export class Session {
     try {
       for (let batch = this.#batches.shift(); batch !== undefined; batch = this.#batches.shift()) {
         for (const call of batch.calls ?? this.#ready(batch)) call();
-        if (batch.origin === "local") this.written.call();
+        if (batch.origin === "local") this.written.call(batch.origin);
       }
     } finally {
       this.#delivering = false;

@@ -40,11 +40,14 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     const offset = checkedCount(at, "an offset");
     const deleted = checkedCount(count, "a count");
     checkedText(text, "the text");
-    const call = (raw: RawDocument) => replaceIn(raw, this.handle, offset, deleted, text);
-    // A text that is emptied may take the element of a list along in which it is.
-    if (this.session.audience.size === 0 && (offset > 0 || text !== "")) return this.session.write(this, call, UNTOLD);
-    const patches = deleted === 0 && text === "" ? [] : [{ at: offset, deleted, inserted: text }];
-    return this.session.write(this, call, { patches });
+    if (offset === 0 && text === "") return this.#deleteFirst(deleted);
+    const detail = this.session.audience.size === 0 ? UNTOLD : replaced(offset, deleted, text);
+    return this.session.replace(this, offset, deleted, text, detail);
+  }
+
+  /** A text that is emptied may take the element of a list along in which it is. */
+  #deleteFirst(count: number): Write {
+    return this.session.write(this, (raw) => replaceIn(raw, this.handle, 0, count, ""), replaced(0, count, ""));
   }
 
   update(text: string): Write {
@@ -59,11 +62,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
 
   erase(at: number, count: number): Write {
     const [offset, deleted] = [checkedCount(at, "an offset"), checkedCount(count, "a count")];
-    return this.session.write(
-      this,
-      (raw) => raw.textErase(this.handle, offset, deleted),
-      { patches: deleted === 0 ? [] : [{ at: offset, deleted, inserted: "" }] },
-    );
+    return this.session.write(this, (raw) => raw.textErase(this.handle, offset, deleted), replaced(offset, deleted, ""));
   }
 
   mark(range: Range, name: string, value: Value, options?: { expand?: Expand }): Write;
@@ -174,8 +173,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   }
 
   protected emptied(): Detail {
-    const deleted = this.length;
-    return { patches: deleted === 0 ? [] : [{ at: 0, deleted, inserted: "" }] };
+    return replaced(0, this.length, "");
   }
 
   protected change(origin: Origin, detail: Detail): TextChange {
@@ -184,7 +182,13 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   }
 }
 
-function replaceIn(raw: RawDocument, handle: Handle, at: number, deleted: number, inserted: string): Mark {
+/** What a replacement changes. */
+function replaced(at: number, deleted: number, inserted: string): Detail {
+  return { patches: deleted === 0 && inserted === "" ? [] : [{ at, deleted, inserted }] };
+}
+
+/** Has the module make one. */
+export function replaceIn(raw: RawDocument, handle: Handle, at: number, deleted: number, inserted: string): Mark {
   if (putString(inserted)) {
     const mark = raw.textReplaceShort(handle, at, deleted, inserted.length);
     if (mark >= 0) return mark;
