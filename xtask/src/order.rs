@@ -8,14 +8,15 @@ use anyhow::Result;
 use std::collections::BTreeSet;
 
 /// Bytes of code that are looked at together, and how many kinds of them are told apart.
-const PIECE: usize = 4;
-const KINDS: u32 = 65_536;
+const PIECE: usize = 5;
+const KINDS: u32 = 1 << 20;
 
 /// What so many functions have tells nothing apart, and takes long to count.
 const COMMON: usize = 1_500;
 
-/// How much what came before the last function counts, for each step back.
-const FADE: f32 = 0.8;
+/// How much what came before the last function counts, for each step back; and after how many bytes a third of that.
+const FADE: f32 = 0.9;
+const FADE_BYTES: f32 = 12_000.0;
 
 /// The module with the place of each function put before its name.
 ///
@@ -45,7 +46,7 @@ fn by_likeness(functions: &[Function]) -> Vec<usize> {
         .iter()
         .map(|users| match users.len() {
             COMMON.. => 0.0,
-            users => (count / (users + 1) as f32).ln().max(0.0),
+            users => (count / (users + 1) as f32).ln().max(0.0).powi(2),
         })
         .collect();
     let lengths: Vec<f32> = kinds
@@ -61,8 +62,9 @@ fn by_likeness(functions: &[Function]) -> Vec<usize> {
     while let Some(function) = next {
         order.push(function);
         left[function] = false;
+        let fade = FADE / (functions[function].code.len() as f32 / FADE_BYTES).exp();
         for likeness in &mut likeness {
-            *likeness *= FADE;
+            *likeness *= fade;
         }
         for &kind in &kinds[function] {
             let weight = weights[kind];
