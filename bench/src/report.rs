@@ -36,7 +36,7 @@ everything kept: yrs. Positions only, text beside: cola. Deleted text dropped, i
 by default: diamond-types LZ4 (text), Loro LZ4 (blocks), automerge DEFLATE (columns), Driftwood LZ4 and behind it, as DEFLATE has,
 an entropy coder, yrs and cola none. Loro loads lazily: what it saves in *load* it pays in *load, merge a delta, edit*. yrs-v2 edits like yrs, and isn't measured at that
 again. *Save* and *encode full history* are of a document that has not changed since it was last written, which Driftwood remembers;
-*save after one more edit* is what an editor pays.
+*save after one more edit* is what an editor pays; there yrs, which compresses nothing, writes four to seven times the bytes of a text.
 ";
 
 /// Prints what is to be said of all tables, and writes the file if all was measured.

@@ -47,6 +47,7 @@ struct Row<O> {
     measure: Measure<O>,
 }
 
+const AS_RECORDED: &str = "g3 text as recorded";
 const TOO_SLOW: &str = "replay takes too long";
 const NOT_KEPT: &str = "replay takes too long, or fails";
 
@@ -86,7 +87,16 @@ pub fn run<O: Op>(
         let row = &rows[row];
         let kept = kept[column].as_mut();
         if row.needs_kept && kept.is_none() {
-            return Ok(Sample::Because(NOT_KEPT));
+            // What is no CRDT cannot take part where several write; and of one writer's text nobody asks how it was merged.
+            let is_asked = match history.session {
+                Some(_) => !contenders[column].is_plain(),
+                None => row.name != AS_RECORDED,
+            };
+            return Ok(if is_asked {
+                Sample::Because(NOT_KEPT)
+            } else {
+                Sample::Absent
+            });
         }
         (row.measure)(&mut Case {
             history,
@@ -141,7 +151,7 @@ fn rows<O: Op>() -> Vec<Row<O>> {
             Ms,
             measures::whole_session,
         ),
-        kept("g3 text as recorded", Bytes, measures::as_recorded),
+        kept(AS_RECORDED, Bytes, measures::as_recorded),
         kept(
             "b1 merge full history into empty + read (ms)",
             Ms,
