@@ -8,6 +8,7 @@ use widths::{Widths, BITS, WHOLE};
 
 /// So many bytes have codes of their own.
 const PART: usize = 16 << 10;
+const _: () = assert!(PART <= widths::COUNT_MAX);
 /// A byte has another code after one of 128 and more, and after two: so long numbers and characters go on. Its kind is the
 /// highest bits of the two before it, the nearer one lowest.
 const KINDS: [usize; 3] = [0b00, 0b01, 0b11];

@@ -17,13 +17,15 @@ const NONE: u8 = 15;
 
 /// A count is sorted by so many of its bits at a time, twice.
 const DIGIT: u32 = 7;
+/// So a byte may come this often.
+pub(super) const COUNT_MAX: usize = 1 << (2 * DIGIT);
 
 /// How many of the [`WHOLE`] begin with each byte's code: a power of two, of which it is one more than the exponent, and 0
 /// where it has none. A byte that is the only one has no bits, and all of them.
 pub(super) struct Widths([u8; 256]);
 
 impl Widths {
-    /// The best for bytes that come so often, 2¹⁴ times in all at most; `None` if none comes.
+    /// The best for bytes that come so often, [`COUNT_MAX`] times at most; `None` if none comes.
     pub(super) fn of(counts: &[u32; 256]) -> Option<Self> {
         // One less than its count, and below that the byte.
         let (mut all, mut len) = ([0; 256], 0);
