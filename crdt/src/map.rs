@@ -277,6 +277,19 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         V: Clone,
     {
         let is_new = |item: &MapItem<K, V>| !seen.contains(item.sibling.dot);
+        // As those of a block of a page are.
+        if self.is_empty()
+            && Entries::<K, V>::are_few(items.len())
+            && items.iter().all(is_new)
+            && items.is_sorted_by(|a, b| a.key < b.key)
+        {
+            let mut few = Vec::with_capacity(items.len());
+            for MapItem { key, sibling } in items.into_owned() {
+                few.push((key, MvRegister::from(sibling)));
+            }
+            self.entries = Entries::Few(few);
+            return;
+        }
         // In a browser what is loaded counts more than what is computed.
         let at_once = cfg!(not(target_arch = "wasm32")) && items.len() > MANY_MIN;
         if at_once && self.is_empty() && items.iter().all(is_new) {

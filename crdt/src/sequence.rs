@@ -207,7 +207,7 @@ impl<C: Content> Sequence<C> {
     /// The content of an element that has some, shown or not, and of those after it that lie with it, at
     /// most `len`; O(log n).
     pub(crate) fn content_of(&self, dot: Dot, len: usize) -> Option<C::View<'_>> {
-        let (place, within) = self.locate(self.id(dot)?)?;
+        let (place, within) = self.locate_near(self.id(dot)?)?;
         let piece = self.index.piece(place);
         let within = within as usize;
         let end = piece.span.content_len().min(within + len);
@@ -216,7 +216,8 @@ impl<C: Content> Sequence<C> {
 
     /// What became of an element; `None` for an unknown one.
     pub(crate) fn life_of(&self, dot: Dot) -> Option<Life> {
-        Some(self.index.span(self.locate(self.id(dot)?)?.0).life())
+        let (place, _) = self.locate_near(self.id(dot)?)?;
+        Some(self.index.span(place).life())
     }
 
     /// Whether an element is there and was not deleted.

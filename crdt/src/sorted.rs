@@ -291,17 +291,6 @@ impl<T> Sorted<T> {
         count
     }
 
-    /// Removes the last entry.
-    pub(crate) fn pop_last(&mut self) -> Option<T> {
-        let entries = self.chunks.last_mut()?;
-        let last = entries.pop();
-        self.len -= 1;
-        if entries.is_empty() {
-            self.chunks.pop();
-        }
-        last
-    }
-
     /// All entries, in order.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + '_ {
         plain(self.chunks.iter().flatten())

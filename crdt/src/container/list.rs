@@ -438,6 +438,10 @@ impl ListBody {
     fn settle(&mut self, element: Dot, patches: &mut Vec<ListPatch>) {
         let places = self.places.of(element).chain(self.again.of(element));
         let places: Vec<Dot> = places.collect();
+        // Most were neither moved nor deleted.
+        if places.is_empty() && self.cells.life_of(element) == Some(Life::Shown) {
+            return;
+        }
         if self.cells.cell(element).and_then(CellRef::about).is_some() {
             // A place is no element, whatever a hostile copy says: it cannot be moved.
             for place in places {

@@ -64,10 +64,6 @@ impl<T: Ord> Touched<T> {
         }
         is_new
     }
-
-    pub(crate) fn pop_last(&mut self) -> Option<T> {
-        self.all.pop_last()
-    }
 }
 
 impl<T: Ord> Extend<T> for Touched<T> {

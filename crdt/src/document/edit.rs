@@ -12,7 +12,7 @@ mod text;
 mod tree;
 
 use super::path::{Key, KeyRef, Kind, Path, Step};
-use super::tree::{ContainerId, Noted, Tree};
+use super::tree::{ContainerId, Noted, Tree, Way};
 use crate::codec;
 use crate::container::{Body, ChangeKind, Changes, Touched};
 use crate::undo::write::{Lost, Part, Record, Write};
@@ -244,19 +244,25 @@ impl NodeEdit<'_> {
 
     /// Makes sure that the container can be written to.
     fn check_writable(&self) -> Result<(), EditError> {
+        self.checked_way().map(drop)
+    }
+
+    /// The same; gives the way up that had to be looked at for it.
+    fn checked_way(&self) -> Result<Way, EditError> {
         self.change.check_room()?;
-        if self.tree.is_ready(self.at) {
-            return Ok(());
-        }
-        if self.change.keeps_values && self.tree.hides_value(self.at) {
+        let (tree, way) = (&*self.tree, self.tree.way_from(self.at));
+        if self.change.keeps_values && tree.hides_value(way) {
             return Err(EditError::ValueThere);
         }
-        self.tree.check_writable(self.at)
+        let checked = tree.check_writable(way);
+        debug_assert_eq!(checked, tree.check_writable(tree.whole_way(self.at)));
+        checked.map(|()| way)
     }
 
     /// Whether a reader finds the container.
     fn is_found(&self) -> bool {
-        self.tree.check_writable(self.at).is_ok() && self.tree.is_there(self.at)
+        let way = self.tree.whole_way(self.at);
+        self.tree.check_writable(way).is_ok() && self.tree.is_there(self.at)
     }
 
     fn again(&mut self) -> NodeEdit<'_> {
@@ -339,10 +345,9 @@ impl NodeEdit<'_> {
         &mut self,
         write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<ChangeKind, EditError>,
     ) -> Result<(), EditError> {
-        let written = self
-            .check_writable()
-            .and_then(|()| self.write_at(self.at, write));
-        let (change, made) = match written {
+        let way = self.checked_way();
+        let written = way.and_then(|way| Ok((way, self.write_at(self.at, write)?)));
+        let (way, (change, made)) = match written {
             Ok(written) => written,
             Err(refused) => {
                 self.with_record(|record, _| record.give_up());
@@ -353,7 +358,9 @@ impl NodeEdit<'_> {
         let part = self.with_record(|record, path| record.take_part(path, made.into()));
         let mut marks: Vec<Write> = Vec::new();
         if !self.tree.is_ready(self.at) {
-            for (parent, step) in self.tree.unmarked(self.at) {
+            let unmarked = self.tree.unmarked(way);
+            debug_assert_eq!(unmarked, self.tree.unmarked(self.tree.whole_way(self.at)));
+            for (parent, step) in unmarked {
                 marks.extend(self.mark(parent, step).map(Write::from));
             }
             // What it is in may be there only for what was in it.

@@ -2,6 +2,7 @@
 
 #[cfg(not(target_arch = "wasm32"))]
 mod batches;
+mod children;
 mod kept;
 mod map_pages;
 mod named;
@@ -11,6 +12,7 @@ mod seen;
 mod shelf;
 mod store;
 mod sweep;
+mod way;
 mod written;
 
 use super::departed::Departed;
@@ -18,18 +20,17 @@ use super::erasures::Erasures;
 use super::homes::Homes;
 use super::path::{Key, Kind, Path, Step};
 use super::stroke::Replaced;
-use crate::container::list::Element;
 use crate::container::text::Places;
 use crate::container::{Body, ChangeKind, MapBody, Touched};
 use crate::ordered::BTreeSet;
-use crate::sorted::Sorted;
 use crate::{limits, Dot, DotRun, DotSet, EditError};
+use children::Children;
 use kept::Kept;
-use named::Child;
 pub(crate) use named::Listed;
 pub(crate) use report::Noted;
 pub(crate) use seen::Seen;
 use shelf::Shelf;
+pub(crate) use way::Way;
 use written::Written;
 
 /// The number of a container in this copy. That of one that was let go is given again: nobody holds
@@ -45,8 +46,8 @@ pub(crate) struct Container {
     /// `None` for the top.
     pub(crate) step: Option<Step>,
     pub(crate) body: Body,
-    /// How many containers are named in this one.
-    children: u32,
+    /// The containers that are named in this one, in the order of their steps.
+    children: Children,
     /// How many dots are alive in this container, and how many of those right inside of it have something alive.
     live: usize,
 }
@@ -55,19 +56,17 @@ pub(crate) struct Container {
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {
     containers: Shelf,
-    /// What is in what, for all containers at once: in order of what each is in, and of its step there.
-    children: Sorted<Child>,
     pub(super) homes: Homes,
     pub(super) departed: Departed,
     erasures: Erasures,
     /// The numbers of containers that were let go.
     free: BTreeSet<ContainerId>,
-    /// Containers that may be of no use any more: looked at when the edit or merge ends.
-    loose: Touched<ContainerId>,
+    /// Containers that may be of no use any more: looked at when the edit or merge ends. One may be here several times.
+    loose: Vec<ContainerId>,
     /// Whether the skeletons of what was erased stay, for older changes that may hang on them.
     keeps_skeletons: bool,
-    /// The container that was named last, at the top and further inside.
-    last_named: [ContainerId; 2],
+    /// The container that was named last at the top.
+    last_root: ContainerId,
     /// The container that was written to last, if it can be written to again without a look at what
     /// it is in: all of that says that it is there, and nothing else was changed since.
     ready: Option<ContainerId>,
@@ -86,7 +85,7 @@ impl Container {
             parent: ROOT,
             step: None,
             body: Body::new(Kind::Map),
-            children: 0,
+            children: Children::default(),
             live: 0,
         }
     }
@@ -96,14 +95,13 @@ impl Default for Tree {
     fn default() -> Self {
         Self {
             containers: Shelf::new(Container::top()),
-            children: Sorted::default(),
             homes: Homes::default(),
             departed: Departed::default(),
             erasures: Erasures::default(),
             free: BTreeSet::new(),
-            loose: Touched::default(),
+            loose: Vec::new(),
             keeps_skeletons: false,
-            last_named: [ROOT; 2],
+            last_root: ROOT,
             ready: None,
             kept: Kept::default(),
             placed: None,
@@ -158,16 +156,6 @@ impl Tree {
         self.placed = Some((text, places));
     }
 
-    /// Whether a container can be written to, and is marked as there all the way up.
-    pub(crate) fn is_ready(&self, id: ContainerId) -> bool {
-        self.ready == Some(id)
-    }
-
-    /// Notes that a container was just written to, and marked.
-    pub(crate) fn set_ready(&mut self, id: ContainerId) {
-        self.ready = Some(id);
-    }
-
     pub(crate) fn map_body(&self, id: ContainerId) -> Option<&MapBody> {
         match &self.get(id).body {
             Body::Map(map) => Some(map),
@@ -175,31 +163,13 @@ impl Tree {
         }
     }
 
-    /// As [`Self::child_named`], if it was ever named here.
-    pub(crate) fn child_if_named(
-        &mut self,
-        parent: ContainerId,
-        step: &Step,
-    ) -> Option<ContainerId> {
-        let id = self.child(parent, step)?;
-        self.last_named[usize::from(parent != ROOT)] = id;
-        Some(id)
-    }
-
-    /// Adds a container that was never named here.
-    fn add_child(&mut self, parent: ContainerId, step: Step) -> ContainerId {
-        let id = self.add(parent, step);
-        self.list(id);
-        id
-    }
-
-    /// As [`Self::add_child`], of which the caller sees to it that it is listed.
+    /// Adds a container that was never named here; the caller sees to it that it is listed.
     fn add(&mut self, parent: ContainerId, step: Step) -> ContainerId {
         let container = Container {
             parent,
             body: Body::new(step.kind),
             step: Some(step),
-            children: 0,
+            children: Children::default(),
             live: 0,
         };
         let id = match self.free.pop_first() {
@@ -209,7 +179,7 @@ impl Tree {
             }
             None => self.containers.push(container),
         };
-        self.loose.insert(id);
+        self.loose.push(id);
         id
     }
 
@@ -220,27 +190,6 @@ impl Tree {
 
     pub(crate) fn find(&self, steps: &[Step]) -> Option<ContainerId> {
         steps.iter().try_fold(ROOT, |id, step| self.child(id, step))
-    }
-
-    pub(crate) fn find_or_name(&mut self, steps: &[Step]) -> ContainerId {
-        let mut id = ROOT;
-        for step in steps {
-            let last = self.named_last(id, |last| last == step);
-            id = last.unwrap_or_else(|| self.child_named(id, step));
-        }
-        id
-    }
-
-    /// The root container of this name.
-    #[inline]
-    pub(crate) fn root_named(&mut self, name: &str, kind: Kind) -> ContainerId {
-        let last = self.named_last(ROOT, |step| step.kind == kind && step.key.is_name(name));
-        last.unwrap_or_else(|| self.find_root(name, kind))
-    }
-
-    #[inline(never)]
-    fn find_root(&mut self, name: &str, kind: Kind) -> ContainerId {
-        self.child_named_at(ROOT, name.into(), kind)
     }
 
     /// The container in which an element is, if something lives there: then all that this is in is there too.
@@ -293,7 +242,7 @@ impl Tree {
         let mut all = vec![id];
         let mut next = 0;
         while next < all.len() {
-            all.extend(self.children(all[next]).map(|(_, id)| id));
+            all.extend(self.children(all[next]));
             next += 1;
         }
         all
@@ -307,95 +256,9 @@ impl Tree {
         lives || self.is_held(map, step)
     }
 
-    /// Makes sure that a container can be written to.
-    pub(crate) fn check_writable(&self, id: ContainerId) -> Result<(), EditError> {
-        if self.depth(id) > limits::DEPTH_MAX {
-            let max = limits::DEPTH_MAX as u64;
-            return Err(EditError::Limit {
-                what: "depth of containers",
-                max,
-            });
-        }
-        for container in self.ancestors(id) {
-            let Some(Step { key, kind }) = &container.step else {
-                break;
-            };
-            match (key, &self.get(container.parent).body) {
-                (Key::Name(name), Body::Map(_)) => check_key(name)?,
-                (Key::Name(_), _) => return Err(EditError::BadPath),
-                (Key::Element(dot), Body::List(list)) => match list.by_dot(*dot) {
-                    Some(Element::Child(child)) if child == *kind => {}
-                    _ => return Err(EditError::Deleted),
-                },
-                (Key::Element(_), Body::Tree(_)) if *kind != Kind::Map => {
-                    return Err(EditError::BadPath);
-                }
-                (Key::Element(node), Body::Tree(tree)) if tree.shape().has(*node) => {}
-                (Key::Element(_), _) => return Err(EditError::Deleted),
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a reader finds the container: it and all that it is in are marked as there, or hold
-    /// something.
-    pub(crate) fn is_there(&self, id: ContainerId) -> bool {
-        self.ancestors(id).all(|container| {
-            let Some(Step {
-                key: Key::Name(name),
-                kind,
-            }) = &container.step
-            else {
-                return true;
-            };
-            let map = self.map_body(container.parent);
-            map.is_none_or(|map| container.live > 0 || map.mark(name, *kind).is_some())
-        })
-    }
-
-    /// Whether all elements and nodes that the container is in are known here, deleted ones too: if something is written in it, it is
-    /// shown where it was.
-    pub(crate) fn is_known(&self, id: ContainerId) -> bool {
-        self.ancestors(id).all(|container| {
-            let key = container.step.as_ref().map(|step| &step.key);
-            match (key, &self.get(container.parent).body) {
-                (Some(Key::Element(dot)), Body::List(list)) => list.cells.knows(*dot),
-                (Some(Key::Element(dot)), Body::Tree(tree)) => tree.cells.knows(*dot),
-                _ => true,
-            }
-        })
-    }
-
-    /// The containers from this one up whose map does not say yet that they are there.
-    pub(crate) fn unmarked(&self, id: ContainerId) -> Vec<(ContainerId, Step)> {
-        let missing = self.ancestors(id).filter_map(|container| {
-            let step = container.step.as_ref()?;
-            let body = self.map_body(container.parent)?;
-            let Key::Name(name) = &step.key else {
-                return None;
-            };
-            let marked = body.mark(name, step.kind).is_some();
-            (!marked).then(|| (container.parent, step.clone()))
-        });
-        missing.collect()
-    }
-
-    /// Whether one of those is at a key that has a plain value.
-    pub(crate) fn hides_value(&self, id: ContainerId) -> bool {
-        self.ancestors(id).any(|container| {
-            let Some(Step { key, kind }) = &container.step else {
-                return false;
-            };
-            let (Key::Name(name), Some(body)) = (key, self.map_body(container.parent)) else {
-                return false;
-            };
-            body.values.register(&**name).is_some() && body.mark(name, *kind).is_none()
-        })
-    }
-
     /// The containers of every kind at a key, and all inside of them.
     pub(crate) fn subtrees_at(&self, parent: ContainerId, key: impl Into<Key>) -> Vec<ContainerId> {
-        if self.get(parent).children == 0 {
+        if !self.has_children(parent) {
             return Vec::new();
         }
         let mut living = self.all_at(parent, &key.into());
@@ -405,7 +268,7 @@ impl Tree {
 
     /// As [`Self::subtrees_at`], and those in which nothing lives.
     pub(crate) fn all_at(&self, parent: ContainerId, key: &Key) -> Vec<ContainerId> {
-        let children = self.children_at(parent, key.borrowed(), Kind::ALL[0]);
+        let children = self.children_at(parent, key.borrowed());
         children.flat_map(|(_, id)| self.subtree(id)).collect()
     }
 
@@ -454,7 +317,7 @@ impl Tree {
     #[inline(never)]
     fn wake(&mut self, id: ContainerId, lives: bool, noted: &mut Noted) {
         if !lives {
-            self.loose.insert(id);
+            self.loose.push(id);
         }
         if self.dozes(id, lives, noted) {
             return;
@@ -516,7 +379,7 @@ impl Tree {
                 _ => {}
             }
             let children = self.children(id as ContainerId);
-            let below = children.filter(|&(_, child)| self.get(child).live > 0);
+            let below = children.filter(|&child| self.get(child).live > 0);
             assert!(!self.free.contains(&(id as ContainerId)) || container.step.is_none());
             assert_eq!(
                 container.live,

@@ -342,6 +342,11 @@ impl<K: Rank, V> Entries<K, V> {
         }
     }
 
+    /// Whether so many keys, with a value each, are kept as they are.
+    pub(super) fn are_few(keys: usize) -> bool {
+        keys <= FEW_MAX
+    }
+
     /// Makes room for so many keys.
     pub(super) fn reserve(&mut self, keys: usize) {
         if let Self::Few(few) = self {

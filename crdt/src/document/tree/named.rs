@@ -1,17 +1,11 @@
 //! Containers by their names: which are in which.
 
+use super::children::Children;
 use super::{Container, ContainerId, Tree, ROOT};
 use crate::document;
 use crate::document::path::{KeyRef, Kind, Step};
 use crate::plain::plain;
-use crate::sorted::{Place, Sorted};
-
-/// That a container is in another. What it is in stands here too, so that most are not looked at to find one.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Child {
-    parent: ContainerId,
-    id: ContainerId,
-}
+use crate::sorted::Place;
 
 /// Where the next container is listed, if they are asked for in order.
 #[derive(Clone, Copy, Default)]
@@ -30,15 +24,8 @@ impl Tree {
         key: KeyRef<'_>,
         kind: Kind,
     ) -> Option<ContainerId> {
-        if self.get(parent).children == 0 {
-            return None;
-        }
-        let is_it = |step: &Step| step.kind == kind && step.key.borrowed() == key;
-        self.named_last(parent, is_it).or_else(|| {
-            let mut at_key = self.children_at(parent, key, kind);
-            let (found, id) = at_key.next()?;
-            (found == kind).then_some(id)
-        })
+        let children = &self.get(parent).children;
+        self.look_for(children, children.likely(), key, kind).1
     }
 
     /// As [`Self::child_at`], for whom asks for one after the other, mostly in the order in which they are listed: what is at
@@ -50,18 +37,47 @@ impl Tree {
         key: KeyRef<'_>,
         kind: Kind,
     ) -> Option<ContainerId> {
+        let children = &self.get(parent).children;
+        let (place, found) = self.look_for(children, next.0, key, kind);
+        next.0 = children.after(place);
+        found
+    }
+
+    /// Where among the children what has this name is, or would be, and which it is; O(1) if it is at the likely place.
+    fn look_for(
+        &self,
+        children: &Children,
+        likely: Place,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> (Place, Option<ContainerId>) {
         let at = |place| {
-            let child = self.children.get(place);
-            let child = child.filter(|child| child.parent == parent)?;
-            let step = self.get(child.id).step.as_ref()?;
-            (step.kind == kind && step.key.borrowed() == key).then_some(child.id)
+            let id = children.get(place);
+            id.filter(|&id| self.name_of(id) == (key, kind))
         };
-        let found = at(next.0).or_else(|| {
-            next.0 = self.place_in(parent, key, kind);
-            at(next.0)
-        })?;
-        next.0 = next.0.after();
-        Some(found)
+        if let found @ Some(_) = at(likely) {
+            return (likely, found);
+        }
+        let place = self.place_in(children, key, kind);
+        (place, at(place))
+    }
+
+    /// The place of the first of the children whose name is not before this one.
+    fn place_in(&self, children: &Children, key: KeyRef<'_>, kind: Kind) -> Place {
+        children.seek(|id| self.name_of(id) < (key, kind))
+    }
+
+    /// The step of a container that is in another.
+    #[inline]
+    pub(super) fn step_of(&self, id: ContainerId) -> &Step {
+        let step = self.get(id).step.as_ref();
+        step.expect("all but the top have one")
+    }
+
+    #[inline]
+    fn name_of(&self, id: ContainerId) -> (KeyRef<'_>, Kind) {
+        let Step { key, kind } = self.step_of(id);
+        (key.borrowed(), *kind)
     }
 
     /// Names the containers of a table, each after what it is in and in the order of its step there. Gives which they are, the
@@ -69,43 +85,24 @@ impl Tree {
     pub(super) fn name_all(&mut self, table: &[document::Place]) -> Vec<ContainerId> {
         let mut ids = Vec::with_capacity(table.len() + 1);
         ids.push(ROOT);
-        if !self.children.is_empty() {
-            for document::Place { parent, step } in table {
-                ids.push(self.child_named(ids[*parent as usize], step));
-            }
-            return ids;
-        }
+        let are_first = !self.has_children(ROOT);
         for document::Place { parent, step } in table {
             let parent = ids[*parent as usize];
-            let id = self.add(parent, step.clone());
-            self.containers[parent].children += 1;
-            self.last_named[usize::from(parent != ROOT)] = id;
-            ids.push(id);
+            if are_first {
+                let id = self.add(parent, step.clone());
+                self.containers[parent].children.push(id);
+                ids.push(id);
+            } else {
+                ids.push(self.child_named(parent, step));
+            }
         }
-        // Those in one container come in order: each is listed where the last one there ended.
-        let (mut ends, mut end) = (Vec::with_capacity(self.containers.len()), 0);
-        for id in 0..self.containers.len() as ContainerId {
-            ends.push(end);
-            end += self.get(id).children as usize;
-        }
-        let (parent, id) = (ROOT, ROOT);
-        let mut children = vec![Child { parent, id }; table.len()];
-        for &id in &ids[1..] {
-            let parent = self.get(id).parent;
-            let end = &mut ends[parent as usize];
-            children[*end] = Child { parent, id };
-            *end += 1;
-        }
-        self.children = Sorted::of(children.into_iter());
         ids
     }
 
     /// The container inside of this one. Naming it does not make it exist for others.
     pub(crate) fn child_named(&mut self, parent: ContainerId, step: &Step) -> ContainerId {
-        let found = self.child(parent, step);
-        let id = found.unwrap_or_else(|| self.add_child(parent, step.clone()));
-        self.last_named[usize::from(parent != ROOT)] = id;
-        id
+        let found = self.recall(parent, step.key.borrowed(), step.kind);
+        found.unwrap_or_else(|place| self.add_child(parent, place, step.clone()))
     }
 
     /// As [`Self::child_named`], for whom has no step of their own.
@@ -115,102 +112,103 @@ impl Tree {
         key: KeyRef<'_>,
         kind: Kind,
     ) -> ContainerId {
-        let Some(id) = self.child_at(parent, key, kind) else {
+        self.recall(parent, key, kind).unwrap_or_else(|place| {
             let key = key.into();
-            return self.child_named(parent, &Step { key, kind });
-        };
-        self.last_named[usize::from(parent != ROOT)] = id;
+            self.add_child(parent, place, Step { key, kind })
+        })
+    }
+
+    /// As [`Self::child_named`], if it was ever named here.
+    pub(crate) fn child_if_named(
+        &mut self,
+        parent: ContainerId,
+        step: &Step,
+    ) -> Option<ContainerId> {
+        self.recall(parent, step.key.borrowed(), step.kind).ok()
+    }
+
+    /// The container that has a name, which is looked at first the next time; or where it would be.
+    fn recall(
+        &mut self,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> Result<ContainerId, Place> {
+        let children = &self.get(parent).children;
+        let (place, found) = self.look_for(children, children.likely(), key, kind);
+        self.containers[parent].children.remember(place);
+        found.ok_or(place)
+    }
+
+    fn add_child(&mut self, parent: ContainerId, place: Place, step: Step) -> ContainerId {
+        let id = self.add(parent, step);
+        self.containers[parent].children.insert(place, id);
         id
+    }
+
+    /// The container at the end of a path.
+    pub(crate) fn find_or_name(&mut self, steps: &[Step]) -> ContainerId {
+        let Some((first, rest)) = steps.split_first() else {
+            return ROOT;
+        };
+        let root = self.last_root(|last| last == first);
+        let root = root.unwrap_or_else(|| self.name_root(first.key.borrowed(), first.kind));
+        let inside = |id, step| self.child_named(id, step);
+        rest.iter().fold(root, inside)
+    }
+
+    /// The root container of this name.
+    #[inline]
+    pub(crate) fn root_named(&mut self, name: &str, kind: Kind) -> ContainerId {
+        let last = self.last_root(|step| step.kind == kind && step.key.is_name(name));
+        last.unwrap_or_else(|| self.name_root(name.into(), kind))
+    }
+
+    /// The root container that was named last, if that is its step.
+    #[inline]
+    fn last_root(&self, is_it: impl FnOnce(&Step) -> bool) -> Option<ContainerId> {
+        let container = self.containers.get(self.last_root)?;
+        let step = container.step.as_ref()?;
+        (container.parent == ROOT && is_it(step)).then_some(self.last_root)
+    }
+
+    #[inline(never)]
+    fn name_root(&mut self, key: KeyRef<'_>, kind: Kind) -> ContainerId {
+        self.last_root = self.child_named_at(ROOT, key, kind);
+        self.last_root
     }
 
     /// Whether a container was ever named inside of this one.
     pub(crate) fn has_children(&self, id: ContainerId) -> bool {
-        self.get(id).children > 0
+        !self.get(id).children.is_empty()
     }
 
-    /// The containers at a key, from this kind on.
+    /// The containers at a key.
     pub(super) fn children_at<'a>(
         &'a self,
         parent: ContainerId,
         key: KeyRef<'a>,
-        first: Kind,
     ) -> impl Iterator<Item = (Kind, ContainerId)> + 'a {
-        let is_empty = self.get(parent).children == 0;
-        let from = (!is_empty).then(|| self.children.iter_from(self.place_in(parent, key, first)));
-        plain(from.into_iter().flatten().map_while(move |child| {
-            let step = self.get(child.id).step.as_ref()?;
-            let is_here = child.parent == parent && step.key.borrowed() == key;
-            is_here.then_some((step.kind, child.id))
+        let children = &self.get(parent).children;
+        let from = children.iter_from(self.place_in(children, key, Kind::ALL[0]));
+        plain(from.map_while(move |id| {
+            let (its, kind) = self.name_of(id);
+            (its == key).then_some((kind, id))
         }))
     }
 
-    /// Where among the children what has this name is listed, or would be.
-    fn place_in(&self, parent: ContainerId, key: KeyRef<'_>, kind: Kind) -> Place {
-        self.children.seek(|child| {
-            if child.parent != parent {
-                return child.parent < parent;
-            }
-            let step = self.get(child.id).step.as_ref();
-            step.is_some_and(|step| (step.key.borrowed(), step.kind) < (key, kind))
-        })
-    }
-
-    /// The container that was named last, if it is in this one and that is its step.
-    #[inline]
-    pub(super) fn named_last(
-        &self,
-        parent: ContainerId,
-        is_it: impl FnOnce(&Step) -> bool,
-    ) -> Option<ContainerId> {
-        let last = self.last_named[usize::from(parent != ROOT)];
-        let container = self.containers.get(last)?;
-        let step = container.step.as_ref()?;
-        (container.parent == parent && is_it(step)).then_some(last)
-    }
-
     /// The containers in this one, in the order of their steps.
-    pub(super) fn children(
-        &self,
-        parent: ContainerId,
-    ) -> impl Iterator<Item = (&Step, ContainerId)> {
-        let first = self.children.seek(|child| child.parent < parent);
-        let inside = self.children.iter_from(first);
-        let inside = inside.take(self.get(parent).children as usize);
-        plain(inside.filter_map(|child| Some((self.get(child.id).step.as_ref()?, child.id))))
+    pub(super) fn children(&self, parent: ContainerId) -> impl Iterator<Item = ContainerId> + '_ {
+        self.get(parent).children.iter_from(Place::default())
     }
 
-    /// All containers that are in another, after that: in order of it, and of their steps there.
-    pub(super) fn listed(&self) -> impl Iterator<Item = (ContainerId, ContainerId)> + '_ {
-        plain(self.children.iter().map(|child| (child.parent, child.id)))
-    }
-
-    /// Lists a container that has a step in what it is in.
-    pub(super) fn list(&mut self, id: ContainerId) {
-        let Container { parent, step, .. } = self.get(id);
-        let Some(step) = step else { return };
-        let (parent, place) = (
-            *parent,
-            self.place_in(*parent, step.key.borrowed(), step.kind),
-        );
-        self.children.insert(place, Child { parent, id });
-        self.containers[parent].children += 1;
-    }
-
-    /// Takes a container out of the list.
+    /// Takes a container out of what it is in.
     pub(super) fn unlist(&mut self, id: ContainerId) {
-        let Container { parent, step, .. } = self.get(id);
-        let Some(step) = step else { return };
-        let (parent, place) = (
-            *parent,
-            self.place_in(*parent, step.key.borrowed(), step.kind),
-        );
-        let listed = self.children.remove(place);
-        debug_assert_eq!(
-            listed,
-            Some(Child { parent, id }),
-            "every container is listed"
-        );
-        self.containers[parent].children -= 1;
+        let (&Container { parent, .. }, (key, kind)) = (self.get(id), self.name_of(id));
+        let children = &self.get(parent).children;
+        let place = self.place_in(children, key, kind);
+        debug_assert_eq!(children.get(place), Some(id), "every container is listed");
+        self.containers[parent].children.remove(place);
         // A list of plain values alone may be written as a page.
         #[cfg(not(target_arch = "wasm32"))]
         self.kept.forget(parent);

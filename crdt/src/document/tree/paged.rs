@@ -109,7 +109,7 @@ impl Tree {
             Body::List(list) => {
                 WRITES_ALL
                     && list.len() >= PAGE_MIN
-                    && container.children == 0
+                    && container.children.is_empty()
                     && (list.page().is_some() || list.is_plain())
             }
             Body::Map(map) => WRITES_ALL && MapPages::has_some(&map.values),

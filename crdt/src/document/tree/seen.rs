@@ -20,7 +20,7 @@ impl Tree {
     /// The values of a map in which no container was ever named: then they are all that a reader sees.
     pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<String, Value>> {
         let body = self.map_body(map)?;
-        let is_plain = self.get(map).children == 0 && body.children.is_empty();
+        let is_plain = !self.has_children(map) && body.children.is_empty();
         is_plain.then_some(&body.values)
     }
 
@@ -31,7 +31,7 @@ impl Tree {
         }
         let body = self.map_body(map)?;
         let value = body.values.register(key).and_then(value_in);
-        let containers = self.children_at(map, KeyRef::Name(key), Kind::ALL[0]);
+        let containers = self.children_at(map, KeyRef::Name(key));
         let containers = containers
             .filter_map(|(kind, id)| self.container_at(kind, id, || body.mark(key, kind)));
         let all = value.into_iter().chain(containers);
@@ -47,7 +47,8 @@ impl Tree {
         let values = values.filter_map(|(key, register)| Some((key.as_str(), value_in(register)?)));
         let (mut values, mut marks) = (values.peekable(), children.iter().peekable());
         let mut all: Vec<(&str, (Place, Seen<'_>))> = Vec::new();
-        for (step, id) in self.children(map) {
+        for id in self.children(map) {
+            let step = self.step_of(id);
             let Key::Name(name) = &step.key else { continue };
             while let Some(value) = values.next_if(|&(key, _)| key <= &**name) {
                 all.push(value);

@@ -87,8 +87,7 @@ impl Tree {
                 return (table, numbers);
             };
             id = named[next].1;
-            let step = self.get(id).step.as_ref();
-            table.push(place(parent, step.expect("all but the top have one")));
+            table.push(place(parent, self.step_of(id)));
             number = table.len() as u32;
         }
     }
@@ -103,8 +102,12 @@ impl Tree {
                     id = self.get(id).parent;
                 }
             }
-            let listed = self.listed().filter(|&(_, id)| is_known[id as usize]);
-            return listed.collect();
+            let mut named = Vec::new();
+            for parent in 0..self.containers.len() as ContainerId {
+                let known = self.children(parent).filter(|&id| is_known[id as usize]);
+                known.for_each(|id| named.push((parent, id)));
+            }
+            return named;
         }
         let mut named: Vec<(ContainerId, &Step, ContainerId)> = Vec::new();
         let mut known = BTreeSet::new();
@@ -312,7 +315,6 @@ impl Tree {
         (seen, noted): (&VersionVector, &mut Noted),
     ) {
         let mut plans = each.into_iter().peekable();
-        let mut next = Listed::default();
         for (number, items) in bodies {
             let wanted = wanted.remove(&number).unwrap_or_default();
             let id = ids[number as usize];
@@ -330,7 +332,7 @@ impl Tree {
             let kept = match &items {
                 Cow::Borrowed(items) => Some(*items),
                 Cow::Owned(items) => {
-                    self.name_children(id, items, &mut next);
+                    self.name_children(id, items);
                     None
                 }
             };
@@ -345,10 +347,10 @@ impl Tree {
             }
             self.recount(id, before, noted);
             if self.get(id).live == 0 {
-                self.loose.insert(id);
+                self.loose.push(id);
             }
             if let Some(items) = kept {
-                self.name_children(id, items, &mut next);
+                self.name_children(id, items);
             }
         }
         // Lists of which the delta says nothing but what is in their elements.
@@ -369,14 +371,15 @@ impl Tree {
         self.settle_dozing(noted);
     }
 
-    /// Notes which containers a map has; `next` is where the first may be listed.
-    fn name_children(&mut self, id: ContainerId, items: &BodyItems, next: &mut Listed) {
+    /// Notes which containers a map has.
+    fn name_children(&mut self, id: ContainerId, items: &BodyItems) {
         if let BodyItems::Map { children, .. } = items {
             // A container that is there may still be empty, and so have no items of its own. Many may say so.
+            let mut next = Listed::default();
             for said in children.chunk_by(|a, b| a.key == b.key) {
                 let (name, kind) = &said[0].key;
                 let name = name.as_str().into();
-                if self.child_along(next, id, name, *kind).is_none() {
+                if self.child_along(&mut next, id, name, *kind).is_none() {
                     self.child_named_at(id, name, *kind);
                 }
             }
@@ -403,7 +406,7 @@ impl Tree {
             let (id, _) = of_one[0];
             let dots = of_one.iter().map(|&(_, run)| run).collect();
             self.body_mut(id).drop_elements(&dots);
-            self.loose.insert(id);
+            self.loose.push(id);
         }
         self.sweep();
     }

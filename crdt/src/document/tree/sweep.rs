@@ -5,8 +5,11 @@ use crate::ordered::BTreeSet;
 
 use super::{Container, ContainerId, Tree};
 use crate::container::Body;
-use crate::document::path::{Key, KeyRef, Kind, Step};
+use crate::document::path::{Key, KeyRef, Step};
 use crate::{Dot, DotRun, DotSet};
+
+/// For so many containers that may be of no use the room is kept from one edit to the next.
+const LOOSE: usize = 16;
 
 impl Tree {
     /// Notes that dots were erased by the change `by`. What is alive of them was removed before.
@@ -41,19 +44,23 @@ impl Tree {
 
     /// The containers of these dots may be of no use now.
     pub(super) fn loosen_homes(&mut self, runs: &[DotRun]) {
-        let homes = runs.iter().flat_map(|run| self.homes.of(*run));
-        let homes: Vec<ContainerId> = homes.map(|(_, id)| id).collect();
-        self.loose.extend(homes);
+        for &run in runs {
+            self.homes.each_of(run, |_, id| {
+                if self.loose.last() != Some(&id) {
+                    self.loose.push(id);
+                }
+            });
+        }
     }
 
     /// The containers at a key may be of no use now.
     pub(in crate::document) fn loosen_at(&mut self, map: ContainerId, key: &str) {
-        if self.get(map).children == 0 {
-            return;
+        if self.has_children(map) {
+            let mut loose = std::mem::take(&mut self.loose);
+            let at_key = self.children_at(map, KeyRef::Name(key));
+            at_key.for_each(|(_, id)| loose.push(id));
+            self.loose = loose;
         }
-        let at_key = self.children_at(map, KeyRef::Name(key), Kind::ALL[0]);
-        let at_key: Vec<ContainerId> = at_key.map(|(_, id)| id).collect();
-        self.loose.extend(at_key);
     }
 
     /// Every dot that names something in these containers, alive or not.
@@ -86,11 +93,12 @@ impl Tree {
     }
 
     fn sweep_loose(&mut self) {
-        while let Some(id) = self.loose.pop_last() {
+        while let Some(id) = self.loose.pop() {
             if !self.is_of_use(id) {
                 self.let_go(id);
             }
         }
+        self.loose.shrink_to(LOOSE);
         while self.free.last().map(|&id| id as usize + 1) == Some(self.containers.len()) {
             self.free.pop_last();
             self.containers.pop();
@@ -107,7 +115,7 @@ impl Tree {
             return true;
         };
         let container = self.get(id);
-        if container.live > 0 || container.children > 0 {
+        if container.live > 0 || !container.children.is_empty() {
             return true;
         }
         let held = self.is_held(container.parent, step);
@@ -146,7 +154,7 @@ impl Tree {
         self.ready = None;
         self.placed = None;
         self.departed.forget(id);
-        self.loose.insert(gone.parent);
+        self.loose.push(gone.parent);
     }
 
     /// How many dots are alive in all containers.

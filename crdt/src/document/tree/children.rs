@@ -1,0 +1,166 @@
+//! The containers that are right inside of one.
+
+use super::ContainerId;
+use crate::plain::plain;
+use crate::sorted::{Place, Sorted};
+
+/// So many take no memory of their own.
+const FEW: usize = 3;
+
+/// Containers in an order that the caller knows. A document can have a hundred thousand with one or two in each, and one list
+/// with all of these in it.
+#[derive(Clone, Debug)]
+pub(super) enum Children {
+    Few { len: u8, ids: [ContainerId; FEW] },
+    Many(Box<Many>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Many {
+    ids: Sorted<ContainerId>,
+    /// Where one was named last: mostly it is the next one too. Only a guess.
+    last: Place,
+}
+
+impl Default for Children {
+    fn default() -> Self {
+        let (len, ids) = Default::default();
+        Self::Few { len, ids }
+    }
+}
+
+impl Children {
+    pub(super) fn is_empty(&self) -> bool {
+        self.get(Place::default()).is_none()
+    }
+
+    /// The one at a place.
+    #[inline]
+    pub(super) fn get(&self, place: Place) -> Option<ContainerId> {
+        match self {
+            Self::Few { len, ids } => ids[..usize::from(*len)].get(place.index()).copied(),
+            Self::Many(many) => many.ids.get(place).copied(),
+        }
+    }
+
+    /// Those from a place on.
+    pub(super) fn iter_from(&self, mut place: Place) -> impl Iterator<Item = ContainerId> + '_ {
+        plain(std::iter::from_fn(move || {
+            let id = self.get(place)?;
+            place = self.after(place);
+            Some(id)
+        }))
+    }
+
+    /// The place after that of one of them.
+    pub(super) fn after(&self, place: Place) -> Place {
+        match self {
+            Self::Few { .. } => place.after(),
+            Self::Many(many) => many.ids.at(place).after(),
+        }
+    }
+
+    /// The place of the first that is not before what is looked for; O(log n).
+    pub(super) fn seek(&self, is_before: impl Fn(ContainerId) -> bool) -> Place {
+        match self {
+            Self::Few { len, ids } => {
+                let ids = ids[..usize::from(*len)].iter();
+                Place::of(ids.take_while(|&&id| is_before(id)).count())
+            }
+            Self::Many(many) => many.ids.seek(|&id| is_before(id)),
+        }
+    }
+
+    /// Where to look first.
+    pub(super) fn likely(&self) -> Place {
+        match self {
+            Self::Few { .. } => Place::default(),
+            Self::Many(many) => many.last,
+        }
+    }
+
+    /// Notes that the one at a place was named.
+    pub(super) fn remember(&mut self, place: Place) {
+        if let Self::Many(many) = self {
+            many.last = place;
+        }
+    }
+
+    /// Puts one in at a place that [`Self::seek`] gave.
+    pub(super) fn insert(&mut self, place: Place, id: ContainerId) {
+        match self {
+            Self::Few { len, ids } if usize::from(*len) < FEW => {
+                let mut next = id;
+                for slot in &mut ids[place.index()..] {
+                    std::mem::swap(slot, &mut next);
+                }
+                *len += 1;
+            }
+            Self::Few { ids, .. } => {
+                let (ids, last) = (Sorted::copied(ids), place);
+                *self = Self::Many(Box::new(Many { ids, last }));
+                self.insert(place, id);
+            }
+            Self::Many(many) => many.last = many.ids.insert(place, id),
+        }
+    }
+
+    /// Puts one in after all others.
+    pub(super) fn push(&mut self, id: ContainerId) {
+        match self {
+            Self::Few { len, .. } => {
+                let place = Place::of(usize::from(*len));
+                self.insert(place, id);
+            }
+            Self::Many(many) => many.last = many.ids.push(id),
+        }
+    }
+
+    /// Takes out the one at a place; there is one.
+    pub(super) fn remove(&mut self, place: Place) {
+        match self {
+            Self::Few { len, ids } => {
+                ids.copy_within(place.index() + 1.., place.index());
+                *len -= 1;
+            }
+            Self::Many(many) if many.ids.len() == 1 => *self = Self::default(),
+            Self::Many(many) => drop(many.ids.remove(place)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    /// Puts in every number below `count` and takes each out again, in an order that jumps about.
+    fn against_a_vector(count: ContainerId) {
+        let (mut children, mut model) = (Children::default(), Vec::new());
+        for id in (0..2 * count).map(|turn| turn * 7_919 % count) {
+            let place = children.seek(|other| other < id);
+            match model.binary_search(&id) {
+                Ok(at) => {
+                    assert_eq!(children.get(place), Some(model.remove(at)));
+                    children.remove(place);
+                }
+                Err(at) => {
+                    model.insert(at, id);
+                    children.insert(place, id);
+                }
+            }
+            let all = children.iter_from(Place::default());
+            assert!(all.eq(model.iter().copied()), "{id} of {count}");
+            assert_eq!(children.is_empty(), model.is_empty());
+        }
+        assert!(matches!(children, Children::Few { len: 0, .. }));
+    }
+
+    #[test]
+    fn they_stay_in_order_as_they_become_many_and_none() {
+        for count in (1..9).chain([1_100]) {
+            against_a_vector(count);
+        }
+    }
+}
