@@ -15,10 +15,20 @@ const SCRIPT: &str = "wasm/pkg/driftwood_wasm.js";
 
 /// How much of what a function calls the compiler puts in its place. The module is compiled for size, with which it does so
 /// for next to nothing, not even for an index into a vector. Each step costs bytes, and each time in the browser's compiler
-/// too: with all that speed asks for the first seconds are slower, not faster (ARCHITECTURE.md, "Size").
+/// too: with all that speed asks for the first seconds are slower, not faster (PERFORMANCE.md, "Speed in WebAssembly").
+///
+/// What is called from one place only it would put there however large that is, for a bonus that no flag sets. That makes a few
+/// huge functions, of which a browser compiles all for the little that runs. So all else is counted twenty times over: 30 units
+/// are 600 here, and the bonus is worth 150 instructions instead of 3,000.
 const INLINE: [&str; 2] = [
     "CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUSTFLAGS",
-    "-Cllvm-args=-inline-threshold=30",
+    concat!(
+        "-Cllvm-args=-inline-threshold=600",
+        " -Cllvm-args=-inline-instr-cost=100",
+        " -Cllvm-args=-inline-call-penalty=500",
+        " -Cllvm-args=-inline-cold-callsite-threshold=900",
+        " -Cllvm-args=-inlinecold-threshold=900",
+    ),
 ];
 
 /// How wasm-opt makes the module small *as gzip sends it*, which is not the same as small.
@@ -26,11 +36,12 @@ const INLINE: [&str; 2] = [
 /// It inlines nothing: that would save 5 % of the bytes and cost 16 % of the packed ones, as what was alike is so no more. What is
 /// worth it the compiler has inlined already. So it is with functions that are merged because they are nearly alike, and with
 /// values that are kept for later instead of being computed again: each costs about 1 %. The names stay until
-/// `size` has said what takes the space.
+/// `size` has said what takes the space. A second round finds half a percent that the first has laid open.
 ///
 /// Low memory is unused: the stack is there, from 1 MiB downwards, and nothing reaches its last KiB. So an address with a field's
 /// offset never wraps around, and the addition becomes part of the load.
-const SMALL: [&str; 8] = [
+const SMALL: [&str; 9] = [
+    "-O3",
     "-O3",
     "-g",
     "--low-memory-unused",
