@@ -31,6 +31,7 @@ pub(crate) use map_page::write as write_map_page;
 pub(crate) use page::{build as build_page, write as write_page};
 pub(crate) use snapshot::{is_paged, load, read_paged, save, write_pages};
 pub(crate) use snapshot::{Apart, MapItems, Paged, READS_ALL};
+pub use step::Signature;
 pub(crate) use step::{Keystroke, Made, Removed, Step, Thing};
 pub use varint::{DecodeError, Reader, Writer};
 

@@ -23,7 +23,7 @@ const SECONDS: [f64; 14] = [
 ];
 
 /// The first byte of messages that carry a delta, or a part of one.
-const DELTA_TAGS: [u8; 2] = [0x04, 0x0d];
+const DELTA_TAGS: [u8; 3] = [0x04, 0x0d, 0x15];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Refusal {

@@ -12,6 +12,7 @@ use crate::feed::Entry;
 use crate::held::Held;
 use crate::presence::Presences;
 use crate::transfer::Transfer;
+use crate::writers::Writers;
 use crate::{Channel, DocumentName, ErrorCode, Level, LinkId, Role, Time};
 
 /// Our own number of a document, which is also the channel we use for it on every link.
@@ -162,6 +163,9 @@ pub(crate) struct Party {
     pub(crate) withheld: Option<Box<VersionVector>>,
     /// When they were told of a gap that they have not filled.
     pub(crate) gap: Option<Time>,
+    /// Whose steps were sent to them last, and came from them.
+    pub(crate) said: Writers,
+    pub(crate) heard: Writers,
     /// Acknowledgements that they wait for.
     pub(crate) owed_relay: Owed,
     pub(crate) owed_replicated: Owed,

@@ -11,11 +11,27 @@ use driftwood_crdt::{limits, DecodeError, Delta, Stamp, VersionVector};
 use crate::document::{Key, Unsent};
 use crate::message::Message;
 use crate::node::Node;
+use crate::writers::{self, Step};
 use crate::{Channel, DocumentName, ErrorCode, Frame, LinkId, Output, Role, Time};
 
+/// How a delta came.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Came {
+    /// In one message.
+    Whole,
+    /// Put together, with other messages in between.
+    InParts,
+}
+
 impl Node {
-    /// A delta is here, in one message or put together.
-    pub(crate) fn delta_arrived(&mut self, link: LinkId, channel: Channel, bytes: Arc<[u8]>) {
+    /// A delta is here.
+    pub(crate) fn delta_arrived(
+        &mut self,
+        link: LinkId,
+        channel: Channel,
+        bytes: Arc<[u8]>,
+        came: Came,
+    ) {
         let Some(key) = self.key_of(link, channel) else {
             return;
         };
@@ -24,6 +40,13 @@ impl Node {
             Err(error) => return self.bad_delta(link, channel, &error),
         };
         let (from, to) = (delta.from(), delta.to());
+        // Whatever becomes of it: the sender has noted it too.
+        if let Some(step) = Step::of(&bytes, to).filter(|_| came == Came::Whole) {
+            let document = self.documents.get_mut(key);
+            if let Some(party) = document.and_then(|it| it.parties.get_mut(&link)) {
+                party.heard.note(step);
+            }
+        }
         self.learn(link, key, to);
         if !self.may_write(link, key) {
             return self.reject(link, key, ErrorCode::Forbidden, 0);
@@ -181,7 +204,9 @@ impl Node {
             return;
         };
         let fits = delta.len() <= self.config.limits.chunk_bytes;
-        let mut frame: Option<Frame> = None;
+        let step = Step::of(delta, to);
+        // Each is made once, for all who are sent it.
+        let (mut signed, mut unsigned): (Option<Frame>, Option<Frame>) = (None, None);
         let mut late = Vec::new();
         for (&link, party) in &mut document.parties {
             let Some(session) = self.links.get(&link) else {
@@ -201,7 +226,12 @@ impl Node {
                 continue;
             }
             party.sent(to, session.is_mesh());
-            let frame = frame.get_or_insert_with(|| self.frames.of(key, delta));
+            let step = step.filter(|_| session.knows_next());
+            let frame = if step.is_some_and(|step| party.said.note(step)) {
+                unsigned.get_or_insert_with(|| writers::next(key, delta))
+            } else {
+                signed.get_or_insert_with(|| self.frames.of(key, delta))
+            };
             self.outbox.send_frame(link, Some(key), Arc::clone(frame));
         }
         for link in late {

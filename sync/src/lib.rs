@@ -120,6 +120,7 @@ mod time;
 mod timer;
 mod transfer;
 mod wire;
+mod writers;
 
 pub use backoff::Backoff;
 pub use config::{Config, Role};

@@ -6,6 +6,7 @@ use crate::config::RELAY;
 use crate::document::Key;
 use crate::exchange::Exchange;
 use crate::few::Few;
+use crate::message::VERSION_OF_NEXT;
 use crate::rate::{Bucket, Source};
 use crate::{Channel, Limits, LinkKind, NodeId, RelayId, Rights, Time};
 
@@ -17,6 +18,8 @@ pub(crate) struct Link {
     pub(crate) dialled: bool,
     /// Who is there; none until their hello.
     pub(crate) remote: Option<NodeId>,
+    /// The newest version of the protocol that they speak; 0 until their hello.
+    pub(crate) version: u64,
     /// Which relay it is, once they said so.
     pub(crate) relay: Option<RelayId>,
     pub(crate) agent: String,
@@ -59,6 +62,7 @@ impl Link {
             kind,
             dialled: matches!(kind, LinkKind::Up | LinkKind::Mesh),
             remote: None,
+            version: 0,
             relay: None,
             agent: String::new(),
             admitted: false,
@@ -113,6 +117,11 @@ impl Link {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.admitted
+    }
+
+    /// Whether a step may go to them without its signature.
+    pub(crate) fn knows_next(&self) -> bool {
+        self.version >= VERSION_OF_NEXT
     }
 
     pub(crate) fn is_mesh(&self) -> bool {

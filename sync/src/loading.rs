@@ -12,6 +12,7 @@ use crate::held::Held;
 use crate::message::Message;
 use crate::node::Node;
 use crate::transfer::Transfer;
+use crate::writers::{Step, Writers};
 use crate::{Channel, DocumentName, ErrorCode, LinkId, Output};
 
 impl Node {
@@ -125,6 +126,10 @@ impl Node {
                 party.transfer = Some(Box::new(Transfer::new(Arc::clone(bytes), to)));
                 break;
             }
+            // With its signature: a crowd that comes back is sent the same message.
+            if let Some(step) = Step::of(bytes, &to).filter(|_| session.knows_next()) {
+                party.said.note(step);
+            }
             let frame = self.frames.of(key, bytes);
             self.outbox.send_frame(link, Some(key), frame);
             party.sent(&to, session.is_mesh());
@@ -152,6 +157,7 @@ impl Node {
         };
         if let Some(party) = document.parties.get_mut(&link) {
             party.theirs = Some(version.into());
+            party.said = Writers::default();
             party.transfer = None;
             self.catch_up(link, key);
         }

@@ -1,4 +1,4 @@
-//! The messages of protocol version 1. Their bytes are `wire`'s business.
+//! The messages of the protocol. Their bytes are `wire`'s business.
 
 use std::sync::Arc;
 
@@ -8,7 +8,10 @@ use crate::sketch::Symbol;
 use crate::{DocumentName, ErrorCode, Level, Mark, NodeId, PeerId, RelayId, Role, Token};
 
 /// The oldest and the newest version of the protocol that this crate speaks.
-pub const PROTOCOL_VERSIONS: (u64, u64) = (1, 1);
+pub const PROTOCOL_VERSIONS: (u64, u64) = (1, 2);
+
+/// The first version that has [`Message::Next`].
+pub(crate) const VERSION_OF_NEXT: u64 = 2;
 
 /// The sender's own number of a document, the same on all its links.
 pub type Channel = u64;
@@ -133,6 +136,13 @@ pub enum Message {
         /// Its bytes, in the data format of the crdt crate.
         delta: Arc<[u8]>,
     },
+    /// A delta that goes on from one that was sent before, by the same writer in the same minute. From version 2 on.
+    Next {
+        /// The sender's number of the document.
+        channel: Channel,
+        /// Its bytes without their [signature](driftwood_crdt::codec::Signature).
+        step: Arc<[u8]>,
+    },
     /// Some of a large delta.
     Part(Part),
     /// Send more of that delta, from here.
@@ -239,6 +249,7 @@ impl Message {
             Self::Open { channel, .. }
             | Self::Shut { channel }
             | Self::Delta { channel, .. }
+            | Self::Next { channel, .. }
             | Self::Part(Part { channel, .. })
             | Self::Want { channel, .. }
             | Self::Ack { channel, .. }

@@ -14,6 +14,7 @@ use crate::held::Held;
 use crate::message::Message;
 use crate::node::Node;
 use crate::timer::Alarm;
+use crate::writers::Writers;
 use crate::{Channel, DocumentName, ErrorCode, LinkId, LinkKind, Output, Right, Role};
 
 impl Node {
@@ -100,7 +101,11 @@ impl Node {
         document.open |= self.config.role() == Role::Relay;
         let party = document.parties.entry(link).or_default();
         session.documents.insert(key, ());
-        party.their_channel = Some(channel);
+        if party.their_channel.replace(channel) != Some(channel) {
+            party.heard = Writers::default();
+        }
+        // They may have begun anew.
+        party.said = Writers::default();
         session.channels.insert(channel, key);
         if session.is_mesh() && !document.version.includes(&version) {
             // They send it when they have our answer, unasked.

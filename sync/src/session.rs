@@ -2,6 +2,7 @@
 
 use crate::config::RELAY;
 use crate::document::Key;
+use crate::gossip::Came;
 use crate::link::Link;
 use crate::message::{Hello, Message, PROTOCOL_VERSIONS};
 use crate::node::Node;
@@ -104,6 +105,7 @@ impl Node {
             return self.fail(link, ErrorCode::Unauthenticated, 0);
         }
         session.remote = Some(hello.node);
+        session.version = hello.version_max;
         session.agent = hello.agent;
         match hello.token {
             _ if !self.config.is_guarded() => self.welcome(link),
@@ -145,7 +147,10 @@ impl Node {
                 self.on_open(link, channel, &document, version, own);
             }
             Message::Shut { channel } => self.on_shut(link, channel),
-            Message::Delta { channel, delta } => self.delta_arrived(link, channel, delta),
+            Message::Delta { channel, delta } => {
+                self.delta_arrived(link, channel, delta, Came::Whole);
+            }
+            Message::Next { channel, step } => self.on_next(link, channel, &step),
             Message::Part(part) => self.on_part(link, &part),
             Message::Want {
                 channel,
@@ -338,7 +343,7 @@ impl Node {
         }
         let mut balance = session.bucket.take(self.now, 1, limits.messages);
         let changes = match message {
-            Message::Delta { .. } | Message::Part(_) => 1,
+            Message::Delta { .. } | Message::Next { .. } | Message::Part(_) => 1,
             Message::Login { .. } => LOGIN_CHANGES,
             _ => 0,
         };

@@ -10,6 +10,7 @@ use driftwood_crdt::VersionVector;
 
 use crate::assembly::{hash, Step, Subject};
 use crate::document::Key;
+use crate::gossip::Came;
 use crate::message::{Message, Part};
 use crate::node::Node;
 use crate::timer::Alarm;
@@ -162,7 +163,7 @@ impl Node {
                 self.outbox.send(link, &want);
             }
             Step::Whole(bytes) => {
-                self.delta_arrived(link, part.channel, bytes.into());
+                self.delta_arrived(link, part.channel, bytes.into(), Came::InParts);
                 self.ask_waiting();
             }
             Step::Damaged => {

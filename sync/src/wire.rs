@@ -1,4 +1,4 @@
-//! The bytes of the messages: protocol version 1, as PROTOCOL.md has it in formulas.
+//! The bytes of the messages, as PROTOCOL.md has them in formulas.
 //!
 //! One message is one binary WebSocket frame: a tag, then its fields in the codec of
 //! `driftwood-crdt`, whose numbers have exactly one encoding. Reading never panics, allocates for
@@ -11,7 +11,7 @@ use driftwood_crdt::{DecodeError, Dot, ReplicaId, VersionVector};
 use thiserror::Error;
 
 use crate::message::{Hello, Message, Part, PROTOCOL_VERSIONS};
-use crate::{DocumentName, ErrorCode, Frame, Level, NodeId, Role, Token};
+use crate::{Channel, DocumentName, ErrorCode, Frame, Level, NodeId, Role, Token};
 
 const HELLO: u8 = 0x01;
 const OPEN: u8 = 0x02;
@@ -27,6 +27,7 @@ const PONG: u8 = 0x0c;
 const PART: u8 = 0x0d;
 const WANT: u8 = 0x0e;
 const LOGIN: u8 = 0x0f;
+const NEXT: u8 = 0x15;
 
 /// The longest agent text that is sent or taken, in bytes.
 pub(crate) const AGENT_BYTES_MAX: usize = 128;
@@ -69,11 +70,8 @@ impl Message {
                 out.byte(SHUT);
                 out.varint(*channel);
             }
-            Self::Delta { channel, delta } => {
-                out.byte(DELTA);
-                out.varint(*channel);
-                out.raw(delta);
-            }
+            Self::Delta { channel, delta } => write_delta(DELTA, *channel, delta, &mut out),
+            Self::Next { channel, step } => write_delta(NEXT, *channel, step, &mut out),
             Self::Part(part) => write_part(part, &mut out),
             Self::Want {
                 channel,
@@ -153,7 +151,7 @@ impl Message {
 
     /// Reads exactly one message.
     ///
-    /// The bytes of a [`Message::Delta`] are taken as they are: they have their own decoder.
+    /// The bytes of a [`Message::Delta`] or [`Message::Next`] are taken as they are: they have their own decoder.
     ///
     /// # Errors
     /// When the bytes are malformed, or a hello that shares no version with us.
@@ -183,6 +181,10 @@ fn read_fields(tag: u8, input: &mut Reader<'_>) -> Result<Message, DecodeError> 
         DELTA => Message::Delta {
             channel: input.varint()?,
             delta: input.raw(input.remaining())?.into(),
+        },
+        NEXT => Message::Next {
+            channel: input.varint()?,
+            step: input.raw(input.remaining())?.into(),
         },
         PART => Message::Part(read_part(input)?),
         WANT => Message::Want {
@@ -225,6 +227,12 @@ fn read_fields(tag: u8, input: &mut Reader<'_>) -> Result<Message, DecodeError> 
         },
         _ => return relays::read(tag, input),
     })
+}
+
+fn write_delta(tag: u8, channel: Channel, bytes: &[u8], out: &mut Writer) {
+    out.byte(tag);
+    out.varint(channel);
+    out.raw(bytes);
 }
 
 fn write_part(part: &Part, out: &mut Writer) {

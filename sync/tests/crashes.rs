@@ -20,7 +20,10 @@ fn nothing_that_was_found_happens_again() {
 #[test]
 #[ignore = "writes fuzz/corpus"]
 fn write_seeds() {
-    let golden = include_str!("../../vectors/messages-v1.txt");
+    let golden = concat!(
+        include_str!("../../vectors/messages-v1.txt"),
+        include_str!("../../vectors/messages-v2.txt"),
+    );
     let mut raw = Vec::new();
     for line in golden.lines().filter(|line| !line.starts_with('#')) {
         let (name, hex) = line.split_once(' ').expect("a name, then its bytes");

@@ -4,6 +4,7 @@
 mod keystroke;
 mod made;
 mod read;
+mod signature;
 
 use super::items::kind_code;
 use super::packed::PLAIN_MAX;
@@ -25,6 +26,7 @@ use crate::{Delta, Dot, DotRun, Minute, ReplicaId, Sibling, Stamp, Value, Versio
 pub(crate) use keystroke::{Keystroke, Removed};
 pub(crate) use made::Made;
 pub(super) use read::read;
+pub use signature::Signature;
 
 /// The first byte of a step; its other bits say what comes.
 const STEP: u8 = 0x80;

@@ -16,3 +16,4 @@ mod saving;
 mod survey;
 mod wire;
 mod world;
+mod writers;

@@ -97,7 +97,7 @@ fn a_second_hello() {
 fn a_version_that_is_not_spoken_here() {
     let mut relay = Relay::strict();
     let outputs = relay.receive(&[0x01, 7, 9, 1, 2, 3]);
-    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 1);
+    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 2);
 }
 
 #[test]

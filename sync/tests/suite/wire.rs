@@ -174,6 +174,10 @@ fn message() -> impl Strategy<Value = Message> {
             channel,
             delta: delta.into()
         }),
+        (any::<u64>(), vec(any::<u8>(), 0..30)).prop_map(|(channel, step)| Message::Next {
+            channel,
+            step: step.into()
+        }),
         (any::<u64>(), level, version()).prop_map(|(channel, level, version)| Message::Ack {
             channel,
             level,
@@ -230,6 +234,7 @@ proptest! {
     fn a_part_is_an_error(message in message()) {
         // The bytes of a delta are whatever is left: cutting them off is for their own decoder.
         let header = match &message {
+            Message::Next { step, .. } => message.encode().len() - step.len(),
             Message::Delta { delta, .. } => message.encode().len() - delta.len(),
             Message::Part(part) => message.encode().len() - part.bytes.len(),
             _ => usize::MAX,
@@ -242,7 +247,7 @@ proptest! {
 
     #[test]
     fn bytes_left_over_are_an_error(message in message(), extra: u8) {
-        prop_assume!(!matches!(message, Message::Delta { .. } | Message::Part(_)));
+        prop_assume!(!matches!(message, Message::Delta { .. } | Message::Next { .. } | Message::Part(_)));
         let mut bytes = message.encode().to_vec();
         bytes.push(extra);
         match Message::decode(&bytes) {
@@ -254,7 +259,7 @@ proptest! {
     #[test]
     fn random_bytes_are_an_error_or_a_message_in_its_only_form(
         bytes in vec(any::<u8>(), 0..200),
-        tag in 0..17u8,
+        tag in 0..23u8,
     ) {
         let mut bytes = bytes;
         if let Some(first) = bytes.first_mut() {
@@ -276,10 +281,13 @@ proptest! {
     }
 }
 
-/// What every later version must still read: the bytes of version 1 as they were first released.
+/// What every later version must still read: the bytes of each as they were first released.
 #[test]
 fn the_golden_messages_have_the_bytes_they_always_had() {
-    let golden = include_str!("../../../vectors/messages-v1.txt");
+    let golden = concat!(
+        include_str!("../../../vectors/messages-v1.txt"),
+        include_str!("../../../vectors/messages-v2.txt"),
+    );
     let mut tags = Vec::new();
     for line in golden.lines().filter(|line| !line.starts_with('#')) {
         let (name, hex) = line
@@ -295,7 +303,7 @@ fn the_golden_messages_have_the_bytes_they_always_had() {
         assert_eq!(message.encode().to_vec(), bytes, "{line}");
         tags.push(bytes[0]);
     }
-    assert_eq!(tags, (1..=20).collect::<Vec<u8>>(), "one of each");
+    assert_eq!(tags, (1..=21).collect::<Vec<u8>>(), "one of each");
 }
 
 #[test]
@@ -354,8 +362,8 @@ fn what_relays_list_out_of_order_is_an_error() {
 #[test]
 fn a_hello_of_another_version_is_told_from_garbage() {
     // What follows the versions is of a layout that we do not know.
-    let error = Message::decode(&[0x01, 2, 9, 0xaa, 0xbb]).unwrap_err();
-    assert_eq!(error, WireError::Version { min: 2, max: 9 });
+    let error = Message::decode(&[0x01, 3, 9, 0xaa, 0xbb]).unwrap_err();
+    assert_eq!(error, WireError::Version { min: 3, max: 9 });
     assert!(matches!(
         Message::decode(&[0x01, 2, 1]),
         Err(WireError::Decode(_))

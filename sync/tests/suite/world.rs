@@ -13,6 +13,10 @@ use crate::random::Random;
 /// Frames that may be delivered twice: the first byte is the tag.
 const REPEATABLE: [u8; 4] = [0x04, 0x05, 0x06, 0x0a];
 
+/// The tags of a delta, and of one without its signature.
+const DELTA: u8 = 0x04;
+const NEXT: u8 = 0x15;
+
 /// Two hosts that connect to each other whenever they can.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Route {
@@ -95,8 +99,10 @@ pub(crate) struct World {
     pub(crate) lanes: bool,
     wires: BTreeMap<LinkId, Wire>,
     last_number: u64,
-    /// Every frame that was delivered, by its tag.
+    /// Every frame that was delivered, by its tag; a delta counts as one however it came.
     pub(crate) delivered: BTreeMap<u8, usize>,
+    /// The bytes of those with a delta.
+    pub(crate) delta_bytes: usize,
     pub(crate) closes: Vec<(u16, ErrorCode)>,
 }
 
@@ -117,6 +123,7 @@ impl World {
             wires: BTreeMap::new(),
             last_number: 0,
             delivered: BTreeMap::new(),
+            delta_bytes: 0,
             closes: Vec::new(),
         }
     }
@@ -315,7 +322,9 @@ impl World {
             self.cut(link);
             return true;
         };
-        *self.delivered.entry(frame[0]).or_default() += 1;
+        let tag = if frame[0] == NEXT { DELTA } else { frame[0] };
+        *self.delivered.entry(tag).or_default() += 1;
+        self.delta_bytes += if tag == DELTA { frame.len() } else { 0 };
         let twice = duplicates && REPEATABLE.contains(&frame[0]) && self.random.one_in(8);
         for _ in 0..=usize::from(twice) {
             self.input(

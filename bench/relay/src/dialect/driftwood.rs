@@ -38,7 +38,8 @@ impl Dialect for Driftwood {
     fn join(&self, held: &[u8]) -> Vec<Vec<u8>> {
         let hello = Message::Hello(Hello {
             version_min: PROTOCOL_VERSIONS.0,
-            version_max: PROTOCOL_VERSIONS.1,
+            // In the first version each delta says whose it is, and so can be read by itself.
+            version_max: PROTOCOL_VERSIONS.0,
             role: Role::Client,
             node: NodeId(self.replica),
             token: None,

@@ -1,0 +1,176 @@
+//! Keystrokes that do not say whose they are.
+
+use std::time::Duration;
+
+use driftwood_crdt::codec::Signature;
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
+
+use crate::lone::{hello_of, sent, Relay, LINK};
+use crate::world::{name, World};
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+const READER: LinkId = LinkId(2);
+
+/// Somebody who types at the end of a text of their own.
+struct Typist(Doc);
+
+impl Typist {
+    fn new(id: u64) -> Self {
+        Self(Doc::new(ReplicaId::new(id)))
+    }
+
+    fn keystroke(&mut self) -> Vec<u8> {
+        let len = self.0.text("body").len();
+        let mut edit = self.0.edit(1_700_000_000_000);
+        edit.text("body").insert(len, "x").unwrap();
+        edit.commit_encoded()
+    }
+}
+
+fn signed(step: &[u8]) -> Message {
+    let delta = step.into();
+    Message::Delta { channel: 1, delta }
+}
+
+fn unsigned(step: &[u8]) -> Message {
+    let step = Signature::leave_out(step).unwrap().into();
+    Message::Next { channel: 1, step }
+}
+
+fn stored(outputs: &[Output]) -> Vec<&[u8]> {
+    let deltas = outputs.iter().filter_map(|output| match output {
+        Output::Store { delta, .. } => Some(&delta[..]),
+        _ => None,
+    });
+    deltas.collect()
+}
+
+fn tell(relay: &mut Relay, link: LinkId, message: &Message) -> Vec<Output> {
+    let bytes = message.encode().to_vec();
+    relay.input(Input::Received { link, bytes })
+}
+
+/// A relay with a writer, and a reader who speaks versions up to this one.
+fn relay_for(version_max: u64) -> Relay {
+    let mut relay = Relay::strict();
+    let (link, kind) = (READER, LinkKind::Down);
+    relay.input(Input::Connected { link, kind });
+    for (link, version) in [(LINK, 2), (READER, version_max)] {
+        let mut hello = hello_of(Role::Client, NodeId(10 + link.0));
+        if let Message::Hello(hello) = &mut hello {
+            hello.version_max = version;
+        }
+        tell(&mut relay, link, &hello);
+        let open = Message::Open {
+            channel: 1,
+            document: name("notes"),
+            version: VersionVector::new(),
+            own: None,
+        };
+        tell(&mut relay, link, &open);
+    }
+    relay
+}
+
+#[test]
+fn a_keystroke_takes_ten_bytes_at_most_up_and_down() {
+    let mut world = World::new(1);
+    let relay = world.relay();
+    let [anna, ben] = [(); 2].map(|()| world.client(&[relay], "notes"));
+    world.connect_all();
+    // So that its seqs take three bytes, as those of a long session do.
+    world.type_text(anna, "notes", &"long ago ".repeat(2_000));
+    world.settle();
+    let keystroke = |world: &mut World| {
+        world.delta_bytes = 0;
+        world.type_text(anna, "notes", "x");
+        world.work(anna);
+        while world.deliver(false) {}
+        world.delta_bytes / 2
+    };
+    for _ in 0..3 {
+        world.pass(Duration::from_secs(60));
+        world.settle();
+        assert!(keystroke(&mut world) >= 20, "the first of a minute");
+        for _ in 0..50 {
+            assert_eq!(keystroke(&mut world), 10);
+        }
+    }
+    world.settle();
+    assert_eq!(world.text(ben, "notes").matches('x').count(), 153);
+    world.check_converged("notes");
+}
+
+#[test]
+fn what_is_stored_is_signed_and_an_older_reader_is_sent_that() {
+    for (version, as_sent) in [(1, signed as fn(&[u8]) -> Message), (2, unsigned)] {
+        let (mut relay, mut anna) = (relay_for(version), Typist::new(5));
+        let (first, next) = (anna.keystroke(), anna.keystroke());
+        assert_eq!(sent(&relay.say(&signed(&first))), [signed(&first)]);
+        let outputs = relay.say(&unsigned(&next));
+        assert_eq!(stored(&outputs), [&next]);
+        assert_eq!(sent(&outputs), [as_sent(&next)]);
+    }
+}
+
+#[test]
+fn what_goes_on_from_nothing_that_came_is_asked_for_again() {
+    let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
+    let steps = [(); 3].map(|()| anna.keystroke());
+    relay.say(&signed(&steps[0]));
+    // The relay has the second, but not from this link.
+    tell(&mut relay, READER, &signed(&steps[1]));
+    let outputs = relay.say(&unsigned(&steps[2]));
+    assert!(stored(&outputs).is_empty());
+    assert!(matches!(sent(&outputs)[..], [Message::Gap { .. }]));
+    assert_eq!(stored(&relay.say(&signed(&steps[2]))), [&steps[2]]);
+}
+
+#[test]
+fn who_asks_again_is_told_whose_it_is() {
+    let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
+    relay.say(&signed(&anna.keystroke()));
+    let version = anna.0.version().clone();
+    tell(
+        &mut relay,
+        READER,
+        &Message::Gap {
+            channel: 1,
+            version,
+        },
+    );
+    let next = anna.keystroke();
+    assert_eq!(sent(&relay.say(&unsigned(&next))), [signed(&next)]);
+}
+
+#[test]
+fn two_with_one_initial_at_one_seq_are_not_taken_for_each_other() {
+    let mut relay = relay_for(2);
+    let [mut anna, mut ben] = [0x105, 0x205].map(Typist::new);
+    relay.say(&signed(&anna.keystroke()));
+    relay.say(&signed(&ben.keystroke()));
+    let (hers, his) = (anna.keystroke(), ben.keystroke());
+    assert_eq!(unsigned(&hers), unsigned(&his));
+    assert_eq!(sent(&relay.say(&signed(&hers))), [signed(&hers)]);
+    let outputs = relay.say(&unsigned(&his));
+    assert_eq!(stored(&outputs), [&his]);
+    assert_eq!(sent(&outputs), [unsigned(&his)]);
+}
+
+#[test]
+fn sixteen_who_write_in_turn_are_remembered_and_no_more() {
+    for (count, as_sent) in [(16, unsigned as fn(&[u8]) -> Message), (17, signed)] {
+        let mut relay = relay_for(2);
+        let mut all: Vec<Typist> = (1..=count).map(Typist::new).collect();
+        for typist in &mut all {
+            relay.say(&signed(&typist.keystroke()));
+        }
+        for step in all.iter_mut().map(Typist::keystroke) {
+            let outputs = relay.say(&as_sent(&step));
+            assert_eq!(stored(&outputs), [&step]);
+            assert_eq!(sent(&outputs), [as_sent(&step)]);
+        }
+    }
+}
