@@ -18,6 +18,7 @@ mod unread;
 
 use std::borrow::Cow;
 
+use crate::name::Name;
 use crate::ordered::BTreeSet;
 use crate::plain::plain;
 use crate::{
@@ -49,9 +50,9 @@ pub(crate) enum Body {
 /// The content of a map: plain values, and which containers are at which key.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MapBody {
-    pub(crate) values: LwwMap<String, Value>,
+    pub(crate) values: LwwMap<Name, Value>,
     /// A container is there from the moment it is first written to, even while it is empty.
-    pub(crate) children: LwwMap<(String, Kind), ()>,
+    pub(crate) children: LwwMap<(Name, Kind), ()>,
 }
 
 impl MapBody {
@@ -74,7 +75,7 @@ impl MapBody {
     pub(crate) fn take_marks(&mut self, key: &str) -> Vec<DotRun> {
         let kinds: Vec<Kind> = self.marks_at(key).map(|(kind, _)| kind).collect();
         let marks = kinds.into_iter();
-        let marks = marks.flat_map(|kind| self.children.take(&(key.to_owned(), kind)));
+        let marks = marks.flat_map(|kind| self.children.take(&(key.into(), kind)));
         marks.collect()
     }
 
@@ -215,7 +216,7 @@ impl Body {
             let at = values.iter().map(|item| (item.sibling.dot, &item.key));
             let inside = children.iter().map(|item| (item.sibling.dot, &item.key.0));
             let keys = at.chain(inside).filter(|&(dot, _)| new(dot));
-            let keys = keys.map(|(_, key)| key.clone()).collect();
+            let keys = keys.map(|(_, key)| key.into()).collect();
             self.take_entries(items, seen);
             return ChangeKind::Map(keys);
         }
@@ -270,11 +271,10 @@ impl Body {
             Self::Map(map) => {
                 let mut keys = BTreeSet::new();
                 map.values.remove(dots, &mut keys);
-                let mut keys: Touched<String> = keys.into_iter().collect();
                 let mut slots = BTreeSet::new();
                 map.children.remove(dots, &mut slots);
-                keys.extend(slots.into_iter().map(|(key, _)| key));
-                ChangeKind::Map(keys)
+                let keys = keys.iter().chain(slots.iter().map(|(key, _)| key));
+                ChangeKind::Map(keys.map(String::from).collect())
             }
             Self::List(list) => ChangeKind::List(list.remove(dots)),
             Self::Text(text) => ChangeKind::Text(text.remove(dots)),

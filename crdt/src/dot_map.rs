@@ -113,6 +113,11 @@ impl DotMap {
         map
     }
 
+    /// Whether no dot has a number.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
     fn key(agent: Agent, seq: u64) -> Key {
         Key::from(agent) << SEQ_BITS | Key::from(seq)
     }

@@ -69,6 +69,7 @@ mod journal;
 pub mod limits;
 mod list;
 mod map;
+mod name;
 #[doc(hidden)]
 pub mod ordered;
 mod plain;

@@ -18,9 +18,6 @@ use crate::{
 };
 use crate::{Stamp, VersionVector};
 
-/// Fewer items are taken in one by one.
-const MANY_MIN: usize = 8;
-
 /// A map whose values are [`MvRegister`]s: the last writer wins for a reader, concurrent writers are
 /// remembered. A deleted key leaves nothing behind, and a value written concurrently with the
 /// deletion stays (add-wins).
@@ -60,20 +57,20 @@ impl<K, V> LwwMap<K, V> {
 impl<K: Rank + Clone, V> LwwMap<K, V> {
     /// Writes a value over all that is seen at this key.
     pub fn set(&mut self, key: K, value: V, change: &mut Change) -> Dot {
-        let slot = match self.entries.find(&key) {
-            Ok((_, slot)) => slot,
-            Err(place) => self.entries.put(place, key),
-        };
+        let slot = self.slot(key);
         self.overwrite(slot, value, change)
     }
 
     /// As [`Self::set`], with a key that is copied only if it is new.
-    pub(crate) fn write<Q>(&mut self, key: &Q, value: V, change: &mut Change) -> Dot
+    pub(crate) fn write<'k, Q>(&mut self, key: &'k Q, value: V, change: &mut Change) -> Dot
     where
-        K: std::borrow::Borrow<Q>,
-        Q: Rank + ToOwned<Owned = K> + ?Sized,
+        K: std::borrow::Borrow<Q> + From<&'k Q>,
+        Q: Rank + ?Sized,
     {
-        let slot = self.slot(key);
+        let slot = match self.entries.find(key) {
+            Ok((_, slot)) => slot,
+            Err(place) => self.entries.put(place, key.into()),
+        };
         self.overwrite(slot, value, change)
     }
 
@@ -85,14 +82,10 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     }
 
     /// The slot of a key, which may be new.
-    fn slot<Q>(&mut self, key: &Q) -> u32
-    where
-        K: std::borrow::Borrow<Q>,
-        Q: Rank + ToOwned<Owned = K> + ?Sized,
-    {
-        match self.entries.find(key) {
+    fn slot(&mut self, key: K) -> u32 {
+        match self.entries.find(&key) {
             Ok((_, slot)) => slot,
-            Err(place) => self.entries.put(place, key.to_owned()),
+            Err(place) => self.entries.put(place, key),
         }
     }
 
@@ -218,23 +211,11 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
 
     /// Adds a value beside those that are there, as if it had been written concurrently
     /// and at this time, unless that is yet to come.
-    pub(crate) fn add<Q>(&mut self, key: &Q, value: V, stamp: Stamp, change: &mut Change) -> Dot
-    where
-        K: std::borrow::Borrow<Q>,
-        Q: Rank + ToOwned<Owned = K> + ?Sized,
-    {
+    pub(crate) fn add(&mut self, key: K, value: V, stamp: Stamp, change: &mut Change) -> Dot {
         let (dot, stamp) = (change.dot(), stamp.min(change.stamp()));
-        self.insert(key, Sibling { dot, stamp, value });
-        dot
-    }
-
-    fn insert<Q>(&mut self, key: &Q, sibling: Sibling<V>)
-    where
-        K: std::borrow::Borrow<Q>,
-        Q: Rank + ToOwned<Owned = K> + ?Sized,
-    {
         let slot = self.slot(key);
-        self.insert_at(slot, sibling);
+        self.insert_at(slot, Sibling { dot, stamp, value });
+        dot
     }
 
     fn insert_at(&mut self, slot: u32, sibling: Sibling<V>) {
@@ -277,22 +258,9 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         V: Clone,
     {
         let is_new = |item: &MapItem<K, V>| !seen.contains(item.sibling.dot);
-        // As those of a block of a page are.
-        if self.is_empty()
-            && Entries::<K, V>::are_few(items.len())
-            && items.iter().all(is_new)
-            && items.is_sorted_by(|a, b| a.key < b.key)
-        {
-            let mut few = Vec::with_capacity(items.len());
-            for MapItem { key, sibling } in items.into_owned() {
-                few.push((key, MvRegister::from(sibling)));
-            }
-            self.entries = Entries::Few(few);
-            return;
-        }
         // In a browser what is loaded counts more than what is computed.
-        let at_once = cfg!(not(target_arch = "wasm32")) && items.len() > MANY_MIN;
-        if at_once && self.is_empty() && items.iter().all(is_new) {
+        let at_once = cfg!(not(target_arch = "wasm32")) && self.is_empty();
+        if at_once && items.iter().all(is_new) {
             let count = items.len();
             *self = match items {
                 Cow::Owned(items) => Self::of(&mut items.into_iter(), count),
@@ -320,10 +288,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         if self.has_dot(sibling.dot) {
             return;
         }
-        let slot = match self.entries.find(&key) {
-            Ok((_, slot)) => slot,
-            Err(place) => self.entries.put(place, key),
-        };
+        let slot = self.slot(key);
         self.insert_at(slot, sibling);
     }
 

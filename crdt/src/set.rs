@@ -84,7 +84,8 @@ impl<V: Rank + Clone> OrSet<V> {
 
     /// Adds an element beside the dots that it has.
     pub(crate) fn add_beside(&mut self, element: &V, change: &mut Change) -> Dot {
-        self.elements.add(element, (), change.stamp(), change)
+        self.elements
+            .add(element.clone(), (), change.stamp(), change)
     }
 
     /// As [`DotStore::join`], for whom knows the elements.

@@ -5,6 +5,7 @@ use super::names::{read_counter, Names};
 use super::varint::{DecodeError, Reader, Writer};
 use crate::container::Entries;
 use crate::map::MapItem;
+use crate::name::Name;
 use crate::{limits, Dot, Rank, ReplicaId, Sibling, Stamp};
 
 /// The fewest bytes of an entry: of a key two, a seq, a time and its counter.
@@ -18,7 +19,7 @@ const SHARED_MAX: usize = 64;
 const SHARED_WEIGHT: usize = 24;
 
 /// Writes a key by how much of the one before it begins with.
-pub(super) fn write_key(out: &mut Writer, before: Option<&String>, key: &String) {
+pub(super) fn write_key(out: &mut Writer, before: Option<&Name>, key: &Name) {
     let before = before.map_or(&[][..], |before| before.as_bytes());
     let pairs = before.iter().zip(key.as_bytes()).take(SHARED_MAX);
     let shared = pairs.take_while(|(a, b)| a == b).count();
@@ -27,10 +28,7 @@ pub(super) fn write_key(out: &mut Writer, before: Option<&String>, key: &String)
     out.bytes(&key.as_bytes()[shared..]);
 }
 
-pub(super) fn read_key(
-    input: &mut Reader<'_>,
-    before: Option<&String>,
-) -> Result<String, DecodeError> {
+pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<Name, DecodeError> {
     let before = before.map_or(&[][..], |before| before.as_bytes());
     let shared = input.varint()?;
     let most = before.len().min(SHARED_MAX);
@@ -47,10 +45,15 @@ pub(super) fn read_key(
     if shared + rest.len() > limits::KEY_BYTES_MAX {
         return Err(input.over("key too long", limits::KEY_BYTES_MAX));
     }
-    let mut key = Vec::with_capacity(shared + rest.len());
-    key.extend_from_slice(&before[..shared]);
-    key.extend_from_slice(rest);
-    String::from_utf8(key).map_err(|_| input.error("text is not UTF-8"))
+    let (mut short, mut long) = ([0; SHARED_MAX], Vec::new());
+    let key = short.get_mut(..shared + rest.len()).unwrap_or_else(|| {
+        long.resize(shared + rest.len(), 0);
+        &mut long
+    });
+    key[..shared].copy_from_slice(&before[..shared]);
+    key[shared..].copy_from_slice(rest);
+    let key = std::str::from_utf8(key).map_err(|_| input.error("text is not UTF-8"));
+    key.map(Name::from)
 }
 
 /// `key` writes a key, seeing the one before; `value` adds to the columns of values. Each entry is looked at once: those

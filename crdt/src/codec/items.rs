@@ -12,12 +12,13 @@ use crate::container::text::{Anchor, Span, TextItems};
 use crate::container::{BodyItems, Entries, Said};
 use crate::counter::Tally;
 use crate::map::MapItem;
+use crate::name::Name;
 use crate::sequence::run::Side;
 use crate::sequence::RunItems;
 use crate::{limits, Dot, Kind, Minute, ReplicaId, Sequence, Value};
 
 /// What a map says is there: the key and kind of a container.
-type Slot = (String, Kind);
+type Slot = (Name, Kind);
 
 /// A kind as a number.
 pub(super) fn kind_code(kind: Kind) -> u8 {
@@ -110,7 +111,7 @@ impl Living for Cells {
 pub(super) fn write_values(
     out: &mut Writer,
     columns: &mut Columns,
-    all: &Entries<'_, String, Value>,
+    all: &Entries<'_, Name, Value>,
     names: &Names,
 ) {
     let names = (names, ENTRY_BYTES);
@@ -120,7 +121,7 @@ pub(super) fn write_values(
 pub(super) fn read_values_of(
     input: &mut Reader<'_>,
     names: &Names,
-) -> Result<Vec<MapItem<String, Value>>, DecodeError> {
+) -> Result<Vec<MapItem<Name, Value>>, DecodeError> {
     entries::read(input, names, ENTRY_BYTES, entries::read_key, read_values)
 }
 
@@ -201,8 +202,8 @@ fn read_values<K>(
 
 fn read_slot(
     input: &mut Reader<'_>,
-    before: Option<&(String, Kind)>,
-) -> Result<(String, Kind), DecodeError> {
+    before: Option<&(Name, Kind)>,
+) -> Result<(Name, Kind), DecodeError> {
     let key = entries::read_key(input, before.map(|(key, _)| key))?;
     let code = input.byte()?;
     Ok((key, kind_of(code, input)?))

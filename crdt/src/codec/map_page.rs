@@ -10,13 +10,14 @@ use super::packed;
 use super::varint::{DecodeError, Reader, Writer};
 use crate::container::{Entries, MapPage, Page};
 use crate::map::{Entry, MapItem};
+use crate::name::Name;
 use crate::{ordered, Minute, ReplicaId, Value};
 
 /// The first byte of a page that is not compressed.
 const PAGE: u8 = 0;
 
 /// The page of what is at some neighbouring keys, of which there is one at least.
-pub(crate) fn write(keys: usize, entries: &[Entry<'_, String, Value>]) -> MapPage {
+pub(crate) fn write(keys: usize, entries: &[Entry<'_, Name, Value>]) -> MapPage {
     let (first, values) = (entries[0].key.clone(), entries.len());
     let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
     ordered::sort(&mut replicas);
@@ -45,7 +46,7 @@ pub(crate) fn write(keys: usize, entries: &[Entry<'_, String, Value>]) -> MapPag
 pub(super) fn read(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
-) -> Result<(MapPage, Vec<MapItem<String, Value>>), DecodeError> {
+) -> Result<(MapPage, Vec<MapItem<Name, Value>>), DecodeError> {
     let unpacked = packed::unpack(bytes)?;
     let (plain, room) = match &unpacked {
         Some((plain, room)) => (&plain[..], *room),

@@ -11,6 +11,7 @@ use crate::container::cell::Cells;
 use crate::container::{BodyItems, MapPage, Page, PAGE_MIN};
 use crate::document::{Key, Place};
 use crate::map::MapItem;
+use crate::name::Name;
 use crate::sequence::content::Chars;
 use crate::{
     limits, Delta, Dot, DotRun, DotStore, Kind, LoadError, LwwMap, ReplicaId, Stamp, Value,
@@ -43,7 +44,7 @@ pub(crate) enum Apart {
 }
 
 /// Values in the order of their keys.
-pub(crate) type MapItems = Vec<MapItem<String, Value>>;
+pub(crate) type MapItems = Vec<MapItem<Name, Value>>;
 
 impl Apart {
     /// The greatest stamp of a replica.

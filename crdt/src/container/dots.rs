@@ -131,13 +131,10 @@ impl Body {
     pub(crate) fn names_of(&self, dots: &DotSet) -> Vec<(Dot, Departure)> {
         match self {
             Self::Map(map) => {
-                let values = map.values.named(dots).map(|(dot, key)| (dot, key.clone()));
-                let children = map
-                    .children
-                    .named(dots)
-                    .map(|(dot, (key, _))| (dot, key.clone()));
-                let names = values.chain(children);
-                names.map(|(dot, key)| (dot, Departure::Key(key))).collect()
+                let children = map.children.named(dots).map(|(dot, (key, _))| (dot, key));
+                let names = map.values.named(dots).chain(children);
+                let names = names.map(|(dot, key)| (dot, Departure::Key(key.into())));
+                names.collect()
             }
             Self::Set(set) => {
                 let elements = set.named(dots);

@@ -5,6 +5,7 @@ use super::text::TextItems;
 use super::Body;
 use crate::counter::Tally;
 use crate::map::MapItem;
+use crate::name::Name;
 use crate::ordered;
 use crate::plain::plain;
 use crate::sequence::content::Content;
@@ -19,8 +20,8 @@ use crate::{
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum BodyItems {
     Map {
-        values: Vec<MapItem<String, Value>>,
-        children: Vec<MapItem<(String, Kind), ()>>,
+        values: Vec<MapItem<Name, Value>>,
+        children: Vec<MapItem<(Name, Kind), ()>>,
     },
     List(RunItems<Cells>),
     Text(TextItems),

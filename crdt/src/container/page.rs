@@ -9,6 +9,7 @@ use super::list::{Element, ListBody};
 use super::part::Shared;
 use super::text::{Segment, TextBody};
 use super::unread;
+use crate::name::Name;
 use crate::ordered::BTreeMap;
 use crate::plain::plain;
 use crate::sequence::content::{Chars, Content, Extent};
@@ -28,7 +29,7 @@ pub(crate) struct Page {
 /// The page of some neighbouring keys of a map.
 #[derive(Clone, Debug)]
 pub(crate) struct MapPage {
-    pub(crate) first: String,
+    pub(crate) first: Name,
     /// How many keys there are, and how many values at them.
     pub(crate) keys: usize,
     pub(crate) values: usize,

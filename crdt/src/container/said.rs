@@ -6,6 +6,7 @@ use super::cell::Cells;
 use super::text::{Span, TextItems};
 use super::{Body, BodyItems, Entries};
 use crate::counter::Tally;
+use crate::name::Name;
 use crate::sequence::content::{Chars, Content};
 use crate::sequence::dense::Dense;
 use crate::sequence::link::RunLink;
@@ -16,8 +17,8 @@ use crate::{DotRun, DotStore, Interval, Kind, Minute, ReplicaId, Sequence, Value
 /// What a delta says of a container, without a copy of what it says it of.
 pub(crate) enum Said<'a> {
     Map {
-        values: Entries<'a, String, Value>,
-        children: Entries<'a, (String, Kind), ()>,
+        values: Entries<'a, Name, Value>,
+        children: Entries<'a, (Name, Kind), ()>,
     },
     List(Runs<'a, Cells>),
     Text {
@@ -63,7 +64,7 @@ impl<C: Content> Runs<'_, C> {
         match self {
             Self::Lone(run) => run.iter().for_each(|(run, _)| each(run.dots)),
             Self::Many(runs, _) => runs.heads().iter().for_each(|head| each(head.dots())),
-            Self::Dense(runs, _) => runs.each(|run, _| each(run.dots)),
+            Self::Dense(runs, _) => runs.each(|run| each(run.dots)),
             Self::Stored(sequence, _) => sequence.known_runs().for_each(each),
         }
     }
@@ -85,7 +86,7 @@ impl<C: Content> Runs<'_, C> {
             Self::Many(runs, _) => runs.heads().iter().map(|head| head.minute).min(),
             Self::Dense(runs, _) => {
                 let mut first: Option<Minute> = None;
-                runs.each(|run, _| {
+                runs.each(|run| {
                     first = Some(first.map_or(run.minute, |first| first.min(run.minute)));
                 });
                 first
@@ -111,7 +112,7 @@ impl<C: Content> Runs<'_, C> {
                 parents.for_each(|parent| each(parent.replica));
             }
             // What hangs on what is all there.
-            Self::Dense(runs, _) => runs.each(|run, _| each(run.dots.start.replica)),
+            Self::Dense(runs, _) => runs.each(|run| each(run.dots.start.replica)),
             Self::Stored(sequence, _) => sequence.replicas().for_each(each),
         }
     }

@@ -280,7 +280,7 @@ impl TextBody {
         stamp: Stamp,
         change: &mut Change,
     ) -> Dot {
-        let mark = self.marks.add(span, value, stamp, change);
+        let mark = self.marks.add(span.clone(), value, stamp, change);
         self.anchored.insert(span, mark);
         mark
     }

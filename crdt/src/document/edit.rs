@@ -479,7 +479,7 @@ impl NodeEdit<'_> {
             let Body::Map(map) = body else {
                 unreachable!("only maps have names for containers")
             };
-            let by = map.children.set((String::from(&*name), kind), (), change);
+            let by = map.children.set(((*name).into(), kind), (), change);
             change.removed(by, map.values.take(&*name));
             change.made = Some(DotRun { start: by, len: 1 });
             Ok(())

@@ -21,7 +21,7 @@ impl Homes {
 
     /// Whether nothing is anywhere.
     pub(super) fn is_empty(&self) -> bool {
-        self.runs.iter().next().is_none()
+        self.runs.is_empty()
     }
 
     /// Takes a run, which lies in one entry, out of the map of homes.

@@ -12,6 +12,7 @@ use crate::container::list::Element;
 use crate::container::text::{Anchor, Segment};
 use crate::container::tree::TreeBody;
 use crate::container::{Body, ListPart, MapBody, TextPart};
+use crate::name::Name;
 use crate::plain::plain;
 use crate::sequence::blame::Blame;
 use crate::sequence::content::{Extent, Unit};
@@ -126,7 +127,7 @@ impl<'a> NodeRef<'a> {
                 let map = MapRef(*self);
                 if let Some(values) = map.plain_values() {
                     let shown = values.shown();
-                    let shown = shown.map(|(key, value)| (key.clone(), value.clone()));
+                    let shown = shown.map(|(key, value)| (String::from(key), value.clone()));
                     return Value::Map(shown.collect());
                 }
                 let items = map.items().into_iter();
@@ -166,7 +167,7 @@ impl<'a> MapRef<'a> {
     /// The values, where there is nothing else; in a browser, where what is loaded counts more than what is computed, they
     /// are looked up one by one.
     #[inline]
-    fn plain_values(&self) -> Option<&'a LwwMap<String, Value>> {
+    fn plain_values(&self) -> Option<&'a LwwMap<Name, Value>> {
         if cfg!(target_arch = "wasm32") {
             return None;
         }
@@ -193,7 +194,7 @@ impl<'a> MapRef<'a> {
     /// The keys and what is there, in order.
     pub fn entries(&self) -> Vec<(String, Item)> {
         if let Some(values) = self.plain_values() {
-            let shown = |(key, value): (&String, &Value)| (key.clone(), Item::Value(value.clone()));
+            let shown = |(key, value): (&Name, &Value)| (key.into(), Item::Value(value.clone()));
             return values.shown().map(shown).collect();
         }
         let items = self.items().into_iter();

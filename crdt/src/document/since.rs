@@ -334,7 +334,7 @@ impl Tree {
         let new = values.chain(children);
         new.map(|(key, item, dot, stamp)| Difference::Set {
             shown: shown(&key, &item),
-            key,
+            key: String::from(&key),
             item,
             by: dot.replica,
             stamp,

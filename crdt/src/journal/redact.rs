@@ -40,10 +40,10 @@ impl Redaction {
             match body {
                 BodyItems::Map { values, children } => {
                     let values = values.iter().filter(|item| self.is_erased(item));
-                    let values = values.map(|item| (path.clone(), item.key.clone(), None));
+                    let values = values.map(|item| (path.clone(), String::from(&item.key), None));
                     let marks = children.iter().filter(|item| self.is_erased(item));
                     let marks = marks.map(|item| {
-                        let (name, kind) = item.key.clone();
+                        let (name, kind) = (String::from(&item.key.0), item.key.1);
                         // At the top, containers of one name have nothing to do with each other.
                         (path.clone(), name, path.steps().is_empty().then_some(kind))
                     });

@@ -342,11 +342,6 @@ impl<K: Rank, V> Entries<K, V> {
         }
     }
 
-    /// Whether so many keys, with a value each, are kept as they are.
-    pub(super) fn are_few(keys: usize) -> bool {
-        keys <= FEW_MAX
-    }
-
     /// Makes room for so many keys.
     pub(super) fn reserve(&mut self, keys: usize) {
         if let Self::Few(few) = self {
@@ -354,8 +349,24 @@ impl<K: Rank, V> Entries<K, V> {
         }
     }
 
-    /// Of many keys in order, with `count` values at most; of two with one dot only the first has it.
+    /// Of keys in order, with `count` values at most; where they are many, of two with one dot only the first has it.
     pub(super) fn of(entries: impl Iterator<Item = Keyed<K, V>>, count: usize) -> Self {
+        if count > FEW_MAX {
+            return Self::of_many(entries, count);
+        }
+        let mut few = Vec::with_capacity(count);
+        few.extend(entries);
+        let is_crowded = few
+            .iter()
+            .any(|(_, at)| at.siblings().len() > FEW_SIBLINGS_MAX);
+        let mut entries = Self::Few(few);
+        if is_crowded {
+            entries.grow();
+        }
+        entries
+    }
+
+    fn of_many(entries: impl Iterator<Item = Keyed<K, V>>, count: usize) -> Self {
         let (mut dots, mut order) = (Vec::with_capacity(count), Vec::with_capacity(count));
         let entries = entries.inspect(|(key, at)| {
             let slot = order.len() as u32;

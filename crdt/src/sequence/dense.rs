@@ -103,9 +103,10 @@ fn write(out: &mut Writer, run: &RunLink, pieces: &[Piece], Before { last, minut
     }
 }
 
+/// The next run; its pieces are added to a list, if there is one.
 fn read(
     input: &mut Reader<'_>,
-    pieces: &mut Vec<Piece>,
+    mut pieces: Option<&mut Vec<Piece>>,
     Before { last, minute }: Before,
 ) -> Result<RunLink, DecodeError> {
     let flags = input.varint()?;
@@ -129,13 +130,14 @@ fn read(
         LEFT => Side::Left,
         _ => Side::Right,
     };
-    pieces.clear();
     let (mut len, mut is_alive) = (0, flags & ALIVE > 0);
     for _ in 0..flags >> PIECES {
         let piece = Piece::new(input.varint()?, is_alive);
         len += piece.len();
         is_alive = !is_alive;
-        pieces.push(piece);
+        if let Some(pieces) = &mut pieces {
+            pieces.push(piece);
+        }
     }
     Ok(RunLink {
         dots: DotRun { start, len },
@@ -146,13 +148,18 @@ fn read(
 }
 
 impl Dense {
-    /// All runs, in order of dot: calls back with each, and with what is alive and deleted of it.
-    pub(crate) fn each(&self, mut each: impl FnMut(&RunLink, &[Piece])) {
-        let mut input = Reader::new(&self.0);
-        let (mut pieces, mut before) = (Vec::new(), Before::NOTHING);
+    /// Calls back with each run, in order of dot.
+    pub(crate) fn each(&self, mut each: impl FnMut(&RunLink)) {
+        self.each_with(None, &mut |run, _| each(run));
+    }
+
+    /// The same, and with what is alive and deleted of it if there is room for that.
+    fn each_with(&self, mut room: Option<Vec<Piece>>, each: &mut dyn FnMut(&RunLink, &[Piece])) {
+        let (mut input, mut before) = (Reader::new(&self.0), Before::NOTHING);
         while input.remaining() > 0 {
-            let run = read(&mut input, &mut pieces, before).expect("it is as it was written");
-            each(&run, &pieces);
+            let run = read(&mut input, room.as_mut(), before).expect("it is as it was written");
+            each(&run, room.as_deref().unwrap_or_default());
+            room.iter_mut().for_each(Vec::clear);
             before = Before::from(&run);
         }
     }
@@ -160,7 +167,7 @@ impl Dense {
     /// How many there are.
     pub(crate) fn len(&self) -> usize {
         let mut len = 0;
-        self.each(|_, _| len += 1);
+        self.each(|_| len += 1);
         len
     }
 
@@ -172,7 +179,7 @@ impl Dense {
     /// Gives out all runs, and what is alive of them, which lies in their order.
     pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn Sink<C>) {
         let mut at = 0;
-        self.each(|run, pieces| {
+        self.each_with(Some(Vec::new()), &mut |run, pieces| {
             let living = pieces.iter().filter(|piece| piece.is_alive());
             let living = living.map(|piece| piece.len() as usize).sum();
             let raw = content.raw_len_from(at, living);

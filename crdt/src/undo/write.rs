@@ -198,7 +198,7 @@ impl Lost {
                         dot,
                         stamp,
                         beside: beside.collect(),
-                        key,
+                        key: String::from(&key),
                         what,
                     }
                 });

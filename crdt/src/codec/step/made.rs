@@ -92,7 +92,7 @@ impl Made {
                 stamp: self.stamp,
                 value: (),
             };
-            let key = (name.to_string(), place.step.kind);
+            let key = ((**name).into(), place.step.kind);
             let items = BodyItems::Map {
                 values: Vec::new(),
                 children: vec![MapItem { key, sibling }],

@@ -379,7 +379,7 @@ fn read_thing(
             return Ok((BodyItems::List(RunItems::from(run)), len));
         }
         Kind::Map => {
-            let key = read_key(input)?.to_owned();
+            let key = read_key(input)?.into();
             let value = value::read(input)?;
             let sibling = Sibling { dot, stamp, value };
             BodyItems::Map {

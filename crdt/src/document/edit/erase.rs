@@ -105,7 +105,7 @@ impl NodeEdit<'_> {
 
     /// Removes a container of this map, and nothing else that is at its key.
     pub(super) fn delete_slot(&mut self, name: &str, kind: Kind) -> Result<(), EditError> {
-        let slot = (name.to_owned(), kind);
+        let slot = (name.into(), kind);
         let step = Step {
             key: name.into(),
             kind,

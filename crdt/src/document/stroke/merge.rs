@@ -11,6 +11,7 @@ use crate::document::path::{Key, Step};
 use crate::document::tree::{ContainerId, Noted, Tree, ROOT};
 use crate::document::Doc;
 use crate::map::MapItem;
+use crate::name::Name;
 use crate::sequence::content::{Chars, Content, Extent};
 use crate::sequence::run::RunItem;
 use crate::sequence::stroke::{Struck, Typed};
@@ -21,7 +22,7 @@ use crate::{limits, Delta, Dot, DotRun, Sibling, Value};
 enum New<'a> {
     Text(&'a RunItem<Chars>, &'a Chars),
     List(&'a RunItem<Cells>, &'a Cells),
-    Value(&'a MapItem<String, Value>),
+    Value(&'a MapItem<Name, Value>),
     Element(&'a MapItem<Value, ()>),
     Tally(&'a Tally),
 }
@@ -219,7 +220,7 @@ impl Tree {
                 Some(Step {
                     key: Key::Name(name),
                     kind,
-                }) if made.has(at) => (name.to_string(), *kind),
+                }) if made.has(at) => (Name::from(&**name), *kind),
                 _ => continue,
             };
             let before = self.get(id).body.live_len();
@@ -236,7 +237,8 @@ impl Tree {
             };
             let taken = map.children.strike(None, &item);
             debug_assert!(taken.is_some(), "there was room");
-            self.note(id, ChangeKind::Map(Touched::one(item.key.0)), noted);
+            let touched = Touched::one(String::from(&item.key.0));
+            self.note(id, ChangeKind::Map(touched), noted);
             self.homes.settle(id, [DotRun { start: dot, len: 1 }]);
             self.recount(id, before, noted);
             dot = dot.plus(1);
@@ -284,7 +286,7 @@ impl Body {
             }
             (Self::Map(map), Some(New::Value(item))) => {
                 map.values.strike(one, item)?;
-                ChangeKind::Map(Touched::one(item.key.clone()))
+                ChangeKind::Map(Touched::one(String::from(&item.key)))
             }
             (Self::Set(set), Some(New::Element(item))) => {
                 set.strike(one, item)?;

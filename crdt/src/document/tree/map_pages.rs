@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::codec;
 use crate::container::{MapPage, Page};
+use crate::name::Name;
 use crate::{Interval, LwwMap, Value, VersionVector};
 
 /// The most keys of a page; fewer where everything is tested, so that small maps have some.
@@ -21,7 +22,7 @@ pub(super) struct MapPages {
 
 impl MapPages {
     /// Whether a map is large enough.
-    pub(super) fn has_some(map: &LwwMap<String, Value>) -> bool {
+    pub(super) fn has_some(map: &LwwMap<Name, Value>) -> bool {
         map.len() > KEYS_MAX
     }
 
@@ -37,7 +38,7 @@ impl MapPages {
     /// as much as there was.
     pub(super) fn renew(
         &mut self,
-        map: &LwwMap<String, Value>,
+        map: &LwwMap<Name, Value>,
         version: &VersionVector,
     ) -> Vec<Arc<Page>> {
         if self.version != *version {
@@ -47,7 +48,7 @@ impl MapPages {
         self.pages.iter().map(|page| page.page.clone()).collect()
     }
 
-    fn write_changed(&mut self, map: &LwwMap<String, Value>, version: &VersionVector) {
+    fn write_changed(&mut self, map: &LwwMap<Name, Value>, version: &VersionVector) {
         let before = std::mem::take(&mut self.pages);
         let mut is_new = vec![false; before.len()];
         let since = Interval {
@@ -84,7 +85,7 @@ impl MapPages {
     }
 
     /// Adds pages of these keys, all of about one size.
-    fn write(&mut self, map: &LwwMap<String, Value>, keys: Range<usize>) {
+    fn write(&mut self, map: &LwwMap<Name, Value>, keys: Range<usize>) {
         let count = keys.len().div_ceil(KEYS_MAX);
         for number in 0..count {
             let at = |number: usize| keys.start + keys.len() * number / count;
@@ -100,19 +101,19 @@ mod tests {
     use super::*;
     use crate::{ReplicaId, Replicated};
 
-    type Values = Replicated<LwwMap<String, Value>>;
+    type Values = Replicated<LwwMap<Name, Value>>;
 
     const KEYS: usize = 20 * KEYS_MAX;
 
     fn set(map: &mut Values, key: usize) {
         map.edit(1, |map, change| {
-            map.set(format!("{key:09}"), Value::Int(1), change);
+            map.set(format!("{key:09}").into(), Value::Int(1), change);
         });
     }
 
     fn delete(map: &mut Values, key: usize) {
         map.edit(1, |map, change| {
-            assert!(map.delete(&format!("{key:09}"), change));
+            assert!(map.delete(format!("{key:09}").as_str(), change));
         });
     }
 

@@ -3,6 +3,7 @@
 use super::{ContainerId, Tree};
 use crate::container::MapBody;
 use crate::document::path::{Key, KeyRef, Kind};
+use crate::name::Name;
 use crate::{Dot, LwwMap, MvRegister, Sibling, Stamp, Value};
 
 /// What a reader sees at a key.
@@ -18,7 +19,7 @@ type Place = (Option<(Stamp, Dot)>, Option<Kind>);
 
 impl Tree {
     /// The values of a map in which no container was ever named: then they are all that a reader sees.
-    pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<String, Value>> {
+    pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<Name, Value>> {
         let body = self.map_body(map)?;
         let is_plain = !self.has_children(map) && body.children.is_empty();
         is_plain.then_some(&body.values)

@@ -33,7 +33,7 @@ pub(crate) struct Plans {
 /// Of more than one of so many, containers are not looked for one by one; fewer in debug builds, so that small tests do both.
 const MOST: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
-/// Containers of which it is quicker to settle the dots one by one; fewer in debug builds, so that small tests have more.
+/// Runs of dots that it is quicker to settle one by one; fewer in debug builds, so that small tests have more.
 const MANY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 impl Tree {
@@ -289,15 +289,21 @@ impl Tree {
         elsewhere.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))
     }
 
-    /// Names the containers. If these are many and the first, it notes where all their dots are at once, and says so.
+    /// Names the containers. If their dots are many and the first, it notes where all of them are at once, and says so.
     fn name_first(&mut self, items: &Items, seen: &VersionVector) -> (Vec<ContainerId>, bool) {
         let ids = self.name_all(&items.table);
-        let is_first = items.bodies.len() > MANY && self.homes.is_empty();
+        let runs = || items.bodies().map(BodyItems::run_count).sum::<usize>();
+        let is_first = self.homes.is_empty() && runs() > MANY;
         if is_first {
             let twice = self.homes.settle_all(|settle| {
                 for (number, body) in &items.bodies {
                     let id = ids[*number as usize];
-                    for_each_new_run(body, seen, |run| settle(run, id));
+                    // They are sorted when all are there.
+                    body.for_each_run(|run| {
+                        if let Some(new) = new_of(run, seen) {
+                            settle(new, id);
+                        }
+                    });
                 }
             });
             debug_assert_eq!(twice, None, "the items were checked");
@@ -441,15 +447,21 @@ impl Tree {
     }
 }
 
+/// Those of the dots that were not seen, if there are any.
+fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
+    let skip = (seen.get(run.start.replica) + 1).saturating_sub(run.start.seq);
+    let len = run.len.checked_sub(skip).filter(|&len| len > 0)?;
+    let start = run.start.plus(skip);
+    Some(DotRun { start, len })
+}
+
 /// Calls back with the dots that are new, neighbours together.
 fn for_each_new_run(items: &BodyItems, seen: &VersionVector, mut each: impl FnMut(DotRun)) {
     let mut last: Option<DotRun> = None;
     items.for_each_sorted_run(|run| {
-        let skip = (seen.get(run.start.replica) + 1).saturating_sub(run.start.seq);
-        let Some(len) = run.len.checked_sub(skip).filter(|&len| len > 0) else {
+        let Some(DotRun { start, len }) = new_of(run, seen) else {
             return;
         };
-        let start = run.start.plus(skip);
         match &mut last {
             Some(last) if last.start.plus(last.len) == start => last.len += len,
             _ => {

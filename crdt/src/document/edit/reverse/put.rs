@@ -89,10 +89,8 @@ fn entries_back(
         } in &entries[first..]
         {
             let new = match what {
-                Slot::Value(value) => map.values.add(key, value.clone(), *stamp, change),
-                Slot::Child(kind) => map
-                    .children
-                    .add(&(key.to_owned(), *kind), (), *stamp, change),
+                Slot::Value(value) => map.values.add(key.into(), value.clone(), *stamp, change),
+                Slot::Child(kind) => map.children.add((key.into(), *kind), (), *stamp, change),
             };
             names.add(*dot, new);
         }
