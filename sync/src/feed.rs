@@ -145,6 +145,9 @@ impl Node {
 
     /// A document is no longer stored here.
     pub(crate) fn unlist(&mut self, name: &DocumentName, entry: Entry) {
+        if !RELAY {
+            return;
+        }
         self.feed.order.remove(&entry.number);
         if let Some(sketch) = &mut self.feed.sketch {
             let item = sketch.secret().item(name, entry.digest);
