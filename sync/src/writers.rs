@@ -46,16 +46,12 @@ impl Writers {
     /// Takes note of a step; whether it goes on from one that was noted, with the same signature.
     pub(crate) fn note(&mut self, step: Step) -> bool {
         let mut goes_on = false;
-        self.0.retain(
-            |&Step {
-                 signature, last, ..
-             }| {
-                goes_on |= (signature, last) == (step.signature, step.seen);
-                // What follows would fit both.
-                let is_alike = last == step.last && signature.has_initial_of(step.signature);
-                !is_alike && signature.replica() != step.signature.replica()
-            },
-        );
+        self.0.retain(|old| {
+            goes_on |= (old.signature, old.last) == (step.signature, step.seen);
+            // What follows would fit both.
+            let is_alike = old.last == step.last && old.signature.has_initial_of(step.signature);
+            !is_alike && old.signature.replica() != step.signature.replica()
+        });
         if self.0.len() == WRITERS_MAX {
             self.0.remove(0);
         }
