@@ -32,7 +32,7 @@ pub(crate) use page::{build as build_page, write as write_page};
 pub(crate) use snapshot::{is_paged, load, read_paged, save, write_pages};
 pub(crate) use snapshot::{Apart, MapItems, Paged, READS_ALL};
 pub use step::Signature;
-pub(crate) use step::{Keystroke, Made, Removed, Step, Thing};
+pub(crate) use step::{Decoded, Keystroke, Made, Removed, Step, Thing};
 pub use varint::{DecodeError, Reader, Writer};
 
 /// Bytes as they were before they were compressed, if they are; for tests that change them.

@@ -293,14 +293,22 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     }
 
     /// Takes in one value that is new, in place of the one that it removed at the same key; `None`, with
-    /// nothing done, if that is not there or the siblings would be too many.
-    pub(crate) fn strike(&mut self, removed: Option<Dot>, item: &MapItem<K, V>) -> Option<()>
+    /// nothing done, if that is not there or the siblings would be too many. `own` copies a key that is new.
+    pub(crate) fn strike<'k, Q>(
+        &mut self,
+        removed: Option<Dot>,
+        key: &'k Q,
+        sibling: &Sibling<V>,
+        own: impl FnOnce(&'k Q) -> K,
+    ) -> Option<()>
     where
+        K: std::borrow::Borrow<Q>,
+        Q: Rank + ?Sized,
         V: Clone,
     {
-        let slot = match (self.entries.find(&item.key), removed) {
+        let slot = match (self.entries.find(key), removed) {
             (Ok((_, slot)), _) => slot,
-            (Err(place), None) => self.entries.put(place, item.key.clone()),
+            (Err(place), None) => self.entries.put(place, own(key)),
             (Err(_), Some(_)) => return None,
         };
         let register = self.entries.register_mut(slot);
@@ -312,7 +320,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         } else if register.siblings().len() >= SIBLINGS_MAX {
             return None;
         }
-        self.insert_at(slot, item.sibling.clone());
+        self.insert_at(slot, sibling.clone());
         Some(())
     }
 

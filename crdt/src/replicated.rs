@@ -369,11 +369,15 @@ impl<S: DotStore> Replicated<S> {
         let (Some((replica, _)), None) = (to.next(), to.next()) else {
             return false;
         };
-        let seen = self.version.get(replica);
-        replica != self.replica
-            && (seen > 0 || self.version.len() < limits::REPLICAS_MAX)
-            && delta.from.get(replica) == seen
+        self.may_hear_of(replica)
+            && delta.from.get(replica) == self.version.get(replica)
             && self.version.includes(&delta.from)
+    }
+
+    /// Whether it is another replica, for whose changes there is room.
+    pub(crate) fn may_hear_of(&self, replica: ReplicaId) -> bool {
+        replica != self.replica
+            && (self.version.len() < limits::REPLICAS_MAX || self.version.get(replica) > 0)
     }
 
     /// Notes that the store has all of a delta.
@@ -407,7 +411,7 @@ impl<S: DotStore> Replicated<S> {
         self.stamp = self.stamp.max(stamp.unwrap_or_default());
     }
 
-    /// As [`Self::note_merged`], of a delta of the very next changes of another replica that is known, up to
+    /// As [`Self::note_merged`], of a delta of the very next changes of another replica, up to
     /// `last`, which may have removed runs; no stamp of this copy is in it.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn note_next(&mut self, last: Dot, minute: Minute, removed: &[DotRun]) {

@@ -97,8 +97,13 @@ impl<V: Rank + Clone> OrSet<V> {
     }
 
     /// As [`LwwMap::strike`].
-    pub(crate) fn strike(&mut self, removed: Option<Dot>, item: &MapItem<V, ()>) -> Option<()> {
-        self.elements.strike(removed, item)
+    pub(crate) fn strike(
+        &mut self,
+        removed: Option<Dot>,
+        element: &V,
+        added: &crate::Sibling<()>,
+    ) -> Option<()> {
+        self.elements.strike(removed, element, added, V::clone)
     }
 
     pub(crate) fn live_len(&self) -> usize {

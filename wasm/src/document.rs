@@ -491,7 +491,8 @@ impl Document {
         let changes = doc.merge_keystroke(bytes, |stroke| {
             put = self.put_stroke(stroke, told);
             put.is_some()
-        })?;
+        });
+        let changes = changes.or_else(|| doc.merge_step(bytes))?;
         Some(put.map_or(Struck::Other(changes), Struck::One))
     }
 

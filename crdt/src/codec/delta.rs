@@ -6,7 +6,7 @@ use super::items;
 use super::names::Names;
 use super::removals::{self, DOT_RUN_BYTES};
 use super::snapshot::{self, is_paged};
-use super::step::{self, Step};
+use super::step::{self, Decoded, Step};
 use super::varint::{DecodeError, Reader, Writer};
 use super::{check, packed};
 use crate::container::Said;
@@ -313,7 +313,7 @@ const ERASURE_BYTES: usize = 4;
 fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), DecodeError> {
     let flags = input.byte()?;
     if step::is_step(flags) {
-        let step = step::read(input, flags)?;
+        let step = step::read(input, flags)?.into_delta();
         return Ok((step.from, step.to));
     }
     let header = read_header(input, flags)?;
@@ -364,7 +364,7 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
 fn read(input: &mut Reader<'_>, apart: &[u32]) -> Result<Delta, DecodeError> {
     let flags = input.byte()?;
     if step::is_step(flags) && apart.is_empty() {
-        return step::read(input, flags);
+        return step::read(input, flags).map(Decoded::into_delta);
     }
     let Header {
         base,

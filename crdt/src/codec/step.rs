@@ -1,6 +1,7 @@
 //! The short form: one step of one replica that writes one thing, or removes some runs at once, or both. A keystroke, or
 //! what is selected and deleted; or the first thing in a container, which is made by that.
 
+mod decoded;
 mod keystroke;
 mod made;
 mod read;
@@ -23,6 +24,7 @@ use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
 use crate::sequence::run::{PieceItem, RunItem};
 use crate::{Delta, Dot, DotRun, Minute, ReplicaId, Sibling, Stamp, Value, VersionVector};
+pub(crate) use decoded::Decoded;
 pub(crate) use keystroke::{Keystroke, Removed};
 pub(crate) use made::Made;
 pub(super) use read::read;
@@ -297,10 +299,7 @@ impl<'a> Step<'a> {
 
     /// Whether the container is that of what the thing hangs on, so that it need not be named.
     pub(crate) fn is_beside(&self) -> bool {
-        let (Thing::Text(link, _) | Thing::List(link, _)) = self.thing else {
-            return false;
-        };
-        link.parent.is_some() && self.made.len() == 0
+        self.thing.is_beside(self.made)
     }
 
     /// Writes what says so, in the place of the path.
@@ -381,8 +380,27 @@ impl<'a> Thing<'a> {
         cells.are_values().then_some(Self::List(link, cells))
     }
 
+    /// The element that it hangs on.
+    pub(crate) fn hangs_on(self) -> Option<Dot> {
+        match self {
+            Self::Text(link, _) | Self::List(link, _) => link.parent,
+            _ => None,
+        }
+    }
+
+    /// Whether its container is known by what it hangs on, in a step that makes these.
+    fn is_beside(self, made: Made) -> bool {
+        self.hangs_on().is_some() && made.len() == 0
+    }
+
+    /// The dots that it makes alive.
+    pub(crate) fn run(self) -> Option<DotRun> {
+        let (start, len, _) = self.dots()?;
+        Some(DotRun { start: start?, len })
+    }
+
     /// The one thing that the items are.
-    fn of(items: &'a BodyItems) -> Option<Self> {
+    pub(crate) fn of(items: &'a BodyItems) -> Option<Self> {
         Some(match items {
             BodyItems::Text(TextItems { runs, marks }) if marks.is_empty() => {
                 let (link, chars) = lone(runs.lone())?;

@@ -13,11 +13,12 @@ use crate::ordered::{self, BTreeSet};
 use crate::plain::plain;
 use crate::sorted::Sorted;
 
-use super::cell::{Cell, CellRef, Cells, Moved, Places};
+use super::cell::{Cell, CellRef, Cells, CellsView, Moved, Places};
 use super::ListPatch;
 use crate::sequence::content::even;
+use crate::sequence::link::RunLink;
 use crate::sequence::near::{Returned, Spot};
-use crate::sequence::run::{RunItem, Side};
+use crate::sequence::run::Side;
 use crate::sequence::stroke::Typed;
 use crate::sequence::{Built, Life, RunItems};
 use crate::{Change, Dot, DotRun, DotSet, DotStore, Kind, Sequence, Stamp, Value, VersionVector};
@@ -334,30 +335,25 @@ impl ListBody {
         }
     }
 
-    /// Takes in new elements that are plain values; `None`, with nothing done, if they are anything else, or
-    /// hang on nothing known. O(log n).
-    pub(crate) fn strike(&mut self, run: &RunItem<Cells>, cells: &Cells) -> Option<ListPatch> {
-        let plain = cells.are_values();
-        let known = run.dots().dots();
-        let mut known = known.filter(|&dot| {
-            self.place_of(dot)
-                .or(self.kept_kind(dot).map(|_| dot))
-                .is_some()
-        });
-        if !plain || self.len() == 0 || known.next().is_some() {
+    /// Takes in new elements that are plain values; `None`, with nothing done, if they hang on nothing known.
+    /// O(log n).
+    pub(crate) fn strike(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
+        let is_known = |dot| self.place_of(dot).is_some() || self.kept_kind(dot).is_some();
+        if self.len() == 0 || link.dots.dots().any(is_known) {
             return None;
         }
+        let inserted = content.len();
         let typed = Typed {
-            link: run.link(),
-            content: cells.all(),
-            extent: even(cells.all().len()),
+            link,
+            content,
+            extent: even(inserted),
         };
         let struck = self.cells.strike(&[], Some(&typed))?;
-        self.live += cells.all().len();
+        self.live += inserted;
         Some(ListPatch {
             at: struck.came?.chars,
             deleted: 0,
-            inserted: cells.all().len(),
+            inserted,
         })
     }
 

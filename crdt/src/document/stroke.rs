@@ -417,6 +417,59 @@ mod tests {
         }
     }
 
+    /// Any other single change is merged from its bytes too; of each shape of them, with any one bit turned, what that takes is
+    /// what the long way does.
+    #[test]
+    fn single_changes_are_merged_without_a_delta() {
+        type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
+        let changes: [Do; 7] = [
+            |edit| edit.map("m").set("k", "new"),
+            |edit| edit.map("m").set("other", 2),
+            |edit| edit.list("page").map(0)?.set("level", 1),
+            |edit| edit.list("page").push(4),
+            |edit| edit.set("s").add(1),
+            |edit| edit.counter("c").add(-5),
+            |edit| edit.text("t").insert(0, "né"),
+        ];
+        let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
+        let mut edit = docs[0].edit(NOW);
+        edit.list("page")
+            .insert_map(0)
+            .unwrap()
+            .set("a", 0)
+            .unwrap();
+        for change in changes {
+            change(&mut edit).unwrap();
+        }
+        let start = edit.commit();
+        for doc in &mut docs {
+            doc.merge(&start).unwrap();
+        }
+        // What they have seen is implied from here on, so whose value is replaced is listed for that alone.
+        let turns = [1, 1, 0]
+            .into_iter()
+            .flat_map(|who| changes.map(|change| (who, change)));
+        for (number, (who, change)) in turns.enumerate() {
+            let mut edit = docs[who].edit(NOW);
+            change(&mut edit).unwrap();
+            let bytes = edit.commit_encoded();
+            let reader = &docs[2];
+            assert!(reader.clone().merge_step(&bytes).is_some(), "{number}");
+            check_merges(reader, &bytes);
+            for bit in 0..8 * bytes.len() {
+                let mut bytes = bytes.clone();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                if reader.clone().merge_step(&bytes).is_some() {
+                    check_merges(reader, &bytes);
+                }
+            }
+            for doc in &mut docs {
+                doc.merge_quietly(&bytes).unwrap();
+                assert_eq!(doc.merge_step(&bytes), None, "it came");
+            }
+        }
+    }
+
     /// Who writes with a stolen id may use the dot of a mark for a character of the same text.
     #[test]
     fn a_mark_is_no_character() {

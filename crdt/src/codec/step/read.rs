@@ -1,8 +1,9 @@
 //! Steps read from bytes.
 
-use super::{flags_of, MANY, PLACE, REMOVED, SEQUENCE, TALLY, TEXT, THING, VALUE};
+use super::decoded::{Decoded, Written};
+use super::{flags_of, is_step, MANY, PLACE, REMOVED, SEQUENCE, TALLY, TEXT, THING, VALUE};
 use super::{
-    Made, Seen, Step, Who, BESIDE, CHARACTER, ELEMENT, EPOCH, FIRST, LIST, MINUTE, NOTHING, OTHERS,
+    Made, Seen, Who, BESIDE, CHARACTER, ELEMENT, EPOCH, FIRST, LIST, MINUTE, NOTHING, OTHERS,
     OTHER_BYTES,
 };
 use crate::codec::containers::Order;
@@ -12,20 +13,13 @@ use crate::codec::removals::DOT_RUN_BYTES;
 use crate::codec::runs::{self, LEFT, NEXT, TOP};
 use crate::codec::value;
 use crate::codec::varint::{DecodeError, Reader};
-use crate::container::cell::{Cell, Cells};
-use crate::container::text::TextItems;
-use crate::container::BodyItems;
+use crate::container::cell::Cell;
 use crate::counter::Tally;
-use crate::document::{self, Items, Key, Place};
+use crate::document::{self, Key, Place};
 use crate::few::Few;
-use crate::map::MapItem;
-use crate::sequence::content::{self, Chars, Content};
+use crate::sequence::content;
 use crate::sequence::link::RunLink;
-use crate::sequence::run::{PieceItem, RunItem};
-use crate::sequence::stroke::Typed;
-use crate::sequence::RunItems;
-use crate::{limits, Delta, Dot, DotRun, Kind, Minute, Removal, Removals, ReplicaId, Sibling};
-use crate::{Stamp, VersionVector};
+use crate::{limits, Dot, DotRun, Kind, Minute, ReplicaId, Sibling, Stamp};
 
 impl Who {
     fn read_replica(&self, input: &mut Reader<'_>) -> Result<ReplicaId, DecodeError> {
@@ -115,22 +109,8 @@ fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Stamp, DecodeErr
     Ok(Stamp::new(minute.millis() + u64::from(within), counter))
 }
 
-/// What stands before the thing that is written.
-struct Head {
-    who: Who,
-    minute: Minute,
-    removed: Option<DotRun>,
-}
-
-impl Head {
-    /// The first dot.
-    fn first(&self) -> Dot {
-        Dot::new(self.who.own, self.who.seen + 1)
-    }
-}
-
-/// Reads what follows the first byte.
-fn read_head(input: &mut Reader<'_>, flags: u8) -> Result<Head, DecodeError> {
+/// Reads what follows the first byte, up to the first run that is removed: a step that writes nothing.
+fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<Decoded<'a>, DecodeError> {
     let own = ReplicaId::new(input.u64_le()?);
     let is_first = flags & FIRST != 0;
     let seen = if is_first { 0 } else { input.varint()? };
@@ -146,90 +126,79 @@ fn read_head(input: &mut Reader<'_>, flags: u8) -> Result<Head, DecodeError> {
     let minute = input.raw(3)?.iter().rev();
     let minute = minute.fold(0, |minute, &byte| minute << 8 | u32::from(byte));
     let minute = Minute::new(EPOCH + minute);
-    let has_removed = flags & REMOVED != 0;
-    let removed = has_removed.then(|| who.read_removed(input)).transpose()?;
-    Ok(Head {
+    let mut removed = Few::default();
+    if flags & REMOVED != 0 {
+        removed.push(who.read_removed(input)?);
+    }
+    Ok(Decoded {
+        last: Dot::new(own, seen + 1),
         who,
         minute,
         removed,
+        path: Vec::new(),
+        made: Made::default(),
+        written: Written::Nothing,
     })
 }
 
+impl<'a> Decoded<'a> {
+    /// The step that these bytes are, if they are one that is not compressed.
+    pub(crate) fn of(bytes: &'a [u8]) -> Option<Self> {
+        let mut input = Reader::new(bytes);
+        let first = input.byte().ok().filter(|&first| is_step(first))?;
+        let step = read(&mut input, first).ok()?;
+        (input.remaining() == 0).then_some(step)
+    }
+}
+
 /// Reads what follows the first byte.
-pub(in crate::codec) fn read(input: &mut Reader<'_>, first: u8) -> Result<Delta, DecodeError> {
+pub(in crate::codec) fn read<'a>(
+    input: &mut Reader<'a>,
+    first: u8,
+) -> Result<Decoded<'a>, DecodeError> {
     let (flags, is_several) = flags_of(first);
-    let head = read_head(input, flags)?;
-    let mut removed: Vec<DotRun> = head.removed.into_iter().collect();
+    let mut step = read_head(input, flags)?;
     if is_several {
-        removed.append(&mut head.who.read_more_removed(input)?);
+        for run in step.who.read_more_removed(input)? {
+            step.removed.push(run);
+        }
     }
-    let mut from = VersionVector::new();
-    from.advance(head.who.own, head.who.seen);
-    for &(other, seen) in &*head.who.others {
-        from.advance(other, seen);
-    }
-    let first = head.first();
-    let mut items = Items::default();
-    let mut last = first.seq;
-    if flags & THING == NOTHING {
-        if flags & REMOVED == 0 {
+    let removes = !step.removed.is_empty();
+    let kind = match (flags & SEQUENCE, flags & THING) {
+        (TEXT | CHARACTER, _) => Some(Kind::Text),
+        (LIST, _) => Some(Kind::List),
+        (_, VALUE) => Some(Kind::Map),
+        (_, ELEMENT) => Some(Kind::Set),
+        (_, TALLY) => Some(Kind::Counter),
+        (_, NOTHING) if removes => None,
+        _ => return Err(input.error("impossible step")),
+    };
+    if let Some(kind) = kind {
+        let (path, made) = read_path(input, &step.who, kind)?;
+        if made != 0 && removes {
             return Err(input.error("impossible step"));
         }
-    } else {
-        let kind = match (flags & SEQUENCE, flags & THING) {
-            (TEXT | CHARACTER, _) => Kind::Text,
-            (LIST, _) => Kind::List,
-            (_, VALUE) => Kind::Map,
-            (_, ELEMENT) => Kind::Set,
-            (_, TALLY) => Kind::Counter,
-            _ => return Err(input.error("impossible step")),
+        let stamp = if made != 0 || matches!(kind, Kind::Map | Kind::Set) {
+            read_stamp(input, step.minute)?
+        } else {
+            Stamp::new(step.minute.millis(), 0)
         };
-        let (path, made) = read_path(input, &head.who, kind)?;
-        if made != 0 && !removed.is_empty() {
+        (step.path, step.made) = (path, Made::new(made, stamp));
+        step.written = read_thing(input, &step, (kind, flags), stamp)?;
+        if step.path.is_empty() && !step.thing().is_beside(step.made) {
             return Err(input.error("impossible step"));
         }
-        let has_stamp = made != 0 || matches!(kind, Kind::Map | Kind::Set);
-        let stamp = has_stamp
-            .then(|| read_stamp(input, head.minute))
-            .transpose()?;
-        let stamp = stamp.unwrap_or(Stamp::new(head.minute.millis(), 0));
-        let made = Made::new(made, stamp);
-        let (body, len) = read_thing(input, &head, (kind, flags), stamp)?;
-        if path.is_empty() && body.hangs_on().is_none() {
-            return Err(input.error("impossible step"));
-        }
-        let is_sequence = matches!(kind, Kind::Text | Kind::List);
-        last = head.who.seen + len + made.len() + u64::from(is_sequence && !removed.is_empty());
-        if last > limits::SEQ_MAX {
+        // Of a sequence the removal takes a dot of its own.
+        let removal = u64::from(removes && matches!(kind, Kind::Text | Kind::List));
+        step.last.seq = step.who.seen + step.written.len() + step.made.len() + removal;
+        if step.last.seq > limits::SEQ_MAX {
             return Err(input.error("seq out of range"));
         }
-        let marks = made.items(&path, Dot::new(head.who.own, last));
-        items.bodies = marks.chain([(path.len() as u32, body)]).collect();
-        items.table = path;
     }
-    let Head { who, minute, .. } = head;
-    let own = who.own;
-    let mut removals = Removals::new();
-    if !removed.is_empty() {
-        let runs = removed;
-        removals.insert(Dot::new(own, last), Removal { minute, runs });
+    if !step.uses_others() {
+        return Err(input.error("a replica is listed and not used"));
     }
-    let mut to = VersionVector::new();
-    to.advance(own, last);
-    let delta = Delta {
-        from,
-        to,
-        items,
-        removals,
-        complete: true,
-    };
-    if !who.others.is_empty() {
-        let step = Step::of(&delta);
-        if step.is_none_or(|step| step.who.others != who.others) {
-            return Err(input.error("a replica is listed and not used"));
-        }
-    }
-    Ok(delta)
+    Ok(step)
 }
 
 fn read_others(
@@ -312,14 +281,8 @@ fn read_path(
     }
 }
 
-/// What is typed into a text.
-fn read_typed<'a>(
-    input: &mut Reader<'a>,
-    head: &Head,
-    flags: u8,
-) -> Result<Typed<'a, Chars>, DecodeError> {
-    let (start, place) = (head.first(), flags & PLACE);
-    let parent = read_parent(input, &head.who, start, place)?;
+/// What is typed into a text, and how many characters that is.
+fn read_typed<'a>(input: &mut Reader<'a>, flags: u8) -> Result<(&'a str, usize), DecodeError> {
     let is_one = flags & SEQUENCE == CHARACTER;
     let text = if is_one {
         let text = std::str::from_utf8(input.rest());
@@ -327,87 +290,69 @@ fn read_typed<'a>(
     } else {
         input.str()?
     };
-    let extent = content::extent(text);
-    let len = extent.chars as u64;
+    let len = content::extent(text).chars;
     if is_one != (len == 1) {
         return Err(input.error("text is not as long as it says"));
     }
-    if len == 0 {
-        return Err(input.error("empty run"));
-    }
-    Ok(Typed {
-        link: RunLink {
-            dots: DotRun { start, len },
-            parent,
-            side: runs::side(place),
-            minute: head.minute,
-        },
-        content: text,
-        extent,
-    })
+    Ok((text, len))
 }
 
-/// What is written, and how many dots it takes.
-fn read_thing(
-    input: &mut Reader<'_>,
-    head: &Head,
+/// What a step writes, of which all before that was read.
+fn read_thing<'a>(
+    input: &mut Reader<'a>,
+    step: &Decoded<'_>,
     (kind, flags): (Kind, u8),
     stamp: Stamp,
-) -> Result<(BodyItems, u64), DecodeError> {
-    let (who, dot, minute) = (&head.who, head.first(), head.minute);
-    let place = flags & PLACE;
-    let body = match kind {
-        Kind::Text => {
-            let typed = read_typed(input, head, flags)?;
-            let len = typed.link.dots.len;
-            let chars = (len, Chars::from(typed.content));
-            let run = run(input, (dot, typed.link.parent, place), minute, chars)?;
-            let runs = RunItems::from(run);
-            let marks = Vec::new();
-            return Ok((BodyItems::Text(TextItems { runs, marks }), len));
-        }
-        Kind::List => {
+) -> Result<Written<'a>, DecodeError> {
+    let (who, minute) = (&step.who, step.minute);
+    let dot = Dot::new(who.own, who.seen + 1);
+    Ok(match kind {
+        Kind::Text | Kind::List => {
+            let place = flags & PLACE;
             let parent = read_parent(input, who, dot, place)?;
-            let cells = read_cells(input)?;
-            let len = cells.len() as u64;
-            let run = run(
-                input,
-                (dot, parent, place),
+            let link = |len: usize| RunLink {
+                dots: DotRun {
+                    start: dot,
+                    len: len as u64,
+                },
+                parent,
+                side: runs::side(place),
                 minute,
-                (len, Cells::from(cells)),
-            )?;
-            return Ok((BodyItems::List(RunItems::from(run)), len));
+            };
+            let run = if kind == Kind::Text {
+                let (text, len) = read_typed(input, flags)?;
+                Written::Text(link(len), text)
+            } else {
+                let cells = read_cells(input)?;
+                Written::List(link(cells.len()), cells.into())
+            };
+            if run.len() == 0 {
+                return Err(input.error("empty run"));
+            }
+            run
         }
         Kind::Map => {
-            let key = read_key(input)?.into();
-            let value = value::read(input)?;
-            let sibling = Sibling { dot, stamp, value };
-            BodyItems::Map {
-                values: vec![MapItem { key, sibling }],
-                children: Vec::new(),
-            }
+            let (key, value) = (read_key(input)?, value::read(input)?);
+            Written::Value(key, Sibling { dot, stamp, value })
         }
         Kind::Set => {
-            let key = value::read(input)?;
             let value = ();
-            let sibling = Sibling { dot, stamp, value };
-            BodyItems::Set(vec![MapItem { key, sibling }])
+            Written::Element(value::read(input)?, Sibling { dot, stamp, value })
         }
         Kind::Counter => {
             let (up, down) = (input.varint()?, input.varint()?);
             if up.max(down) > limits::COUNTER_MAX {
                 return Err(input.over("counter too large", limits::COUNTER_MAX));
             }
-            BodyItems::Counter(vec![Tally {
+            Written::Tally(Tally {
                 dot,
                 minute,
                 up,
                 down,
-            }])
+            })
         }
         Kind::Tree => return Err(input.error("impossible step")),
-    };
-    Ok((body, 1))
+    })
 }
 
 /// One plain value, or a count of them.
@@ -424,25 +369,6 @@ fn read_cells(input: &mut Reader<'_>) -> Result<Vec<Cell>, DecodeError> {
         return Err(input.error("a value not written the short way"));
     }
     Ok(cells)
-}
-
-fn run<C: Content>(
-    input: &Reader<'_>,
-    (start, parent, place): (Dot, Option<Dot>, u8),
-    minute: Minute,
-    (len, content): (u64, C),
-) -> Result<RunItem<C>, DecodeError> {
-    if len == 0 {
-        return Err(input.error("empty run"));
-    }
-    let content = Some(content);
-    Ok(RunItem {
-        start,
-        parent,
-        side: runs::side(place),
-        minute,
-        pieces: PieceItem { len, content }.into(),
-    })
 }
 
 fn read_parent(

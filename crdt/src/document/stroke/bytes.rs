@@ -118,7 +118,7 @@ impl<'a> TextStroke<'a> {
 }
 
 impl Doc {
-    /// As [`Self::merge`], of the bytes of a delta: of a keystroke none is made in between, and what is in any
+    /// As [`Self::merge`], of the bytes of a delta: of a keystroke or another single change none is made in between, and what is in any
     /// other is taken over, not copied.
     ///
     /// # Errors
@@ -126,7 +126,7 @@ impl Doc {
     pub fn merge_encoded(&mut self, bytes: &[u8]) -> Result<Changes, ImportError> {
         match self.merge_keystroke(bytes, |_| false) {
             Some(changes) => Ok(changes),
-            None => self.merge_decoded(bytes, Noted::default()),
+            None => self.merge_decoded(bytes, Noted::default),
         }
     }
 
@@ -137,21 +137,28 @@ impl Doc {
     pub fn merge_quietly(&mut self, bytes: &[u8]) -> Result<(), ImportError> {
         let mut noted = Noted::silent();
         if self.strike(bytes, &mut noted).is_none() {
-            return self.merge_decoded(bytes, noted).map(drop);
+            return self.merge_decoded(bytes, Noted::silent).map(drop);
         }
         self.inner.store_mut().sweep();
         Ok(())
     }
 
     #[inline(never)]
-    fn merge_decoded(&mut self, bytes: &[u8], noted: Noted) -> Result<Changes, ImportError> {
+    fn merge_decoded(
+        &mut self,
+        bytes: &[u8],
+        noted: fn() -> Noted,
+    ) -> Result<Changes, ImportError> {
         if codec::is_paged(bytes) && self.version().is_empty() {
-            return self.take_paged(bytes, noted);
+            return self.take_paged(bytes, noted());
+        }
+        if let Some(changes) = self.merge_step_noting(bytes, noted()) {
+            return Ok(changes);
         }
         let delta = Delta::decode(bytes)?;
         match self.merge_stroke(&delta) {
             Some(changes) => Ok(changes),
-            None => Ok(self.take(delta, noted)?),
+            None => Ok(self.take(delta, noted())?),
         }
     }
 

@@ -1,37 +1,23 @@
 //! A keystroke of another copy, merged; or a value written, an element, a count. Containers may be made by it that
 //! somebody else made too.
 
-use crate::codec::Made;
-use crate::container::cell::Cells;
-use crate::container::text::TextBody;
-use crate::container::{Body, BodyItems, ChangeKind, Changes, TextPatch, Touched};
-use crate::counter::Tally;
+use crate::codec::{Decoded, Made, Thing};
+use crate::container::{Body, ChangeKind, Changes, TextPatch, Touched};
 use crate::document::items::Place;
 use crate::document::path::{Key, Step};
 use crate::document::tree::{ContainerId, Noted, Tree, ROOT};
 use crate::document::Doc;
-use crate::map::MapItem;
 use crate::name::Name;
-use crate::sequence::content::{Chars, Content, Extent};
-use crate::sequence::run::RunItem;
+use crate::sequence::content::{self, Extent};
 use crate::sequence::stroke::{Struck, Typed};
-use crate::{limits, Delta, Dot, DotRun, Sibling, Value};
-
-/// The one thing that is new.
-#[derive(Clone, Copy)]
-enum New<'a> {
-    Text(&'a RunItem<Chars>, &'a Chars),
-    List(&'a RunItem<Cells>, &'a Cells),
-    Value(&'a MapItem<Name, Value>),
-    Element(&'a MapItem<Value, ()>),
-    Tally(&'a Tally),
-}
+use crate::{limits, Delta, Dot, DotRun, Sibling};
 
 /// What a keystroke does.
 struct Stroke<'a> {
     removed: &'a [DotRun],
-    /// The way to the container, none where that is plain from what it hangs on, and what is new there.
-    new: Option<(&'a [Place], New<'a>)>,
+    new: Thing<'a>,
+    /// The way to the container; none where that is plain from what it hangs on, or nothing is new.
+    path: &'a [Place],
     /// The containers on that way that are made.
     made: Made,
 }
@@ -46,127 +32,107 @@ impl<'a> Stroke<'a> {
             Some(removal) => &removal.runs[..],
             None => &[],
         };
-        let table = &delta.items.table[..];
+        let path = &delta.items.table[..];
         let (new, made) = match &delta.items.bodies[..] {
-            [] => (None, Made::default()),
-            [marks @ .., (number, items)] if *number as usize == table.len() => {
-                let new = New::of(items, delta)?;
-                let DotRun { start, len } = new.dots();
-                let made = Made::of(marks, table, start.plus(len))?;
-                (Some((table, new)), made)
+            [] => (Thing::Nothing, Made::default()),
+            [marks @ .., (number, items)] if *number as usize == path.len() => {
+                let new = Thing::of(items)?;
+                let DotRun { start, len } = new.run()?;
+                if delta.from.get(start.replica) + 1 != start.seq {
+                    return None;
+                }
+                (new, Made::of(marks, path, start.plus(len))?)
             }
             _ => return None,
         };
-        Some(Self { removed, new, made })
+        Some(Self {
+            removed,
+            new,
+            path,
+            made,
+        })
     }
-}
-
-impl<'a> New<'a> {
-    fn of(items: &'a BodyItems, delta: &Delta) -> Option<Self> {
-        let new = match items {
-            BodyItems::Text(text) if text.marks.is_empty() => {
-                let (run, chars) = lone(text.runs.lone())?;
-                Self::Text(run, chars)
-            }
-            BodyItems::List(runs) => {
-                let (run, cells) = lone(runs.lone())?;
-                Self::List(run, cells)
-            }
-            BodyItems::Map { values, children } => match (&values[..], &children[..]) {
-                ([item], []) => Self::Value(item),
-                _ => return None,
-            },
-            BodyItems::Set(items) => match &items[..] {
-                [item] => Self::Element(item),
-                _ => return None,
-            },
-            BodyItems::Counter(tallies) => match &tallies[..] {
-                [tally] => Self::Tally(tally),
-                _ => return None,
-            },
-            BodyItems::Text(_) | BodyItems::Tree(_) => return None,
-        };
-        let Dot { replica, seq } = new.dots().start;
-        let before = Dot::new(replica, seq - 1);
-        let is_next = delta.from.contains(before) && delta.from.get(replica) < seq;
-        is_next.then_some(new)
-    }
-
-    fn parent(self) -> Option<Dot> {
-        match self {
-            Self::Text(run, _) => run.parent,
-            Self::List(run, _) => run.parent,
-            _ => None,
-        }
-    }
-
-    fn dots(self) -> DotRun {
-        let one = |start| DotRun { start, len: 1 };
-        match self {
-            Self::Text(run, _) => run.dots(),
-            Self::List(run, _) => run.dots(),
-            Self::Value(item) => one(item.sibling.dot),
-            Self::Element(item) => one(item.sibling.dot),
-            Self::Tally(tally) => one(tally.dot),
-        }
-    }
-}
-
-/// The run and its content, if it is one that is all alive.
-fn lone<C: Content>(runs: &[RunItem<C>]) -> Option<(&RunItem<C>, &C)> {
-    let [run] = runs else { return None };
-    Some((run, run.lone()?))
 }
 
 impl Doc {
-    /// What [`Self::merge`] does with a keystroke of another copy, the very next of its changes. `None`,
-    /// with nothing done, if the delta is anything else. O(log n).
+    /// What [`Self::merge_encoded`] does with one small change of another copy, the very next of its changes: a value, an
+    /// element, a count, a few characters or items. `None`, with nothing done, if the bytes are anything else. O(log n).
+    ///
+    /// It is for who keeps the deltas that take the long way, and does not want to [decode](Delta::decode) the others.
+    pub fn merge_step(&mut self, bytes: &[u8]) -> Option<Changes> {
+        self.merge_step_noting(bytes, Noted::default())
+    }
+
+    pub(super) fn merge_step_noting(&mut self, bytes: &[u8], noted: Noted) -> Option<Changes> {
+        let step = Decoded::of(bytes);
+        let step = step.as_ref()?;
+        if !self.inner.may_hear_of(step.last.replica) || !step.follows(self.version()) {
+            return None;
+        }
+        let stroke = Stroke {
+            removed: &step.removed,
+            new: step.thing(),
+            path: step.path(),
+            made: step.made,
+        };
+        let changes = self.inner.store_mut().merge_stroke(&stroke, noted)?;
+        self.inner.note_next(step.last, step.minute, &step.removed);
+        Some(changes)
+    }
+
+    /// The same of a delta.
     pub(in crate::document) fn merge_stroke(&mut self, delta: &Delta) -> Option<Changes> {
         if !self.inner.is_next(delta) {
             return None;
         }
-        let stroke = Stroke::of(delta)?;
-        let mut noted = Noted::default();
-        let (id, change) = self.inner.store_mut().strike(&stroke, &mut noted)?;
+        let tree = self.inner.store_mut();
+        let changes = tree.merge_stroke(&Stroke::of(delta)?, Noted::default())?;
         self.inner.note_merged(delta);
-        let changes = self.inner.store().report_with(noted, id, change);
-        self.inner.store_mut().sweep();
         Some(changes)
     }
 }
 
 impl Tree {
-    /// Does what a keystroke says, if all of it is in one container; gives which, and what a reader sees of
-    /// it there. Else `None`, with nothing done.
-    fn strike(
-        &mut self,
-        stroke: &Stroke<'_>,
-        noted: &mut Noted,
-    ) -> Option<(ContainerId, ChangeKind)> {
-        let named = match stroke.new {
-            Some(([], new)) => Some(self.awake_beside(new.parent()?)?),
-            Some((path, _)) => Some(self.named_by(path)?),
-            None => None,
+    /// Does what a keystroke says, if all of it is in one container; gives what a reader sees of it, if that is noted. Else
+    /// `None`, with nothing done.
+    fn merge_stroke(&mut self, stroke: &Stroke<'_>, mut noted: Noted) -> Option<Changes> {
+        let &Stroke {
+            removed,
+            new,
+            path,
+            made,
+        } = stroke;
+        let named = match (new, path) {
+            (Thing::Nothing, _) => None,
+            (_, []) => Some(self.awake_beside(new.hangs_on()?)?),
+            _ => Some(self.named_by(path)?),
         };
-        let id = self.only_home(stroke.removed, named)?;
-        if stroke.made.len() > 0 && !self.has_room_for_marks(id) {
+        let id = self.only_home(removed, named)?;
+        if made.len() > 0 && !self.has_room_for_marks(id) {
             return None;
         }
         let before = self.get(id).body.live_len();
-        let new = stroke.new.map(|(_, new)| new);
-        let change = self.body_mut(id).strike(stroke.removed, new)?;
-        self.loosen_touched(id, &change);
+        let mut change = self.body_mut(id).strike(removed, new)?;
+        if let Thing::Value(key, _) = new {
+            self.loosen_at(id, key);
+            if !noted.is_silent() {
+                change = ChangeKind::Map(Touched::one(key.to_owned()));
+            }
+        }
         if !self.get(id).body.is_sequence() {
-            let gone = stroke.removed.iter();
-            gone.for_each(|&run| self.homes.cut_out(run));
+            for &run in removed {
+                self.homes.cut_out(run);
+            }
         }
-        self.homes.settle(id, new.map(New::dots));
-        self.recount(id, before, noted);
-        if let Some((path, new)) = stroke.new {
-            let DotRun { start, len } = new.dots();
-            self.mark_made(id, stroke.made, path.len(), start.plus(len), noted);
+        let run = new.run();
+        self.homes.settle(id, run);
+        self.recount(id, before, &mut noted);
+        if let Some(DotRun { start, len }) = run {
+            self.mark_made(id, made, path.len(), start.plus(len), &mut noted);
         }
-        Some((id, change))
+        let changes = self.report_with(noted, id, change);
+        self.sweep();
+        Some(changes)
     }
 
     /// The one container in which all lies that is removed, and that is named if one is.
@@ -227,17 +193,12 @@ impl Tree {
             let Body::Map(map) = self.body_mut(id) else {
                 unreachable!("only maps have names for containers")
             };
-            let item = MapItem {
-                key,
-                sibling: Sibling {
-                    dot,
-                    stamp,
-                    value: (),
-                },
-            };
-            let taken = map.children.strike(None, &item);
+            let touched = Touched::one(String::from(&key.0));
+            let value = ();
+            let taken =
+                map.children
+                    .strike(None, &key, &Sibling { dot, stamp, value }, Clone::clone);
             debug_assert!(taken.is_some(), "there was room");
-            let touched = Touched::one(String::from(&item.key.0));
             self.note(id, ChangeKind::Map(touched), noted);
             self.homes.settle(id, [DotRun { start: dot, len: 1 }]);
             self.recount(id, before, noted);
@@ -261,9 +222,9 @@ impl Tree {
 }
 
 impl Body {
-    /// Removes a run and takes in what is new; what a reader sees of it. `None`, with nothing done, where
-    /// that is not as simple.
-    fn strike(&mut self, removed: &[DotRun], new: Option<New<'_>>) -> Option<ChangeKind> {
+    /// Removes runs and takes in what is new; what a reader sees of it, but for the key of a value. `None`, with nothing done,
+    /// where that is not as simple.
+    fn strike(&mut self, removed: &[DotRun], new: Thing<'_>) -> Option<ChangeKind> {
         let one = match removed {
             [run] if run.len == 1 => Some(run.start),
             _ => None,
@@ -271,47 +232,33 @@ impl Body {
         if !removed.is_empty() && one.is_none() && !self.is_sequence() {
             return None;
         }
-        Some(match (self, new) {
-            (Self::Text(text), None) => ChangeKind::Text(strike_text(text, removed, None)?),
-            (Self::Text(text), Some(New::Text(run, chars))) => {
+        match (&mut *self, new) {
+            (Self::Text(text), Thing::Nothing) => {
+                let struck = text.chars.strike(removed, None)?;
+                return Some(ChangeKind::Text(text_patches(&struck, "")));
+            }
+            (Self::Text(text), Thing::Text(link, content)) => {
+                let extent = content::extent(content);
                 let typed = Typed {
-                    link: run.link(),
-                    content: chars.as_str(),
-                    extent: chars.extent(),
+                    link,
+                    content,
+                    extent,
                 };
-                ChangeKind::Text(strike_text(text, removed, Some(&typed))?)
+                let struck = text.chars.strike(removed, Some(&typed))?;
+                return Some(ChangeKind::Text(text_patches(&struck, content)));
             }
-            (Self::List(list), Some(New::List(run, cells))) if removed.is_empty() => {
-                ChangeKind::List(vec![list.strike(run, cells)?])
+            (Self::List(list), Thing::List(link, cells)) if removed.is_empty() => {
+                return Some(ChangeKind::List(vec![list.strike(link, cells)?]));
             }
-            (Self::Map(map), Some(New::Value(item))) => {
-                map.values.strike(one, item)?;
-                ChangeKind::Map(Touched::one(String::from(&item.key)))
+            (Self::Map(map), Thing::Value(key, value)) => {
+                map.values.strike(one, key, value, Name::from)
             }
-            (Self::Set(set), Some(New::Element(item))) => {
-                set.strike(one, item)?;
-                ChangeKind::Set
-            }
-            (Self::Counter(counter), Some(New::Tally(tally))) => {
-                counter.strike(one, tally)?;
-                ChangeKind::Counter
-            }
-            _ => return None,
-        })
+            (Self::Set(set), Thing::Element(element, added)) => set.strike(one, element, added),
+            (Self::Counter(counter), Thing::Tally(tally)) => counter.strike(one, tally),
+            _ => None,
+        }?;
+        Some(ChangeKind::none(self.kind()))
     }
-}
-
-/// Removes runs from a text and takes in what is typed. `None`, with nothing done, where that is not as simple.
-fn strike_text(
-    text: &mut TextBody,
-    removed: &[DotRun],
-    typed: Option<&Typed<'_, Chars>>,
-) -> Option<Vec<TextPatch>> {
-    let struck = text.chars.strike(removed, typed)?;
-    Some(text_patches(
-        &struck,
-        typed.map_or("", |typed| typed.content),
-    ))
 }
 
 pub(super) fn text_patches(struck: &Struck, typed: &str) -> Vec<TextPatch> {

@@ -99,7 +99,7 @@ impl Tree {
     }
 
     /// The containers at the keys that a change touched may be of no use now.
-    pub(in crate::document) fn loosen_touched(&mut self, id: ContainerId, change: &ChangeKind) {
+    fn loosen_touched(&mut self, id: ContainerId, change: &ChangeKind) {
         if let ChangeKind::Map(keys) = change {
             for key in keys {
                 self.loosen_at(id, key);
@@ -114,7 +114,7 @@ impl Tree {
         id: ContainerId,
         change: ChangeKind,
     ) -> Changes {
-        if !noted.is_empty() || id == ROOT {
+        if !noted.is_empty() || noted.is_silent() || id == ROOT {
             noted.add(id, change);
             return self.report(noted);
         }
