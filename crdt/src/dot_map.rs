@@ -22,6 +22,9 @@ pub(crate) struct DotMap {
     near: Place,
 }
 
+/// What is told of runs of dots, each with its number.
+type Insert<'a> = &'a mut dyn FnMut(DotRun, u32);
+
 /// The name of a dot in one map: its replica by number, and below that its seq.
 type Key = u128;
 
@@ -105,7 +108,7 @@ impl DotMap {
     /// Of dots that come in order, each with its number.
     pub(crate) fn of(dots: &[(Dot, u32)]) -> Self {
         let mut map = Self::default();
-        map.insert_all(|insert| {
+        map.insert_all(&mut |insert| {
             for &(start, number) in dots {
                 insert(DotRun { start, len: 1 }, number);
             }
@@ -186,10 +189,10 @@ impl DotMap {
     }
 
     /// Gives many dots numbers at once, as `more` calls back with them; a dot that had one already, if any had.
-    pub(crate) fn insert_all(
-        &mut self,
-        more: impl FnOnce(&mut dyn FnMut(DotRun, u32)),
-    ) -> Option<Dot> {
+    pub(crate) fn insert_all(&mut self, more: &mut dyn FnMut(Insert<'_>)) -> Option<Dot> {
+        // Few are put in afterwards, so that replicas have their numbers in the order in which the many come.
+        let is_few = self.runs.len() <= FEW;
+        let few = is_few.then(|| std::mem::take(self));
         let mut entries = Vec::new();
         let (mut end, mut is_in_order) = (0, true);
         more(&mut |run, number| {
@@ -207,21 +210,25 @@ impl DotMap {
                 }
             }
         });
-        let twice = if is_in_order && self.runs.len() <= FEW {
-            let old = self.runs.iter();
-            old.fold(None, |twice, &old| {
-                Self::add_to(&mut entries, old).or(twice)
-            })
-        } else {
+        let mut twice = None;
+        if !is_in_order || !is_few {
             entries.extend(self.runs.iter());
-            Self::sort(&mut entries)
-        };
+            twice = Self::sort(&mut entries);
+        }
+        if let Some(few) = &few {
+            for old in few.runs.iter() {
+                let agent = self.agents.add(few.dot(old.start()).replica);
+                let entry = Entry::new(Self::key(agent, seq(old.start())), old.number(), old.len());
+                twice = twice.or(Self::add_to(&mut entries, entry));
+            }
+        }
         self.runs = Sorted::copied(&entries);
         (self.last, self.room, self.near) = Default::default();
-        twice.map(|dot: Key| {
-            let agent = (dot >> SEQ_BITS) as Agent;
-            Dot::new(self.agents.replica(agent), seq(dot))
-        })
+        twice.map(|dot| self.dot(dot))
+    }
+
+    fn dot(&self, key: Key) -> Dot {
+        Dot::new(self.agents.replica((key >> SEQ_BITS) as Agent), seq(key))
     }
 
     /// Puts an entry among others, which are in order; gives a dot that one of these has too, if any has.
@@ -493,7 +500,7 @@ mod tests {
                 for &run in &old {
      map.insert(run, 1);
     }
-                let twice = map.insert_all(|insert| new.iter().for_each(|&run| insert(run, 2)));
+                let twice = map.insert_all(&mut |insert| new.iter().for_each(|&run| insert(run, 2)));
                 let has = |runs: &[DotRun], dot| runs.iter().any(|run| run.contains(dot));
                 if let Some(dot) = twice {
                     prop_assert!(has(&old, dot) && has(&new, dot));

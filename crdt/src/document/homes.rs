@@ -52,9 +52,9 @@ impl Homes {
     /// The same of many containers at once; gives a dot that is in more than one, if there is any.
     pub(super) fn settle_all(
         &mut self,
-        runs: impl FnOnce(&mut dyn FnMut(DotRun, ContainerId)),
+        mut runs: impl FnMut(&mut dyn FnMut(DotRun, ContainerId)),
     ) -> Option<Dot> {
-        self.runs.insert_all(runs)
+        self.runs.insert_all(&mut runs)
     }
 
     /// How many dots are said to be in a container.
