@@ -114,8 +114,8 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
             return Vec::new();
         };
         self.entries.forget_at(slot);
-        let (_, mut register) = self.entries.remove(place, slot);
-        register.clear().collect()
+        let (_, register) = self.entries.remove(place, slot);
+        register.runs().collect()
     }
 
     /// The register of a key, if anything is written there.
@@ -283,11 +283,8 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         }
     }
 
-    /// Takes in one value, unless its dot is here already.
+    /// Takes in one value, whose dot is new.
     fn put(&mut self, MapItem { key, sibling }: MapItem<K, V>) {
-        if self.has_dot(sibling.dot) {
-            return;
-        }
         let slot = self.slot(key);
         self.insert_at(slot, sibling);
     }
@@ -324,7 +321,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         Some(())
     }
 
-    /// Of items in order, in some parts; of two with one dot only the first has it.
+    /// Of items in order, in some parts.
     pub(crate) fn of_parts(parts: Vec<Vec<MapItem<K, V>>>) -> Self
     where
         V: Clone,

@@ -1,6 +1,5 @@
 //! [`MvRegister`]: a value that remembers concurrent writes until one has seen them.
 
-use crate::plain::plain;
 use crate::{
     Change, Dot, DotRun, DotSet, DotStore, Interval, MergeError, ReplicaId, Stamp, VersionVector,
 };
@@ -82,12 +81,9 @@ impl<V> MvRegister<V> {
     /// Writes a value over all that is seen here; gives the dot of the write.
     pub fn set(&mut self, value: V, change: &mut Change) -> Dot {
         let dot = change.dot();
-        change.removed(dot, self.clear());
-        self.siblings = Siblings::One(Sibling {
-            dot,
-            stamp: change.stamp(),
-            value,
-        });
+        let stamp = change.stamp();
+        change.removed(dot, self.runs());
+        self.siblings = Siblings::One(Sibling { dot, stamp, value });
         dot
     }
 
@@ -127,17 +123,15 @@ impl<V> MvRegister<V> {
         }
     }
 
-    /// Removes all siblings and gives their dots; the caller notes by which change.
-    pub(crate) fn clear(&mut self) -> impl Iterator<Item = DotRun> {
-        let (one, many) = match std::mem::take(self).siblings {
-            Siblings::One(one) => (Some(one), Vec::new()),
-            Siblings::Many(many) => (None, many),
-        };
-        let all = one.into_iter().chain(many);
-        plain(all.map(|s| DotRun {
-            start: s.dot,
-            len: 1,
-        }))
+    /// The dots of all siblings, each a run.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = DotRun> + '_ {
+        let dots = self.siblings().iter().map(|sibling| sibling.dot);
+        dots.map(|start| DotRun { start, len: 1 })
+    }
+
+    /// Whether a sibling has this dot.
+    pub(crate) fn has(&self, dot: Dot) -> bool {
+        self.siblings().iter().any(|sibling| sibling.dot == dot)
     }
 
     /// Adds a sibling that another replica wrote.

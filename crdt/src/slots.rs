@@ -70,6 +70,12 @@ impl<T> Slots<T> {
             .expect("a slot is free only once it is not known any more")
     }
 
+    /// The value of any number, if it has one.
+    pub(crate) fn find(&self, slot: u32) -> Option<&T> {
+        let chunk = self.chunks.get(slot as usize / CHUNK)?;
+        chunk.get(slot as usize % CHUNK)?.as_ref()
+    }
+
     pub(crate) fn get_mut(&mut self, slot: u32) -> &mut T {
         let slot = self.slot(slot);
         slot.as_mut()

@@ -85,16 +85,7 @@ impl<T> Sorted<T> {
     /// Entries of a chunk: as many as are soon moved.
     const CHUNK_MAX: usize = 4_096 / size_of::<T>();
 
-    /// Of entries that come in order, of which it is known how many there are: in no more room than they
-    /// take.
-    pub(crate) fn of(entries: impl Iterator<Item = T>) -> Self {
-        let (count, _) = entries.size_hint();
-        let chunks = chunks(entries, count, Self::CHUNK_MAX);
-        let len = chunks.iter().map(Vec::len).sum();
-        Self { chunks, len }
-    }
-
-    /// The same of entries that lie together.
+    /// Of entries that are in order: in no more room than they take.
     pub(crate) fn copied(entries: &[T]) -> Self
     where
         T: Copy,
@@ -130,6 +121,22 @@ impl<T> Sorted<T> {
         let chunk = after.saturating_sub(1);
         let index = self.chunks[chunk].partition_point(is_before);
         Place { chunk, index }
+    }
+
+    /// What [`Self::seek`] gives, if that is soon after the entry at any place: O(log of how far).
+    pub(crate) fn seek_after(&self, near: Place, is_before: impl Fn(&T) -> bool) -> Option<Place> {
+        let Place { chunk, index } = self.at(near);
+        let entries = self.chunks.get(chunk)?;
+        if !is_before(entries.get(index)?) {
+            return None;
+        }
+        // Further on it may be anywhere.
+        let is_last = chunk + 1 == self.chunks.len();
+        if !is_last && is_before(&self.chunks[chunk + 1][0]) {
+            return None;
+        }
+        let index = guess::count_before(entries.len(), index + 1, |at| is_before(&entries[at]));
+        Some(Place { chunk, index })
     }
 
     /// As [`Self::seek`], where entries have numbers that are mostly as dense everywhere; `number` is that of what is looked for.
@@ -396,6 +403,13 @@ mod tests {
                 check(&sorted, &model);
                 let place = sorted.seek(|other| other.0 < first);
                 prop_assert!(sorted.iter_from(place).map(|wide| &wide.0).eq(model.range(first..)));
+                for further in [0, 1, 5, count] {
+                    let is_before = |other: &Wide| other.0 < first + further;
+                    let found = sorted.seek_after(place, is_before);
+                    prop_assert!(found.is_none_or(|found| found == sorted.seek(is_before)));
+                    let is_next = model.range(first..first + further).count() == 1;
+                    prop_assert!(found.is_some() || !is_next);
+                }
                 let count = sorted.count_before(place);
                 prop_assert_eq!(count, model.range(..first).count());
                 let same = sorted.iter_from(sorted.place_after(count)).map(|wide| &wide.0);

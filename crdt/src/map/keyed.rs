@@ -2,6 +2,7 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
+use std::sync::OnceLock;
 
 use crate::dot_map::DotMap;
 use crate::ordered;
@@ -34,8 +35,13 @@ pub(super) struct Many<K, V> {
     slots: Slots<Keyed<K, V>>,
     /// The entries, in order of key.
     order: Sorted<Listed>,
-    /// The slot of each live dot, [`less`] its seq: so neighbours that lie in neighbouring slots are one entry.
-    dots: DotMap,
+    /// Where a key was put in last: keys that are counted up, or come sorted, belong soon after it. Only a guess.
+    near: Place,
+    /// The slot of each live dot, [`less`] its seq: so neighbours that lie in neighbouring slots are one entry. Made when it is
+    /// first asked for: who only reads, or writes and merges a value at a time, finds all by key.
+    dots: OnceLock<DotMap>,
+    /// The slot at which a value was put in last: a guess by which that is found for its delta.
+    last: u32,
     live: usize,
 }
 
@@ -74,9 +80,27 @@ impl<K, V> Default for Many<K, V> {
         Self {
             slots: Slots::default(),
             order: Sorted::default(),
-            dots: DotMap::default(),
+            near: Place::default(),
+            dots: OnceLock::new(),
+            last: 0,
             live: 0,
         }
+    }
+}
+
+impl<K, V> Many<K, V> {
+    /// Where each dot is; O(n) the first time.
+    fn dots(&self) -> &DotMap {
+        self.dots.get_or_init(|| {
+            let mut dots = Vec::with_capacity(self.live);
+            for &Listed { slot, .. } in self.order.iter() {
+                for &Sibling { dot, .. } in self.slots.get(slot).1.siblings() {
+                    dots.push((dot, less(slot, dot)));
+                }
+            }
+            ordered::sort_dots(&mut dots, |&(dot, _)| dot);
+            DotMap::of(&dots)
+        })
     }
 }
 
@@ -171,8 +195,10 @@ impl<K, V> Entries<K, V> {
             }
             Self::Few(_) => {}
             Self::Many(many) => {
-                many.dots
-                    .insert(DotRun { start: dot, len: 1 }, less(slot, dot));
+                if let Some(dots) = many.dots.get_mut() {
+                    dots.insert(DotRun { start: dot, len: 1 }, less(slot, dot));
+                }
+                many.last = slot;
                 many.live += 1;
             }
         }
@@ -181,7 +207,9 @@ impl<K, V> Entries<K, V> {
     /// Notes that values were, or will be, taken out; they are such as [`Self::first_in`] gives.
     pub(super) fn forget(&mut self, run: DotRun) {
         if let Self::Many(many) = self {
-            many.dots.remove(run);
+            if let Some(dots) = many.dots.get_mut() {
+                dots.remove(run);
+            }
             many.live -= run.len as usize;
         }
     }
@@ -191,20 +219,22 @@ impl<K, V> Entries<K, V> {
         if let Self::Many(many) = self {
             let siblings = many.slots.get(slot).1.siblings();
             many.live -= siblings.len();
+            let Some(dots) = many.dots.get_mut() else {
+                return;
+            };
             for &Sibling { dot, .. } in siblings {
-                many.dots.remove(DotRun { start: dot, len: 1 });
+                dots.remove(DotRun { start: dot, len: 1 });
             }
         }
     }
 
     /// The slot of a dot.
     pub(super) fn slot_of(&self, dot: Dot) -> Option<u32> {
+        let has = |(_, at): &Keyed<K, V>| at.has(dot);
         match self {
-            Self::Few(few) => {
-                let has = |(_, at): &Keyed<K, V>| at.siblings().iter().any(|s| s.dot == dot);
-                few.iter().position(has).map(|slot| slot as u32)
-            }
-            Self::Many(many) => many.dots.get(dot).map(|number| back(number, dot)),
+            Self::Few(few) => few.iter().position(has).map(|slot| slot as u32),
+            Self::Many(many) if many.slots.find(many.last).is_some_and(has) => Some(many.last),
+            Self::Many(many) => many.dots().get(dot).map(|number| back(number, dot)),
         }
     }
 
@@ -213,7 +243,7 @@ impl<K, V> Entries<K, V> {
         let few = match self {
             Self::Few(few) => few,
             Self::Many(many) => {
-                let (first, number) = many.dots.first_in(run)?;
+                let (first, number) = many.dots().first_in(run)?;
                 return Some((first, back(number, first.start)));
             }
         };
@@ -245,7 +275,7 @@ impl<K, V> Entries<K, V> {
         });
         let parts = many
             .into_iter()
-            .flat_map(move |many| many.dots.parts_in(run));
+            .flat_map(move |many| many.dots().parts_in(run));
         let many = parts.flat_map(|(part, number)| {
             let dots = part.dots();
             dots.map(move |dot| (dot, back(number, dot)))
@@ -255,17 +285,12 @@ impl<K, V> Entries<K, V> {
 
     /// The dots of all values as runs, in order; neighbours may be apart.
     pub(super) fn dot_runs(&self) -> Vec<DotRun> {
-        if let Self::Many(many) = self {
-            return many.dots.iter().map(|(run, _)| run).collect();
+        if let Some(dots) = self.both().1.and_then(|many| many.dots.get()) {
+            return dots.iter().map(|(run, _)| run).collect();
         }
-        let siblings = self.iter().flat_map(|(_, at)| at.siblings());
-        let mut runs: Vec<DotRun> = siblings
-            .map(|s| DotRun {
-                start: s.dot,
-                len: 1,
-            })
-            .collect();
-        ordered::sort_by_key(&mut runs, |run| run.start);
+        let mut runs = Vec::with_capacity(self.live_len());
+        self.iter().for_each(|(_, at)| runs.extend(at.runs()));
+        ordered::sort_dots(&mut runs, |run| run.start);
         runs
     }
 }
@@ -289,10 +314,25 @@ impl<K: Rank, V> Entries<K, V> {
             }
             Self::Many(many) => many,
         };
-        many.order.seek(|at| match at.rank().cmp(&rank) {
+        let is_before = |at: &Listed| match at.rank().cmp(&rank) {
             Ordering::Equal => is_before(&many.slots.get(at.slot).0),
             order => order.is_lt(),
-        })
+        };
+        // In a browser what is loaded counts more than what is computed.
+        if cfg!(target_arch = "wasm32") {
+            return many.order.seek(is_before);
+        }
+        many.order
+            .seek_after(many.near, is_before)
+            .unwrap_or_else(|| {
+                // Ranks alone are compared without a branch; mostly few keys have the same.
+                let first = many.order.seek(|at| at.rank() < rank);
+                if !many.order.get(first).is_some_and(is_before) {
+                    return first;
+                }
+                let soon = many.order.seek_after(first, is_before);
+                soon.unwrap_or_else(|| many.order.seek(is_before))
+            })
     }
 
     /// Where a key is, and its slot, or where it would be.
@@ -325,7 +365,7 @@ impl<K: Rank, V> Entries<K, V> {
             Self::Many(many) => {
                 let rank = key.rank();
                 let slot = many.slots.insert((key, MvRegister::default()));
-                many.order.insert(place, Listed::new(rank, slot));
+                many.near = many.order.insert(place, Listed::new(rank, slot));
                 slot
             }
         }
@@ -349,7 +389,7 @@ impl<K: Rank, V> Entries<K, V> {
         }
     }
 
-    /// Of keys in order, with `count` values at most; where they are many, of two with one dot only the first has it.
+    /// Of keys in order, with `count` values at most.
     pub(super) fn of(entries: impl Iterator<Item = Keyed<K, V>>, count: usize) -> Self {
         if count > FEW_MAX {
             return Self::of_many(entries, count);
@@ -367,21 +407,17 @@ impl<K: Rank, V> Entries<K, V> {
     }
 
     fn of_many(entries: impl Iterator<Item = Keyed<K, V>>, count: usize) -> Self {
-        let (mut dots, mut order) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let (mut order, mut live) = (Vec::with_capacity(count), 0);
         let entries = entries.inspect(|(key, at)| {
-            let slot = order.len() as u32;
-            order.push(Listed::new(key.rank(), slot));
-            let siblings = at.siblings().iter();
-            dots.extend(siblings.map(|&Sibling { dot, .. }| (dot, less(slot, dot))));
+            order.push(Listed::new(key.rank(), order.len() as u32));
+            live += at.siblings().len();
         });
         let slots = Slots::of(entries, count);
-        ordered::sort_dots(&mut dots, |&(dot, _)| dot);
-        dots.dedup_by_key(|&mut (dot, _)| dot);
         Self::Many(Box::new(Many {
             slots,
-            order: Sorted::of(order.into_iter()),
-            dots: DotMap::of(&dots),
-            live: dots.len(),
+            order: Sorted::copied(&order),
+            live,
+            ..Many::default()
         }))
     }
 
@@ -396,6 +432,49 @@ impl<K: Rank, V> Entries<K, V> {
                 self.note(sibling.dot, slot);
             }
             *self.register_mut(slot) = register;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Dot, LwwMap, ReplicaId, Replicated};
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    proptest! {
+        /// Whenever somebody begins to ask, and with keys of which many have one rank.
+        #[test]
+        fn each_dot_is_found_at_its_key(
+            steps in prop::collection::vec((0..40u32, 0..5u8), 1..90),
+            first_asked in 0..90usize,
+        ) {
+            let own = ReplicaId::new(1);
+            let mut copy = Replicated::<LwwMap<String, ()>>::new(own);
+            let mut model = BTreeMap::new();
+            copy.begin(0);
+            let (map, change) = copy.editing();
+            for (number, (key, what)) in steps.into_iter().enumerate() {
+                let key = format!("{} the same {key}", key % 3);
+                if what == 0 {
+                    prop_assert_eq!(map.delete(&key, change), model.remove(&key).is_some());
+                } else {
+                    let dot = map.set(key.clone(), (), change);
+                    prop_assert_eq!(map.key_of(dot), Some(&key));
+                    model.insert(key, dot);
+                }
+                prop_assert!(map.iter().map(|(key, _)| key).eq(model.keys()));
+                let mut dots: Vec<Dot> = model.values().copied().collect();
+                dots.sort_unstable();
+                prop_assert!(map.dot_runs().iter().flat_map(|run| run.dots()).eq(dots));
+                for seq in (1..=change.last()).filter(|_| number >= first_asked) {
+                    let dot = Dot::new(own, seq);
+                    let key = model.iter().find(|(_, other)| **other == dot);
+                    prop_assert_eq!(map.key_of(dot), key.map(|(key, _)| key));
+                }
+            }
         }
     }
 }

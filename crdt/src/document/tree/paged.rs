@@ -198,7 +198,7 @@ impl Tree {
                     *self.body_mut(id) = Body::List(list);
                     (known, live)
                 }
-                Apart::Map(pages) if codec::READS_ALL => self.take_values(id, pages, version)?,
+                Apart::Map(pages) if codec::READS_ALL => self.take_values(id, pages, version),
                 Apart::List(..) | Apart::Map(_) => continue,
             };
             settled.push((id, known));
@@ -223,8 +223,7 @@ impl Tree {
         id: ContainerId,
         pages: Vec<(MapPage, MapItems)>,
         version: &VersionVector,
-    ) -> Result<(Vec<DotRun>, usize), MergeError> {
-        let count = pages.iter().map(|(_, values)| values.len()).sum::<usize>();
+    ) -> (Vec<DotRun>, usize) {
         let (pages, values) = pages.into_iter().unzip();
         if WRITES_ALL {
             let kept = MapPages::loaded(pages, version);
@@ -235,9 +234,6 @@ impl Tree {
         if let Body::Map(map) = self.body_mut(id) {
             map.values = values;
         }
-        match runs.first() {
-            Some(run) if live < count => Err(MergeError::DotConflict { dot: run.start }),
-            _ => Ok((runs, live)),
-        }
+        (runs, live)
     }
 }
