@@ -34,8 +34,8 @@ struct Entry {
     /// How many dots it removed, or how many changes there are, above two bits of way.
     many: u64,
     minute: Minute,
-    /// Whose dots they are.
-    whose: Agent,
+    /// Whose dots they are: an [`Agent`], in as many bits as leave no gap, which would be copied by itself.
+    whose: u32,
 }
 
 impl Entry {
@@ -45,7 +45,7 @@ impl Entry {
             start: run.start.seq,
             many: run.len << 2 | Way::Run as u64,
             minute,
-            whose,
+            whose: whose.into(),
         }
     }
 
@@ -283,7 +283,7 @@ impl RemovalLog {
     /// What one change of an entry removed.
     fn removed_by(&self, entry: &Entry, by: u64) -> DotRun {
         let (seq, len) = entry.nth(by - entry.by);
-        let agent = entry.whose;
+        let agent = entry.whose as Agent;
         let start = self.names.dot(Id { agent, seq });
         DotRun { start, len }
     }

@@ -365,6 +365,7 @@ impl Content for Chars {
 
     fn split_off(&mut self, at: usize) -> Self {
         let byte = self.byte_of(at);
+        let Extent { chars, utf16 } = self.extent_of(at..self.len as usize);
         let text = self.text.long();
         let mut rest = String::with_capacity(with_room(text.len() - byte));
         rest.push_str(part(text, byte..));
@@ -372,7 +373,11 @@ impl Content for Chars {
         if let Some(room) = lesser_room(text.len(), text.capacity()) {
             text.shrink_to(room);
         }
-        let rest = Self::from(rest);
+        let rest = Self {
+            text: rest.into(),
+            len: chars as u32,
+            utf16: utf16 as u32,
+        };
         self.len -= rest.len;
         self.utf16 -= rest.utf16;
         rest
