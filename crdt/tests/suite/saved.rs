@@ -5,7 +5,7 @@
 #![cfg(not(target_arch = "wasm32"))]
 
 use crate::docs::{assert_goes_on, doc};
-use driftwood_crdt::{Delta, Doc, LoadError, ReplicaId, Side, Unit, VersionVector};
+use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, Side, Unit, VersionVector};
 use proptest::prelude::*;
 
 /// Where what is after the checksum begins.
@@ -379,6 +379,39 @@ fn pages_that_contradict_the_rest_are_refused() {
     assert!(
         load(&head, &page[..page.len() - 1]),
         "a character less than there are elements"
+    );
+}
+
+/// Each page is sound by itself: two who wrote under one id, the same keys in another order, have a part each.
+#[test]
+fn a_dot_that_is_in_two_pages_of_a_map_is_refused() {
+    let saved = [false, true].map(|is_backwards| {
+        let mut doc = doc(1);
+        for turn in 0..KEYS {
+            let key = if is_backwards { KEYS - 1 - turn } else { turn };
+            let written = doc.edit(0).map("m").set(&format!("{key:05}"), 1);
+            written.expect("a short key");
+        }
+        doc.save()
+    });
+    let [(head, own, rest), (_, other, _)] = saved.each_ref().map(|saved| {
+        let mut input = driftwood_crdt::codec::Reader::new(&saved[START..]);
+        let head = input
+            .raw(4)
+            .expect("how many pages, and whose the first is");
+        let page = input.bytes().expect("a page");
+        let rest = input.raw(input.remaining()).expect("all that is left");
+        (head, page, rest)
+    });
+    let load = |page| Doc::load(ReplicaId::new(9), &sealed((head, page, rest))).map(drop);
+    assert_eq!(load(own), Ok(()));
+    let refused = load(other);
+    assert!(
+        matches!(
+            refused,
+            Err(LoadError::Merge(MergeError::DotConflict { .. }))
+        ),
+        "{refused:?}"
     );
 }
 
