@@ -1,28 +1,27 @@
 //! One open document: the CRDT in memory, and what connects it with storage, peers and its face.
 
+mod merging;
+
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use driftwood_crdt::{
-    Delta, Doc, Edit, ImportError, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId,
-    VersionVector,
-};
-use driftwood_sync::{DocumentName, ErrorCode, Level};
+use driftwood_crdt::{Delta, Doc, Edit, Journal, Kind, NodeEdit, Path, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, Level};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
 use crate::client::Client;
 use crate::error::Failure;
 use crate::handles::{Handle, Handles};
-use crate::hatch::{self, Told};
 use crate::host::{self, Timer};
 use crate::identity::salted;
 use crate::loading::{About, Acks, Loaded};
 use crate::room;
 use crate::table::Table;
-use crate::telling::{Event, Face, Struck};
+use crate::telling::{Event, Face};
 use crate::undo::Undo;
+pub(crate) use merging::refusal_code;
 
 /// Marks carry which of the document's replica ids they mean above these bits, and a seq below: no
 /// replica reaches 2^43 changes, and JavaScript's numbers hold 53 bits.
@@ -359,50 +358,6 @@ impl Document {
         }
     }
 
-    /// Merges what the app got by ways of its own.
-    ///
-    /// # Errors
-    /// As [`Self::merge_bytes`].
-    pub(crate) fn import(&self, bytes: &[u8]) -> Result<(), ImportError> {
-        if let Some(begun) = self.begin(bytes) {
-            begun?;
-            self.hand_on(bytes, true);
-            return Ok(());
-        }
-        let delta = &Delta::decode(bytes)?;
-        // What was written here comes first where one could not be told from the other.
-        if self.journal.borrow().is_some() || delta.to().get(self.replica()) > 0 {
-            self.commit();
-        }
-        let is_first = !self.doc.borrow().has_uncommitted();
-        self.join(delta)?;
-        self.hand_on(bytes, is_first);
-        Ok(())
-    }
-
-    /// As [`Self::import`], of a keystroke of somebody else in the hatch; what it did, which is not told yet. `None`,
-    /// with nothing done, if it is none.
-    pub(crate) fn import_keystroke(&self, len: usize) -> Option<Struck> {
-        let is_first = !self.doc.borrow().has_uncommitted();
-        hatch::with_hatch(len, |bytes, told| {
-            let struck = self.join_keystroke(bytes, told)?;
-            self.hand_on(bytes, is_first);
-            Some(struck)
-        })
-    }
-
-    /// Has what was imported go along with what the task makes. Time is asked for once, at its end.
-    fn hand_on(&self, bytes: &[u8], is_first: bool) {
-        let mut imported = self.imported.borrow_mut();
-        if self.behind.get() || !is_first || imported.is_some() {
-            self.behind.set(true);
-        } else {
-            *imported = Some(bytes.into());
-        }
-        drop(imported);
-        self.commit_soon();
-    }
-
     /// Has `fill` write a seed, to an empty document in the place of this one. What changed, unless
     /// the seed is there already.
     ///
@@ -431,76 +386,6 @@ impl Document {
         };
         self.local(&delta);
         Ok(Some(self.changes_to_js(&changes)))
-    }
-
-    /// Joins what begins a document of which nothing is here yet, and tells the face if it has looked or wants to hear of
-    /// what comes. `None`, with nothing done, of any other; and where a journal wants to see the delta.
-    fn begin(&self, bytes: &[u8]) -> Option<Result<(), ImportError>> {
-        let is_new = self.doc.borrow().version().is_empty() && self.journal.borrow().is_none();
-        is_new.then(|| {
-            let is_seen = self.handles.borrow().are_seen() || self.face.listens() > 0;
-            let mut doc = self.doc.borrow_mut();
-            if !is_seen {
-                return doc.merge_quietly(bytes);
-            }
-            let changes = doc.merge_encoded(bytes)?;
-            drop(doc);
-            self.tell_changes(&changes);
-            Ok(())
-        })
-    }
-
-    /// Joins a delta from its bytes and tells the face, if there is anything to tell.
-    ///
-    /// # Errors
-    /// When they are none, or the document refuses it; nothing has changed then.
-    pub(crate) fn merge_bytes(&self, bytes: &[u8]) -> Result<(), ImportError> {
-        self.begin(bytes).unwrap_or_else(|| {
-            self.merge(&Delta::decode(bytes)?)?;
-            Ok(())
-        })
-    }
-
-    /// Joins a delta and tells the face.
-    ///
-    /// # Errors
-    /// When the document refuses it; nothing has changed then.
-    fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
-        self.join(delta)?;
-        self.reclaim_sometimes();
-        Ok(())
-    }
-
-    /// As [`Self::merge`], of a keystroke of somebody else; whether it was one. Else nothing is done.
-    pub(crate) fn merge_keystroke(&self, bytes: &[u8]) -> bool {
-        let struck = hatch::with_hatch(0, |_, told| self.join_keystroke(bytes, told));
-        if let Some(struck) = &struck {
-            self.tell_struck(struck);
-            self.reclaim_sometimes();
-        }
-        struck.is_some()
-    }
-
-    fn join_keystroke(&self, bytes: &[u8], told: &mut Told) -> Option<Struck> {
-        // A journal wants to see each delta.
-        if self.journal.borrow().is_some() {
-            return None;
-        }
-        let mut put = None;
-        let mut doc = self.doc.borrow_mut();
-        let changes = doc.merge_keystroke(bytes, |stroke| {
-            put = self.put_stroke(stroke, told);
-            put.is_some()
-        });
-        let changes = changes.or_else(|| doc.merge_step(bytes))?;
-        Some(put.map_or(Struck::Other(changes), Struck::One))
-    }
-
-    fn join(&self, delta: &Delta) -> Result<(), MergeError> {
-        let changes = self.doc.borrow_mut().merge(delta)?;
-        self.tell_changes(&changes);
-        self.note(delta);
-        Ok(())
     }
 
     /// Whether nobody else can come to write under the id that it has.
@@ -584,14 +469,4 @@ impl Document {
 #[allow(clippy::cast_sign_loss, reason = "checked first")]
 fn unmark(mark: f64) -> Option<(usize, u64)> {
     (mark >= 0.0).then(|| ((mark / MARK_SEQ) as usize, (mark % MARK_SEQ) as u64))
-}
-
-/// What a peer is told when the document refuses its delta.
-pub(crate) fn refusal_code(error: &MergeError) -> ErrorCode {
-    match error {
-        MergeError::Gap { .. } => ErrorCode::Gap,
-        MergeError::MissingAnchors { .. } => ErrorCode::NeedSkeleton,
-        MergeError::DotConflict { .. } => ErrorCode::DotConflict,
-        _ => ErrorCode::LimitDelta,
-    }
 }

@@ -3,6 +3,7 @@
 #[cfg(not(target_arch = "wasm32"))]
 mod batches;
 mod children;
+mod collect;
 mod kept;
 mod map_pages;
 mod named;

@@ -9,9 +9,11 @@
 
 mod builder;
 mod bury;
+mod change;
 #[cfg(any(test, debug_assertions))]
 mod invariants;
 mod lag;
+mod leaf;
 mod near;
 mod pen;
 mod split;
@@ -20,7 +22,7 @@ use crate::plain::plain;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::content::{even, Content, Extent, Unit};
+use super::content::{Content, Extent, Unit};
 use super::span::Span;
 use super::spot::Spot;
 pub(super) use builder::Builder;
@@ -443,192 +445,5 @@ impl<C: Content> Index<C> {
             (rank, parent) = (node.rank, node.parent);
         }
         sum
-    }
-
-    /// Puts a span with its content before this place; O(log n).
-    pub(super) fn insert(&mut self, place: Place, span: Span, content: Option<C>) -> Put {
-        let (leaf, at) = self.leaf_to_change(place);
-        if let Some(content) = content {
-            let extent = content.extent();
-            leaf.content.insert(at, content);
-            leaf.insert_span(place.slot, span);
-            if span.life().is_shown() {
-                self.lengthen(place.leaf, extent);
-            }
-        } else {
-            leaf.insert_span(place.slot, span);
-        }
-        self.split_if_full(place)
-    }
-
-    /// Puts a span that is shown after so many elements of the one at a place; `put` puts in its content, which takes
-    /// `extent`. O(log n).
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(super) fn insert_in(
-        &mut self,
-        place: Place,
-        within: u64,
-        span: Span,
-        extent: Extent,
-        put: impl FnOnce(&mut C, usize),
-    ) -> Put {
-        self.pens = Pens::default();
-        self.seek_before(place);
-        let (leaf, near) = (&mut self.leaves[place.leaf as usize], &mut self.near);
-        if within > 0 {
-            let old = leaf.spans[place.slot];
-            let first = old.with_len(within);
-            leaf.spans[place.slot] = first;
-            near.lead = leaf.lead_after(near.lead, first);
-            if within < old.len() {
-                leaf.insert_span(near.lead.slot, old.from(within));
-            }
-        }
-        let Lead { slot, at, .. } = near.lead;
-        leaf.insert_span(slot, span);
-        put(&mut leaf.content, at);
-        self.lengthen(place.leaf, extent);
-        self.split_if_full(Place { slot, ..place })
-    }
-
-    /// Adds content at the end of a span that has some, and as many elements; O(log n).
-    pub(super) fn append(&mut self, place: Place, content: C) -> Put {
-        let (leaf, at) = self.leaf_to_change(place);
-        let extent = content.extent();
-        let span = &mut leaf.spans[place.slot];
-        let at = at + span.content_len();
-        *span = span.with_len(span.len() + extent.chars as u64);
-        let shown = span.life().is_shown();
-        leaf.content.insert(at, content);
-        if shown {
-            self.lengthen(place.leaf, extent);
-        }
-        self.split_if_full(place)
-    }
-
-    /// Puts other spans in the place of some that have the same content; gives where the first is.
-    pub(super) fn replace(&mut self, place: Place, count: usize, new: &[Span]) -> Put {
-        self.pens = Pens::default();
-        self.step_back(place);
-        let leaf = &mut self.leaves[place.leaf as usize];
-        let (both, end) = (count.min(new.len()), place.slot + count);
-        let next = place.slot + both;
-        leaf.spans[place.slot..next].copy_from_slice(&new[..both]);
-        if next < end {
-            leaf.spans.drain(next..end);
-        }
-        for &span in new[both..].iter().rev() {
-            leaf.insert_span(next, span);
-        }
-        debug_assert!(!leaf.spans.is_empty(), "a leaf must not become empty");
-        if new.len() <= count {
-            return (place, None);
-        }
-        self.split_if_full(place)
-    }
-
-    /// Replaces a whole span's fate and content: `content` is what it holds if it held none, and the span
-    /// may show what it hid; O(log n).
-    pub(super) fn change(&mut self, place: Place, span: Span, content: Option<C>) {
-        let (leaf, at) = self.leaf_to_change(place);
-        let old = std::mem::replace(&mut leaf.spans[place.slot], span);
-        let range = at..at + old.content_len();
-        let mut gone = Extent::default();
-        if old.life().is_shown() {
-            gone = leaf.content.extent_of(range.clone());
-        }
-        if let Some(content) = content {
-            leaf.content.remove(range);
-            leaf.content.insert(at, content);
-        } else if !span.life().has_content() {
-            leaf.content.remove(range);
-        }
-        let mut new = Extent::default();
-        if span.life().is_shown() {
-            new = leaf.content.extent_of(at..at + span.content_len());
-        }
-        self.shorten(place.leaf, gone);
-        self.lengthen(place.leaf, new);
-    }
-
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn lengthen(&mut self, leaf: u32, by: Extent) {
-        self.resize(leaf, |extent| *extent += by);
-    }
-
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn shorten(&mut self, leaf: u32, by: Extent) {
-        self.resize(leaf, |extent| *extent -= by);
-    }
-
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn resize(&mut self, id: u32, change: impl Fn(&mut Extent)) {
-        change(&mut self.extent);
-        change(&mut self.leaves[id as usize].extent);
-        if self.near.leaf != id {
-            self.tell_above(id, &change);
-            let place = Place { leaf: id, slot: 0 };
-            if self.compare(place, self.near.place()).is_lt() {
-                change(&mut self.near.before);
-            }
-        }
-    }
-}
-
-impl<C: Content> Leaf<C> {
-    fn new() -> Self {
-        Self {
-            spans: Vec::new(),
-            content: C::default(),
-            extent: Extent::default(),
-            parent: NONE,
-            rank: 0,
-            next: NONE,
-        }
-    }
-
-    fn insert_span(&mut self, slot: usize, span: Span) {
-        let spans = &mut self.spans;
-        if spans.len() == spans.capacity() {
-            // Many have one and never another.
-            spans.reserve_exact(spans.len().min(ROOM.saturating_sub(spans.len())).max(1));
-        }
-        spans.insert(slot, span);
-    }
-
-    /// How many elements of content the spans before this one have.
-    fn content_before(&self, slot: usize) -> usize {
-        self.lead(Lead::default(), slot).at
-    }
-
-    /// How much the spans before this one show.
-    fn extent_before(&self, slot: usize) -> Extent {
-        self.lead(Lead::default(), slot).shown
-    }
-
-    /// What comes before a span, where it is known for one at or before that.
-    fn lead(&self, from: Lead, slot: usize) -> Lead {
-        let (spans, mut at) = (&self.spans[from.slot..slot], from.at);
-        if self.is_even() {
-            let mut shown = from.shown.chars;
-            for span in spans {
-                shown += span.shown_len();
-                at += span.content_len();
-            }
-            let shown = even(shown);
-            return Lead { slot, at, shown };
-        }
-        let mut shown = from.shown;
-        for span in spans {
-            shown += self.content.extent_of(at..at + span.shown_len());
-            at += span.content_len();
-        }
-        Lead { slot, at, shown }
-    }
-
-    /// Whether each element is one unit long.
-    fn is_even(&self) -> bool {
-        let extent = self.content.extent();
-        extent.chars == extent.utf16
     }
 }

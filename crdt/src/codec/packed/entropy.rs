@@ -37,7 +37,7 @@ pub(super) fn write(out: &mut Writer, bytes: &[u8]) {
     }
 }
 
-/// Reads what [`write`] has written, `max` bytes at most. `codes` is room to work in, empty at first.
+/// Reads what [`write()`] has written, `max` bytes at most. `codes` is room to work in, empty at first.
 pub(super) fn read(
     input: &mut Reader<'_>,
     max: usize,

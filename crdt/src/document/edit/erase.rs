@@ -127,7 +127,7 @@ impl NodeEdit<'_> {
             if let Body::Map(map) = body {
                 change.removed(by, map.children.take(&slot));
             }
-            Ok((by, super::key_changed(name)))
+            Ok((by, super::node::key_changed(name)))
         })?;
         self.clear_after(inside, by);
         Ok(())

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::collect::Tabulated;
 use super::map_pages::MapPages;
-use super::store::Tabulated;
 use super::{Container, ContainerId, Noted, Tree};
 use crate::codec::{self, Apart, Full, MapItems, Paged};
 use crate::container::cell::CellsView;

@@ -1,0 +1,254 @@
+//! What a delta says of the containers, and the table in which it names them.
+
+use super::{ContainerId, Tree, ROOT};
+use crate::codec::Full;
+use crate::container::{BodyItems, Said};
+use crate::document::items::{Items, Place};
+use crate::document::path::{Key, Step};
+use crate::ordered::{self, BTreeMap, BTreeSet};
+use crate::{limits, Delta, Dot, DotRun, DotStore, Interval};
+
+/// A table of containers, and what is said of those by number.
+pub(super) type Tabulated<T> = (Vec<Place>, Vec<(u32, T)>);
+
+/// Of more than one of so many, containers are not looked for one by one; fewer in debug builds, so that small tests do both.
+const MOST: usize = if cfg!(debug_assertions) { 2 } else { 8 };
+
+impl Tree {
+    /// The table of containers, given in ascending order, and of all that these are in, in the order of their paths. With
+    /// the number that each of those given has there, and which of them it is. O(result), whatever else is in the same maps.
+    pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
+        self.tabulate_as(ids, |parent, step| Place {
+            parent,
+            step: step.clone(),
+        })
+    }
+
+    /// The same with something else in the table.
+    pub(super) fn tabulate_as<'a, T>(
+        &'a self,
+        ids: &[ContainerId],
+        place: impl Fn(u32, &'a Step) -> T,
+    ) -> (Vec<T>, Vec<(u32, usize)>) {
+        let named = self.named(ids);
+        // Of most containers what is in each is found at once. In a browser that is more to load.
+        let mut firsts = Vec::new();
+        if !cfg!(target_arch = "wasm32") && ids.len() > self.containers.len() / MOST {
+            firsts.resize(self.containers.len(), 0);
+            let numbered = named.iter().enumerate().rev();
+            numbered.for_each(|(at, &(parent, _))| firsts[parent as usize] = at);
+        }
+        let others = self.containers.len() - ids.len();
+        let mut table = Vec::with_capacity(named.len());
+        let mut numbers = Vec::with_capacity(ids.len());
+        // What is still to be visited, the next one last: its number in `named`, and that of its parent.
+        let mut open: Vec<(usize, u32)> = Vec::new();
+        let (mut id, mut number) = (ROOT, 0);
+        loop {
+            // No further before the place of its number than there are others.
+            let first = (id as usize).saturating_sub(others).min(ids.len());
+            let end = ids.len().min(id as usize + 1);
+            if let Ok(at) = ids[first..end].binary_search(&id) {
+                numbers.push((number, first + at));
+            }
+            if self.has_children(id) {
+                let first = firsts.get(id as usize).copied();
+                let first =
+                    first.unwrap_or_else(|| named.partition_point(|&(parent, _)| parent < id));
+                let inside = named[first..]
+                    .iter()
+                    .take_while(|&&(parent, _)| parent == id);
+                let end = first + inside.count();
+                open.extend((first..end).rev().map(|child| (child, number)));
+            }
+            let Some((next, parent)) = open.pop() else {
+                return (table, numbers);
+            };
+            id = named[next].1;
+            table.push(place(parent, self.step_of(id)));
+            number = table.len() as u32;
+        }
+    }
+
+    /// These containers and all that they are in, each after that and in the order of their steps there.
+    fn named(&self, ids: &[ContainerId]) -> Vec<(ContainerId, ContainerId)> {
+        // Of most it is quicker to pass over the others than to sort them.
+        if ids.len() > self.containers.len() / MOST {
+            let mut is_known = vec![false; self.containers.len()];
+            for &(mut id) in ids {
+                while id != ROOT && !std::mem::replace(&mut is_known[id as usize], true) {
+                    id = self.get(id).parent;
+                }
+            }
+            let mut named = Vec::new();
+            for parent in 0..self.containers.len() as ContainerId {
+                let known = self.children(parent).filter(|&id| is_known[id as usize]);
+                known.for_each(|id| named.push((parent, id)));
+            }
+            return named;
+        }
+        let mut named: Vec<(ContainerId, &Step, ContainerId)> = Vec::new();
+        let mut known = BTreeSet::new();
+        for &(mut id) in ids {
+            while let Some(step) = self.get(id).step.as_ref().filter(|_| known.insert(id)) {
+                named.push((self.get(id).parent, step, id));
+                id = self.get(id).parent;
+            }
+        }
+        ordered::sort(&mut named);
+        let named = named.into_iter().map(|(parent, _, id)| (parent, id));
+        named.collect()
+    }
+
+    /// Appends the bytes of the delta that has this head.
+    pub(in crate::document) fn encode_with(&self, mut head: Delta, out: &mut Vec<u8>) {
+        head.items.erasures = self.erased(head.interval());
+        if !self.encode_in_place(&head, out) {
+            head.items = self.collect(head.interval());
+            head.encode_into(out);
+        }
+    }
+
+    /// The same from where what it says lies; only of containers that have older things too there is a copy. Does nothing
+    /// and says so if it may be a step, which is soon copied.
+    fn encode_in_place(&self, head: &Delta, out: &mut Vec<u8>) -> bool {
+        let interval = head.interval();
+        let mut ids = self.containers_in(interval);
+        let is_all = interval.from.is_empty();
+        if ids.len() < 2 && !is_all {
+            return false;
+        }
+        // A step makes containers on one way down, and says one thing of each.
+        let mut is_no_step = ids.len() > limits::DEPTH_MAX;
+        let mut copies: Vec<(ContainerId, BodyItems)> = Vec::new();
+        ids.retain(|&id| {
+            let body = &self.get(id).body;
+            let copy = (!is_all && !body.is_in(interval)).then(|| body.collect(interval));
+            let said = copy
+                .as_ref()
+                .map_or_else(|| body.said(interval), Said::from);
+            is_no_step = is_no_step || said.has(2);
+            let is_there = said.has(1);
+            copies.extend(copy.filter(|_| is_there).map(|copy| (id, copy)));
+            is_there
+        });
+        if is_no_step {
+            let (table, numbers) = self.tabulate(&ids);
+            let said = |id| match copies.binary_search_by_key(&id, |&(id, _)| id) {
+                Ok(at) => Said::from(&copies[at].1),
+                Err(_) => self.get(id).body.said(interval),
+            };
+            let numbers = numbers.into_iter();
+            let bodies = numbers.map(|(number, at)| (number, said(ids[at])));
+            let full = Full {
+                head,
+                table: &table,
+                bodies: bodies.collect(),
+            };
+            full.encode_into(out);
+        }
+        is_no_step
+    }
+
+    pub(super) fn tabulate_one(&self, mut id: ContainerId, items: BodyItems) -> Items {
+        let depth = self.depth(id) as u32;
+        let mut table = Vec::with_capacity(depth as usize);
+        while let Some(step) = self.get(id).step.clone() {
+            let parent = depth - 1 - table.len() as u32;
+            table.push(Place { parent, step });
+            id = self.get(id).parent;
+        }
+        table.reverse();
+        Items {
+            table,
+            bodies: vec![(depth, items)],
+            erasures: Vec::new(),
+        }
+    }
+
+    pub(in crate::document) fn erased(&self, all: Interval<'_>) -> Vec<(Dot, Vec<DotRun>)> {
+        self.erasures.collect(all)
+    }
+
+    /// As [`DotStore::collect`], with all that the elements `anchors` hang on, themselves included.
+    pub(crate) fn collect_with(&self, interval: Interval<'_>, anchors: &[Dot]) -> Items {
+        let homes = self.containers_in(interval);
+        if let ([id], true) = (&homes[..], anchors.is_empty()) {
+            let found = self.get(*id).body.collect(interval);
+            let found = Some(found).filter(|found| !found.is_empty());
+            let items = found.map(|found| self.tabulate_one(*id, found));
+            let mut items = items.unwrap_or_default();
+            items.erasures = self.erasures.collect(interval);
+            items.leave_out_path();
+            return items;
+        }
+        let homes = homes.into_iter();
+        let found = homes.map(|id| (id, self.get(id).body.collect(interval)));
+        let mut found: Vec<_> = found.collect();
+        let mut by_container: BTreeMap<ContainerId, Vec<Dot>> = BTreeMap::new();
+        for &dot in anchors {
+            let one = DotRun { start: dot, len: 1 };
+            for (_, mut id) in self.homes.of(one) {
+                by_container.entry(id).or_default().push(dot);
+                // Who lacks it may lack what its container is in as well, and asks for one of both at a time.
+                while let Some(Step { key, .. }) = &self.get(id).step {
+                    id = self.get(id).parent;
+                    if let Key::Element(element) = key {
+                        by_container.entry(id).or_default().push(*element);
+                    }
+                }
+            }
+        }
+        for (id, dots) in by_container {
+            let body = &self.get(id).body;
+            let at = found.binary_search_by_key(&id, |&(id, _)| id);
+            let at = at.unwrap_or_else(|at| {
+                found.insert(at, (id, BodyItems::none(body.kind())));
+                at
+            });
+            found[at].1.add_skeleton(body, &dots, interval.from);
+        }
+        found.retain(|(_, items)| !items.is_empty());
+        let (ids, found): (Vec<ContainerId>, Vec<BodyItems>) = found.into_iter().unzip();
+        let (table, numbers) = self.tabulate(&ids);
+        let mut found: Vec<Option<BodyItems>> = found.into_iter().map(Some).collect();
+        let bodies = numbers.into_iter();
+        let bodies = bodies.filter_map(|(number, at)| Some((number, found[at].take()?)));
+        let mut items = Items {
+            table,
+            bodies: bodies.collect(),
+            erasures: self.erasures.collect(interval),
+        };
+        items.leave_out_path();
+        items
+    }
+
+    /// In ascending order.
+    pub(in crate::document) fn containers_in(&self, interval: Interval<'_>) -> Vec<ContainerId> {
+        let mut found = Vec::new();
+        for (replica, first, last) in interval.spans() {
+            let run = DotRun {
+                start: Dot::new(replica, first),
+                len: last - first + 1,
+            };
+            self.homes.each_of(run, |_, id| {
+                if found.last() != Some(&id) {
+                    found.push(id);
+                }
+            });
+        }
+        // Of most it is quicker to pass over the others than to sort them.
+        if found.len() > self.containers.len() / MOST {
+            let mut is_there = vec![false; self.containers.len()];
+            for id in found.drain(..) {
+                is_there[id as usize] = true;
+            }
+            let there = (0..).zip(is_there).filter(|&(_, is_there)| is_there);
+            found.extend(there.map(|(id, _)| id));
+            return found;
+        }
+        ordered::sort(&mut found);
+        found.dedup();
+        found
+    }
+}

@@ -1,0 +1,208 @@
+//! A map as a store of dots: what it gives out and takes in.
+
+use std::borrow::Cow;
+use std::fmt::Debug;
+
+use super::keyed::Entries;
+use super::{LwwMap, MapItem};
+use crate::limits::SIBLINGS_MAX;
+use crate::ordered::{self, BTreeSet};
+use crate::{
+    Dot, DotRun, DotSet, DotStore, Interval, MergeError, MvRegister, Rank, ReplicaId, Sibling,
+};
+use crate::{Stamp, VersionVector};
+
+impl<K: Rank + Clone, V> LwwMap<K, V> {
+    /// As [`DotStore::join`], for whom knows the keys.
+    pub(crate) fn take_in(&mut self, items: Cow<'_, [MapItem<K, V>]>, seen: &VersionVector)
+    where
+        V: Clone,
+    {
+        let is_new = |item: &MapItem<K, V>| !seen.contains(item.sibling.dot);
+        // In a browser what is loaded counts more than what is computed.
+        let at_once = cfg!(not(target_arch = "wasm32")) && self.is_empty();
+        if at_once && items.iter().all(is_new) {
+            let count = items.len();
+            *self = match items {
+                Cow::Owned(items) => Self::of(&mut items.into_iter(), count),
+                Cow::Borrowed(items) => Self::of(&mut items.iter().cloned(), count),
+            };
+            return;
+        }
+        if self.is_empty() {
+            self.entries.reserve(items.len());
+        }
+        match items {
+            Cow::Owned(items) => items
+                .into_iter()
+                .filter(is_new)
+                .for_each(|item| self.put(item)),
+            Cow::Borrowed(items) => {
+                let new = items.iter().filter(|item| is_new(item));
+                new.cloned().for_each(|item| self.put(item));
+            }
+        }
+    }
+
+    /// Takes in one value, whose dot is new.
+    fn put(&mut self, MapItem { key, sibling }: MapItem<K, V>) {
+        let slot = self.slot(key);
+        self.insert_at(slot, sibling);
+    }
+
+    /// Takes in one value that is new, in place of the one that it removed at the same key; `None`, with
+    /// nothing done, if that is not there or the siblings would be too many. `own` copies a key that is new.
+    pub(crate) fn strike<'k, Q>(
+        &mut self,
+        removed: Option<Dot>,
+        key: &'k Q,
+        sibling: &Sibling<V>,
+        own: impl FnOnce(&'k Q) -> K,
+    ) -> Option<()>
+    where
+        K: std::borrow::Borrow<Q>,
+        Q: Rank + ?Sized,
+        V: Clone,
+    {
+        let slot = match (self.entries.find(key), removed) {
+            (Ok((_, slot)), _) => slot,
+            (Err(place), None) => self.entries.put(place, own(key)),
+            (Err(_), Some(_)) => return None,
+        };
+        let register = self.entries.register_mut(slot);
+        if let Some(old) = removed {
+            if !register.remove_dot(old) {
+                return None;
+            }
+            self.entries.forget(DotRun { start: old, len: 1 });
+        } else if register.siblings().len() >= SIBLINGS_MAX {
+            return None;
+        }
+        self.insert_at(slot, sibling.clone());
+        Some(())
+    }
+
+    /// Of items in order, in some parts.
+    pub(crate) fn of_parts(parts: Vec<Vec<MapItem<K, V>>>) -> Self
+    where
+        V: Clone,
+    {
+        // In a browser what is loaded counts more than what is computed.
+        if cfg!(target_arch = "wasm32") {
+            let mut map = Self::default();
+            for items in parts {
+                map.take_in(Cow::Owned(items), &VersionVector::new());
+            }
+            return map;
+        }
+        let count = parts.iter().map(Vec::len).sum();
+        Self::of(&mut parts.into_iter().flatten(), count)
+    }
+
+    /// Of items in order, at once.
+    fn of(items: &mut dyn Iterator<Item = MapItem<K, V>>, count: usize) -> Self {
+        let mut items = items.peekable();
+        let entries = std::iter::from_fn(|| {
+            let MapItem { key, sibling } = items.next()?;
+            let mut register = MvRegister::from(sibling);
+            while let Some(item) = items.next_if(|item| item.key == key) {
+                register.insert(item.sibling);
+            }
+            Some((key, register))
+        });
+        let entries = Entries::of(entries, count);
+        Self { entries }
+    }
+}
+impl<K, V> DotStore for LwwMap<K, V>
+where
+    K: Rank + Clone + Debug,
+    V: Clone + PartialEq + Debug,
+{
+    /// In order of key and dot.
+    type Items = Vec<MapItem<K, V>>;
+    /// The keys at which something changed.
+    type Effects = BTreeSet<K>;
+    type Plan = ();
+
+    fn collect(&self, interval: Interval<'_>) -> Self::Items {
+        // In a browser what is loaded counts more than what is computed.
+        if cfg!(not(target_arch = "wasm32")) && interval.from.is_empty() {
+            // Most are asked for, and they are in order here.
+            let mut items = Vec::with_capacity(self.live_len());
+            for (key, register) in self.iter() {
+                let siblings = register.siblings().iter();
+                let siblings = siblings.filter(|sibling| interval.contains(sibling.dot));
+                items.extend(siblings.cloned().map(|sibling| MapItem {
+                    key: key.clone(),
+                    sibling,
+                }));
+            }
+            return items;
+        }
+        let living = self.living(interval);
+        let mut items: Vec<_> = living.map(|(dot, entry)| Self::item(dot, entry)).collect();
+        ordered::sort_by(&mut items, |a, b| {
+            (&a.key, a.sibling.dot).cmp(&(&b.key, b.sibling.dot))
+        });
+        items
+    }
+
+    fn live_in(&self, interval: Interval<'_>) -> DotSet {
+        self.living(interval).map(|(dot, _)| dot).collect()
+    }
+
+    fn dots_of(items: &Self::Items) -> DotSet {
+        items.iter().map(|item| item.sibling.dot).collect()
+    }
+
+    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Stamp> {
+        let siblings = items.iter().map(|item| &item.sibling);
+        let siblings = siblings.filter(|s| of.is_none_or(|of| s.dot.replica == of));
+        siblings.map(|s| s.stamp).max()
+    }
+
+    /// Bounds the siblings of a key: what they would be if the delta removed none.
+    fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<(), MergeError> {
+        for of_key in items.chunk_by(|a, b| a.key == b.key) {
+            let here = self.register(&of_key[0].key);
+            let here = here.map_or(0, |register| register.siblings().len());
+            if here + of_key.len() <= SIBLINGS_MAX {
+                continue;
+            }
+            let new = of_key
+                .iter()
+                .filter(|item| !seen.contains(item.sibling.dot));
+            if here + new.count() > SIBLINGS_MAX {
+                return Err(MergeError::Limit {
+                    what: "siblings of a key",
+                    max: SIBLINGS_MAX as u64,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn join(
+        &mut self,
+        items: &Self::Items,
+        (): (),
+        seen: &VersionVector,
+        changed: &mut BTreeSet<K>,
+    ) {
+        self.take_in(Cow::Borrowed(items), seen);
+        let new = items.iter().filter(|i| !seen.contains(i.sibling.dot));
+        changed.extend(new.map(|item| item.key.clone()));
+    }
+
+    fn remove(&mut self, dots: &DotSet, changed: &mut BTreeSet<K>) {
+        for run in dots.runs() {
+            while let Some((part, first)) = self.entries.first_in(run) {
+                self.entries.forget(part);
+                for (dot, slot) in part.dots().zip(first..) {
+                    changed.insert(self.remove_from(slot, dot));
+                }
+            }
+        }
+    }
+}

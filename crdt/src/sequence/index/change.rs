@@ -1,0 +1,143 @@
+//! Spans put in, made longer and replaced.
+
+use super::near::Lead;
+use super::pen::Pens;
+use super::{Index, Place, Put};
+use crate::sequence::content::{Content, Extent};
+use crate::sequence::span::Span;
+
+impl<C: Content> Index<C> {
+    /// Puts a span with its content before this place; O(log n).
+    pub(in crate::sequence) fn insert(
+        &mut self,
+        place: Place,
+        span: Span,
+        content: Option<C>,
+    ) -> Put {
+        let (leaf, at) = self.leaf_to_change(place);
+        if let Some(content) = content {
+            let extent = content.extent();
+            leaf.content.insert(at, content);
+            leaf.insert_span(place.slot, span);
+            if span.life().is_shown() {
+                self.lengthen(place.leaf, extent);
+            }
+        } else {
+            leaf.insert_span(place.slot, span);
+        }
+        self.split_if_full(place)
+    }
+
+    /// Puts a span that is shown after so many elements of the one at a place; `put` puts in its content, which takes
+    /// `extent`. O(log n).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn insert_in(
+        &mut self,
+        place: Place,
+        within: u64,
+        span: Span,
+        extent: Extent,
+        put: impl FnOnce(&mut C, usize),
+    ) -> Put {
+        self.pens = Pens::default();
+        self.seek_before(place);
+        let (leaf, near) = (&mut self.leaves[place.leaf as usize], &mut self.near);
+        if within > 0 {
+            let old = leaf.spans[place.slot];
+            let first = old.with_len(within);
+            leaf.spans[place.slot] = first;
+            near.lead = leaf.lead_after(near.lead, first);
+            if within < old.len() {
+                leaf.insert_span(near.lead.slot, old.from(within));
+            }
+        }
+        let Lead { slot, at, .. } = near.lead;
+        leaf.insert_span(slot, span);
+        put(&mut leaf.content, at);
+        self.lengthen(place.leaf, extent);
+        self.split_if_full(Place { slot, ..place })
+    }
+
+    /// Adds content at the end of a span that has some, and as many elements; O(log n).
+    pub(in crate::sequence) fn append(&mut self, place: Place, content: C) -> Put {
+        let (leaf, at) = self.leaf_to_change(place);
+        let extent = content.extent();
+        let span = &mut leaf.spans[place.slot];
+        let at = at + span.content_len();
+        *span = span.with_len(span.len() + extent.chars as u64);
+        let shown = span.life().is_shown();
+        leaf.content.insert(at, content);
+        if shown {
+            self.lengthen(place.leaf, extent);
+        }
+        self.split_if_full(place)
+    }
+
+    /// Puts other spans in the place of some that have the same content; gives where the first is.
+    pub(in crate::sequence) fn replace(&mut self, place: Place, count: usize, new: &[Span]) -> Put {
+        self.pens = Pens::default();
+        self.step_back(place);
+        let leaf = &mut self.leaves[place.leaf as usize];
+        let (both, end) = (count.min(new.len()), place.slot + count);
+        let next = place.slot + both;
+        leaf.spans[place.slot..next].copy_from_slice(&new[..both]);
+        if next < end {
+            leaf.spans.drain(next..end);
+        }
+        for &span in new[both..].iter().rev() {
+            leaf.insert_span(next, span);
+        }
+        debug_assert!(!leaf.spans.is_empty(), "a leaf must not become empty");
+        if new.len() <= count {
+            return (place, None);
+        }
+        self.split_if_full(place)
+    }
+
+    /// Replaces a whole span's fate and content: `content` is what it holds if it held none, and the span
+    /// may show what it hid; O(log n).
+    pub(in crate::sequence) fn change(&mut self, place: Place, span: Span, content: Option<C>) {
+        let (leaf, at) = self.leaf_to_change(place);
+        let old = std::mem::replace(&mut leaf.spans[place.slot], span);
+        let range = at..at + old.content_len();
+        let mut gone = Extent::default();
+        if old.life().is_shown() {
+            gone = leaf.content.extent_of(range.clone());
+        }
+        if let Some(content) = content {
+            leaf.content.remove(range);
+            leaf.content.insert(at, content);
+        } else if !span.life().has_content() {
+            leaf.content.remove(range);
+        }
+        let mut new = Extent::default();
+        if span.life().is_shown() {
+            new = leaf.content.extent_of(at..at + span.content_len());
+        }
+        self.shorten(place.leaf, gone);
+        self.lengthen(place.leaf, new);
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(super) fn lengthen(&mut self, leaf: u32, by: Extent) {
+        self.resize(leaf, |extent| *extent += by);
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(super) fn shorten(&mut self, leaf: u32, by: Extent) {
+        self.resize(leaf, |extent| *extent -= by);
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn resize(&mut self, id: u32, change: impl Fn(&mut Extent)) {
+        change(&mut self.extent);
+        change(&mut self.leaves[id as usize].extent);
+        if self.near.leaf != id {
+            self.tell_above(id, &change);
+            let place = Place { leaf: id, slot: 0 };
+            if self.compare(place, self.near.place()).is_lt() {
+                change(&mut self.near.before);
+            }
+        }
+    }
+}
