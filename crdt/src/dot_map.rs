@@ -105,11 +105,12 @@ fn seq(dot: Key) -> u64 {
 }
 
 impl DotMap {
-    /// Of dots that come in order, each with its number.
-    pub(crate) fn of(dots: &[(Dot, u32)]) -> Self {
+    /// Of dots in any order, each with its number.
+    pub(crate) fn of(mut dots: Vec<(Dot, u32)>) -> Self {
+        ordered::sort_dots(&mut dots, |&(dot, _)| dot);
         let mut map = Self::default();
         map.insert_all(&mut |insert| {
-            for &(start, number) in dots {
+            for &(start, number) in &dots {
                 insert(DotRun { start, len: 1 }, number);
             }
         });

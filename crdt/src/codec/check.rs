@@ -38,7 +38,7 @@ pub(super) fn check(
     if !all_inside {
         all_inside = true;
         for items in delta.items.bodies() {
-            items.for_each_live(|run| all_inside &= inside(&run));
+            items.for_each_live(&mut |run| all_inside &= inside(&run));
         }
         if !all_inside {
             return Err("a living dot lies outside of the delta");
@@ -74,11 +74,11 @@ fn for_each_sorted_run(delta: &Delta, mut each: impl FnMut(DotRun)) {
     // Those of the largest container mostly come in order; the others are sorted beside it.
     let mut others: Vec<DotRun> = erasing(delta).collect();
     for items in bodies.filter(|&items| !std::ptr::eq(items, largest)) {
-        items.for_each_run(|run| others.push(run));
+        items.for_each_run(&mut |run| others.push(run));
     }
     ordered::sort_dots(&mut others, |run| run.start);
     let mut others = others.into_iter().peekable();
-    largest.for_each_sorted_run(|run| {
+    largest.for_each_sorted_run(&mut |run| {
         while let Some(before) = others.next_if(|other| *other < run) {
             each(before);
         }

@@ -131,7 +131,7 @@ impl BodyItems {
 
     /// All dots that name something in the container, in the order of the items: those alive, and the
     /// skeleton of a sequence.
-    pub(crate) fn for_each_run(&self, mut each: impl FnMut(DotRun)) {
+    pub(crate) fn for_each_run(&self, each: &mut dyn FnMut(DotRun)) {
         let one = |start| DotRun { start, len: 1 };
         match self {
             Self::Map { values, children } => {
@@ -142,7 +142,7 @@ impl BodyItems {
             }
             Self::List(runs) | Self::Tree(runs) => runs.for_each_dots(each),
             Self::Text(text) => {
-                text.runs.for_each_dots(&mut each);
+                text.runs.for_each_dots(&mut *each);
                 text.marks
                     .iter()
                     .for_each(|item| each(one(item.sibling.dot)));
@@ -153,15 +153,15 @@ impl BodyItems {
     }
 
     /// Those of them that are alive.
-    pub(crate) fn for_each_live(&self, mut each: impl FnMut(DotRun)) {
+    pub(crate) fn for_each_live(&self, each: &mut dyn FnMut(DotRun)) {
         match self {
             Self::List(runs) | Self::Tree(runs) => runs.live().for_each(each),
             Self::Text(text) => {
-                text.runs.live().for_each(&mut each);
+                text.runs.live().for_each(&mut *each);
                 let marks = text.marks.iter().map(|item| item.sibling.dot);
                 marks.for_each(|start| each(DotRun { start, len: 1 }));
             }
-            Self::Map { .. } | Self::Set(_) | Self::Counter(_) => self.for_each_run(&mut each),
+            Self::Map { .. } | Self::Set(_) | Self::Counter(_) => self.for_each_run(each),
         }
     }
 
@@ -206,13 +206,13 @@ impl BodyItems {
     /// All dots that name something, sorted.
     pub(crate) fn all(&self) -> Vec<DotRun> {
         let mut all = Vec::with_capacity(self.run_count());
-        self.for_each_run(|run| all.push(run));
+        self.for_each_run(&mut |run| all.push(run));
         ordered::sort_dots(&mut all, |run| run.start);
         all
     }
 
     /// Calls back with all of these, sorted.
-    pub(crate) fn for_each_sorted_run(&self, each: impl FnMut(DotRun)) {
+    pub(crate) fn for_each_sorted_run(&self, each: &mut dyn FnMut(DotRun)) {
         match self {
             // They come in order of dot.
             Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(each),

@@ -166,7 +166,7 @@ pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
         let step = path.steps().get(map.steps().len());
         let inside = step.is_some_and(|step| step.key == Key::from(key)) && map.contains(path);
         match body {
-            _ if inside => body.for_each_run(|run| dots.insert_run(run)),
+            _ if inside => body.for_each_run(&mut |run| dots.insert_run(run)),
             BodyItems::Map { values, children } if path == map => {
                 let values = values.iter().filter(|item| item.key == key);
                 values.for_each(|item| dots.insert(item.sibling.dot));

@@ -98,8 +98,7 @@ impl<K, V> Many<K, V> {
                     dots.push((dot, less(slot, dot)));
                 }
             }
-            ordered::sort_dots(&mut dots, |&(dot, _)| dot);
-            DotMap::of(&dots)
+            DotMap::of(dots)
         })
     }
 }

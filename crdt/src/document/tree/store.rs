@@ -81,7 +81,7 @@ impl Tree {
                 for (number, body) in &items.bodies {
                     let id = ids[*number as usize];
                     // They are sorted when all are there.
-                    body.for_each_run(|run| {
+                    body.for_each_run(&mut |run| {
                         if let Some(new) = new_of(run, seen) {
                             settle(new, id);
                         }
@@ -211,7 +211,7 @@ fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
 /// Calls back with the dots that are new, neighbours together.
 fn for_each_new_run(items: &BodyItems, seen: &VersionVector, mut each: impl FnMut(DotRun)) {
     let mut last: Option<DotRun> = None;
-    items.for_each_sorted_run(|run| {
+    items.for_each_sorted_run(&mut |run| {
         let Some(DotRun { start, len }) = new_of(run, seen) else {
             return;
         };
