@@ -277,6 +277,7 @@ fn in_turn(size: usize) -> Option<f64> {
 
 fn markdown(size: usize, grown: &[Growth]) -> String {
     let mut out = format!("### growth of Driftwood's cost, from {size} edits (turns: a tenth; replicas, pieces, marks, blocks and nodes: a hundredth)\n\n");
+    out.push_str("Bold is more than twelve times. That is the aim for the session and for maps; for the worst cases it is O(log n) an edit, and what\nthey cost beyond that is mostly waiting for memory: PERFORMANCE.md has their counts of instructions.\n\n");
     out.push_str("| measure | at the size | at ten times | times |\n| :- | -: | -: | -: |\n");
     for Growth {
         name,
