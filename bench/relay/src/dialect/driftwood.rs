@@ -3,14 +3,17 @@
 use super::{Dialect, Heard, Saved};
 use anyhow::{bail, Context, Result};
 use bytes::{Buf as _, Bytes};
+use driftwood_crdt::codec::{Reader, Signature};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
+use std::cell::Cell;
 
 /// The client's number of its document.
 const CHANNEL: u64 = 1;
 
-/// The tag of a delta, as PROTOCOL.md has it: what most messages are is taken apart without a copy.
+/// The tags of a delta, and of one without its signature, as PROTOCOL.md has them: most messages are one of these.
 const DELTA: u8 = 0x04;
+const NEXT: u8 = 0x15;
 
 /// A client with one document.
 pub struct Driftwood {
@@ -18,6 +21,10 @@ pub struct Driftwood {
     replica: u64,
     /// What came of a large delta.
     parts: Vec<u8>,
+    /// That of the delta which was sent last.
+    sent: Cell<Option<Signature>>,
+    /// That of the last step of each writer. Here those of one document are told apart by the lowest bytes of their ids.
+    heard: Vec<Signature>,
 }
 
 impl Driftwood {
@@ -26,7 +33,24 @@ impl Driftwood {
             document: DocumentName::new(room).expect("rooms have short names"),
             replica,
             parts: Vec::new(),
+            sent: Cell::new(None),
+            heard: Vec::new(),
         }
+    }
+
+    /// Remembers whose a delta is.
+    fn note(&mut self, delta: &[u8]) {
+        if let Some((signature, _)) = Signature::of(delta) {
+            self.heard.retain(|old| !old.has_initial_of(signature));
+            self.heard.push(signature);
+        }
+    }
+
+    /// The step that came without its signature.
+    fn sign(&self, step: &[u8]) -> Option<Vec<u8>> {
+        let seen = Reader::new(step.get(2..)?).varint().ok()?;
+        let mut writers = self.heard.iter();
+        writers.find_map(|signature| signature.sign(step, seen))
     }
 }
 
@@ -38,8 +62,7 @@ impl Dialect for Driftwood {
     fn join(&self, held: &[u8]) -> Vec<Vec<u8>> {
         let hello = Message::Hello(Hello {
             version_min: PROTOCOL_VERSIONS.0,
-            // In the first version each delta says whose it is, and so can be read by itself.
-            version_max: PROTOCOL_VERSIONS.0,
+            version_max: PROTOCOL_VERSIONS.1,
             role: Role::Client,
             node: NodeId(self.replica),
             token: None,
@@ -55,10 +78,13 @@ impl Dialect for Driftwood {
     }
 
     fn change(&self, update: &[u8]) -> Vec<u8> {
-        let mut message = Vec::with_capacity(2 + update.len());
-        message.extend_from_slice(&[DELTA, CHANNEL as u8]);
-        message.extend_from_slice(update);
-        message
+        // Updates are sent in their order, and none is left out.
+        let signature = Signature::of(update).map(|(signature, _)| signature);
+        let goes_on = self.sent.replace(signature) == signature;
+        match Signature::leave_out(update).filter(|_| goes_on) {
+            Some(step) => [&[NEXT, CHANNEL as u8], &step[..]].concat(),
+            None => [&[DELTA, CHANNEL as u8], update].concat(),
+        }
     }
 
     fn offer(&mut self, update: Option<&[u8]>) -> Option<Vec<u8>> {
@@ -67,13 +93,18 @@ impl Dialect for Driftwood {
 
     fn hear(&mut self, mut message: Bytes) -> Result<Heard> {
         let mut heard = Heard::default();
-        if message.first() == Some(&DELTA) {
+        if let Some(&tag @ (DELTA | NEXT)) = message.first() {
             message.advance(1);
             while message
                 .try_get_u8()
                 .context("a delta without its channel")?
                 >= 0x80
             {}
+            if tag == NEXT {
+                message = self.sign(&message).context("a step of nobody")?.into();
+            } else {
+                self.note(&message);
+            }
             heard.change = Some(message);
             return Ok(heard);
         }
