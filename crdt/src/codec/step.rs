@@ -19,7 +19,7 @@ use crate::few::Few;
 use crate::plain::plain;
 use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
-use crate::sequence::run::{PieceItem, RunItem};
+use crate::sequence::run::RunItem;
 use crate::{Delta, Dot, DotRun, Minute, ReplicaId, Sibling, Stamp, Value, VersionVector};
 pub(crate) use decoded::Decoded;
 pub(crate) use keystroke::{Keystroke, Removed};
@@ -354,16 +354,8 @@ fn place(link: &RunLink) -> u8 {
 
 /// A run of one living piece.
 fn lone<C: Content>(runs: &[RunItem<C>]) -> Option<(RunLink, &C)> {
-    match runs {
-        [run] => match &run.pieces[..] {
-            [PieceItem {
-                content: Some(content),
-                ..
-            }] => Some((run.link(), content)),
-            _ => None,
-        },
-        _ => None,
-    }
+    let [run] = runs else { return None };
+    Some((run.link(), run.lone()?))
 }
 
 fn is_one(text: &str) -> bool {

@@ -112,12 +112,9 @@ impl Tree {
             return None;
         }
         let before = self.get(id).body.live_len();
-        let mut change = self.body_mut(id).strike(removed, new)?;
+        let change = self.body_mut(id).strike(removed, new, !noted.is_silent())?;
         if let Thing::Value(key, _) = new {
             self.loosen_at(id, key);
-            if !noted.is_silent() {
-                change = ChangeKind::Map(Touched::one(key.to_owned()));
-            }
         }
         if !self.get(id).body.is_sequence() {
             for &run in removed {
@@ -222,9 +219,9 @@ impl Tree {
 }
 
 impl Body {
-    /// Removes runs and takes in what is new; what a reader sees of it, but for the key of a value. `None`, with nothing done,
-    /// where that is not as simple.
-    fn strike(&mut self, removed: &[DotRun], new: Thing<'_>) -> Option<ChangeKind> {
+    /// Removes runs and takes in what is new; what a reader sees of it, if that is told. `None`, with nothing done, where
+    /// that is not as simple.
+    fn strike(&mut self, removed: &[DotRun], new: Thing<'_>, is_told: bool) -> Option<ChangeKind> {
         let one = match removed {
             [run] if run.len == 1 => Some(run.start),
             _ => None,
@@ -232,10 +229,10 @@ impl Body {
         if !removed.is_empty() && one.is_none() && !self.is_sequence() {
             return None;
         }
-        match (&mut *self, new) {
+        Some(match (self, new) {
             (Self::Text(text), Thing::Nothing) => {
                 let struck = text.chars.strike(removed, None)?;
-                return Some(ChangeKind::Text(text_patches(&struck, "")));
+                ChangeKind::Text(text_patches(&struck, ""))
             }
             (Self::Text(text), Thing::Text(link, content)) => {
                 let extent = content::extent(content);
@@ -245,19 +242,26 @@ impl Body {
                     extent,
                 };
                 let struck = text.chars.strike(removed, Some(&typed))?;
-                return Some(ChangeKind::Text(text_patches(&struck, content)));
+                ChangeKind::Text(text_patches(&struck, content))
             }
             (Self::List(list), Thing::List(link, cells)) if removed.is_empty() => {
-                return Some(ChangeKind::List(vec![list.strike(link, cells)?]));
+                ChangeKind::List(vec![list.strike(link, cells)?])
             }
             (Self::Map(map), Thing::Value(key, value)) => {
-                map.values.strike(one, key, value, Name::from)
+                map.values.strike(one, key, value, Name::from)?;
+                let touched = is_told.then(|| Touched::one(key.to_owned()));
+                ChangeKind::Map(touched.unwrap_or_default())
             }
-            (Self::Set(set), Thing::Element(element, added)) => set.strike(one, element, added),
-            (Self::Counter(counter), Thing::Tally(tally)) => counter.strike(one, tally),
-            _ => None,
-        }?;
-        Some(ChangeKind::none(self.kind()))
+            (Self::Set(set), Thing::Element(element, added)) => {
+                set.strike(one, element, added)?;
+                ChangeKind::Set
+            }
+            (Self::Counter(counter), Thing::Tally(tally)) => {
+                counter.strike(one, tally)?;
+                ChangeKind::Counter
+            }
+            _ => return None,
+        })
     }
 }
 
