@@ -38,6 +38,9 @@ pub struct Args {
     /// Where the results go when everything was measured
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
+    /// One case of growth once, as the bench runs itself under callgrind
+    #[arg(long, hide = true, num_args = 2, value_names = ["NAME", "EDITS"])]
+    be_counted: Vec<String>,
 }
 
 fn main() -> Result<()> {

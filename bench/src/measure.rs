@@ -9,9 +9,17 @@ static MEMORY: PeakAlloc = PeakAlloc;
 
 /// Milliseconds of CPU that something took, and what came of it. What comes of it is dropped outside of the time.
 pub fn timed<T>(work: impl FnOnce() -> T) -> (f64, T) {
-    let started = ProcessTime::now();
+    let started = clock();
     let made = work();
-    (started.elapsed().as_secs_f64() * 1e3, made)
+    (clock().duration_since(started).as_secs_f64() * 1e3, made)
+}
+
+/// The name of what is called before and after all that is [`timed`], for who watches from outside.
+pub const CLOCK: &str = concat!(module_path!(), "::clock");
+
+#[inline(never)]
+fn clock() -> ProcessTime {
+    ProcessTime::now()
 }
 
 /// How long a contender may take over one sample.

@@ -56,6 +56,9 @@ struct Run<'a> {
 /// # Errors
 /// When a contender shows something else than it should.
 pub fn run(args: &Args) -> Result<()> {
+    if let [name, edits] = &args.be_counted[..] {
+        return growth::counted::be_counted(name, edits.parse()?);
+    }
     // A peer's panic ends up in its cell; one line of it is enough.
     panic::set_hook(Box::new(|info| {
         eprintln!("{}", info.to_string().replace('\n', ": "));
@@ -98,7 +101,8 @@ pub fn run(args: &Args) -> Result<()> {
     if run.has_contender(OURS) {
         let session = texts.iter().find(|text| text.session.is_none());
         let session = session.map_or(&[][..], |text| &text.ops);
-        growth = growth::run(scale.growth, session, &|name| run.wants("growth", name));
+        let wanted = |name: &str| run.wants(&format!("growth: {name}"), name);
+        growth = growth::run(scale.growth, session, &wanted)?;
     }
     ensure!(
         !run.tables.is_empty() || !growth.is_empty(),

@@ -2,6 +2,7 @@
 //! O(log n) gives a little over 10, as long as the caches hold what it looks at; beyond them plain structures cost more too, and
 //! stand beside it.
 
+pub mod counted;
 mod documents;
 
 use crate::contender::{Contender, Op, OURS};
@@ -9,6 +10,7 @@ use crate::measure::{memory, timed, Cap};
 use crate::op::{ListOp, Patch, Put};
 use crate::table::{number_shown, Unit};
 use crate::workload::Random;
+use anyhow::Result;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -29,8 +31,11 @@ struct Growth {
     large: Option<f64>,
 }
 
-/// Measures what `wanted` takes, up to ten times `size`, and gives a table. `session` is what somebody typed.
-pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> String {
+/// Measures what `wanted` takes, up to ten times `size`, and gives tables. `session` is what somebody typed.
+///
+/// # Errors
+/// When instructions cannot be counted, though valgrind is there.
+pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> Result<String> {
     let mut grown = Vec::new();
     let ten = session_ten_times(session);
     compare(
@@ -55,26 +60,29 @@ pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> Str
         &mut grown,
     );
     let name = "text, a replica an edit: merge one by one";
-    compare_one(name, size / 100, wanted, crowd, &mut grown);
+    let cost = |peers| crowd(peers, LIMIT);
+    compare_one(name, size / 100, wanted, cost, &mut grown);
     let name = "text, two in turn at the end (leans right): edit, encode, merge";
-    compare_one(name, size / 10, wanted, in_turn, &mut grown);
+    let cost = |turns| in_turn(turns, LIMIT);
+    compare_one(name, size / 10, wanted, cost, &mut grown);
     for (name, cost) in documents::DOCUMENTS {
         compare_one(name, size / 100, wanted, cost, &mut grown);
     }
-    if grown.is_empty() {
-        return String::new();
+    let mut tables = String::new();
+    if !grown.is_empty() {
+        tables = markdown(size, &grown) + "\n";
+        print!("{tables}");
     }
-    let table = markdown(size, &grown);
-    println!("{table}");
-    table
+    let counts = counted::run(size, &|name| wanted(&format!("instructions of {name}")))?;
+    println!("{counts}");
+    tables.push_str(&counts);
+    Ok(tables)
 }
 
 type MakeText = fn(usize) -> Vec<Patch>;
 const KINDS_OF_TEXT: [(&str, MakeText); 4] = [
     ("text, one-character runs at random", scattered),
-    ("text, always at the start (leans left)", |size| {
-        (0..size).map(|_| Patch::ascii(0, 0, "x")).collect()
-    }),
+    ("text, always at the start (leans left)", leaning_left),
     ("text, always at the end", |size| {
         (0..size).map(|at| Patch::ascii(at, 0, "x")).collect()
     }),
@@ -91,6 +99,10 @@ fn scattered(size: usize) -> Vec<Patch> {
     (0..size)
         .map(|len| Patch::ascii(random.below(len + 1), 0, "x"))
         .collect()
+}
+
+fn leaning_left(size: usize) -> Vec<Patch> {
+    (0..size).map(|_| Patch::ascii(0, 0, "x")).collect()
 }
 
 fn written_and_deleted(size: usize) -> Vec<Patch> {
@@ -137,11 +149,11 @@ fn compare<O: Op>(
         return;
     }
     // What is too slow already at the size is not tried at ten times of it.
-    let mut kept = [costs(both[0]), Vec::new()];
+    let mut kept = [costs(both[0], LIMIT), Vec::new()];
     let finished = kept[0].iter().all(|(.., number)| number.is_some());
     for _ in 0..if finished { ROUNDS } else { 0 } {
         for (kept, ops) in kept.iter_mut().zip(both) {
-            keep_least(kept, costs(ops));
+            keep_least(kept, costs(ops, LIMIT));
         }
     }
     let [small, large] = kept;
@@ -187,33 +199,35 @@ fn keep_least(least: &mut Vec<Cost>, next: Vec<Cost>) {
 /// What, in which unit, and how much: nothing, when the time was over.
 type Cost = (&'static str, Unit, Option<f64>);
 
-fn costs<O: Op>(ops: &[O]) -> Vec<Cost> {
+fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
     let ours = ours::<O>();
     let mut doc = ours.new_replica(1).expect("Driftwood has replicas");
-    let (edit, updates) = timed(|| doc.apply_each_encoded(ops, &Cap::of(LIMIT)));
+    let (edit, updates) = timed(|| doc.apply_each_encoded(ops, &Cap::of(limit)));
     if updates.len() < ops.len() {
         return vec![("edit, encode", Unit::Ms, None)];
     }
     let mut other = ours.new_replica(2).expect("Driftwood has replicas");
-    let (merge, merged) = timed(|| other.merge_each(&updates, &Cap::of(LIMIT)));
+    let (merge, merged) = timed(|| other.merge_each(&updates, &Cap::of(limit)));
     let all = merged == updates.len();
     assert!(
         !all || doc.read() == other.read(),
         "who has merged all shows the same"
     );
     drop((other, updates));
+    // Before anything is written of it, which would be remembered.
+    let (save, saved) = timed(|| doc.save());
     let full = doc.full().expect("Driftwood gives all at once");
     let mut third = ours.new_replica(3).expect("Driftwood has replicas");
     let (merge_full, ()) = timed(|| third.merge(&full));
     drop(third);
-    let (save, saved) = timed(|| doc.save());
     let (load, _) = timed(|| ours.load_structure(4, &saved));
     let (used, _loaded) = memory(|| ours.load_structure(4, &saved));
+    // In the order in which they were timed, by which they are counted.
     vec![
         ("edit, encode", Unit::Ms, Some(edit)),
         ("merge one by one", Unit::Ms, all.then_some(merge)),
-        ("merge all", Unit::Ms, Some(merge_full)),
         ("save", Unit::Ms, Some(save)),
+        ("merge all", Unit::Ms, Some(merge_full)),
         ("load", Unit::Ms, Some(load)),
         ("saved", Unit::Bytes, Some(saved.len() as f64)),
         ("heap, loaded", Unit::Bytes, Some(used.held as f64)),
@@ -248,7 +262,7 @@ fn compare_one(
 }
 
 /// Many replicas with one edit each.
-fn crowd(peers: usize) -> Option<f64> {
+fn crowd(peers: usize, limit: Duration) -> Option<f64> {
     let ours = ours::<Patch>();
     let update = |number| {
         let peer = ours.new_replica(number as u64);
@@ -257,17 +271,17 @@ fn crowd(peers: usize) -> Option<f64> {
     };
     let updates: Vec<_> = (1..=peers).map(update).collect();
     let mut all = ours.new_replica(0).expect("Driftwood has replicas");
-    let (ms, merged) = timed(|| all.merge_each(&updates, &Cap::of(LIMIT)));
+    let (ms, merged) = timed(|| all.merge_each(&updates, &Cap::of(limit)));
     (merged == peers).then_some(ms)
 }
 
 /// Two people who write a character in turn, each after that of the other: a tree that leans right, of runs of one.
-fn in_turn(size: usize) -> Option<f64> {
+fn in_turn(size: usize, limit: Duration) -> Option<f64> {
     let ours = ours::<Patch>();
     let mut peers = [1, 2].map(|number| ours.new_replica(number).expect("Driftwood has replicas"));
     let turns: Vec<usize> = (0..size).collect();
     let (ms, made) = timed(|| {
-        Cap::of(LIMIT).each(&turns, |&at| {
+        Cap::of(limit).each(&turns, |&at| {
             let update = peers[at % 2].apply_encoded(&Patch::ascii(at, 0, "x"));
             peers[(at + 1) % 2].merge(&update);
         })
@@ -277,7 +291,7 @@ fn in_turn(size: usize) -> Option<f64> {
 
 fn markdown(size: usize, grown: &[Growth]) -> String {
     let mut out = format!("### growth of Driftwood's cost, from {size} edits (turns: a tenth; replicas, pieces, marks, blocks and nodes: a hundredth)\n\n");
-    out.push_str("Bold is more than twelve times. That is the aim for the session and for maps; for the worst cases it is O(log n) an edit, and what\nthey cost beyond that is mostly waiting for memory: PERFORMANCE.md has their counts of instructions.\n\n");
+    out.push_str("Bold is more than twelve times. That is the aim for the session and for maps; for the worst cases it is O(log n) an edit, and what\nthey cost beyond that is mostly waiting for memory: the next table has their counts of instructions.\n\n");
     out.push_str("| measure | at the size | at ten times | times |\n| :- | -: | -: | -: |\n");
     for Growth {
         name,

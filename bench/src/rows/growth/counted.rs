@@ -1,0 +1,136 @@
+//! What an edit takes in instructions, at three sizes. Unlike times these are the same in every run, and know nothing of caches:
+//! where an edit is O(log n), each tenfold adds about as many as the one before.
+//!
+//! The bench runs itself under callgrind, which says how many there were whenever [`timed`](crate::measure::timed) looks at the clock.
+
+use super::{costs, crowd, in_turn, leaning_left, puts, scattered, written_and_deleted, Cost};
+use crate::measure::CLOCK;
+use crate::table::{number_shown, Unit};
+use anyhow::{ensure, Context, Result};
+use std::fmt::Write;
+use std::io::ErrorKind;
+use std::process::{self, Command};
+use std::time::Duration;
+use std::{env, fs};
+
+/// Under callgrind all takes fifty times as long.
+const LIMIT: Duration = Duration::MAX;
+
+/// What is counted: its name, how many times smaller it is than the others, and what measures it.
+type Case = (&'static str, usize, fn(usize) -> Vec<Cost>);
+
+const CASES: [Case; 6] = [
+    ("text, one-character runs at random", 1, |size| {
+        costs(&scattered(size), LIMIT)
+    }),
+    ("text, written and deleted at random", 1, |size| {
+        costs(&written_and_deleted(size), LIMIT)
+    }),
+    ("text, always at the start (leans left)", 1, |size| {
+        costs(&leaning_left(size), LIMIT)
+    }),
+    ("text, two in turn at the end (leans right)", 10, |size| {
+        vec![("edit, encode, merge", Unit::Ms, in_turn(size, LIMIT))]
+    }),
+    ("text, a replica an edit", 100, |size| {
+        vec![("merge one by one", Unit::Ms, crowd(size, LIMIT))]
+    }),
+    ("map, distinct keys", 1, |size| costs(&puts(size), LIMIT)),
+];
+
+/// A measure, and the instructions an edit at each size.
+type Row = (String, Vec<u64>);
+
+/// Counts what `wanted` takes, from a tenth of `size` to ten times it, and gives a table.
+///
+/// # Errors
+/// When valgrind is there, and fails.
+pub(super) fn run(size: usize, wanted: &dyn Fn(&str) -> bool) -> Result<String> {
+    let mut out = String::new();
+    for (name, fewer, _) in CASES.into_iter().filter(|(name, ..)| wanted(name)) {
+        let most = 10 * size / fewer;
+        let mut rows: Vec<Row> = Vec::new();
+        for edits in [most / 100, most / 10, most].map(|edits| edits.max(1)) {
+            let Some(counts) = count(name, edits)? else {
+                return Ok(
+                    "Instructions were not counted: install valgrind for that.\n".to_owned(),
+                );
+            };
+            rows.resize(counts.len(), Row::default());
+            for (row, (what, count)) in rows.iter_mut().zip(counts) {
+                row.0 = what;
+                row.1.push(count / edits as u64);
+            }
+        }
+        for (what, counts) in rows {
+            let shown = |number| number_shown(number as f64, Unit::Bytes);
+            let all: Vec<String> = counts.iter().copied().map(shown).collect();
+            let times = 10.0 * counts[2] as f64 / counts[1] as f64;
+            let (most, all) = (shown(most as u64), all.join(" | "));
+            let _ = writeln!(out, "| {name}: {what} | {most} | {all} | {times:.1} |");
+        }
+    }
+    Ok(if out.is_empty() {
+        out
+    } else {
+        format!("{HEAD}{out}")
+    })
+}
+
+const HEAD: &str = "\
+### instructions an edit, as the size grows
+
+Counted by callgrind, allocations included. *Times* is what all n edits take, through what a tenth of them take.
+
+| measure | n | of n / 100 | of n / 10 | of n | times |
+| :- | -: | -: | -: | -: | -: |
+";
+
+/// Measures one case, and prints the names of what was timed, in order: this is what callgrind looks at.
+///
+/// # Errors
+/// When there is no such case.
+pub fn be_counted(name: &str, edits: usize) -> Result<()> {
+    let case = CASES.iter().find(|(other, ..)| *other == name);
+    let (.., measure) = case.context("nothing has such a name")?;
+    for (what, unit, _) in measure(edits) {
+        if unit == Unit::Ms {
+            println!("{what}");
+        }
+    }
+    Ok(())
+}
+
+/// The instructions of all that is timed of a case; nothing without valgrind.
+fn count(name: &str, edits: usize) -> Result<Option<Vec<(String, u64)>>> {
+    let file = env::temp_dir().join(format!("driftwood-bench-{}.callgrind", process::id()));
+    let ran = Command::new("valgrind")
+        .args(["--quiet", "--tool=callgrind", "--combine-dumps=yes"])
+        .arg(format!("--dump-before={CLOCK}"))
+        .arg(format!("--callgrind-out-file={}", file.display()))
+        .arg(env::current_exe()?)
+        .args(["--be-counted", name, &edits.to_string()])
+        .output();
+    let ran = match ran {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        ran => ran.context("cannot start valgrind")?,
+    };
+    let dumps = fs::read(&file);
+    let _ = fs::remove_file(&file);
+    let complaint = String::from_utf8_lossy(&ran.stderr);
+    ensure!(ran.status.success(), "valgrind failed: {complaint}");
+    let counts = timed_parts(&String::from_utf8_lossy(&dumps?))?;
+    let names = String::from_utf8(ran.stdout)?;
+    let (said, found) = (names.lines().count(), counts.len());
+    ensure!(said == found, "{said} were timed, and {found} counted");
+    Ok(Some(names.lines().map(str::to_owned).zip(counts).collect()))
+}
+
+/// The instructions of every other part of what callgrind wrote: before the first, and between those that are timed, is all else.
+fn timed_parts(dumps: &str) -> Result<Vec<u64>> {
+    let totals = dumps
+        .lines()
+        .filter_map(|line| line.strip_prefix("totals: "));
+    let timed = totals.skip(1).step_by(2).map(str::parse);
+    Ok(timed.collect::<Result<_, _>>()?)
+}
