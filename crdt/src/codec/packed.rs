@@ -59,7 +59,7 @@ pub(super) fn pack(out: &mut Vec<u8>, start: usize, weight: usize) {
 ///
 /// What gets too small for its cost is made longer again. O(n).
 pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
-    let least = cost.saturating_sub(free).div_ceil(FACTOR);
+    let least = least(cost, free);
     if plain.len() <= PLAIN_MAX.max(least) {
         return None;
     }
@@ -71,6 +71,23 @@ pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>
     }
     packed.fill(0, least.saturating_sub(packed.len()));
     (packed.len() < plain.len()).then(|| packed.into_vec())
+}
+
+/// What [`compress`] gave for a reader who takes more for nothing, as it would give it for this one; `None` also if it is
+/// in the form that was written once, which cannot be made longer.
+pub(super) fn fill_up(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
+    let plain = Reader::new(packed.strip_prefix(&[PACKED])?).varint().ok()?;
+    let len = packed.len().max(least(cost, free));
+    ((len as u64) < plain).then(|| {
+        let mut filled = vec![0; len];
+        filled[..packed.len()].copy_from_slice(packed);
+        filled
+    })
+}
+
+/// The fewest compressed bytes that account for a cost.
+fn least(cost: usize, free: usize) -> usize {
+    cost.saturating_sub(free).div_ceil(FACTOR)
 }
 
 /// The bytes of a compressed delta and what they may count; `None` for those of any other.
@@ -134,7 +151,10 @@ mod tests {
             let plain: Vec<u8> = plain.collect();
             let cost = len * costs;
             let least = cost.saturating_sub(free).div_ceil(FACTOR);
-            let alone = compress(&plain, 0, 0).map_or(len, |packed| packed.len());
+            let alone = compress(&plain, 0, 0);
+            let filled = alone.as_ref().and_then(|alone| fill_up(alone, cost, free));
+            prop_assert_eq!(filled, compress(&plain, cost, free));
+            let alone = alone.map_or(len, |packed| packed.len());
             let Some(packed) = compress(&plain, cost, free) else {
                 prop_assert!(alone.max(least) >= len);
                 return Ok(());

@@ -75,9 +75,8 @@ impl Page {
         if let Some(left) = free.checked_sub(self.excess()) {
             return (Cow::Borrowed(&self.bytes), left);
         }
-        let plain = self.plain();
-        let packed = packed::compress(&plain, self.cost, free);
-        let bytes = packed.map_or(plain, Cow::Owned);
+        let filled = packed::fill_up(&self.bytes, self.cost, free);
+        let bytes = filled.map_or_else(|| self.plain(), Cow::Owned);
         let left = free - packed::excess(self.cost, &bytes);
         (bytes, left)
     }
