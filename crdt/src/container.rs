@@ -212,10 +212,10 @@ impl Body {
         (seen, is_told): (&VersionVector, bool),
     ) -> ChangeKind {
         if let (Self::Map(_), BodyItems::Map { values, children }) = (&*self, &*items) {
-            let new = |dot| is_told && !seen.contains(dot);
             let at = values.iter().map(|item| (item.sibling.dot, &item.key));
             let inside = children.iter().map(|item| (item.sibling.dot, &item.key.0));
-            let keys = at.chain(inside).filter(|&(dot, _)| new(dot));
+            let told = at.chain(inside).take_while(|_| is_told);
+            let keys = told.filter(|&(dot, _)| !seen.contains(dot));
             let keys = keys.map(|(_, key)| key.into()).collect();
             self.take_entries(items, seen);
             return ChangeKind::Map(keys);

@@ -79,6 +79,7 @@ mod removal_log;
 mod replica_id;
 mod replicated;
 mod rich;
+mod scattered;
 mod sequence;
 #[cfg(feature = "serde")]
 pub mod serde;

@@ -9,6 +9,27 @@ pub(crate) type Name = ecow::EcoString;
 #[cfg(target_arch = "wasm32")]
 pub(crate) type Name = String;
 
+/// The first so many bytes of a key, and others after them; `None` unless that is quickly made, and UTF-8 for sure.
+#[cfg(not(target_arch = "wasm32"))]
+#[inline]
+pub(crate) fn ending_otherwise(name: &Name, kept: usize, rest: &[u8]) -> Option<Name> {
+    let is_short = name.is_inline() && kept + rest.len() <= Name::INLINE_LIMIT;
+    if !is_short || !name.is_char_boundary(kept) {
+        return None;
+    }
+    let mut key = name.clone();
+    key.truncate(kept);
+    for &byte in rest {
+        key.push(byte.is_ascii().then_some(char::from(byte))?);
+    }
+    Some(key)
+}
+
+#[cfg(target_arch = "wasm32")]
+pub(crate) fn ending_otherwise(_: &Name, _: usize, _: &[u8]) -> Option<Name> {
+    None
+}
+
 #[cfg(not(target_arch = "wasm32"))]
 impl crate::Rank for Name {
     fn rank(&self) -> u64 {

@@ -316,7 +316,7 @@ impl<S: DotStore> Replicated<S> {
         mut effects: S::Effects,
     ) -> Result<S::Effects, MergeError> {
         if let Some(plan) = self.prepare(&delta, &mut effects)? {
-            let stamp = S::max_stamp(&delta.items, Some(self.replica));
+            let stamp = self.own_stamp(&delta);
             let items = std::mem::take(&mut delta.items);
             self.store.take(items, plan, &self.version, &mut effects);
             self.note_seen(&delta, stamp);
@@ -382,10 +382,18 @@ impl<S: DotStore> Replicated<S> {
 
     /// Notes that the store has all of a delta.
     pub(crate) fn note_merged(&mut self, delta: &Delta<S::Items>) {
-        self.note_seen(delta, S::max_stamp(&delta.items, Some(self.replica)));
+        self.note_seen(delta, self.own_stamp(delta));
     }
 
-    /// The same, with the greatest stamp of this replica among what it brought.
+    /// The greatest stamp of this replica among what a delta brings; most have nothing of it.
+    fn own_stamp(&self, delta: &Delta<S::Items>) -> Option<Stamp> {
+        if delta.to.get(self.replica) == 0 {
+            return None;
+        }
+        S::max_stamp(&delta.items, Some(self.replica))
+    }
+
+    /// As [`Self::note_merged`], with [that stamp](Self::own_stamp).
     fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Stamp>) {
         let own = self.replica;
         if self.committed == self.version.get(own) {

@@ -1,7 +1,6 @@
 //! Values that are found by a number.
 
 use crate::plain::plain;
-use crate::sorted::chunks;
 
 /// Values in numbered slots; the numbers of removed ones are given again. In chunks, so that growing
 /// moves nothing and leaves little room unused.
@@ -23,13 +22,6 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// Of values, of which there are so many at most, in slots from 0 on: in no more room than they take.
-    pub(crate) fn of(values: impl Iterator<Item = T>, most: usize) -> Self {
-        let chunks = chunks(values.map(Some), most, CHUNK);
-        let free = Vec::new();
-        Self { chunks, free }
-    }
-
     /// How many slots there are.
     pub(crate) fn len(&self) -> usize {
         self.chunks.iter().map(Vec::len).sum()
@@ -46,17 +38,37 @@ impl<T> Slots<T> {
             *self.slot(slot) = Some(value);
             return slot;
         }
-        if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
-            // Many have one value and never another.
-            if self.chunks.is_empty() {
-                self.chunks.reserve_exact(1);
-            }
-            self.chunks.push(Vec::with_capacity(1));
+        // Many have one value and never another.
+        let before = self.chunks.first().map_or(0, Vec::len);
+        self.push(value, before.max(1))
+    }
+
+    /// Puts a value in after the last, and gives its number. If room has to be made, that is for so many.
+    #[inline]
+    pub(crate) fn push(&mut self, value: T, room: usize) -> u32 {
+        let has_room = |last: &Vec<_>| last.len() < last.capacity().min(CHUNK);
+        if !self.chunks.last().is_some_and(has_room) {
+            self.make_room(room);
         }
         let before = self.chunks.len() - 1;
         let last = &mut self.chunks[before];
         last.push(Some(value));
         (before * CHUNK + last.len() - 1) as u32
+    }
+
+    fn make_room(&mut self, room: usize) {
+        match self.chunks.last_mut() {
+            Some(last) if last.len() < CHUNK => last.reserve_exact(room.min(CHUNK - last.len())),
+            Some(_) => self.chunks.push(Vec::with_capacity(room.min(CHUNK))),
+            None => self.chunks = vec![Vec::with_capacity(room.min(CHUNK))],
+        }
+    }
+
+    /// Gives back the room that was made for more.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        if let Some(last) = self.chunks.last_mut() {
+            last.shrink_to_fit();
+        }
     }
 
     fn slot(&mut self, slot: u32) -> &mut Option<T> {

@@ -97,6 +97,22 @@ impl<T> Sorted<T> {
         }
     }
 
+    /// Adds entries that are in order after all others, in no more room than they take.
+    pub(crate) fn append(&mut self, entries: &[T])
+    where
+        T: Copy,
+    {
+        let Some(last) = self.chunks.last_mut() else {
+            *self = Self::copied(entries);
+            return;
+        };
+        let (first, rest) = entries.split_at(entries.len().min(Self::CHUNK_MAX - last.len()));
+        last.reserve_exact(first.len());
+        last.extend_from_slice(first);
+        self.chunks.append(&mut Self::copied(rest).chunks);
+        self.len += entries.len();
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -383,6 +399,19 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn what_is_appended_leaves_full_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
+            let (mut sorted, mut model) = (Sorted::default(), BTreeSet::new());
+            for count in counts {
+                let more = (0..count).map(|at| model.len() as u32 + at).collect::<Vec<_>>();
+                sorted.append(&more.iter().copied().map(wide).collect::<Vec<_>>());
+                model.extend(more);
+                check(&sorted, &model);
+                let fewest = model.len().div_ceil(Sorted::<Wide>::CHUNK_MAX);
+                prop_assert_eq!(sorted.chunks.len(), fewest);
+            }
+        }
+
         #[test]
         fn is_an_ordered_set(steps in prop::collection::vec((any::<bool>(), 0u32..3_000, 1u32..300), 0..40)) {
             let (mut sorted, mut model) = (Sorted::default(), BTreeSet::new());

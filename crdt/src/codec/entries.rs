@@ -5,7 +5,7 @@ use super::names::{read_counter, Names};
 use super::varint::{DecodeError, Reader, Writer};
 use crate::container::Entries;
 use crate::map::MapItem;
-use crate::name::Name;
+use crate::name::{self, Name};
 use crate::{limits, Dot, Rank, ReplicaId, Sibling, Stamp};
 
 /// The fewest bytes of an entry: of a key two, a seq, a time and its counter.
@@ -29,7 +29,7 @@ pub(super) fn write_key(out: &mut Writer, before: Option<&Name>, key: &Name) {
 }
 
 pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<Name, DecodeError> {
-    let before = before.map_or(&[][..], |before| before.as_bytes());
+    let (name, before) = (before, before.map_or(&[][..], |before| before.as_bytes()));
     let shared = input.varint()?;
     let most = before.len().min(SHARED_MAX);
     if shared > most as u64 {
@@ -44,6 +44,9 @@ pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<
     }
     if shared + rest.len() > limits::KEY_BYTES_MAX {
         return Err(input.over("key too long", limits::KEY_BYTES_MAX));
+    }
+    if let Some(key) = name.and_then(|name| name::ending_otherwise(name, shared, rest)) {
+        return Ok(key);
     }
     let (mut short, mut long) = ([0; SHARED_MAX], Vec::new());
     let key = short.get_mut(..shared + rest.len()).unwrap_or_else(|| {
@@ -90,7 +93,8 @@ pub(super) fn read<'a, K: Ord, V: Default>(
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
 ) -> Result<Vec<MapItem<K, V>>, DecodeError> {
-    let nobody = Dot::new(ReplicaId::new(0), 0);
+    let only = names.replicas.first().filter(|_| !names.many());
+    let nobody = Dot::new(only.copied().unwrap_or(ReplicaId::new(0)), 0);
     input.turn_to(Column::Counts);
     let count = input.count(usize::MAX, "too many entries", bytes_each)?;
     if count == 0 {
@@ -107,9 +111,11 @@ pub(super) fn read<'a, K: Ord, V: Default>(
             },
         })
     })?;
-    input.turn_to(Column::Replicas);
-    for item in &mut items {
-        item.sibling.dot.replica = names.read_replica(input)?;
+    if only.is_none() {
+        input.turn_to(Column::Replicas);
+        for item in &mut items {
+            item.sibling.dot.replica = names.read_replica(input)?;
+        }
     }
     let mut seqs = input.turn_to_steps(Column::Seqs, 0);
     for item in &mut items {

@@ -11,7 +11,8 @@ use super::varint::{DecodeError, Reader, Writer};
 use crate::container::{Entries, MapPage, Page};
 use crate::map::{Entry, MapItem};
 use crate::name::Name;
-use crate::{ordered, Minute, ReplicaId, Value};
+use crate::ordered::{self, BTreeMap};
+use crate::{LwwMap, Minute, ReplicaId, Sibling, Stamp, Value, VersionVector};
 
 /// The first byte of a page that is not compressed.
 const PAGE: u8 = 0;
@@ -20,6 +21,7 @@ const PAGE: u8 = 0;
 pub(crate) fn write(keys: usize, entries: &[Entry<'_, Name, Value>]) -> MapPage {
     let (first, values) = (entries[0].key.clone(), entries.len());
     let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
+    replicas.dedup();
     ordered::sort(&mut replicas);
     replicas.dedup();
     replicas.shrink_to_fit();
@@ -42,8 +44,53 @@ pub(crate) fn write(keys: usize, entries: &[Entry<'_, Name, Value>]) -> MapPage 
     }
 }
 
+/// What was read of the pages of a map. Each is put in its place at once, while the caches have it.
+#[derive(Default)]
+pub(crate) struct Values {
+    pub(crate) pages: Vec<MapPage>,
+    pub(crate) map: LwwMap<Name, Value>,
+    last_key: Option<Name>,
+    /// The greatest of each replica.
+    stamps: BTreeMap<ReplicaId, Stamp>,
+}
+
+impl Values {
+    /// Reads the next page, which has values of these replicas. Gives its [excess](Page::excess), and the last dots in it.
+    pub(super) fn read(
+        &mut self,
+        replicas: Vec<ReplicaId>,
+        bytes: &[u8],
+    ) -> Result<(usize, VersionVector), DecodeError> {
+        let (page, values) = read(replicas, bytes)?;
+        if self.last_key.as_ref() >= Some(&page.first) {
+            return Err(Reader::new(bytes).error("entries out of order"));
+        }
+        self.last_key = values.last().map(|item| item.key.clone());
+        let mut last = VersionVector::new();
+        for of_one in values.chunk_by(|a, b| a.sibling.dot.replica == b.sibling.dot.replica) {
+            let Sibling { dot, stamp, .. } = of_one[0].sibling;
+            let siblings = of_one.iter().map(|item| &item.sibling);
+            let (seq, stamp) = siblings.fold((dot.seq, stamp), |(seq, stamp), next| {
+                (seq.max(next.dot.seq), stamp.max(next.stamp))
+            });
+            last.advance(dot.replica, seq);
+            let greatest = self.stamps.entry(dot.replica).or_default();
+            *greatest = stamp.max(*greatest);
+        }
+        self.map.append(values);
+        let excess = page.page.excess();
+        self.pages.push(page);
+        Ok((excess, last))
+    }
+
+    /// The greatest stamp of a replica.
+    pub(super) fn max_stamp(&self, of: ReplicaId) -> Option<Stamp> {
+        self.stamps.get(&of).copied()
+    }
+}
+
 /// A page and its values, in order.
-pub(super) fn read(
+fn read(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
 ) -> Result<(MapPage, Vec<MapItem<Name, Value>>), DecodeError> {

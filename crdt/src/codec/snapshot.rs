@@ -8,15 +8,10 @@ use super::varint::{DecodeError, Reader, Writer};
 use super::{map_page, page};
 use crate::checksum::crc32;
 use crate::container::cell::Cells;
-use crate::container::{BodyItems, MapPage, Page, PAGE_MIN};
+use crate::container::{BodyItems, Page, PAGE_MIN};
 use crate::document::{Key, Place};
-use crate::map::MapItem;
-use crate::name::Name;
 use crate::sequence::content::Chars;
-use crate::{
-    limits, Delta, Dot, DotRun, DotStore, Kind, LoadError, LwwMap, ReplicaId, Stamp, Value,
-    VersionVector,
-};
+use crate::{limits, Delta, DotRun, Kind, LoadError, ReplicaId, Stamp, VersionVector};
 
 /// The format that this version writes, and the newest it reads.
 const FORMAT: u8 = 1;
@@ -40,20 +35,16 @@ pub(crate) struct Paged {
 pub(crate) enum Apart {
     Text(Page, Chars, Vec<DotRun>),
     List(Page, Cells, Vec<DotRun>),
-    Map(Vec<(MapPage, MapItems)>),
+    Map(map_page::Values),
 }
-
-/// Values in the order of their keys.
-pub(crate) type MapItems = Vec<MapItem<Name, Value>>;
 
 impl Apart {
     /// The greatest stamp of a replica.
     pub(crate) fn max_stamp(&self, of: ReplicaId) -> Option<Stamp> {
-        let Self::Map(pages) = self else {
-            return None;
-        };
-        let of_page = |(_, values): &(_, _)| LwwMap::max_stamp(values, Some(of));
-        pages.iter().filter_map(of_page).max()
+        match self {
+            Self::Map(values) => values.max_stamp(of),
+            Self::Text(..) | Self::List(..) => None,
+        }
     }
 }
 
@@ -221,21 +212,15 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
         let of = of.ok_or_else(|| input.error("unknown replica"))?;
         let before = pages.last_mut().filter(|last| last.container == container);
         let before = before.map(|last| &mut last.apart);
-        let inside = |dot: Dot| whole.to.contains(dot);
         let (excess, all_inside, apart) = match (whole.items.kind(container), before) {
-            (Kind::Map, before) if READS_ALL && any => {
-                let (page, values) = map_page::read(of, bytes)?;
-                let excess = page.page.excess();
-                let all_inside = values.iter().all(|item| inside(item.sibling.dot));
-                let apart = match before {
-                    None => Some(Apart::Map(vec![(page, values)])),
-                    Some(Apart::Map(pages)) if is_before(pages, &page) => {
-                        pages.push((page, values));
-                        None
-                    }
-                    Some(_) => return Err(input.error("entries out of order")),
-                };
-                (excess, all_inside, apart)
+            (Kind::Map, Some(Apart::Map(values))) if READS_ALL && any => {
+                let (excess, last) = values.read(of, bytes)?;
+                (excess, whole.to.includes(&last), None)
+            }
+            (Kind::Map, None) if READS_ALL && any => {
+                let mut values = map_page::Values::default();
+                let (excess, last) = values.read(of, bytes)?;
+                (excess, whole.to.includes(&last), Some(Apart::Map(values)))
             }
             (_, Some(_)) => return Err(input.error("pages out of order")),
             (Kind::List, None) if READS_ALL && any => {
@@ -281,10 +266,4 @@ fn are_inside(mut runs: &[DotRun], version: &VersionVector) -> bool {
         runs = rest;
     }
     true
-}
-
-/// Whether the last key of the pages comes before the first of the next.
-fn is_before(pages: &[(MapPage, MapItems)], next: &MapPage) -> bool {
-    let last = pages.last().and_then(|(_, values)| values.last());
-    last.is_some_and(|last| last.key < next.first)
 }

@@ -32,7 +32,10 @@ pub(super) fn read_all<'a>(
     let codes = input.raw(values.len())?;
     input.turn_to(Column::Contents);
     for (&code, value) in codes.iter().zip(values) {
-        *value = read_sized(input, code)?;
+        *value = match code {
+            INT if !cfg!(target_arch = "wasm32") => Value::Int(input.signed()?),
+            _ => read_sized(input, code)?,
+        };
     }
     Ok(())
 }

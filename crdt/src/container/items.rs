@@ -8,6 +8,7 @@ use crate::map::MapItem;
 use crate::name::Name;
 use crate::ordered;
 use crate::plain::plain;
+use crate::scattered::Scattered;
 use crate::sequence::content::Content;
 use crate::sequence::run::RunItem;
 use crate::sequence::RunItems;
@@ -203,21 +204,17 @@ impl BodyItems {
         }
     }
 
-    /// All dots that name something, sorted.
-    pub(crate) fn all(&self) -> Vec<DotRun> {
-        let mut all = Vec::with_capacity(self.run_count());
-        self.for_each_run(&mut |run| all.push(run));
-        ordered::sort_dots(&mut all, |run| run.start);
-        all
-    }
-
-    /// Calls back with all of these, sorted.
+    /// Calls back with all dots that name something, sorted.
     pub(crate) fn for_each_sorted_run(&self, each: &mut dyn FnMut(DotRun)) {
         match self {
             // They come in order of dot.
             Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(each),
             Self::Text(text) if text.marks.is_empty() => self.for_each_run(each),
-            _ => self.all().into_iter().for_each(each),
+            _ => {
+                let mut all = Scattered::of(self.run_count());
+                self.for_each_run(&mut |run| all.add(run));
+                all.sorted().into_iter().for_each(each);
+            }
         }
     }
 

@@ -4,9 +4,10 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::sync::OnceLock;
 
+use super::MapItem;
 use crate::dot_map::DotMap;
-use crate::ordered;
 use crate::plain::plain;
+use crate::scattered::Scattered;
 use crate::slots::Slots;
 use crate::sorted::{Place, Sorted};
 use crate::{Dot, DotRun, MvRegister, Rank, Sibling};
@@ -100,6 +101,29 @@ impl<K, V> Many<K, V> {
             }
             DotMap::of(dots)
         })
+    }
+}
+
+impl<K: Rank, V> Many<K, V> {
+    /// As [`Entries::append`]: in no more room than they take.
+    fn append(&mut self, items: impl ExactSizeIterator<Item = MapItem<K, V>>) {
+        let count = items.len();
+        let mut order: Vec<Listed> = Vec::with_capacity(count);
+        for (done, MapItem { key, sibling }) in items.enumerate() {
+            let rank = key.rank();
+            let last = order.last().filter(|last| last.rank() == rank);
+            match last.map(|last| self.slots.get_mut(last.slot)) {
+                Some((last, register)) if *last == key => register.insert(sibling),
+                _ => {
+                    let slot = self.slots.push((key, sibling.into()), count - done);
+                    order.push(Listed::new(rank, slot));
+                }
+            }
+        }
+        self.slots.shrink_to_fit();
+        self.order.append(&order);
+        self.dots = OnceLock::new();
+        self.live += count;
     }
 }
 
@@ -287,10 +311,11 @@ impl<K, V> Entries<K, V> {
         if let Some(dots) = self.both().1.and_then(|many| many.dots.get()) {
             return dots.iter().map(|(run, _)| run).collect();
         }
-        let mut runs = Vec::with_capacity(self.live_len());
-        self.iter().for_each(|(_, at)| runs.extend(at.runs()));
-        ordered::sort_dots(&mut runs, |run| run.start);
-        runs
+        let mut all = Scattered::of(self.live_len());
+        for (_, at) in self.iter() {
+            at.runs().for_each(|run| all.add(run));
+        }
+        all.sorted()
     }
 }
 
@@ -388,36 +413,27 @@ impl<K: Rank, V> Entries<K, V> {
         }
     }
 
-    /// Of keys in order, with `count` values at most.
-    pub(super) fn of(entries: impl Iterator<Item = Keyed<K, V>>, count: usize) -> Self {
-        if count > FEW_MAX {
-            return Self::of_many(entries, count);
+    /// Puts in values that are in order, and at keys after all that are there.
+    pub(super) fn append(&mut self, items: impl ExactSizeIterator<Item = MapItem<K, V>>) {
+        let few = match self {
+            Self::Many(many) => return many.append(items),
+            Self::Few(few) if few.len() + items.len() <= FEW_MAX => few,
+            Self::Few(_) => {
+                self.grow();
+                return self.append(items);
+            }
+        };
+        few.reserve_exact(items.len());
+        for MapItem { key, sibling } in items {
+            match few.last_mut() {
+                Some((last, register)) if *last == key => register.insert(sibling),
+                _ => few.push((key, sibling.into())),
+            }
         }
-        let mut few = Vec::with_capacity(count);
-        few.extend(entries);
-        let is_crowded = few
-            .iter()
-            .any(|(_, at)| at.siblings().len() > FEW_SIBLINGS_MAX);
-        let mut entries = Self::Few(few);
-        if is_crowded {
-            entries.grow();
+        let is_crowded = |(_, at): &Keyed<K, V>| at.siblings().len() > FEW_SIBLINGS_MAX;
+        if few.iter().any(is_crowded) {
+            self.grow();
         }
-        entries
-    }
-
-    fn of_many(entries: impl Iterator<Item = Keyed<K, V>>, count: usize) -> Self {
-        let (mut order, mut live) = (Vec::with_capacity(count), 0);
-        let entries = entries.inspect(|(key, at)| {
-            order.push(Listed::new(key.rank(), order.len() as u32));
-            live += at.siblings().len();
-        });
-        let slots = Slots::of(entries, count);
-        Self::Many(Box::new(Many {
-            slots,
-            order: Sorted::copied(&order),
-            live,
-            ..Many::default()
-        }))
     }
 
     /// Makes many of few; places and slots stay.

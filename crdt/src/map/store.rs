@@ -3,13 +3,10 @@
 use std::borrow::Cow;
 use std::fmt::Debug;
 
-use super::keyed::Entries;
 use super::{LwwMap, MapItem};
 use crate::limits::SIBLINGS_MAX;
 use crate::ordered::{self, BTreeSet};
-use crate::{
-    Dot, DotRun, DotSet, DotStore, Interval, MergeError, MvRegister, Rank, ReplicaId, Sibling,
-};
+use crate::{Dot, DotRun, DotSet, DotStore, Interval, MergeError, Rank, ReplicaId, Sibling};
 use crate::{Stamp, VersionVector};
 
 impl<K: Rank + Clone, V> LwwMap<K, V> {
@@ -21,13 +18,12 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         let is_new = |item: &MapItem<K, V>| !seen.contains(item.sibling.dot);
         // In a browser what is loaded counts more than what is computed.
         let at_once = cfg!(not(target_arch = "wasm32")) && self.is_empty();
-        if at_once && items.iter().all(is_new) {
-            let count = items.len();
-            *self = match items {
-                Cow::Owned(items) => Self::of(&mut items.into_iter(), count),
-                Cow::Borrowed(items) => Self::of(&mut items.iter().cloned(), count),
+        if at_once && (seen.is_empty() || items.iter().all(is_new)) {
+            *self = Self::default();
+            return match items {
+                Cow::Owned(items) => self.append(items),
+                Cow::Borrowed(items) => self.entries.append(items.iter().cloned()),
             };
-            return;
         }
         if self.is_empty() {
             self.entries.reserve(items.len());
@@ -82,38 +78,19 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         Some(())
     }
 
-    /// Of items in order, in some parts.
-    pub(crate) fn of_parts(parts: Vec<Vec<MapItem<K, V>>>) -> Self
+    /// Takes in values that are in order, and at keys after all that are there.
+    pub(crate) fn append(&mut self, items: Vec<MapItem<K, V>>)
     where
         V: Clone,
     {
         // In a browser what is loaded counts more than what is computed.
         if cfg!(target_arch = "wasm32") {
-            let mut map = Self::default();
-            for items in parts {
-                map.take_in(Cow::Owned(items), &VersionVector::new());
-            }
-            return map;
+            return self.take_in(Cow::Owned(items), &VersionVector::new());
         }
-        let count = parts.iter().map(Vec::len).sum();
-        Self::of(&mut parts.into_iter().flatten(), count)
-    }
-
-    /// Of items in order, at once.
-    fn of(items: &mut dyn Iterator<Item = MapItem<K, V>>, count: usize) -> Self {
-        let mut items = items.peekable();
-        let entries = std::iter::from_fn(|| {
-            let MapItem { key, sibling } = items.next()?;
-            let mut register = MvRegister::from(sibling);
-            while let Some(item) = items.next_if(|item| item.key == key) {
-                register.insert(item.sibling);
-            }
-            Some((key, register))
-        });
-        let entries = Entries::of(entries, count);
-        Self { entries }
+        self.entries.append(items.into_iter());
     }
 }
+
 impl<K, V> DotStore for LwwMap<K, V>
 where
     K: Rank + Clone + Debug,
@@ -164,6 +141,11 @@ where
 
     /// Bounds the siblings of a key: what they would be if the delta removed none.
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<(), MergeError> {
+        // They are in order, so too many at a key are also that far from each other.
+        let mut far = items.iter().zip(items.iter().skip(SIBLINGS_MAX));
+        if !cfg!(target_arch = "wasm32") && self.is_empty() && far.all(|(a, b)| a.key != b.key) {
+            return Ok(());
+        }
         for of_key in items.chunk_by(|a, b| a.key == b.key) {
             let here = self.register(&of_key[0].key);
             let here = here.map_or(0, |register| register.siblings().len());

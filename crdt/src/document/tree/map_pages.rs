@@ -50,12 +50,16 @@ impl MapPages {
 
     fn write_changed(&mut self, map: &LwwMap<Name, Value>, version: &VersionVector) {
         let before = std::mem::take(&mut self.pages);
+        if before.is_empty() {
+            // To ask what is new would make the map list where its dots are.
+            return self.write(map, 0..map.len());
+        }
         let mut is_new = vec![false; before.len()];
         let since = Interval {
             from: &self.version,
             to: version,
         };
-        for key in map.written_in(since).take_while(|_| !before.is_empty()) {
+        for key in map.written_in(since) {
             let after = before.partition_point(|page| page.first <= *key);
             is_new[after.saturating_sub(1)] = true;
         }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use super::collect::Tabulated;
 use super::map_pages::MapPages;
 use super::{Container, ContainerId, Noted, Tree};
-use crate::codec::{self, Apart, Full, MapItems, Paged};
+use crate::codec::{self, Apart, Full, Paged};
 use crate::container::cell::CellsView;
-use crate::container::{Body, ChangeKind, Entries, ListPart, MapPage, Page, Said, TextPart};
+use crate::container::{Body, ChangeKind, Entries, ListPart, Page, Said, TextPart};
 use crate::container::{TextPatch, PAGE_MIN};
 use crate::document::items::Place;
 use crate::document::path::Key;
+use crate::name::Name;
 use crate::sequence::content::Extent;
-use crate::{Delta, DotRun, Interval, LwwMap, MergeError, VersionVector};
+use crate::{Delta, DotRun, Interval, LwwMap, MergeError, Value, VersionVector};
 
 /// Whether lists and values of maps are written by themselves. In a browser, where what is loaded counts more than what is
 /// computed, they are only read so.
@@ -198,7 +199,9 @@ impl Tree {
                     *self.body_mut(id) = Body::List(list);
                     (known, live)
                 }
-                Apart::Map(pages) if codec::READS_ALL => self.take_values(id, pages, version),
+                Apart::Map(read) if codec::READS_ALL => {
+                    self.take_values(id, read.map, MapPages::loaded(read.pages, version))
+                }
                 Apart::List(..) | Apart::Map(_) => continue,
             };
             settled.push((id, known));
@@ -221,15 +224,12 @@ impl Tree {
     fn take_values(
         &mut self,
         id: ContainerId,
-        pages: Vec<(MapPage, MapItems)>,
-        version: &VersionVector,
+        values: LwwMap<Name, Value>,
+        kept: MapPages,
     ) -> (Vec<DotRun>, usize) {
-        let (pages, values) = pages.into_iter().unzip();
         if WRITES_ALL {
-            let kept = MapPages::loaded(pages, version);
             self.kept.of_map(id, |pages| *pages = kept);
         }
-        let values = LwwMap::of_parts(values);
         let (runs, live) = (values.dot_runs(), values.live_len());
         if let Body::Map(map) = self.body_mut(id) {
             map.values = values;

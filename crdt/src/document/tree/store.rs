@@ -80,12 +80,17 @@ impl Tree {
             let twice = self.homes.settle_all(|settle| {
                 for (number, body) in &items.bodies {
                     let id = ids[*number as usize];
-                    // They are sorted when all are there.
-                    body.for_each_run(&mut |run| {
+                    let mut each = |run| {
                         if let Some(new) = new_of(run, seen) {
                             settle(new, id);
                         }
-                    });
+                    };
+                    // They are sorted when all are there; but the many of one map mostly come to few.
+                    if !cfg!(target_arch = "wasm32") && body.run_count() > MANY {
+                        body.for_each_sorted_run(&mut each);
+                    } else {
+                        body.for_each_run(&mut each);
+                    }
                 }
             });
             debug_assert_eq!(twice, None, "the items were checked");
