@@ -102,7 +102,13 @@ pub fn run(args: &Args) -> Result<()> {
         let session = texts.iter().find(|text| text.session.is_none());
         let session = session.map_or(&[][..], |text| &text.ops);
         let wanted = |name: &str| run.wants(&format!("growth: {name}"), name);
-        growth = growth::run(scale.growth, session, &wanted)?;
+        growth = growth::run(scale.growth, session, &wanted);
+        if !args.quick {
+            let wanted = |name: &str| wanted(&format!("instructions of {name}"));
+            let counts = growth::counted::run(scale.growth, &wanted)?;
+            println!("{counts}");
+            growth.push_str(&counts);
+        }
     }
     ensure!(
         !run.tables.is_empty() || !growth.is_empty(),

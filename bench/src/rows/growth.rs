@@ -10,7 +10,6 @@ use crate::measure::{memory, timed, Cap};
 use crate::op::{ListOp, Patch, Put};
 use crate::table::{number_shown, Unit};
 use crate::workload::Random;
-use anyhow::Result;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -31,11 +30,8 @@ struct Growth {
     large: Option<f64>,
 }
 
-/// Measures what `wanted` takes, up to ten times `size`, and gives tables. `session` is what somebody typed.
-///
-/// # Errors
-/// When instructions cannot be counted, though valgrind is there.
-pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> Result<String> {
+/// Measures what `wanted` takes, up to ten times `size`, and gives a table. `session` is what somebody typed.
+pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> String {
     let mut grown = Vec::new();
     let ten = session_ten_times(session);
     compare(
@@ -68,15 +64,12 @@ pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> Res
     for (name, cost) in documents::DOCUMENTS {
         compare_one(name, size / 100, wanted, cost, &mut grown);
     }
-    let mut tables = String::new();
-    if !grown.is_empty() {
-        tables = markdown(size, &grown) + "\n";
-        print!("{tables}");
+    if grown.is_empty() {
+        return String::new();
     }
-    let counts = counted::run(size, &|name| wanted(&format!("instructions of {name}")))?;
-    println!("{counts}");
-    tables.push_str(&counts);
-    Ok(tables)
+    let table = markdown(size, &grown);
+    println!("{table}");
+    table + "\n"
 }
 
 type MakeText = fn(usize) -> Vec<Patch>;
@@ -245,7 +238,7 @@ fn compare_one(
     name: &str,
     size: usize,
     wanted: &dyn Fn(&str) -> bool,
-    cost: fn(usize) -> Option<f64>,
+    cost: documents::Measure,
     grown: &mut Vec<Growth>,
 ) {
     if wanted(name) {

@@ -3,7 +3,7 @@
 //!
 //! The bench runs itself under callgrind, which says how many there were whenever [`timed`](crate::measure::timed) looks at the clock.
 
-use super::{costs, crowd, in_turn, leaning_left, puts, scattered, written_and_deleted, Cost};
+use super::{costs, crowd, in_turn, leaning_left, puts, scattered, Cost};
 use crate::measure::CLOCK;
 use crate::table::{number_shown, Unit};
 use anyhow::{ensure, Context, Result};
@@ -11,7 +11,7 @@ use std::fmt::Write;
 use std::io::ErrorKind;
 use std::process::{self, Command};
 use std::time::Duration;
-use std::{env, fs};
+use std::{env, fs, thread};
 
 /// Under callgrind all takes fifty times as long.
 const LIMIT: Duration = Duration::MAX;
@@ -19,12 +19,9 @@ const LIMIT: Duration = Duration::MAX;
 /// What is counted: its name, how many times smaller it is than the others, and what measures it.
 type Case = (&'static str, usize, fn(usize) -> Vec<Cost>);
 
-const CASES: [Case; 6] = [
+const CASES: [Case; 5] = [
     ("text, one-character runs at random", 1, |size| {
         costs(&scattered(size), LIMIT)
-    }),
-    ("text, written and deleted at random", 1, |size| {
-        costs(&written_and_deleted(size), LIMIT)
     }),
     ("text, always at the start (leans left)", 1, |size| {
         costs(&leaning_left(size), LIMIT)
@@ -39,42 +36,51 @@ const CASES: [Case; 6] = [
 ];
 
 /// A measure, and the instructions an edit at each size.
-type Row = (String, Vec<u64>);
+type Row = (String, Vec<f64>);
 
 /// Counts what `wanted` takes, from a tenth of `size` to ten times it, and gives a table.
 ///
 /// # Errors
 /// When valgrind is there, and fails.
-pub(super) fn run(size: usize, wanted: &dyn Fn(&str) -> bool) -> Result<String> {
-    let mut out = String::new();
-    for (name, fewer, _) in CASES.into_iter().filter(|(name, ..)| wanted(name)) {
-        let most = 10 * size / fewer;
-        let mut rows: Vec<Row> = Vec::new();
-        for edits in [most / 100, most / 10, most].map(|edits| edits.max(1)) {
-            let Some(counts) = count(name, edits)? else {
-                return Ok(
-                    "Instructions were not counted: install valgrind for that.\n".to_owned(),
-                );
-            };
-            rows.resize(counts.len(), Row::default());
-            for (row, (what, count)) in rows.iter_mut().zip(counts) {
-                row.0 = what;
-                row.1.push(count / edits as u64);
-            }
-        }
-        for (what, counts) in rows {
-            let shown = |number| number_shown(number as f64, Unit::Bytes);
-            let all: Vec<String> = counts.iter().copied().map(shown).collect();
-            let times = 10.0 * counts[2] as f64 / counts[1] as f64;
-            let (most, all) = (shown(most as u64), all.join(" | "));
-            let _ = writeln!(out, "| {name}: {what} | {most} | {all} | {times:.1} |");
+pub fn run(size: usize, wanted: &dyn Fn(&str) -> bool) -> Result<String> {
+    let cases = CASES.iter().filter(|(name, ..)| wanted(name));
+    // Nothing disturbs a count, so all go on side by side.
+    let all: Result<Option<String>> = thread::scope(|scope| {
+        let counting = cases.map(|case| scope.spawn(move || rows_of(case, size)));
+        let counting: Vec<_> = counting.collect();
+        let counted = counting.into_iter().map(thread::ScopedJoinHandle::join);
+        counted.map(|rows| rows.expect("it only waits")).collect()
+    });
+    Ok(match all? {
+        None => "Instructions were not counted: install valgrind for that.\n".to_owned(),
+        Some(rows) if rows.is_empty() => rows,
+        Some(rows) => format!("{HEAD}{rows}"),
+    })
+}
+
+/// What the table says of a case; nothing without valgrind.
+fn rows_of(&(name, fewer, _): &Case, size: usize) -> Result<Option<String>> {
+    let most = 10 * size / fewer;
+    let mut rows: Vec<Row> = Vec::new();
+    for edits in [most / 100, most / 10, most].map(|edits| edits.max(1)) {
+        let Some(counts) = count(name, edits)? else {
+            return Ok(None);
+        };
+        rows.resize(counts.len(), Row::default());
+        for (row, (what, count)) in rows.iter_mut().zip(counts) {
+            row.0 = what;
+            row.1.push(count as f64 / edits as f64);
         }
     }
-    Ok(if out.is_empty() {
-        out
-    } else {
-        format!("{HEAD}{out}")
-    })
+    let shown = |number| number_shown(number, Unit::Bytes);
+    let mut out = String::new();
+    for (what, counts) in rows {
+        let times = 10.0 * counts[2] / counts[1];
+        let all: Vec<String> = counts.into_iter().map(shown).collect();
+        let (most, all) = (shown(most as f64), all.join(" | "));
+        let _ = writeln!(out, "| {name}: {what} | {most} | {all} | {times:.1} |");
+    }
+    Ok(Some(out))
 }
 
 const HEAD: &str = "\
@@ -103,7 +109,8 @@ pub fn be_counted(name: &str, edits: usize) -> Result<()> {
 
 /// The instructions of all that is timed of a case; nothing without valgrind.
 fn count(name: &str, edits: usize) -> Result<Option<Vec<(String, u64)>>> {
-    let file = env::temp_dir().join(format!("driftwood-bench-{}.callgrind", process::id()));
+    let case = name.replace(|other: char| !other.is_alphabetic(), "");
+    let file = env::temp_dir().join(format!("driftwood-bench-{}-{case}", process::id()));
     let ran = Command::new("valgrind")
         .args(["--quiet", "--tool=callgrind", "--combine-dumps=yes"])
         .arg(format!("--dump-before={CLOCK}"))

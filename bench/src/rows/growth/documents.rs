@@ -4,9 +4,14 @@ use super::LIMIT;
 use crate::measure::{timed, Cap};
 use driftwood_crdt::{DeltaOp, Doc, Edit, EditError, Expand, Marks, ReplicaId, Unit};
 
-/// What is done so many times, by name.
-pub(super) const DOCUMENTS: [(&str, fn(usize) -> Option<f64>); 8] = [
-    ("text, formatted pieces: taken in at once", formatted),
+/// The milliseconds of doing something so many times; nothing, when the time was over.
+pub(super) type Measure = fn(usize) -> Option<f64>;
+
+/// What is done, by name.
+pub(super) const DOCUMENTS: [(&str, Measure); 8] = [
+    ("text, formatted pieces: taken in at once", |pieces| {
+        Some(formatted(pieces))
+    }),
     ("text: marks set one by one", marked),
     ("list of maps: written, deleted one by one", blocks),
     ("list, newest first: written, some deleted at once", news),
@@ -20,7 +25,7 @@ fn doc() -> Doc {
     Doc::new(ReplicaId::new(1))
 }
 
-fn formatted(pieces: usize) -> Option<f64> {
+fn formatted(pieces: usize) -> f64 {
     let bold = || Marks::from([("bold".to_owned(), true.into())]);
     let piece = |at| match at % 2 {
         0 => DeltaOp::Insert("some words ".to_owned(), Marks::new()),
@@ -31,7 +36,7 @@ fn formatted(pieces: usize) -> Option<f64> {
     let (ms, done) = timed(|| doc.edit(0).text("t").apply_delta(Unit::Chars, &ops));
     done.expect("they only insert");
     assert_eq!(doc.text("t").segments().len(), pieces);
-    Some(ms)
+    ms
 }
 
 /// Does something so many times, as an edit each; nothing, when the time was over.
