@@ -38,30 +38,32 @@ impl<T> Slots<T> {
             *self.slot(slot) = Some(value);
             return slot;
         }
-        // Many have one value and never another.
-        let before = self.chunks.first().map_or(0, Vec::len);
-        self.push(value, before.max(1))
-    }
-
-    /// Puts a value in after the last, and gives its number. If room has to be made, that is for so many.
-    #[inline]
-    pub(crate) fn push(&mut self, value: T, room: usize) -> u32 {
-        let has_room = |last: &Vec<_>| last.len() < last.capacity().min(CHUNK);
-        if !self.chunks.last().is_some_and(has_room) {
-            self.make_room(room);
-        }
-        let before = self.chunks.len() - 1;
+        let before = self.open_chunk();
         let last = &mut self.chunks[before];
         last.push(Some(value));
         (before * CHUNK + last.len() - 1) as u32
     }
 
-    fn make_room(&mut self, room: usize) {
-        match self.chunks.last_mut() {
-            Some(last) if last.len() < CHUNK => last.reserve_exact(room.min(CHUNK - last.len())),
-            Some(_) => self.chunks.push(Vec::with_capacity(room.min(CHUNK))),
-            None => self.chunks = vec![Vec::with_capacity(room.min(CHUNK))],
+    /// Which chunk the next slot is in; that is made if need be.
+    #[inline(always)]
+    fn open_chunk(&mut self) -> usize {
+        if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
+            // Many have one value and never another.
+            let mut room = CHUNK;
+            if self.chunks.is_empty() {
+                self.chunks.reserve_exact(1);
+                room = 1;
+            }
+            self.chunks.push(Vec::with_capacity(room));
         }
+        self.chunks.len() - 1
+    }
+
+    /// Makes room for so many more, as far as one chunk has it.
+    pub(crate) fn reserve(&mut self, more: usize) {
+        let last = self.open_chunk();
+        let last = &mut self.chunks[last];
+        last.reserve_exact(more.min(CHUNK - last.len()));
     }
 
     /// Gives back the room that was made for more.

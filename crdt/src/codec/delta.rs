@@ -25,8 +25,8 @@ const TIMED: u8 = 2;
 /// Flag: dots were erased; which ones comes at the end.
 const ERASED: u8 = 4;
 
-/// Room for the bytes of a keystroke.
-pub(crate) const STROKE: usize = 32;
+/// Room for the bytes of a keystroke, or of a number at a short key.
+pub(crate) const STROKE: usize = 40;
 
 impl Delta {
     /// The delta as bytes: a step of one replica in few, a large delta compressed where that makes it

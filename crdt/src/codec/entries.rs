@@ -93,8 +93,12 @@ pub(super) fn read<'a, K: Ord, V: Default>(
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
 ) -> Result<Vec<MapItem<K, V>>, DecodeError> {
-    let only = names.replicas.first().filter(|_| !names.many());
-    let nobody = Dot::new(only.copied().unwrap_or(ReplicaId::new(0)), 0);
+    // Where there is one replica none is named. In a browser what is loaded counts more than what is computed.
+    let only = match names.replicas[..] {
+        [only] if !cfg!(target_arch = "wasm32") => Some(only),
+        _ => None,
+    };
+    let nobody = Dot::new(only.unwrap_or(ReplicaId::new(0)), 0);
     input.turn_to(Column::Counts);
     let count = input.count(usize::MAX, "too many entries", bytes_each)?;
     if count == 0 {
@@ -151,4 +155,34 @@ fn check_order<K: Ord, V>(input: &Reader<'_>, items: &[MapItem<K, V>]) -> Result
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// Also where they part inside of a character, and around the length that takes no memory of its own. With a byte
+        /// damaged it is what these bytes are, or refused.
+        #[test]
+        fn a_key_is_read_after_another(
+            both in "[aéè]{0,11}", ends in ["[abéè]{0,4}", "[abéè]{0,4}"], last in any::<u8>(),
+        ) {
+            let [before, key] = ends.map(|end| Name::from(format!("{both}{end}").as_str()));
+            let mut out = Writer::new();
+            write_key(&mut out, Some(&before), &key);
+            let mut bytes = out.into_vec();
+            let read = |bytes: &[u8]| read_key(&mut Reader::new(bytes), Some(&before)).ok();
+            prop_assert_eq!(read(&bytes), Some(key.clone()));
+            // With two bytes or more of its own the last has no say in how much is shared.
+            if bytes.len() > 3 {
+                let mut expected = key.as_bytes().to_vec();
+                for bytes in [&mut bytes, &mut expected] {
+                    *bytes.last_mut().unwrap() = last;
+                }
+                prop_assert_eq!(read(&bytes), std::str::from_utf8(&expected).ok().map(Name::from));
+            }
+        }
+    }
 }

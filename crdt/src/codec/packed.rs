@@ -78,11 +78,10 @@ pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>
 pub(super) fn fill_up(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     let plain = Reader::new(packed.strip_prefix(&[PACKED])?).varint().ok()?;
     let len = packed.len().max(least(cost, free));
-    ((len as u64) < plain).then(|| {
-        let mut filled = vec![0; len];
-        filled[..packed.len()].copy_from_slice(packed);
-        filled
-    })
+    let mut filled = Writer::new();
+    filled.raw(packed);
+    filled.fill(0, len - packed.len());
+    ((len as u64) < plain).then(|| filled.into_vec())
 }
 
 /// The fewest compressed bytes that account for a cost.

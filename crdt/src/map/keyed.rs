@@ -109,13 +109,14 @@ impl<K: Rank, V> Many<K, V> {
     fn append(&mut self, items: impl ExactSizeIterator<Item = MapItem<K, V>>) {
         let count = items.len();
         let mut order: Vec<Listed> = Vec::with_capacity(count);
-        for (done, MapItem { key, sibling }) in items.enumerate() {
+        self.slots.reserve(count);
+        for MapItem { key, sibling } in items {
             let rank = key.rank();
             let last = order.last().filter(|last| last.rank() == rank);
             match last.map(|last| self.slots.get_mut(last.slot)) {
                 Some((last, register)) if *last == key => register.insert(sibling),
                 _ => {
-                    let slot = self.slots.push((key, sibling.into()), count - done);
+                    let slot = self.slots.insert((key, sibling.into()));
                     order.push(Listed::new(rank, slot));
                 }
             }

@@ -277,11 +277,13 @@ fn stamps_go_on_after_a_large_map_was_loaded() {
             .set(&key.to_string(), 1)
             .expect("a short key");
     }
+    let in_the_middle = doc.edit(9_000).map("m").set("33", 1);
+    in_the_middle.expect("a short key");
     let mut loaded = Doc::load(ReplicaId::new(1), &doc.save()).expect("just saved");
     loaded.edit(0).map("m").set("0", 2).expect("a short key");
     let written = &loaded.map("m").conflicts("0")[0];
     assert_eq!(written.value, 2.into());
-    assert!(written.stamp.millis() >= 5_000, "{:?}", written.stamp);
+    assert!(written.stamp.millis() >= 9_000, "{:?}", written.stamp);
 }
 
 /// A saved document with one page, taken apart: what comes before its bytes, these uncompressed, and the rest.
@@ -304,9 +306,12 @@ fn sealed((head, page, rest): (&[u8], &[u8], &[u8])) -> Vec<u8> {
     out.raw(head);
     out.bytes(page);
     out.raw(rest);
-    let content = out.into_vec();
-    let checksum = crc32fast::hash(&content).to_le_bytes();
-    [b"DWD\x1a\x01", &checksum[..], &content].concat()
+    with_checksum(&out.into_vec())
+}
+
+fn with_checksum(content: &[u8]) -> Vec<u8> {
+    let checksum = crc32fast::hash(content).to_le_bytes();
+    [b"DWD\x1a\x01", &checksum[..], content].concat()
 }
 
 /// Loads what may be anything, and does with it all that looks at the text.
@@ -413,6 +418,54 @@ fn a_dot_that_is_in_two_pages_of_a_map_is_refused() {
         ),
         "{refused:?}"
     );
+}
+
+/// The pages of a large map, each with what says whose it is, and what stands before and after them.
+fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
+    let bytes = &saved[START..];
+    let mut input = driftwood_crdt::codec::Reader::new(bytes);
+    let count = input.raw(1).and_then(|_| input.varint());
+    let head = &bytes[..input.offset()];
+    let page = |_| {
+        let start = input.offset();
+        input.raw(2).and_then(|_| input.bytes()).expect("a page");
+        &bytes[start..input.offset()]
+    };
+    let pages = (0..count.expect("how many pages")).map(page).collect();
+    (head, pages, &bytes[input.offset()..])
+}
+
+/// Each page is sound by itself, and whichever is wrong among the others is found.
+#[test]
+fn pages_of_a_map_are_in_order_and_have_nothing_unseen() {
+    let mut doc = doc(1);
+    let set = |doc: &mut Doc, key: usize| {
+        let written = doc.edit(0).map("m").set(&format!("{key:05}"), 1);
+        written.expect("a short key");
+    };
+    (0..KEYS).for_each(|key| set(&mut doc, key));
+    let saved = doc.save();
+    let (head, pages, rest) = pages_of(&saved);
+    let refusal = |pages: &[&[u8]]| {
+        let saved = with_checksum(&[head, &pages.concat(), rest].concat());
+        Doc::load(ReplicaId::new(9), &saved).err()
+    };
+    assert_eq!(refusal(&pages), None);
+    for at in [0, pages.len() - 2] {
+        let mut swapped = pages.clone();
+        swapped.swap(at, at + 1);
+        let said = refusal(&swapped).expect("refused").to_string();
+        assert!(said.contains("entries out of order"), "{said}");
+    }
+    for (at, key) in [(0, 0), (pages.len() - 1, KEYS - 1)] {
+        let mut ahead = doc.clone();
+        set(&mut ahead, key);
+        let later = ahead.save();
+        let mut mixed = pages.clone();
+        mixed[at] = pages_of(&later).1[at];
+        let said = refusal(&mixed).expect("refused").to_string();
+        assert!(said.contains("a dot lies outside"), "{said}");
+    }
 }
 
 #[test]
