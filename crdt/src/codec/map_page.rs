@@ -21,6 +21,7 @@ const PAGE: u8 = 0;
 pub(crate) fn write(keys: usize, entries: &[Entry<'_, Name, Value>]) -> MapPage {
     let (first, values) = (entries[0].key.clone(), entries.len());
     let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
+    // Neighbours are mostly of one, which leaves little to sort.
     replicas.dedup();
     ordered::sort(&mut replicas);
     replicas.dedup();
@@ -55,32 +56,34 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    /// Reads the next page, which has values of these replicas. Gives its [excess](Page::excess), and the last dots in it.
+    /// Reads the next page, which has values of these replicas. Gives its [excess](Page::excess), and whether all of them
+    /// are in the version.
     pub(super) fn read(
         &mut self,
         replicas: Vec<ReplicaId>,
         bytes: &[u8],
-    ) -> Result<(usize, VersionVector), DecodeError> {
+        version: &VersionVector,
+    ) -> Result<(usize, bool), DecodeError> {
         let (page, values) = read(replicas, bytes)?;
         if self.last_key.as_ref() >= Some(&page.first) {
             return Err(Reader::new(bytes).error("entries out of order"));
         }
         self.last_key = values.last().map(|item| item.key.clone());
-        let mut last = VersionVector::new();
+        let mut all_inside = true;
         for of_one in values.chunk_by(|a, b| a.sibling.dot.replica == b.sibling.dot.replica) {
             let Sibling { dot, stamp, .. } = of_one[0].sibling;
             let siblings = of_one.iter().map(|item| &item.sibling);
             let (seq, stamp) = siblings.fold((dot.seq, stamp), |(seq, stamp), next| {
                 (seq.max(next.dot.seq), stamp.max(next.stamp))
             });
-            last.advance(dot.replica, seq);
+            all_inside &= seq <= version.get(dot.replica);
             let greatest = self.stamps.entry(dot.replica).or_default();
             *greatest = stamp.max(*greatest);
         }
         self.map.append(values);
         let excess = page.page.excess();
         self.pages.push(page);
-        Ok((excess, last))
+        Ok((excess, all_inside))
     }
 
     /// The greatest stamp of a replica.

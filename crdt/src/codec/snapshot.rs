@@ -214,13 +214,13 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
         let before = before.map(|last| &mut last.apart);
         let (excess, all_inside, apart) = match (whole.items.kind(container), before) {
             (Kind::Map, Some(Apart::Map(values))) if READS_ALL && any => {
-                let (excess, last) = values.read(of, bytes)?;
-                (excess, whole.to.includes(&last), None)
+                let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
+                (excess, all_inside, None)
             }
             (Kind::Map, None) if READS_ALL && any => {
                 let mut values = map_page::Values::default();
-                let (excess, last) = values.read(of, bytes)?;
-                (excess, whole.to.includes(&last), Some(Apart::Map(values)))
+                let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
+                (excess, all_inside, Some(Apart::Map(values)))
             }
             (_, Some(_)) => return Err(input.error("pages out of order")),
             (Kind::List, None) if READS_ALL && any => {
