@@ -206,9 +206,9 @@ fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
         !all || doc.read() == other.read(),
         "who has merged all shows the same"
     );
-    drop((other, updates));
-    // Before anything is written of it, which would be remembered.
+    // Before anything is written of it, which would be remembered; and before much is freed, which the allocator tidies up later.
     let (save, saved) = timed(|| doc.save());
+    drop((other, updates));
     let full = doc.full().expect("Driftwood gives all at once");
     let mut third = ours.new_replica(3).expect("Driftwood has replicas");
     let (merge_full, ()) = timed(|| third.merge(&full));
