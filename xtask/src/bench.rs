@@ -53,7 +53,7 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
 enum Profile {
     /// To be measured
     Release,
-    /// To be seen to work: compiled in a third of the time
+    /// To be seen to work: not optimised
     Smoke,
 }
 

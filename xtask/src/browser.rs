@@ -6,10 +6,23 @@ use anyhow::{bail, Context, Result};
 use std::env;
 use std::path::PathBuf;
 
+/// Debian's name for the package and for the program.
+const SHELL: &str = "chromium-headless-shell";
+
 /// Chromium and the driver of its version.
 pub(crate) struct Browser {
     pub(crate) chromium: PathBuf,
     pub(crate) driver: PathBuf,
+}
+
+impl Browser {
+    /// What the tests of the page are run in: Chromium without its windows where that is installed and no other is named. With
+    /// them, each new profile loads an address bar that nobody sees, and the tests take two thirds longer.
+    pub(crate) fn for_pages(self) -> PathBuf {
+        named("CHROMIUM_PATH")
+            .or_else(|| process::find(SHELL))
+            .unwrap_or(self.chromium)
+    }
 }
 
 /// Finds Chromium: named by `CHROMIUM_PATH` and `CHROMEDRIVER`, or on PATH.
@@ -34,7 +47,7 @@ pub(crate) fn find_firefox() -> Option<PathBuf> {
 
 /// Installs Chromium where there is none and apt can do it.
 pub(crate) fn ensure(workspace: &Workspace) -> Result<()> {
-    let packages = ["chromium", "chromium-driver"];
+    let packages = ["chromium", "chromium-driver", SHELL];
     let found = || find().map(|browser| browser.chromium);
     install(
         workspace,

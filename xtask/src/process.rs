@@ -2,16 +2,10 @@
 
 use anyhow::{bail, Context, Result};
 use std::ffi::OsStr;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::{env, fs};
-
-/// What a finished program wrote, and whether it was content.
-pub(crate) struct Outcome {
-    pub(crate) ok: bool,
-    pub(crate) lines: Vec<String>,
-}
 
 /// Runs a command with its output going straight to ours. Fails when it fails.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
@@ -27,9 +21,8 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command, shows what it writes to either stream, in order, and keeps it.
-pub(crate) fn watch(mut command: Command) -> Result<Outcome> {
-    println!("$ {}", describe(&command));
+/// Runs a command, and hands on the lines that it writes to either stream, in order. Tells whether it was content.
+pub(crate) fn watch(mut command: Command, each: &mut dyn FnMut(String)) -> Result<bool> {
     let (reader, writer) = io::pipe().context("no pipe to be had")?;
     let errors = writer.try_clone().context("no second pipe end to be had")?;
     let mut child = command
@@ -40,19 +33,19 @@ pub(crate) fn watch(mut command: Command) -> Result<Outcome> {
         .with_context(|| cannot_start(&command))?;
     // The command holds our copies of the writing end: as long as they live, the reading below does not end.
     drop(command);
-    let mut lines = Vec::new();
-    let mut out = io::stdout().lock();
     for line in BufReader::new(reader).split(b'\n') {
         let line = line.context("reading a program's output")?;
-        let line = String::from_utf8_lossy(&line).into_owned();
-        writeln!(out, "{line}")?;
-        lines.push(line);
+        each(String::from_utf8_lossy(&line).into_owned());
     }
     let status = child.wait().context("waiting for a program to end")?;
-    Ok(Outcome {
-        ok: status.success(),
-        lines,
-    })
+    Ok(status.success())
+}
+
+/// From now on this process, and what it starts, gets a tenth of a core that another wants too.
+pub(crate) fn give_way() {
+    // Where that is refused, it only takes a larger share.
+    #[cfg(unix)]
+    let _ = rustix::process::nice(10);
 }
 
 /// What a command prints, when it succeeds.

@@ -1,6 +1,7 @@
 //! `cargo xtask soak`, and how the engine's random schedules are run at all.
 
 use crate::process;
+use crate::tally::{self, Suite};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};
 use std::process::Command;
@@ -42,9 +43,20 @@ pub(crate) fn command(workspace: &Workspace, locked: bool) -> Command {
 pub(crate) fn release_test(workspace: &Workspace, test: &str, locked: bool) -> Command {
     let mut command = workspace.command("cargo");
     command.args(["test", "--release", "--package", "driftwood-crdt"]);
+    // Optimised when it is linked, the engine would be compiled once more for each test.
+    command.args(["--config", "profile.release.lto=false"]);
     command.args(locked.then_some("--locked"));
     command.args(["--test", test]);
     command
+}
+
+/// The suite in what the schedules wrote, called by how they ended.
+pub(crate) fn suites(lines: &[String]) -> Vec<Suite> {
+    let mut suites = tally::cargo(lines);
+    if let (Some(suite), Some(said)) = (suites.first_mut(), closing(lines)) {
+        said.clone_into(&mut suite.name);
+    }
+    suites
 }
 
 /// The line with which the schedules say how they ended.

@@ -1,11 +1,14 @@
-//! `cargo xtask test`: every check, one step at a time, on to the end even when one fails.
+//! `cargo xtask test`: every check, step by step, on to the end even when one fails.
 
 mod report;
 mod steps;
+mod turns;
 
+use crate::process;
 use crate::workspace::Workspace;
-use anyhow::{bail, ensure, Result};
-use report::{Report, Verdict};
+use anyhow::{ensure, Context, Result};
+use report::Report;
+use std::process::Command;
 use std::time::Instant;
 use steps::{Step, STEPS};
 
@@ -15,6 +18,9 @@ pub(crate) struct Args {
     /// Run this step, and those it needs; may be given several times
     #[arg(long, value_name = "STEP")]
     only: Vec<String>,
+    /// Run this step without what it needs, and without a summary
+    #[arg(long, value_name = "STEP", conflicts_with = "only")]
+    just: Option<String>,
     /// Name the steps and run none
     #[arg(long)]
     list: bool,
@@ -28,37 +34,51 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         }
         return Ok(());
     }
+    if let Some(name) = &args.just {
+        return just(workspace, named(name)?);
+    }
     let chosen = choose(&args.only)?;
-    let mut report = Report::default();
-    for (number, step) in (1..).zip(&chosen) {
-        println!(
-            "\n== {number}/{} {}: {} ==",
-            chosen.len(),
-            step.name,
-            step.about
-        );
-        let started = Instant::now();
-        let missing = step.needs.iter().find(|need| !report.is_good(need));
-        let verdict = match missing {
-            Some(need) => Verdict::Skipped { need },
-            None => Verdict::of((step.run)(workspace)),
-        };
-        report.add(step, started.elapsed(), verdict);
-    }
-    if !report.print() {
-        bail!("{} failed", report.failures().join(", "));
-    }
+    let (mut report, started) = (Report::of(chosen.len()), Instant::now());
+    let workspace = workspace.clone();
+    turns::take(
+        &chosen,
+        move |step, line| apart(&workspace, step, line),
+        &mut report,
+    );
+    report.print(started.elapsed());
+    let failures = report.failures();
+    ensure!(failures.is_empty(), "{} failed", failures.join(", "));
     Ok(())
+}
+
+/// Runs a step in a process of its own, so that all it writes can be told from what others write. Tells whether it went well.
+fn apart(workspace: &Workspace, step: &Step, line: &mut dyn FnMut(String)) -> bool {
+    let mut xtask = Command::new(workspace.bin("xtask"));
+    xtask.args(["test", "--just", step.name]);
+    process::watch(xtask, line).unwrap_or_else(|error| {
+        line(format!("Error: {error:#}"));
+        false
+    })
+}
+
+fn just(workspace: &Workspace, step: &Step) -> Result<()> {
+    if step.ahead {
+        process::give_way();
+    }
+    (step.run)(workspace)
+}
+
+fn named(name: &str) -> Result<&'static Step> {
+    let step = STEPS.iter().find(|step| step.name == name);
+    step.with_context(|| {
+        format!("there is no step \"{name}\"; `cargo xtask test --list` names them")
+    })
 }
 
 /// The named steps and what they need, in the order they run in; all of them when none is named.
 fn choose(only: &[String]) -> Result<Vec<&'static Step>> {
     for name in only {
-        let known = STEPS.iter().any(|step| step.name == name);
-        ensure!(
-            known,
-            "there is no step \"{name}\"; `cargo xtask test --list` names them"
-        );
+        named(name)?;
     }
     let mut chosen: Vec<&Step> = Vec::new();
     // What a step needs stands before it, so one walk from the end finds everything.

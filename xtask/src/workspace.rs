@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The work tree and the folder that cargo puts its binaries into.
+#[derive(Clone)]
 pub(crate) struct Workspace {
     root: PathBuf,
     bins: PathBuf,

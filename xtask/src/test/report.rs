@@ -1,118 +1,148 @@
 //! What came of the steps, and the summary at the end.
 
-use super::steps::{Done, Step};
+use super::steps::Step;
+use super::turns::{Audience, End};
 use crate::tally::{Suite, Tally};
-use anyhow::Result;
+use std::mem;
 use std::time::Duration;
 
 /// What came of one step.
-pub(super) enum Verdict {
-    Good(Vec<Suite>),
-    Failed {
-        suites: Vec<Suite>,
-        why: Option<String>,
-    },
-    Skipped {
-        need: &'static str,
-    },
+struct Verdict {
+    name: &'static str,
+    end: End,
+    suites: Vec<Suite>,
 }
 
 impl Verdict {
-    pub(super) fn of(result: Result<Done>) -> Self {
-        match result {
-            Ok(done) if done.ok => Self::Good(done.suites),
-            Ok(done) => Self::Failed {
-                suites: done.suites,
-                why: None,
-            },
-            Err(error) => Self::Failed {
-                suites: Vec::new(),
-                why: Some(format!("{error:#}")),
-            },
+    /// A test runner that is content, but closes with no test at all or with one that failed, is not believed.
+    fn of(step: &Step, mut end: End, lines: &[String]) -> Self {
+        let mut suites = Vec::new();
+        if let (Some(count), End::Ran { ok, .. }) = (step.suites, &mut end) {
+            suites = count(lines);
+            if suites.is_empty() {
+                println!("No test was run");
+            }
+            *ok &= !suites.is_empty() && suites.iter().all(|suite| suite.tally.failed == 0);
         }
+        let name = step.name;
+        Self { name, end, suites }
+    }
+
+    fn is_good(&self) -> bool {
+        matches!(self.end, End::Ran { ok: true, .. })
+    }
+
+    fn has_failed(&self) -> bool {
+        matches!(self.end, End::Ran { ok: false, .. })
     }
 
     fn word(&self) -> String {
-        match self {
-            Self::Good(_) => "ok".to_owned(),
-            Self::Failed { .. } => "FAILED".to_owned(),
-            Self::Skipped { need } => format!("not run, as {need} failed"),
+        match self.end {
+            End::Ran { ok: true, .. } => "ok".to_owned(),
+            End::Ran { ok: false, .. } => "FAILED".to_owned(),
+            End::Skipped { need } => format!("not run, as {need} failed"),
         }
     }
 
-    fn suites(&self) -> &[Suite] {
-        match self {
-            Self::Good(suites) | Self::Failed { suites, .. } => suites,
-            Self::Skipped { .. } => &[],
+    fn seconds(&self) -> f64 {
+        match self.end {
+            End::Ran { took, .. } => took.as_secs_f64(),
+            End::Skipped { .. } => 0.0,
         }
     }
 
     /// The tests of the step. A step that failed without a failing test, a lint say, counts as one itself.
     fn tally(&self) -> Tally {
         let mut tally = Tally::default();
-        for suite in self.suites() {
+        for suite in &self.suites {
             tally.add(suite.tally);
         }
-        if matches!(self, Self::Failed { .. }) {
+        if self.has_failed() {
             tally.failed = tally.failed.max(1);
         }
         tally
     }
 }
 
-/// What came of all steps so far, in their order.
-#[derive(Default)]
+/// Prints the steps as they are taken, and keeps what came of them.
 pub(super) struct Report {
-    entries: Vec<(&'static str, Duration, Verdict)>,
+    steps: usize,
+    /// What the present step has written.
+    lines: Vec<String>,
+    verdicts: Vec<Verdict>,
+}
+
+impl Audience for Report {
+    fn begin(&mut self, step: &Step) {
+        let (number, of) = (self.verdicts.len() + 1, self.steps);
+        println!("\n== {number}/{of} {}: {} ==", step.name, step.about);
+    }
+
+    fn line(&mut self, line: String) {
+        println!("{line}");
+        self.lines.push(line);
+    }
+
+    fn end(&mut self, step: &Step, end: End) -> bool {
+        let verdict = Verdict::of(step, end, &mem::take(&mut self.lines));
+        let (word, seconds, good) = (verdict.word(), verdict.seconds(), verdict.is_good());
+        println!("-- {}: {word} ({seconds:.1} s)", step.name);
+        self.verdicts.push(verdict);
+        good
+    }
 }
 
 impl Report {
-    pub(super) fn add(&mut self, step: &Step, took: Duration, verdict: Verdict) {
-        if let Verdict::Failed { why: Some(why), .. } = &verdict {
-            println!("{why}");
+    pub(super) fn of(steps: usize) -> Self {
+        Self {
+            steps,
+            lines: Vec::new(),
+            verdicts: Vec::new(),
         }
-        println!(
-            "-- {}: {} ({:.1} s)",
-            step.name,
-            verdict.word(),
-            took.as_secs_f64()
-        );
-        self.entries.push((step.name, took, verdict));
-    }
-
-    pub(super) fn is_good(&self, name: &str) -> bool {
-        let found = self.entries.iter().find(|(step, ..)| *step == name);
-        found.is_some_and(|(.., verdict)| matches!(verdict, Verdict::Good(_)))
     }
 
     pub(super) fn failures(&self) -> Vec<&'static str> {
-        let failed = |verdict: &Verdict| matches!(verdict, Verdict::Failed { .. });
-        let entries = self.entries.iter();
-        entries
-            .filter(|(.., verdict)| failed(verdict))
-            .map(|(name, ..)| *name)
-            .collect()
+        let failed = self.verdicts.iter().filter(|verdict| verdict.has_failed());
+        failed.map(|verdict| verdict.name).collect()
     }
 
-    /// Prints the summary, whose last line is the plain count that CI reads. Tells whether all was good.
-    pub(super) fn print(&self) -> bool {
+    /// Prints the summary, whose last line is the plain count that CI reads. As steps run side by side, all of them `took` less
+    /// than their sum.
+    pub(super) fn print(&self, took: Duration) {
         println!("\n== Summary ==");
         let mut total = Tally::default();
-        let mut time = Duration::ZERO;
-        for (name, took, verdict) in &self.entries {
-            println!(
-                "{name:<12} {:>7.1} s  {}",
-                took.as_secs_f64(),
-                verdict.word()
-            );
-            for suite in verdict.suites() {
+        for verdict in &self.verdicts {
+            let (name, seconds, word) = (verdict.name, verdict.seconds(), verdict.word());
+            println!("{name:<12} {seconds:>7.1} s  {word}");
+            for suite in &verdict.suites {
                 println!("{:24} {}: {}", "", suite.name, suite.tally);
             }
             total.add(verdict.tally());
-            time += *took;
         }
-        println!("{:<12} {:>7.1} s", "in all", time.as_secs_f64());
+        println!("{:<12} {:>7.1} s", "in all", took.as_secs_f64());
         println!("\n{total}");
-        self.failures().is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tally;
+    use crate::test::steps::STEP;
+
+    #[test]
+    fn a_runner_is_believed_only_with_tests_that_passed() {
+        let step = Step {
+            suites: Some(tally::playwright),
+            ..STEP
+        };
+        let good = |ok, line: &str| {
+            let took = Duration::ZERO;
+            Verdict::of(&step, End::Ran { ok, took }, &[line.to_owned()]).is_good()
+        };
+        assert!(good(true, "6 passed (12.3s)"));
+        assert!(!good(false, "6 passed (12.3s)"));
+        assert!(!good(true, "1 failed"));
+        assert!(!good(true, "Nothing to do"));
     }
 }

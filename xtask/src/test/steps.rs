@@ -1,4 +1,5 @@
-//! The steps of `cargo xtask test`, in their order: the quick ones first, and nothing built twice.
+//! The steps of `cargo xtask test`, in their order: the quick ones first, and nothing built twice. Those that begin ahead
+//! stand as late as they can, since there they are waited for.
 //!
 //! All native steps name the same packages with the same flags, so that cargo resolves the same features for them and
 //! what one step has built serves the next.
@@ -20,21 +21,24 @@ pub(super) struct Step {
     pub(super) about: &'static str,
     /// Steps without which this one cannot run.
     pub(super) needs: &'static [&'static str],
-    pub(super) run: fn(&Workspace) -> Result<Done>,
+    /// It begins before its turn, beside other steps and on what they leave of the machine. Only for what no clock can fail.
+    pub(super) ahead: bool,
+    pub(super) run: fn(&Workspace) -> Result<()>,
+    /// For a step that runs tests: how they are counted in what it wrote.
+    pub(super) suites: Option<Count>,
 }
 
-/// A step that ran to its end.
-pub(super) struct Done {
-    pub(super) ok: bool,
-    pub(super) suites: Vec<Suite>,
-}
+type Count = fn(&[String]) -> Vec<Suite>;
 
-impl Done {
-    const GOOD: Self = Self {
-        ok: true,
-        suites: Vec::new(),
-    };
-}
+/// What a step is unless it says otherwise.
+pub(super) const STEP: Step = Step {
+    name: "",
+    about: "",
+    needs: &[],
+    ahead: false,
+    run: |_| Ok(()),
+    suites: None,
+};
 
 /// The examples in their docs are left out: each would be a module of its own, and says nothing new.
 const CORE_IN_WASM: [&str; 10] = [
@@ -60,220 +64,213 @@ const WASM: [&str; 6] = [
 /// Nine tenths of a module are debug information, which wasm-bindgen reads and writes for 20 s, module after module.
 /// Names of functions stay.
 const NO_DEBUG_INFO: &str = "profile.dev.debug=false";
+/// The tests of the wasm crate ask little of the engine, which is compiled for them alone: so, in a quarter of the time.
+const NOT_OPTIMISED: &str = "profile.dev.package.driftwood-crdt.opt-level=0";
 
 pub(super) static STEPS: [Step; 20] = [
     Step {
         name: "setup",
         about: "wasm target, wasm tools, npm packages",
-        needs: &[],
-        run: |workspace| setup::run(workspace).map(|()| Done::GOOD),
+        run: setup::run,
+        ..STEP
     },
     Step {
         name: "fmt",
         about: "rustfmt finds nothing to change",
-        needs: &[],
-        run: |workspace| check(workspace.command("cargo").args(["fmt", "--all", "--check"])),
+        run: |workspace| process::run(workspace.command("cargo").args(["fmt", "--all", "--check"])),
+        ..STEP
     },
     Step {
         name: "hygiene",
         about: "file sizes, machine paths, leftovers, lock files, what mutants aim at",
-        needs: &[],
-        run: |workspace| {
-            hygiene::check(workspace)?;
-            mutants::check_aims(workspace)?;
-            Ok(Done::GOOD)
-        },
+        run: |workspace| hygiene::check(workspace).and_then(|()| mutants::check_aims(workspace)),
+        ..STEP
     },
     Step {
         name: "clippy",
         about: "clippy without a warning, native crates",
-        needs: &[],
-        run: |workspace| check(&mut clippy(workspace, &native::CRATES)),
+        run: |workspace| clippy(workspace, &native::CRATES),
+        ..STEP
     },
     Step {
         name: "clippy-wasm",
         about: "clippy without a warning, the wasm crate",
         needs: &["setup"],
-        run: |workspace| check(&mut clippy(workspace, &WASM)),
+        run: |workspace| clippy(workspace, &WASM),
+        ..STEP
     },
     Step {
         name: "doc",
         about: "rustdoc without a warning",
         needs: &["setup"],
         run: documentation,
+        ..STEP
     },
     Step {
         name: "native",
         about: "unit, property and integration tests of the native crates, examples in their docs",
-        needs: &[],
         run: native_tests,
-    },
-    Step {
-        name: "wasm32",
-        about: "the suites of the data and the protocol once more, in wasm in Node",
-        needs: &["setup"],
-        run: |workspace| suites(workspace.cargo("test", &CORE_IN_WASM), tally::cargo),
-    },
-    Step {
-        name: "schedules",
-        about: "100,000 random schedules against the engine, in release",
-        needs: &[],
-        run: random_schedules,
-    },
-    Step {
-        name: "bounds",
-        about: "what hostile deltas may take of memory and time, in release",
-        needs: &[],
-        run: |workspace| suites(schedules::release_test(workspace, "bounds", true), tally::cargo),
-    },
-    Step {
-        name: "bench",
-        about: "the benches on tiny input, Driftwood, plain structures and raw servers: that they build, and that all is as expected",
-        needs: &[],
-        run: |workspace| bench::smoke(workspace).map(|()| Done::GOOD),
+        suites: Some(tally::cargo),
+        ..STEP
     },
     Step {
         name: "binaries",
         about: "the relay and the command-line tool, for the tests in the browser",
-        needs: &[],
-        run: |workspace| native::binaries(workspace).map(|()| Done::GOOD),
+        run: native::binaries,
+        ..STEP
     },
     Step {
-        name: "package",
-        about: "the npm package: Rust to wasm, optimised, with its TypeScript face",
-        needs: &["setup"],
-        run: |workspace| build::package(workspace).map(|()| Done::GOOD),
-    },
-    Step {
-        name: "page",
-        about: "the demo page, built on the built package",
-        needs: &["setup", "package"],
-        run: |workspace| build::page(workspace).map(|()| Done::GOOD),
-    },
-    Step {
-        name: "types",
-        about: "TypeScript without an error, and a package that every bundler reads",
-        needs: &["setup", "package"],
-        run: types,
-    },
-    Step {
-        name: "vitest",
-        about: "tests of the TypeScript face",
-        needs: &["setup", "package"],
-        run: |workspace| {
-            suites(
-                workspace.npm(&["test", "--workspace", "wasm"]),
-                tally::vitest,
-            )
-        },
+        name: "bench",
+        about: "the benches on tiny input, Driftwood, plain structures and raw servers: that they build, and that all is as expected",
+        run: bench::smoke,
+        ..STEP
     },
     Step {
         name: "browser",
         about: "Chromium and its driver",
-        needs: &[],
-        run: |workspace| browser::ensure(workspace).map(|()| Done::GOOD),
+        ahead: true,
+        run: browser::ensure,
+        ..STEP
     },
     Step {
         name: "wasm",
         about: "tests of the wasm crate in headless Chromium",
         needs: &["setup", "browser"],
         run: wasm_tests,
+        suites: Some(tally::cargo),
+        ..STEP
+    },
+    Step {
+        name: "package",
+        about: "the npm package: Rust to wasm, optimised, with its TypeScript face",
+        needs: &["setup"],
+        ahead: true,
+        run: build::package,
+        ..STEP
+    },
+    Step {
+        name: "page",
+        about: "the demo page, built on the built package",
+        needs: &["setup", "package"],
+        run: build::page,
+        ..STEP
+    },
+    Step {
+        name: "types",
+        about: "TypeScript without an error, and a package that every bundler reads",
+        needs: &["setup", "package"],
+        run: types,
+        ..STEP
+    },
+    Step {
+        name: "vitest",
+        about: "tests of the TypeScript face",
+        needs: &["setup", "package"],
+        run: |workspace| process::run(&mut workspace.npm(&["test", "--workspace", "wasm"])),
+        suites: Some(tally::vitest),
+        ..STEP
     },
     Step {
         name: "e2e",
         about: "the page, the relay and the command-line tool together, in headless Chromium",
         needs: &["setup", "browser", "binaries", "page"],
         run: end_to_end,
+        suites: Some(tally::playwright),
+        ..STEP
     },
     Step {
         name: "firefox",
         about: "what browsers do differently, once more in headless Firefox: storage, tabs, focus and typing",
         needs: &["setup", "binaries", "page"],
         run: in_firefox,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
+        name: "wasm32",
+        about: "the suites of the data and the protocol once more, in wasm in Node",
+        needs: &["setup"],
+        ahead: true,
+        run: |workspace| process::run(&mut workspace.cargo("test", &CORE_IN_WASM)),
+        suites: Some(tally::cargo),
+    },
+    Step {
+        name: "schedules",
+        about: "100,000 random schedules against the engine, in release",
+        ahead: true,
+        run: random_schedules,
+        suites: Some(schedules::suites),
+        ..STEP
+    },
+    // It has a clock: last, so that nothing runs beside it.
+    Step {
+        name: "bounds",
+        about: "what hostile deltas may take of memory and time, in release",
+        run: |workspace| process::run(&mut schedules::release_test(workspace, "bounds", true)),
+        suites: Some(tally::cargo),
+        ..STEP
     },
 ];
 
-fn check(command: &mut Command) -> Result<Done> {
-    process::run(command).map(|()| Done::GOOD)
-}
-
-/// Runs a test runner and counts. One that is content, but closes with no test at all, has not tested.
-fn suites(command: Command, read: fn(&[String]) -> Vec<Suite>) -> Result<Done> {
-    let outcome = process::watch(command)?;
-    let suites = read(&outcome.lines);
-    if suites.is_empty() {
-        println!("No test was run");
-    }
-    let ok = outcome.ok && !suites.is_empty() && suites.iter().all(|suite| suite.tally.failed == 0);
-    Ok(Done { ok, suites })
-}
-
-fn clippy(workspace: &Workspace, packages: &[&str]) -> Command {
+fn clippy(workspace: &Workspace, packages: &[&str]) -> Result<()> {
     let mut clippy = workspace.cargo("clippy", packages);
-    clippy.args(["--all-targets", "--", "--deny", "warnings"]);
-    clippy
+    process::run(clippy.args(["--all-targets", "--", "--deny", "warnings"]))
 }
 
-fn documentation(workspace: &Workspace) -> Result<Done> {
+fn documentation(workspace: &Workspace) -> Result<()> {
     for packages in [&native::CRATES[..], &WASM[..]] {
         let mut doc = workspace.cargo("doc", packages);
         process::run(doc.arg("--no-deps").env("RUSTDOCFLAGS", "--deny warnings"))?;
     }
-    Ok(Done::GOOD)
+    Ok(())
 }
 
 /// Every run tries the same cases, so that a change is not blamed for what somebody else's luck finds; `cargo test` by
 /// itself tries new ones.
-fn native_tests(workspace: &Workspace) -> Result<Done> {
+fn native_tests(workspace: &Workspace) -> Result<()> {
     let mut test = workspace.cargo("test", &native::CRATES);
     if env::var_os(CASES_FROM).is_none() {
         test.env(CASES_FROM, "1");
     }
-    suites(test, tally::cargo)
+    process::run(&mut test)
 }
 
-fn random_schedules(workspace: &Workspace) -> Result<Done> {
+fn random_schedules(workspace: &Workspace) -> Result<()> {
     let mut command = schedules::command(workspace, true);
-    command.env("DRIFTWOOD_SCHEDULES", "100000");
-    suites(command, |lines| {
-        let mut suites = tally::cargo(lines);
-        if let (Some(suite), Some(said)) = (suites.first_mut(), schedules::closing(lines)) {
-            said.clone_into(&mut suite.name);
-        }
-        suites
-    })
+    process::run(command.env("DRIFTWOOD_SCHEDULES", "100000"))
 }
 
-fn types(workspace: &Workspace) -> Result<Done> {
+fn types(workspace: &Workspace) -> Result<()> {
     for package in ["wasm", "web-demo"] {
         process::run(&mut workspace.npm(&["run", "check", "--workspace", package]))?;
     }
-    check(workspace.command("publint").args(["--strict", "wasm"]))
+    process::run(workspace.command("publint").args(["--strict", "wasm"]))
 }
 
-fn wasm_tests(workspace: &Workspace) -> Result<Done> {
+fn wasm_tests(workspace: &Workspace) -> Result<()> {
     let browser = browser::find().context("the browser is gone")?;
     let mut test = workspace.cargo("test", &WASM);
-    test.env("CHROMEDRIVER", &browser.driver)
+    test.args(["--config", NOT_OPTIMISED])
+        .env("CHROMEDRIVER", &browser.driver)
         // Seconds until a page that says nothing counts as hung; the default is short for a machine with work to do.
         .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
-    suites(test, tally::cargo)
+    process::run(&mut test)
 }
 
-fn end_to_end(workspace: &Workspace) -> Result<Done> {
+fn end_to_end(workspace: &Workspace) -> Result<()> {
     let browser = browser::find().context("the browser is gone")?;
     let mut test = end_to_end_tests(workspace);
-    test.env("CHROMIUM_PATH", &browser.chromium);
-    suites(test, tally::playwright)
+    test.env("CHROMIUM_PATH", browser.for_pages());
+    process::run(&mut test)
 }
 
-fn in_firefox(workspace: &Workspace) -> Result<Done> {
+fn in_firefox(workspace: &Workspace) -> Result<()> {
     let firefox = browser::ensure_firefox(workspace)?;
     let mut test = end_to_end_tests(workspace);
     test.args(["--", "fields", "offline", "presence", "reload", "tabs"])
         .env("DRIFTWOOD_BROWSER", "firefox")
         .env("FIREFOX_PATH", firefox);
-    suites(test, tally::playwright)
+    process::run(&mut test)
 }
 
 fn end_to_end_tests(workspace: &Workspace) -> Command {

@@ -1,0 +1,155 @@
+//! Whose turn it is. Steps are shown one after the other, but some begin ahead of their turn, one at a time, and what
+//! they write is held until then: no step keeps two cores busy from its start to its end.
+
+use super::steps::Step;
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How a step ended.
+pub(super) enum End {
+    Ran { ok: bool, took: Duration },
+    Skipped { need: &'static str },
+}
+
+/// Who is told of the steps, in their order.
+pub(super) trait Audience {
+    fn begin(&mut self, step: &Step);
+    fn line(&mut self, line: String);
+    /// Tells whether what needs this step may run.
+    fn end(&mut self, step: &Step, end: End) -> bool;
+}
+
+enum Held {
+    Line(String),
+    End(End),
+}
+
+/// Has `perform` run each of `steps` whose needs are met. It hands on the lines that the step writes, and tells whether that went well.
+///
+/// What a step needs must stand before it.
+pub(super) fn take(
+    steps: &[&'static Step],
+    perform: impl Fn(&Step, &mut dyn FnMut(String)) -> bool + Send + Sync + 'static,
+    audience: &mut impl Audience,
+) {
+    let run = Arc::new(Run {
+        steps: steps.iter().map(|&step| (step, OnceLock::new())).collect(),
+        perform,
+    });
+    let (sender, held) = mpsc::channel();
+    let beside = Arc::clone(&run);
+    thread::spawn(move || beside.ahead(&sender));
+    for (step, good) in &run.steps {
+        audience.begin(step);
+        let end = if step.ahead {
+            loop {
+                match held.recv().expect("each step that is ahead ends") {
+                    Held::Line(line) => audience.line(line),
+                    Held::End(end) => break end,
+                }
+            }
+        } else {
+            run.step(step, &mut |line| audience.line(line))
+        };
+        good.get_or_init(|| audience.end(step, end));
+    }
+}
+
+struct Run<P> {
+    /// Each with whether it was good, once that is known.
+    steps: Vec<(&'static Step, OnceLock<bool>)>,
+    perform: P,
+}
+
+impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
+    fn ahead(&self, sender: &Sender<Held>) {
+        // Nobody listens only where the program is about to end.
+        let hold = |what| drop(sender.send(what));
+        for (step, _) in self.steps.iter().filter(|(step, _)| step.ahead) {
+            let end = self.step(step, &mut |line| hold(Held::Line(line)));
+            hold(Held::End(end));
+        }
+    }
+
+    /// Waits for what the step needs, and runs it.
+    fn step(&self, step: &Step, line: &mut dyn FnMut(String)) -> End {
+        for (other, good) in &self.steps {
+            if step.needs.contains(&other.name) && !good.wait() {
+                return End::Skipped { need: other.name };
+            }
+        }
+        let started = Instant::now();
+        let ok = (self.perform)(step, line);
+        let took = started.elapsed();
+        End::Ran { ok, took }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test::steps::STEP;
+    use std::sync::Mutex;
+
+    impl Audience for Vec<String> {
+        fn begin(&mut self, step: &Step) {
+            self.push(format!("{}:", step.name));
+        }
+
+        fn line(&mut self, line: String) {
+            self.push(line);
+        }
+
+        fn end(&mut self, _: &Step, end: End) -> bool {
+            self.push(match end {
+                End::Ran { ok, .. } => format!("{ok}."),
+                End::Skipped { need } => format!("without {need}."),
+            });
+            matches!(end, End::Ran { ok: true, .. })
+        }
+    }
+
+    const fn step(name: &'static str, needs: &'static [&'static str], ahead: bool) -> Step {
+        Step {
+            name,
+            needs,
+            ahead,
+            ..STEP
+        }
+    }
+
+    #[test]
+    fn a_step_runs_ahead_and_is_shown_in_its_turn() {
+        static STEPS: [Step; 2] = [step("first", &[], false), step("early", &[], true)];
+        let (done, wait) = mpsc::channel();
+        let wait = Mutex::new(wait);
+        let mut shown = Vec::new();
+        let perform = move |step: &Step, line: &mut dyn FnMut(String)| {
+            let patience = Duration::from_secs(60);
+            let ok = step.ahead || wait.lock().unwrap().recv_timeout(patience).is_ok();
+            line(step.name.to_uppercase());
+            ok && done.send(()).is_ok()
+        };
+        take(&STEPS.each_ref(), perform, &mut shown);
+        assert_eq!(shown.join(" "), "first: FIRST true. early: EARLY true.");
+    }
+
+    #[test]
+    fn nothing_runs_without_what_it_needs_and_all_else_does() {
+        static STEPS: [Step; 5] = [
+            step("bad", &[], false),
+            step("a", &["bad"], true),
+            step("b", &["a"], false),
+            step("c", &[], true),
+            step("d", &["c"], false),
+        ];
+        let mut shown = Vec::new();
+        take(&STEPS.each_ref(), |step, _| step.name != "bad", &mut shown);
+        assert_eq!(
+            shown.join(" "),
+            "bad: false. a: without bad. b: without a. c: true. d: true."
+        );
+    }
+}
