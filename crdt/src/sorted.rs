@@ -60,27 +60,6 @@ impl<T> Default for Sorted<T> {
     }
 }
 
-/// Items, of which there are `left` at most, in chunks, all full but the last.
-pub(crate) fn chunks<T>(
-    items: impl Iterator<Item = T>,
-    mut left: usize,
-    len: usize,
-) -> Vec<Vec<T>> {
-    let mut chunks: Vec<Vec<T>> = Vec::with_capacity(left.div_ceil(len));
-    for item in items {
-        if chunks.last().is_none_or(|last| last.len() == len) {
-            chunks.push(Vec::with_capacity(len.min(left)));
-            left = left.saturating_sub(len);
-        }
-        let last = chunks.last_mut().expect("one was just added");
-        last.push(item);
-    }
-    if let Some(last) = chunks.last_mut() {
-        last.shrink_to_fit();
-    }
-    chunks
-}
-
 impl<T> Sorted<T> {
     /// Entries of a chunk: as many as are soon moved.
     const CHUNK_MAX: usize = 4_096 / size_of::<T>();

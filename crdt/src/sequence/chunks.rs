@@ -2,7 +2,6 @@
 
 use crate::guess;
 use crate::plain::plain;
-use crate::sorted::chunks;
 
 /// Items a chunk may have; few in debug builds, so that small tests split them.
 const CHUNK: usize = if cfg!(debug_assertions) { 6 } else { 128 };
@@ -274,6 +273,23 @@ impl<T: Copy> Chunks<T> {
         }
         item
     }
+}
+
+/// Items, of which there are `left` at most, in chunks, all full but the last.
+fn chunks<T>(items: impl Iterator<Item = T>, mut left: usize, len: usize) -> Vec<Vec<T>> {
+    let mut chunks: Vec<Vec<T>> = Vec::with_capacity(left.div_ceil(len));
+    for item in items {
+        if chunks.last().is_none_or(|last| last.len() == len) {
+            chunks.push(Vec::with_capacity(len.min(left)));
+            left = left.saturating_sub(len);
+        }
+        let last = chunks.last_mut().expect("one was just added");
+        last.push(item);
+    }
+    if let Some(last) = chunks.last_mut() {
+        last.shrink_to_fit();
+    }
+    chunks
 }
 
 #[cfg(test)]
