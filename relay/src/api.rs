@@ -5,6 +5,7 @@
 //! changes. Documents are put together from the store for each request and not kept.
 
 mod change;
+mod problem;
 mod tags;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use self::change::Changes;
+use self::problem::Problem;
 use self::tags::{Compare, Tags};
 use crate::backup;
 use crate::clock;
@@ -83,91 +85,6 @@ pub(crate) fn one() -> MethodRouter<(Front, IpAddr)> {
 /// Where nothing is.
 pub(crate) async fn nowhere() -> Answer {
     Problem::Nowhere.answer()
-}
-
-/// Why a request is not answered with what it asks for.
-#[derive(Debug, thiserror::Error)]
-enum Problem {
-    #[error("pages of this origin may not ask here")]
-    Origin,
-    #[error("this needs `Authorization: Bearer` and a token that is good")]
-    Login,
-    #[error("the token does not allow this")]
-    Forbidden,
-    #[error("{0}")]
-    Bad(String),
-    #[error("there is nothing here; documents are at /api/documents and /api/documents/NAME")]
-    Nowhere,
-    #[error("this cannot be done here; the header `Allow` says what can")]
-    Method,
-    #[error("there is no such document")]
-    Unknown,
-    #[error("the document was deleted for good")]
-    Gone,
-    #[error("the document has changed since")]
-    Changed,
-    #[error("the body is longer than {BODY_BYTES_MAX} bytes, or came too slowly")]
-    Body,
-    #[error("the body must be JSON, and `Content-Type: application/json` must say so")]
-    Type,
-    #[error("{0}")]
-    Refused(#[from] change::Refused),
-    #[error("more was written by this user or from this address than may be; go on in {} s", seconds(.0))]
-    TooMuch(Duration),
-    #[error("there is too much to do; try again later")]
-    Busy,
-    #[error("not stored: {}", .0.as_str())]
-    NotStored(ErrorCode),
-    #[error("{0}")]
-    Store(#[from] StoreError),
-    #[error("the document cannot be read: {0:#}")]
-    Damaged(anyhow::Error),
-}
-
-impl Problem {
-    fn status(&self) -> StatusCode {
-        match self {
-            Self::Origin | Self::Forbidden => StatusCode::FORBIDDEN,
-            Self::Login => StatusCode::UNAUTHORIZED,
-            Self::Bad(_) => StatusCode::BAD_REQUEST,
-            Self::Unknown | Self::Nowhere => StatusCode::NOT_FOUND,
-            Self::Method => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Gone => StatusCode::GONE,
-            Self::Changed => StatusCode::PRECONDITION_FAILED,
-            Self::Body => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::TooMuch(_) => StatusCode::TOO_MANY_REQUESTS,
-            Self::Busy => StatusCode::SERVICE_UNAVAILABLE,
-            Self::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
-            Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
-        }
-    }
-
-    fn answer(&self) -> Answer {
-        let mut body = json!({ "error": self.to_string() });
-        if let Self::Refused(refused) = self {
-            body["change"] = refused.number.into();
-        }
-        let mut answer = say(&body, None);
-        *answer.status_mut() = self.status();
-        if matches!(self, Self::Login) {
-            let scheme = HeaderValue::from_static("Bearer");
-            answer
-                .headers_mut()
-                .insert(header::WWW_AUTHENTICATE, scheme);
-        }
-        if let Self::TooMuch(wait) = self {
-            let headers = answer.headers_mut();
-            headers.insert(header::RETRY_AFTER, seconds(wait).into());
-        }
-        answer
-    }
-}
-
-/// In whole seconds, and none too few.
-fn seconds(wait: &Duration) -> u64 {
-    wait.as_secs() + 1
 }
 
 /// Who asks.

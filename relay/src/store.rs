@@ -5,7 +5,7 @@
 //! *checkpoint*: then the older part of a log is merged into one state, and that state takes the
 //! place of the records it was made of.
 //!
-//! The rules every implementation keeps, and `tests/store_contract.rs` checks on each:
+//! The rules every implementation keeps, and `tests/relay/store_contract.rs` checks on each:
 //!
 //! 1. After [`Store::flush`] has returned, everything appended before survives a crash and a power
 //!    cut.
@@ -15,6 +15,7 @@
 //! 4. A damaged record refuses its own document and no other; where the store begins it anew, until the next append.
 
 mod checkpoint;
+mod error;
 mod log;
 mod mark;
 mod memory;
@@ -28,15 +29,16 @@ mod world;
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, ErrorCode, Mark, MarkId};
+use driftwood_sync::{DocumentName, Mark, MarkId};
 
 pub(crate) use self::checkpoint::blank;
 use self::checkpoint::Piece;
+pub use self::error::StoreError;
 pub use self::log::LogStore;
 #[cfg(unix)]
 pub(crate) use self::mark::MARK;
@@ -45,7 +47,6 @@ pub(crate) use self::mark::{relay_id, sync_folder};
 pub use self::memory::MemoryStore;
 pub use self::redb::RedbStore;
 pub use self::sled::SledStore;
-use crate::files;
 
 /// The newest records of a log that a checkpoint leaves as they are, so that someone who was away
 /// for a moment gets a few small deltas and not the whole state.
@@ -161,133 +162,6 @@ pub struct Owner {
     pub replica: ReplicaId,
     /// Its owner.
     pub principal: Arc<str>,
-}
-
-/// Why a store could not do what it was asked.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StoreError {
-    /// The disk is (almost) full. Nothing was written; the same call succeeds once there is room.
-    #[error("the disk has less room left than the store keeps free, 64 MiB as a rule")]
-    Full,
-    /// A record of this document is damaged.
-    #[error("a record of the document is damaged: {reason}")]
-    Corrupt {
-        /// The document that is refused from now on.
-        document: DocumentName,
-        /// What did not fit.
-        reason: &'static str,
-    },
-    /// The folder was written by a newer program; nothing in it was changed.
-    #[error("{} has store format {found}, newer than the {} this program knows", .path.display(), mark::NEWEST)]
-    FormatTooNew {
-        /// The folder.
-        path: PathBuf,
-        /// The format it says it has.
-        found: String,
-    },
-    /// The folder keeps its documents in another way.
-    #[error(
-        "{} keeps its documents in `{}`, not in `{}`; `driftwood-relay migrate --from {} --to NEW-FOLDER` \
-         puts them into another folder",
-        .path.display(), .found.name(), .wanted.name(), .path.display()
-    )]
-    OtherKind {
-        /// The folder.
-        path: PathBuf,
-        /// How it keeps them.
-        found: Kind,
-        /// How it was to be opened.
-        wanted: Kind,
-    },
-    /// Another process has the folder open.
-    #[error("{} is in use by another process; end that one, or choose another folder", .path.display())]
-    InUse {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// The folder holds files, but no store.
-    #[error("{} holds files that are not a Driftwood store; choose an empty folder", .path.display())]
-    Foreign {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// The operating system does not let the folder be opened.
-    #[error(
-        "{} cannot be used: {error}; see that it is a folder which belongs to who runs this, or choose another",
-        .path.display()
-    )]
-    Folder {
-        /// The folder.
-        path: PathBuf,
-        /// Why.
-        error: std::io::Error,
-    },
-    /// The folder is not there any more. Nothing that was not flushed before is safe.
-    #[error(
-        "{} was deleted, moved or replaced while it was in use, and nothing more can be kept there; put it \
-         back, or start with an empty one: other relays and clients bring back what they hold",
-        .path.display()
-    )]
-    Gone {
-        /// Where it was.
-        path: PathBuf,
-    },
-    /// The engine cannot open its files. The documents come back from other relays and from clients
-    /// into a new folder.
-    #[error("the store in {} is damaged: {reason}; move the folder away to start with an empty one", .path.display())]
-    Damaged {
-        /// The folder.
-        path: PathBuf,
-        /// What the engine says.
-        reason: String,
-    },
-    /// The operating system refused a read, a write or a sync. What is on disk is unknown: stop and
-    /// start again.
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    /// The storage engine failed. What is on disk is unknown: stop and start again.
-    #[error("storage engine: {0}")]
-    Engine(String),
-}
-
-impl StoreError {
-    /// What went wrong while this folder was opened.
-    pub(crate) fn opening(self, path: &Path) -> Self {
-        match self {
-            StoreError::Io(error) => StoreError::Folder {
-                path: path.to_owned(),
-                error,
-            },
-            other => other,
-        }
-    }
-
-    /// The code that peers are told, if the trouble is one of the document or passes by itself.
-    pub fn code(&self) -> Option<ErrorCode> {
-        match self {
-            StoreError::Full => Some(ErrorCode::StorageFull),
-            error if error.lacks_files() => Some(ErrorCode::StorageFull),
-            StoreError::Corrupt { .. } => Some(ErrorCode::StoreCorrupt),
-            StoreError::FormatTooNew { .. } => Some(ErrorCode::FormatTooNew),
-            _ => None,
-        }
-    }
-
-    /// Whether the process must stop: after a failed sync the kernel may have dropped the pages, so
-    /// trying again could report success for data that is gone.
-    pub fn is_fatal(&self) -> bool {
-        let fatal = matches!(
-            self,
-            StoreError::Io(_) | StoreError::Engine(_) | StoreError::Gone { .. }
-        );
-        fatal && !self.lacks_files()
-    }
-
-    /// Whether a file could not be opened because too many are. No write ends so: what is on disk is known.
-    pub(crate) fn lacks_files(&self) -> bool {
-        matches!(self, StoreError::Io(error) if files::are_used_up(error))
-    }
 }
 
 /// A log of deltas per document. All calls block; none needs `&mut`.

@@ -1,9 +1,11 @@
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use driftwood_crdt::{Doc, MergeError};
 
+use super::load::with_anchors;
 use super::*;
-use crate::store::{MemoryStore, Owner, Stored};
+use crate::store::{blank, MemoryStore, Owner, Stored};
 
 /// Shut, whoever comes waits.
 #[derive(Default)]

@@ -9,7 +9,9 @@
 //! off. Space is given back by files: what is live in one is written again at the end of the log, and
 //! when that is safe the file goes.
 
+mod contents;
 mod disk;
+mod documents;
 mod frame;
 mod head;
 mod index;
@@ -30,17 +32,18 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use driftwood_crdt::{Delta as Change, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
+use self::contents::Contents;
 use self::disk::{Disk, Folder};
+use self::documents::{Documents, Entry, State};
 use self::frame::{Delta, Owned, Record, What};
-use self::head::{Binding, Head, Purged};
+use self::head::{Binding, Purged};
 use self::index::{SledTable, Table};
-use self::lacked::Lacked;
 use self::recover::{recover, Indexed};
 use self::segments::{Log, Sizes};
 use self::upkeep::Index;
 use super::checkpoint::Piece;
 use super::mark::{self, Hold, Kind, INDEX};
-use super::{check_whole, lock, Missing, Owner, Store, StoreError, StoreOptions, Stored};
+use super::{lock, Missing, Owner, Store, StoreError, StoreOptions, Stored};
 
 /// How much may be appended before the disk's room is asked for again; it is after each flush too.
 const ROOM_STEP_BYTES: u64 = 4 << 20;
@@ -70,62 +73,6 @@ pub struct LogStore {
     free_bytes_min: u64,
     sizes: Sizes,
     hold: Option<Hold>,
-}
-
-#[derive(Default)]
-struct Documents {
-    /// Of those with one name the newest: the others are damaged.
-    by_name: BTreeMap<DocumentName, Arc<Entry>>,
-    by_number: BTreeMap<u32, Arc<Entry>>,
-    /// What those held that were damaged and begun anew.
-    before: BTreeMap<DocumentName, VersionVector>,
-    /// The number of the last one.
-    last: u32,
-}
-
-/// One document of the store.
-struct Entry {
-    number: u32,
-    name: DocumentName,
-    /// Held shared while the log is read, and exclusively at the moment when a new base takes over.
-    gate: RwLock<()>,
-    state: Mutex<State>,
-}
-
-#[derive(Default)]
-struct State {
-    head: Head,
-    /// Why the document is refused, if it is.
-    damaged: Option<&'static str>,
-    /// The checksum of its entry in the index.
-    indexed: Option<u32>,
-    /// Whether that is no longer true.
-    changed: bool,
-    /// Whether it was purged.
-    gone: bool,
-}
-
-/// A document as it is in the log: what its records hold, and where they are.
-struct Contents {
-    pieces: Vec<Piece>,
-    /// The first piece is a state that a checkpoint made.
-    merged: bool,
-    /// The last record that it covers.
-    at: u64,
-    /// Segments, and how many bytes of it are in each.
-    places: BTreeMap<u64, u64>,
-}
-
-impl Entry {
-    fn is_whole(&self) -> bool {
-        lock(&self.state).damaged.is_none()
-    }
-}
-
-impl State {
-    fn check(&self, document: &DocumentName) -> Result<(), StoreError> {
-        check_whole(self.damaged, document)
-    }
 }
 
 impl LogStore {
@@ -298,108 +245,6 @@ impl LogStore {
             lock(&self.due).remove(&document);
         }
         StoreError::Corrupt { document, reason }
-    }
-
-    /// Everything of a document, in order. Its gate is held, or nobody else gives it a new base.
-    fn contents(&self, entry: &Entry) -> Result<Contents, StoreError> {
-        self.contents_beyond(entry, &VersionVector::new())
-    }
-
-    /// The same without the older part that whoever holds this has no use for.
-    fn contents_beyond(
-        &self,
-        entry: &Entry,
-        version: &VersionVector,
-    ) -> Result<Contents, StoreError> {
-        let head = {
-            let state = lock(&entry.state);
-            state.check(&entry.name)?;
-            state.head.clone()
-        };
-        // Who holds nothing gets all that there is, and upkeep wants it.
-        let mut wanted = (!version.is_empty()).then(|| Lacked::new(version, &head.version));
-        let mut contents = Contents {
-            pieces: Vec::new(),
-            merged: false,
-            at: head.last,
-            places: BTreeMap::new(),
-        };
-        let mut place = head.last_place;
-        for at in (head.base + 1..=head.last).rev() {
-            if wanted.as_ref().is_some_and(Lacked::is_nothing) {
-                break;
-            }
-            let (what, length) = self.record(entry, place)?;
-            let What::Delta(delta) = what else {
-                return Err(self.damaged(entry, "a record is missing"));
-            };
-            if delta.at != at {
-                return Err(self.damaged(entry, "a record is missing"));
-            }
-            if let Some(wanted) = &mut wanted {
-                // One that cannot be read is its reader's trouble.
-                let (from, to) = Change::span(&delta.piece.bytes).unwrap_or_default();
-                wanted.read(&from, &to);
-            }
-            contents.add(self.log.segment_of(place), length);
-            contents.pieces.push(delta.piece);
-            place = delta.before.unwrap_or(0);
-        }
-        if head.base > 0 && !wanted.is_some_and(|wanted| wanted.is_nothing()) {
-            let (what, length) = self.record(entry, head.base_place)?;
-            let What::Base(base) = what else {
-                return Err(self.damaged(entry, "a record is missing"));
-            };
-            contents.add(self.log.segment_of(head.base_place), length);
-            contents.merged = base.merged;
-            contents.pieces.extend(base.pieces.into_iter().rev());
-        }
-        contents.pieces.reverse();
-        Ok(contents)
-    }
-
-    fn record(&self, entry: &Entry, place: u64) -> Result<(What, u64), StoreError> {
-        match self.log.read(place)? {
-            Some((record, length)) if record.document == entry.number => Ok((record.what, length)),
-            _ => Err(self.damaged(entry, "a record cannot be read")),
-        }
-    }
-}
-
-impl Contents {
-    fn add(&mut self, segment: u64, bytes: u64) {
-        *self.places.entry(segment).or_default() += bytes;
-    }
-}
-
-impl Documents {
-    /// Adds a document, in place of one of that name.
-    fn add(&mut self, number: u32, name: DocumentName, state: State) -> Arc<Entry> {
-        let entry = Arc::new(Entry {
-            number,
-            name: name.clone(),
-            gate: RwLock::default(),
-            state: Mutex::new(state),
-        });
-        if let Some(old) = self.by_name.insert(name.clone(), Arc::clone(&entry)) {
-            let held = lock(&old.state).head.version.clone();
-            self.before.entry(name).or_default().merge(&held);
-        }
-        self.by_number.insert(number, Arc::clone(&entry));
-        self.last = self.last.max(number);
-        entry
-    }
-
-    fn stored(&self, entry: &Entry) -> Stored {
-        let state = lock(&entry.state);
-        let before = self.before.get(&entry.name);
-        Stored {
-            name: entry.name.clone(),
-            version: state.head.version.clone(),
-            bytes: state.head.bytes + state.head.state_bytes,
-            damaged: state.damaged.is_some(),
-            healing: before.is_some_and(|held| !state.head.version.includes(held)),
-        }
     }
 }
 
