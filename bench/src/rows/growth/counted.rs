@@ -141,3 +141,16 @@ fn timed_parts(dumps: &str) -> Result<Vec<u64>> {
     let timed = totals.skip(1).step_by(2).map(str::parse);
     Ok(timed.collect::<Result<_, _>>()?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_lies_between_two_looks_at_the_clock_is_counted() {
+        let part = |total| format!("part: 1\nsummary: 5\nfn=main\n0 {total}\ntotals: {total}\n");
+        let dumps = [900, 11, 800, 22, 700].map(part).concat();
+        assert_eq!(timed_parts(&dumps).unwrap(), [11, 22]);
+        assert!(timed_parts("totals: 1\ntotals: many").is_err());
+    }
+}
