@@ -112,12 +112,13 @@ async fn a_relay_that_is_killed_again_and_again_loses_nothing_that_it_acknowledg
     let listen = program.address.to_string();
     let mut ann = guest(&authority, 1, program.address);
     for round in 0..4 {
+        // What was written before, the relay that is dead may have acknowledged with its last words.
+        let before = ann.version("trip").get(ReplicaId::new(1));
         for piece in 0..10 {
             ann.write("trip", &format!("{round}.{piece} "));
         }
-        let acknowledged = ann.saved_seq("trip", Level::Relay);
         until("more is saved", [&mut ann], |[ann]| {
-            ann.saved_seq("trip", Level::Relay) > acknowledged
+            ann.saved_seq("trip", Level::Relay) > before
         })
         .await;
         ann.write("trip", "under way ");
@@ -131,6 +132,7 @@ async fn a_relay_that_is_killed_again_and_again_loses_nothing_that_it_acknowledg
         })
         .await;
     }
+    ann.write("trip", "and last");
     until("all of it is saved", [&mut ann], |[ann]| {
         ann.saved("trip", Level::Relay)
     })
