@@ -40,8 +40,9 @@ pub(super) const STEP: Step = Step {
     suites: None,
 };
 
-/// The examples in their docs are left out: each would be a module of its own, and says nothing new.
-const CORE_IN_WASM: [&str; 10] = [
+/// The examples in their docs are left out: each would be a module of its own, and says nothing new. The other tests need
+/// threads, files or a clock.
+const CORE_IN_WASM: [&str; 11] = [
     "--package",
     "driftwood-crdt",
     "--package",
@@ -51,7 +52,8 @@ const CORE_IN_WASM: [&str; 10] = [
     "--config",
     NO_DEBUG_INFO,
     "--lib",
-    "--tests",
+    "--test",
+    "suite",
 ];
 const WASM: [&str; 6] = [
     "--package",
