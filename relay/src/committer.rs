@@ -2,9 +2,9 @@
 //! once.
 //!
 //! Four threads, for the store blocks: one appends and syncs, one reads, one makes checkpoints, one gets
-//! rid of what was purged. An
-//! answer comes only after the sync that makes it true; so what was read waits for the group that may
-//! be part of it. Else a power cut could leave with readers what the relay itself has lost.
+//! rid of what was purged. An answer comes only after the sync that makes it true; so what was read waits
+//! for the group that may be part of it. Else a power cut could leave with readers what the relay itself
+//! has lost.
 
 mod append;
 mod groups;
