@@ -173,22 +173,6 @@ pub(super) static STEPS: [Step; 20] = [
         ..STEP
     },
     Step {
-        name: "e2e",
-        about: "the page, the relay and the command-line tool together, in headless Chromium",
-        needs: &["setup", "browser", "binaries", "page"],
-        run: end_to_end,
-        suites: Some(tally::playwright),
-        ..STEP
-    },
-    Step {
-        name: "firefox",
-        about: "what browsers do differently, once more in headless Firefox: storage, tabs, focus and typing",
-        needs: &["setup", "binaries", "page"],
-        run: in_firefox,
-        suites: Some(tally::playwright),
-        ..STEP
-    },
-    Step {
         name: "wasm32",
         about: "the suites of the data and the protocol once more, in wasm in Node",
         needs: &["setup"],
@@ -204,7 +188,23 @@ pub(super) static STEPS: [Step; 20] = [
         suites: Some(schedules::suites),
         ..STEP
     },
-    // It has a clock: last, so that nothing runs beside it.
+    // From here on nothing is ahead any more: beside the schedules, even at their low priority, Firefox took twice as long.
+    Step {
+        name: "e2e",
+        about: "the page, the relay and the command-line tool together, in headless Chromium",
+        needs: &["setup", "browser", "binaries", "page"],
+        run: end_to_end,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
+        name: "firefox",
+        about: "what browsers do differently, once more in headless Firefox: storage, tabs, focus and typing",
+        needs: &["setup", "binaries", "page"],
+        run: in_firefox,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
     Step {
         name: "bounds",
         about: "what hostile deltas may take of memory and time, in release",
