@@ -111,6 +111,15 @@ mod tests {
     }
 
     #[test]
+    fn nothing_runs_beside_the_tests_of_the_page_or_of_bounds() {
+        let last_ahead = STEPS.iter().rposition(|step| step.ahead).unwrap();
+        let alone = &STEPS[last_ahead + 1..];
+        for name in ["e2e", "firefox", "bounds"] {
+            assert!(alone.iter().any(|step| step.name == name), "{name}");
+        }
+    }
+
+    #[test]
     fn what_a_step_needs_stands_before_it() {
         for (index, step) in STEPS.iter().enumerate() {
             for need in step.needs {

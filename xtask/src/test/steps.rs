@@ -21,7 +21,7 @@ pub(super) struct Step {
     pub(super) about: &'static str,
     /// Steps without which this one cannot run.
     pub(super) needs: &'static [&'static str],
-    /// It begins before its turn, beside other steps and on what they leave of the machine. Only for what no clock can fail.
+    /// It begins before its turn, beside other steps and on what they leave of the machine. Only for what may take its time.
     pub(super) ahead: bool,
     pub(super) run: fn(&Workspace) -> Result<()>,
     /// For a step that runs tests: how they are counted in what it wrote.
