@@ -15,6 +15,40 @@ test("a second browser sees the typing through the relay", async ({ openNotes, r
   await expect(two.badge).toHaveText("Saved on a relay");
 });
 
+test("the badge of who only reads stays as it is while another types", async ({ openNotes, relay }) => {
+  const writer = await openNotes({ relay });
+  const reader = await openNotes({ relay });
+  await writer.newNote("Lecture");
+  await reader.openNote("Lecture");
+  await reader.type("Question? ");
+  await writer.expectText("Question? ");
+  await expect(reader.badge).toHaveText("Saved on a relay");
+  const said = await reader.page.evaluateHandle(() => {
+    const said = new Set<string>();
+    const look = () => document.querySelectorAll(".badge, .waiting").forEach(({ textContent }) => said.add(textContent));
+    new MutationObserver(look).observe(document.body, { subtree: true, childList: true, characterData: true });
+    return said;
+  });
+
+  await writer.type("An answer.");
+  await reader.expectText("Question? An answer.");
+  expect(await said.evaluate((said) => [...said])).toEqual(["Saved on a relay"]);
+});
+
+test("what one tab writes while no relay is in reach waits in the other tab too", async ({ openNotes, relay, context }) => {
+  const writer = await openNotes({ relay, context });
+  const reader = await openNotes({ relay, context });
+  await writer.newNote("Cellar");
+  await reader.openNote("Cellar");
+  await expect(reader.badge).toHaveText("Saved on a relay");
+  await relay.kill();
+  await writer.type("down here");
+  await expect(reader.badge).toHaveText("Saved on this device");
+  await expect(reader.page.getByText(/changes? waiting/)).toBeVisible();
+  await relay.restart();
+  await expect(reader.badge).toHaveText("Saved on a relay", { timeout: 30_000 });
+});
+
 test("nothing that was shown as saved on a relay is lost when it is killed amid typing", async ({ openNotes, relay }) => {
   const one = await openNotes({ relay });
   await one.newNote("Journal");

@@ -58,7 +58,9 @@ test.describe("two tabs of one browser", () => {
     const two = await openNotes({ context });
     await one.newNote("Undo");
     await two.openNote("Undo");
-    await one.type("mine ");
+    // At once: a pause between two keys, as a busy machine makes them, would begin another step.
+    await one.editor.focus();
+    await one.page.keyboard.insertText("mine ");
     await two.expectText("mine ");
     await two.type("theirs");
     await one.expectText("mine theirs");

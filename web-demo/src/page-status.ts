@@ -1,15 +1,17 @@
 /**
  * Sums up how the page's documents stand: changes count as saved somewhere only when all documents were opened and say so.
+ * While a relay is in touch, what others write is left to them.
  */
 import type { Doc, DriftwoodErrorShape, Status, StorageReport } from "driftwood-sync";
 import { holdsAnything } from "./note";
+import { OwnWrites } from "./own-writes";
 
 export type SavedLevel = "nothing" | "trouble" | "saving" | "local" | "relay" | "replicated";
 
 export interface PageStatus {
   readonly state: Status["state"];
   readonly level: SavedLevel;
-  /** Changes that no relay holds yet. */
+  /** Changes that no relay holds yet, in the documents where this tab waits for one. */
   readonly unsaved: number;
   /** What is wrong with this device's storage, or null. */
   readonly storage: StorageReport | null;
@@ -20,6 +22,7 @@ export interface PageStatus {
 interface Entry {
   /** As it was when the document last told something; asking all of them on each key would take longer than the key. */
   status: Status;
+  readonly own: OwnWrites;
   storage: StorageReport | null;
   /** Whether the document holds any change; once it does, it always will. */
   used: boolean;
@@ -50,16 +53,19 @@ export class PageStatusStore {
 
   /** Counts a document in, for as long as the page lives, or until it is opened again. */
   watch(doc: Doc): void {
-    const entry: Entry = { status: doc.status, storage: null, used: false };
+    const own = new OwnWrites(doc, () => this.update());
+    const entry: Entry = { status: doc.status, own, storage: null, used: false };
     this.entries.set(doc.name, entry);
-    const look = (): void => {
+    const look = (isOwn: boolean): void => {
       entry.status = doc.status;
+      // With no relay in touch, what another tab wrote is on this device alone as well.
+      if (isOwn || entry.status.state !== "online") own.add();
       entry.used ||= holdsAnything(doc);
       this.update();
     };
-    doc.on("status", look);
+    doc.on("status", () => look(false));
     // A change is unsaved from the moment it is made, before the status says so.
-    doc.on("change", look);
+    doc.on("change", ({ origin }) => look(origin === "local"));
     doc.on("storage", (report) => {
       entry.storage = report.code === "STORAGE_RECOVERED" ? null : report;
       this.update();
@@ -68,7 +74,8 @@ export class PageStatusStore {
       this.error = error;
       this.update();
     });
-    look();
+    // What an earlier visit left counts too.
+    look(true);
   }
 
   /** Takes note that a damaged record was left out. Other trouble stays until it is over. */
@@ -101,10 +108,11 @@ export class PageStatusStore {
     if (this.unread > 0) lowest = LEVELS.indexOf("local");
     for (const entry of all) {
       const { status } = entry;
-      unsaved += status.unsaved;
+      const level = Math.max(levelOf(status), entry.own.level);
+      if (level < LEVELS.indexOf("relay")) unsaved += status.unsaved;
       // An empty document is "saved" everywhere, which would be a strange thing to say.
       used ||= entry.used;
-      if (entry.used) lowest = Math.min(lowest, levelOf(status));
+      if (entry.used) lowest = Math.min(lowest, level);
       storage ??= entry.storage ?? (status.persistent ? null : MEMORY_ONLY);
     }
     return { state, level: nameLevel(used ? lowest : null, storage), unsaved, storage, error: this.error };

@@ -10,6 +10,10 @@ import { relayProgram } from "./paths";
 
 const START_MS_MAX = 15_000;
 
+/** A test whose time is up may never get to its tidying, or start a relay after it: none outlives the process that runs it. */
+const running = new Set<ChildProcess>();
+process.once("exit", () => running.forEach((child) => child.kill("SIGKILL")));
+
 /** How a relay is to be started. */
 export interface RelayOptions {
   readonly peers?: readonly Relay[];
@@ -54,6 +58,8 @@ export class Relay {
     const args = ["--listen", `127.0.0.1:${this.port}`, "--data", data, ...links, ...keys];
     const child = spawn(relayProgram(), args, { stdio: ["ignore", "pipe", "pipe"] });
     this.process = child;
+    running.add(child);
+    child.once("exit", () => running.delete(child));
     await listening(child);
   }
 
