@@ -22,8 +22,8 @@ pub(crate) struct DotMap {
     near: Place,
 }
 
-/// What is told of runs of dots, each with its number.
-type Insert<'a> = &'a mut dyn FnMut(DotRun, u32);
+/// What is told of runs of dots, some at a time with their number.
+pub(crate) type Insert<'a> = &'a mut dyn FnMut(&[DotRun], u32);
 
 /// The name of a dot in one map: its replica by number, and below that its seq.
 type Key = u128;
@@ -61,6 +61,11 @@ impl Entry {
             count = len >> (steps * STEP);
         }
         let len = u64::from(steps) << COUNT_BITS | count.min(COUNT_MAX);
+        Self::short(start, number, len)
+    }
+
+    /// With a length that is written as it is.
+    fn short(start: Key, number: u32, len: u64) -> Self {
         Self(Self::before(start) | Key::from(number) << LEN_BITS | Key::from(len))
     }
 
@@ -111,7 +116,7 @@ impl DotMap {
         let mut map = Self::default();
         map.insert_all(&mut |insert| {
             for &(start, number) in &dots {
-                insert(DotRun { start, len: 1 }, number);
+                insert(&[DotRun { start, len: 1 }], number);
             }
         });
         map
@@ -196,19 +201,30 @@ impl DotMap {
         let few = is_few.then(|| std::mem::take(self));
         let mut entries = Vec::new();
         let (mut end, mut is_in_order) = (0, true);
-        more(&mut |run, number| {
-            let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
-            let before = std::mem::replace(&mut end, start + Key::from(run.len));
-            is_in_order &= before <= start;
-            // Most are one entry, and do not go on from the one before.
-            if before != start && (1..=LEN_MAX).contains(&run.len) {
-                return entries.push(Entry::new(start, number, run.len));
-            }
-            for entry in Self::entries_of(start, number, run.len) {
-                let last = entries.last_mut();
-                if !last.is_some_and(|last| Self::extend(last, entry)) {
-                    entries.push(entry);
+        more(&mut |mut runs, number| {
+            while let Some(first) = runs.first() {
+                let agent = self.agents.add(first.start.replica);
+                let key = |run: &DotRun| Self::key(agent, run.start.seq);
+                is_in_order &= end <= key(first);
+                // Most are one entry, and do not go on from the one before.
+                let plain = if end == key(first) {
+                    0
+                } else {
+                    Self::count_plain(runs)
+                };
+                if plain > 0 {
+                    let entry = |run: &DotRun| Entry::short(key(run), number, run.len);
+                    entries.extend(runs[..plain].iter().map(entry));
+                } else {
+                    for entry in Self::entries_of(key(first), number, first.len) {
+                        let last = entries.last_mut();
+                        if !last.is_some_and(|last| Self::extend(last, entry)) {
+                            entries.push(entry);
+                        }
+                    }
                 }
+                end = entries.last().map_or(0, |last: &Entry| last.end());
+                runs = &runs[plain.max(1)..];
             }
         });
         let mut twice = None;
@@ -226,6 +242,18 @@ impl DotMap {
         self.runs = Sorted::copied(&entries);
         (self.last, self.room, self.near) = Default::default();
         twice.map(|dot| self.dot(dot))
+    }
+
+    /// How many of the first runs are short, of one replica, and each some way after the one before it.
+    fn count_plain(runs: &[DotRun]) -> usize {
+        let mut free = 0;
+        let is_plain = |run: &&DotRun| {
+            let is_apart = std::mem::replace(&mut free, run.end() + 1) <= run.start.seq;
+            is_apart
+                && run.start.replica == runs[0].start.replica
+                && (1..=LEN_MAX).contains(&run.len)
+        };
+        runs.iter().take_while(is_plain).count()
     }
 
     fn dot(&self, key: Key) -> Dot {
@@ -471,49 +499,49 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn knows_a_number_for_each_dot(steps in runs()) {
-                is_a_map(steps);
-            }
-
-            /// Each run is (replica, the dots left out before it, its length); those that are there already are few, or not.
-            #[test]
-            fn many_come_at_once(
-                old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * FEW),
-                new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
-                is_reversed: bool,
-            ) {
-                let apart = |mut all: Vec<(u64, u64, u64)>| {
-                    all.sort_by_key(|&(replica, ..)| replica);
-                    let mut free = [1; 2];
-                    let runs = all.into_iter().map(|(replica, gap, len)| {
-                        let start = Dot::new(ReplicaId::new(replica), free[replica as usize] + gap);
-                        free[replica as usize] = start.seq + len;
-                        DotRun { start, len }
-                    });
-                    runs.collect::<Vec<_>>()
-                };
-                let (old, mut new) = (apart(old), apart(new));
-                if is_reversed {
-                    new.reverse();
-                }
-                let mut map = DotMap::default();
-                for &run in &old {
-     map.insert(run, 1);
+    #[test]
+    fn knows_a_number_for_each_dot(steps in runs()) {
+        is_a_map(steps);
     }
-                let twice = map.insert_all(&mut |insert| new.iter().for_each(|&run| insert(run, 2)));
-                let has = |runs: &[DotRun], dot| runs.iter().any(|run| run.contains(dot));
-                if let Some(dot) = twice {
-                    prop_assert!(has(&old, dot) && has(&new, dot));
-                    return Ok(());
-                }
-                for (runs, number) in [(&old, 1), (&new, 2)] {
-                    for dot in runs.iter().flat_map(|run| run.dots()) {
-                        prop_assert_eq!(map.get(dot), Some(number));
-                    }
-                }
+
+    /// Each run is (replica, the dots left out before it, its length); those that are there already are few, or not.
+    #[test]
+    fn many_come_at_once(
+        old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * FEW),
+        new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
+        is_reversed: bool,
+    ) {
+        let apart = |mut all: Vec<(u64, u64, u64)>| {
+            all.sort_by_key(|&(replica, ..)| replica);
+            let mut free = [1; 2];
+            let runs = all.into_iter().map(|(replica, gap, len)| {
+                let start = Dot::new(ReplicaId::new(replica), free[replica as usize] + gap);
+                free[replica as usize] = start.seq + len;
+                DotRun { start, len }
+            });
+            runs.collect::<Vec<_>>()
+        };
+        let (old, mut new) = (apart(old), apart(new));
+        if is_reversed {
+            new.reverse();
+        }
+        let mut map = DotMap::default();
+        for &run in &old {
+            map.insert(run, 1);
+        }
+        let twice = map.insert_all(&mut |insert| new.chunks(7).for_each(|runs| insert(runs, 2)));
+        let has = |runs: &[DotRun], dot| runs.iter().any(|run| run.contains(dot));
+        if let Some(dot) = twice {
+            prop_assert!(has(&old, dot) && has(&new, dot));
+            return Ok(());
+        }
+        for (runs, number) in [(&old, 1), (&new, 2)] {
+            for dot in runs.iter().flat_map(|run| run.dots()) {
+                prop_assert_eq!(map.get(dot), Some(number));
             }
         }
+    }
+    }
 
     /// Those beside it were looked for last, and since then their chunk got shorter.
     #[test]

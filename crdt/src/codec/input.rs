@@ -60,6 +60,15 @@ impl Input<'_> {
         self.rare_varint()
     }
 
+    /// Passes over some of the zeros that come next, eight at most, and says how many.
+    #[inline(always)]
+    pub(super) fn zeros(&mut self) -> usize {
+        let next = self.0.first_chunk().copied().map_or(1, u64::from_le_bytes);
+        let count = next.trailing_zeros() as usize / 8;
+        self.0 = &self.0[count..];
+        count
+    }
+
     /// [`Self::varint`] of a copy: what a function is given the address of has to be in memory.
     #[inline(always)]
     fn rare_varint(&mut self) -> Option<u64> {
@@ -84,6 +93,18 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #[test]
+        fn only_zeros_are_passed_over(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
+            let mut input = Input(&bytes);
+            let count = input.zeros();
+            prop_assert_eq!(input.0, &bytes[count..]);
+            if let Some(first) = bytes.first_chunk::<8>() {
+                prop_assert_eq!(count, first.iter().take_while(|&&byte| byte == 0).count());
+            } else {
+                prop_assert_eq!(count, 0);
+            }
+        }
+
         #[test]
         fn numbers_are_read_as_a_reader_does(
             bytes in prop::collection::vec(prop_oneof![any::<u8>(), Just(0), Just(0x80), 0x80..=0xffu8], 0..11),

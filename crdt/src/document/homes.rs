@@ -1,7 +1,7 @@
 //! In which container each dot is.
 
 use super::tree::ContainerId;
-use crate::dot_map::DotMap;
+use crate::dot_map::{DotMap, Insert};
 use crate::{Dot, DotRun};
 
 /// The containers of runs of dots: of those alive, and of the skeletons of sequences.
@@ -50,10 +50,7 @@ impl Homes {
     }
 
     /// The same of many containers at once; gives a dot that is in more than one, if there is any.
-    pub(super) fn settle_all(
-        &mut self,
-        mut runs: impl FnMut(&mut dyn FnMut(DotRun, ContainerId)),
-    ) -> Option<Dot> {
+    pub(super) fn settle_all(&mut self, mut runs: impl FnMut(Insert<'_>)) -> Option<Dot> {
         self.runs.insert_all(&mut runs)
     }
 

@@ -195,13 +195,15 @@ impl Ties {
 /// A bit for each seq of each owner, set for those of these runs.
 fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
     let mut all = vec![0u64; words];
-    let (bits, mut owner) = (&mut all[..], 0);
+    let (bits, mut rest) = (&mut all[..], known);
     // First all from a run's start up to the end of that word are turned, and all from its end.
-    for run in known {
-        owner += usize::from(owners[owner].replica != run.start.replica);
-        let first = owners[owner].first_word;
-        for seq in [run.start.seq, run.start.seq + run.len] {
-            bits[first + (seq / 64) as usize] ^= u64::MAX << (seq % 64);
+    for owner in owners {
+        let runs;
+        (runs, rest) = rest.split_at(DotRun::count_of_first(rest));
+        let own = &mut bits[owner.first_word..];
+        for run in runs {
+            own[(run.start.seq / 64) as usize] ^= u64::MAX << (run.start.seq % 64);
+            own[(run.end() / 64) as usize] ^= u64::MAX << (run.end() % 64);
         }
     }
     // Where a word ends inside of a run, all of the next are turned too.

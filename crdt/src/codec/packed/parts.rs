@@ -58,26 +58,27 @@ fn take_len(first: u8, rest: &mut &[u8], lens: &mut Vec<u8>) -> Option<usize> {
 /// The `len` bytes that a block of these parts comes to; `None` if it comes to others.
 pub(super) fn join(parts: &Parts, len: usize) -> Option<Vec<u8>> {
     let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
-    let copies = low.len().min(high.len());
     let mut all = vec![0; len + AT_ONCE];
     let (out, mut at) = (&mut all[..], 0);
-    for (number, &token) in tokens.iter().enumerate() {
+    for ((&token, &low), &high) in tokens.iter().zip(low).zip(high) {
         let literal = read_len(token >> 4, &mut lens)?;
         literals = put(literals, literal, out.get_mut(at..)?)?;
         at += literal;
-        if number >= copies {
-            break;
-        }
-        let offset = usize::from(u16::from_le_bytes([low[number], high[number]]));
+        let offset = usize::from(u16::from_le_bytes([low, high]));
         let count = COPIED_MIN + read_len(token & 0xf, &mut lens)?;
         let start = at.checked_sub(offset)?;
-        if count <= AT_ONCE.min(offset) {
-            let bytes: [u8; AT_ONCE] = *out.get(start..)?.first_chunk()?;
-            *out.get_mut(at..)?.first_chunk_mut()? = bytes;
+        if count <= AT_ONCE && count <= offset && at <= len {
+            out.copy_within(start..start + AT_ONCE, at);
         } else {
             repeat(out.get_mut(start..)?, offset, count)?;
         }
         at += count;
+    }
+    // The last literal is followed by nothing.
+    if let Some(token) = tokens.get(low.len().min(high.len())) {
+        let literal = read_len(token >> 4, &mut lens)?;
+        literals = put(literals, literal, out.get_mut(at..)?)?;
+        at += literal;
     }
     all.truncate(len);
     (at == len && literals.is_empty() && lens.is_empty()).then_some(all)

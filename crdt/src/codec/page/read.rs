@@ -112,7 +112,11 @@ impl<'a> Columns<'a> {
             heads.push(Head::new(&link, first, 0));
         };
         let (starts, _) = self.each_run(|piece| pieces.push(piece), run)?;
-        self.each_minute(|number, minute| heads[number].minute = minute)?;
+        self.each_minute(|numbers, minute| {
+            for head in &mut heads[numbers] {
+                head.minute = minute;
+            }
+        })?;
         self.each_parent(&starts, |number, _, parent, side| {
             heads[number].set_parent(Some(parent), side);
             Some(())
@@ -164,17 +168,22 @@ impl<'a> Columns<'a> {
         (is_all && pieces == self.pieces).then_some((starts, living))
     }
 
-    /// Tells of the minute of each run, by its number.
+    /// Tells of the minutes of the runs, by their numbers.
     #[inline(never)]
-    fn each_minute(&self, mut each: impl FnMut(usize, Minute)) -> Option<()> {
+    fn each_minute(&self, mut each: impl FnMut(Range<usize>, Minute)) -> Option<()> {
         let (mut minutes, mut minute) = (self.minutes, self.base);
         if minute > u32::MAX.into() {
             return None;
         }
-        for number in 0..self.runs {
+        let mut number = 0;
+        while number < self.runs {
             let zigzag = minutes.short_varint()?;
             minute = minute.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
-            each(number, Minute::new(u32::try_from(minute).ok()?));
+            // Who types makes dozens of runs in a minute.
+            let end = number + 1 + minutes.zeros();
+            let numbers = (end <= self.runs).then_some(number..end)?;
+            each(numbers, Minute::new(u32::try_from(minute).ok()?));
+            number = end;
         }
         minutes.0.is_empty().then_some(())
     }

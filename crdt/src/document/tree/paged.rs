@@ -212,9 +212,7 @@ impl Tree {
         }
         let twice = self.homes.settle_all(|settle| {
             for (id, known) in &settled {
-                for run in known {
-                    settle(*run, *id);
-                }
+                settle(known, *id);
             }
         });
         twice.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))

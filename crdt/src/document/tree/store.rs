@@ -82,7 +82,7 @@ impl Tree {
                     let id = ids[*number as usize];
                     let mut each = |run| {
                         if let Some(new) = new_of(run, seen) {
-                            settle(new, id);
+                            settle(&[new], id);
                         }
                     };
                     // They are sorted when all are there; but the many of one map mostly come to few.
