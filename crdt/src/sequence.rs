@@ -12,7 +12,7 @@
 //!
 //! Elements with neighbouring dots, each the right child of the one before, are kept as one *run*
 //! ([`Runs`]); what is alive and deleted of it, in reading order, as *spans* ([`Index`]), and
-//! [`Homes`] says in which leaf of that an element is. Deleting frees the content at once and keeps
+//! [`Finder`] says in which leaf of that an element is. Deleting frees the content at once and keeps
 //! the run.
 
 mod anchor;
@@ -51,13 +51,12 @@ mod union;
 use crate::plain::plain;
 pub(crate) use build::Built;
 use std::cmp::Ordering;
-use std::sync::OnceLock;
 pub use table::RunItems;
 
 use crate::id::Id;
 use crate::{Dot, DotRun, EditError, Minute, ReplicaId};
 use content::{Content, Extent, Unit};
-use homes::Homes;
+use homes::Finder;
 use index::{Index, Piece, Place};
 use runs::Runs;
 pub(crate) use span::Life;
@@ -84,9 +83,9 @@ pub struct Patch<C: Content> {
 pub struct Sequence<C> {
     runs: Runs,
     index: Index<C>,
-    /// Made when an element is first looked for by its name, and let go when none was for long.
-    homes: OnceLock<Homes>,
-    /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `homes`.
+    /// Set up when elements are looked for by their names, and let go when none was for long.
+    finder: Finder,
+    /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `finder`.
     shift: usize,
     /// How many runs were typed since elements were looked for by their names.
     idle: usize,
@@ -111,7 +110,7 @@ impl<C: Content> Default for Sequence<C> {
         Self {
             runs: Runs::default(),
             index: Index::new(),
-            homes: OnceLock::new(),
+            finder: Finder::default(),
             shift: 0,
             idle: 0,
             unasked: 0,
@@ -304,7 +303,7 @@ impl<C: Content> Sequence<C> {
 
     /// The leaf in which an element is, if it is anywhere.
     fn leaf_of(&self, id: Id) -> Option<u32> {
-        if self.homes.get().is_none() {
+        if self.finder.homes.get().is_none() {
             let likely = self
                 .index
                 .find(Unit::Chars, self.shift.wrapping_add(id.seq as usize));
@@ -314,8 +313,7 @@ impl<C: Content> Sequence<C> {
                 return Some(place.leaf);
             }
         }
-        let homes = || Homes::of(&self.index);
-        self.homes.get_or_init(homes).leaf_of(id)
+        self.finder.leaf_of(&self.index, id)
     }
 
     /// As [`Self::locate`], of what is likely to be beside the last edit.

@@ -7,7 +7,6 @@
 mod walk;
 
 use std::borrow::Cow;
-use std::iter::Peekable;
 
 use super::chunks::Chunks;
 use super::content::Content;
@@ -114,7 +113,6 @@ struct Hung {
     parent_seq: u64,
     run: u32,
     parent_agent: Agent,
-    slot: Slot,
 }
 
 /// Some of the kids, by number.
@@ -184,7 +182,8 @@ impl<'a> Plan<'a> {
 
     /// Finds what hangs on each run, in one pass for each slot; `None` when something hangs on nothing.
     fn hang(&mut self) -> Option<()> {
-        let mut hung = Vec::with_capacity(self.heads.len());
+        // Most hang on the left, where what is typed inside of a text does.
+        let mut hung = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
         let mut roots = Vec::new();
         for ((run, head), planned) in (0..).zip(&*self.heads).zip(&self.runs) {
             let Some(parent) = head.parent() else {
@@ -195,26 +194,15 @@ impl<'a> Plan<'a> {
             let slot = self
                 .agents
                 .slot_of(head.side, Some(parent), planned.start());
-            hung.push(Hung {
+            hung[slot as usize].push(Hung {
                 parent_seq: parent.seq,
                 run,
                 parent_agent: parent.agent,
-                slot,
             });
         }
-        // What is equal keeps its order, which is that of the dots: so are the children of one element.
-        ordered::sort_bits(&mut hung, |hung| hung.parent_seq);
-        ordered::sort_bits(&mut hung, |hung| {
-            (hung.slot as u64) << 16 | u64::from(hung.parent_agent)
-        });
         self.kids.reserve_exact(self.heads.len());
-        let mut hung = hung.iter().peekable();
         for slot in [Slot::Left, Slot::Before, Slot::After] {
-            self.hang_in(slot, &mut hung);
-        }
-        // What is left hangs on what is between two runs, or before or after all.
-        if hung.next().is_some() {
-            return None;
+            self.hang_in(slot, std::mem::take(&mut hung[slot as usize]))?;
         }
         let start = self.kids.len() as u32;
         let roots = roots.into_iter().map(|run| Kid { run, on: 0 });
@@ -235,22 +223,29 @@ impl<'a> Plan<'a> {
         Some(())
     }
 
-    fn hang_in(&mut self, slot: Slot, hung: &mut Peekable<std::slice::Iter<'_, Hung>>) {
+    /// The same of one slot.
+    fn hang_in(&mut self, slot: Slot, mut hung: Vec<Hung>) -> Option<()> {
+        // What is equal keeps its order, which is that of the dots: so are the children of one element.
+        ordered::sort_bits(&mut hung, |hung| hung.parent_seq);
+        ordered::sort_bits(&mut hung, |hung| hung.parent_agent.into());
+        let mut rest = &hung[..];
         for run in &mut self.runs {
             let &mut Planned {
                 seq, len, agent, ..
             } = run;
             let is_here = |hung: &&Hung| {
-                (hung.slot, hung.parent_agent) == (slot, agent)
-                    && hung.parent_seq.wrapping_sub(seq) < u64::from(len)
+                hung.parent_seq.wrapping_sub(seq) < u64::from(len) && hung.parent_agent == agent
             };
             run.kids[slot as usize] = self.kids.len() as u32;
-            while let Some(hung) = hung.next_if(is_here) {
+            while let Some(hung) = rest.first().filter(is_here) {
+                rest = &rest[1..];
                 let on = (hung.parent_seq - seq) as u32;
                 self.kids.push(Kid { run: hung.run, on });
                 run.bears.add(slot != Slot::Left && on + 1 == len);
             }
         }
+        // What is left hangs on what is between two runs, or before or after all.
+        rest.is_empty().then_some(())
     }
 
     fn kids_of(&self, run: u32, slot: Slot) -> Kids {

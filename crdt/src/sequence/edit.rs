@@ -1,8 +1,7 @@
 //! Local insertions and deletions.
 
-use std::sync::OnceLock;
-
 use super::content::{Content, Extent, Unit};
+use super::homes::Finder;
 use super::index::{Place, FANOUT};
 use super::link::{Run, RunLink, Slot};
 use super::run::{PieceItem, RunItem, Side};
@@ -114,7 +113,7 @@ impl<C: Content> Sequence<C> {
     fn idle(&mut self) {
         self.idle += 1;
         if self.idle > FANOUT * self.index.leaf_count() {
-            self.homes = OnceLock::new();
+            self.finder = Finder::default();
             self.idle = 0;
         }
     }

@@ -1,5 +1,8 @@
 //! In which leaf each element is.
 
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::OnceLock;
+
 use super::chunks::{Chunks, Numbered};
 use super::content::Content;
 use super::index::Index;
@@ -25,6 +28,40 @@ struct Street {
     homes: Chunks<Home>,
     /// One past the greatest seq.
     end: u64,
+}
+
+/// So often an element is looked for in one leaf after the other before [`Homes`] are made, which takes about twice as long as all
+/// of that. Fewer in debug builds, so that small tests have both.
+const SEARCHES: u8 = if cfg!(debug_assertions) { 2 } else { 16 };
+
+/// [`Homes`] once they are worth making: a text that is opened to merge a keystroke or two needs none.
+#[derive(Default, Debug)]
+pub(super) struct Finder {
+    pub(super) homes: OnceLock<Homes>,
+    /// How often it was done without.
+    searches: AtomicU8,
+}
+
+impl Finder {
+    /// The leaf in which the element is, if it is anywhere; O(log n), but for the first few times, which are O(n).
+    pub(super) fn leaf_of<C: Content>(&self, index: &Index<C>, id: Id) -> Option<u32> {
+        let searches = self.searches.load(Ordering::Relaxed);
+        if searches == SEARCHES {
+            return self.homes.get_or_init(|| Homes::of(index)).leaf_of(id);
+        }
+        self.searches.store(searches + 1, Ordering::Relaxed);
+        let has_it = |&leaf: &u32| index.leaf(leaf).iter().any(|span| span.find(id).is_some());
+        (0..index.leaf_count() as u32).find(has_it)
+    }
+}
+
+impl Clone for Finder {
+    fn clone(&self) -> Self {
+        Self {
+            homes: self.homes.clone(),
+            searches: self.searches.load(Ordering::Relaxed).into(),
+        }
+    }
 }
 
 /// The leaf of each element, by replica and seq. Runs of elements in one leaf are one entry.
@@ -131,6 +168,36 @@ impl Street {
         if let Some(rest) = rest.filter(|&rest| goes_on && rest != leaf) {
             let leaf = rest;
             homes.insert(at, Home { seq: end, leaf });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ReplicaId, Replicated, Text, Unit};
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    #[test]
+    fn the_first_few_are_found_without_homes_and_in_the_same_leaves() {
+        let mut copy = Replicated::<Text>::new(ReplicaId::new(1));
+        for number in 0..200 {
+            let at = number * 7 % (number + 1);
+            let (typed, _) = copy.edit(0, |text, change| {
+                text.insert(Unit::Chars, at / 2, "x", change)
+            });
+            typed.unwrap();
+        }
+        let index = &copy.store().index;
+        assert!(index.leaf_count() > 1);
+        let homes = Homes::of(index);
+        for seq in 1..=201 {
+            let (id, finder) = (Id { agent: 0, seq }, Finder::default());
+            for turn in 0..SEARCHES + 2 {
+                assert_eq!(finder.leaf_of(index, id), homes.leaf_of(id));
+                assert_eq!(finder.homes.get().is_some(), turn >= SEARCHES);
+            }
         }
     }
 }

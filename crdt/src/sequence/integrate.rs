@@ -14,7 +14,7 @@ impl<C: Content> Sequence<C> {
     /// Notes that these elements are in this leaf.
     #[inline]
     pub(super) fn assign(&mut self, start: Id, len: u64, leaf: u32) {
-        if let Some(homes) = self.homes.get_mut() {
+        if let Some(homes) = self.finder.homes.get_mut() {
             homes.assign(start, len, leaf);
         }
     }
@@ -185,7 +185,7 @@ impl<C: Content> Sequence<C> {
     }
 
     fn settle_leaf(&mut self, new: u32) {
-        if let Some(homes) = self.homes.get_mut() {
+        if let Some(homes) = self.finder.homes.get_mut() {
             for &span in self.index.leaf(new) {
                 homes.assign(span.start(), span.len(), new);
             }

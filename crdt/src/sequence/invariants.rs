@@ -11,7 +11,7 @@ impl<C: Content> Sequence<C> {
         self.index.assert_invariants();
         self.runs.assert_invariants();
         let anew = Homes::of(&self.index);
-        let homes = self.homes.get().unwrap_or(&anew);
+        let homes = self.finder.homes.get().unwrap_or(&anew);
         let mut count = 0;
         for piece in self.index.pieces() {
             let span = piece.span;

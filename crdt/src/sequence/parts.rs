@@ -1,8 +1,7 @@
 //! What of runs of dots is alive, deleted, unknown; and letting go of what is of no use.
 
-use std::sync::OnceLock;
-
 use super::content::Content;
+use super::homes::Finder;
 use super::index::Index;
 use super::span::{Life, Span};
 use super::Sequence;
@@ -29,7 +28,7 @@ impl<C: Content> Sequence<C> {
             self.runs.drop_run(run);
         }
         let old = std::mem::replace(&mut self.index, Index::new());
-        self.homes = OnceLock::new();
+        self.finder = Finder::default();
         let mut end = self.index.first();
         for piece in old.pieces() {
             let span = piece.span;
