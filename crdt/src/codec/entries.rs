@@ -15,17 +15,39 @@ pub(super) const MARK_BYTES: usize = 9;
 
 /// How much of a key may be said to be as in the one before: so much memory comes from one byte.
 const SHARED_MAX: usize = 64;
+const _: () = assert!(SHARED_MAX < 0x80, "it is written in one byte");
 /// So many bytes of that are counted as one of input.
 const SHARED_WEIGHT: usize = 24;
 
 /// Writes a key by how much of the one before it begins with.
 pub(super) fn write_key(out: &mut Writer, before: Option<&Name>, key: &Name) {
     let before = before.map_or(&[][..], |before| before.as_bytes());
-    let pairs = before.iter().zip(key.as_bytes()).take(SHARED_MAX);
-    let shared = pairs.take_while(|(a, b)| a == b).count();
+    let shared = count_shared(before, key.as_bytes());
     out.weigh(shared / SHARED_WEIGHT);
-    out.varint(shared as u64);
-    out.bytes(&key.as_bytes()[shared..]);
+    match key.as_bytes()[shared..] {
+        // So it is with most keys that are counted up.
+        [last] if !cfg!(target_arch = "wasm32") => out.raw(&[shared as u8, 1, last]),
+        ref rest => {
+            out.varint(shared as u64);
+            out.bytes(rest);
+        }
+    }
+}
+
+/// With how many bytes both begin, [`SHARED_MAX`] at most.
+fn count_shared(a: &[u8], b: &[u8]) -> usize {
+    if let (Some(&a), Some(&b), false) = (
+        a.first_chunk(),
+        b.first_chunk(),
+        cfg!(target_arch = "wasm32"),
+    ) {
+        let differ = u64::from_le_bytes(a) ^ u64::from_le_bytes(b);
+        if differ != 0 {
+            return differ.trailing_zeros() as usize / 8;
+        }
+    }
+    let pairs = a.iter().zip(b).take(SHARED_MAX);
+    pairs.take_while(|(a, b)| a == b).count()
 }
 
 pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<Name, DecodeError> {

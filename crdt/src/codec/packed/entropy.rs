@@ -57,10 +57,13 @@ pub(super) fn read(
     Ok(out)
 }
 
-/// The highest bits of the bytes so far, with that of one more: the next one's kind is in the lowest.
+/// Something for each kind and byte, to be looked up by a *place*: the kind, above the bits of the byte.
+type Table<T> = [T; KINDS_END * 256];
+
+/// Where the places of the next byte begin, after the one that has this.
 #[inline]
-fn highs_with(highs: usize, byte: u8) -> usize {
-    highs << 1 | usize::from(byte >> 7)
+fn row_after(place: usize) -> usize {
+    (place << 1) & ((KINDS_END - 1) << 8)
 }
 
 /// How many bytes of a part are in a lane; the last has fewer.
@@ -74,29 +77,37 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
     if lanes.len() < LANES {
         return None;
     }
-    let mut counts = [[0; 256]; KINDS_END];
+    let mut counts = [0; KINDS_END * 256];
     // In text all are of one kind, which saves half of the time.
     let is_text = !cfg!(target_arch = "wasm32") && part.is_ascii();
     for lane in lanes.clone() {
         if is_text {
-            count(lane, &mut counts, |_, _| 0);
+            count(lane, &mut counts, |_| 0);
         } else {
-            count(lane, &mut counts, highs_with);
+            count(lane, &mut counts, row_after);
         }
     }
+    let (counts, _) = counts.as_chunks_mut::<256>();
     counts[0] = std::array::from_fn(|byte| counts[0][byte] + counts[AFTER_END][byte]);
+    // What is short or looks random is seen to be so in a fraction of the time that its codes take.
+    let least = |kind: &usize| widths::bits_min(&counts[*kind]);
+    if !cfg!(target_arch = "wasm32")
+        && KINDS.iter().map(least).sum::<usize>() / 8 + LANES >= part.len()
+    {
+        return None;
+    }
     let mut halves = Vec::with_capacity(KINDS.len() * 256);
     // Of each byte its code, and how many bits that has.
-    let mut codes = [[(0u16, 0u16); 256]; KINDS_END];
+    let mut codes = [(0u16, 0u16); KINDS_END * 256];
     for kind in KINDS {
         let widths = Widths::of(&counts[kind]);
         Widths::write(widths.as_ref(), &mut halves);
         let Some(widths) = widths else { continue };
         widths.each_code(|byte, bits, start| {
-            codes[kind][usize::from(byte)] = ((start >> (BITS - bits)) as u16, bits as u16);
+            codes[kind << 8 | usize::from(byte)] = ((start >> (BITS - bits)) as u16, bits as u16);
         });
     }
-    codes[AFTER_END] = codes[0];
+    codes.copy_within(..256, AFTER_END << 8);
     let mut out = Writer::after(Vec::with_capacity(part.len() + halves.len()));
     out.byte(CODED);
     for pair in halves.chunks(2) {
@@ -107,42 +118,40 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
         // Eight bytes are written at once.
         bytes.resize(lane.len() * BITS as usize / 8 + 16, 0);
         let len = if is_text {
-            write_lane(lane, &codes, &mut bytes, |_, _| 0)
+            write_lane(lane, &codes, &mut bytes, |_| 0)
         } else {
-            write_lane(lane, &codes, &mut bytes, highs_with)
+            write_lane(lane, &codes, &mut bytes, row_after)
         };
         out.bytes(&bytes[..len]);
     }
     (out.len() <= part.len()).then(|| out.into_vec())
 }
 
-/// Counts how often each byte comes; `highs_with` as the function of that name.
-fn count(
-    lane: &[u8],
-    counts: &mut [[u32; 256]; KINDS_END],
-    highs_with: impl Fn(usize, u8) -> usize,
-) {
-    let mut highs = 0;
+/// Counts how often each byte comes; `row_after` as the function of that name.
+fn count(lane: &[u8], counts: &mut Table<u32>, row_after: impl Fn(usize) -> usize) {
+    let mut row = 0;
     for &byte in lane {
-        counts[highs % KINDS_END][usize::from(byte)] += 1;
-        highs = highs_with(highs, byte);
+        let place = row | usize::from(byte);
+        counts[place % counts.len()] += 1;
+        row = row_after(place);
     }
 }
 
 /// Writes the codes of a lane; gives how many bytes they take.
 fn write_lane(
     lane: &[u8],
-    codes: &[[(u16, u16); 256]; KINDS_END],
+    codes: &Table<(u16, u16)>,
     out: &mut [u8],
-    highs_with: impl Fn(usize, u8) -> usize,
+    row_after: impl Fn(usize) -> usize,
 ) -> usize {
-    let (mut at, mut highs, mut word, mut bits) = (0, 0, 0, 0);
+    let (mut at, mut row, mut word, mut bits) = (0, 0, 0, 0);
     let mut put = |some: &[u8]| {
         for &byte in some {
-            let (code, more) = codes[highs % KINDS_END][usize::from(byte)];
+            let place = row | usize::from(byte);
+            let (code, more) = codes[place % codes.len()];
             word = word << (more % 64) | u64::from(code);
             bits += u32::from(more);
-            highs = highs_with(highs, byte);
+            row = row_after(place);
         }
         let whole = word << 1 << (63 - bits);
         out[at..at + 8].copy_from_slice(&whole.to_be_bytes());
@@ -239,7 +248,7 @@ fn code(byte: u8, bits: u32, kind: usize) -> Code {
     let next = if byte < 128 {
         0
     } else {
-        highs_with(kind, byte) % KINDS_END
+        row_after(kind << 8 | usize::from(byte)) >> 8
     };
     (next as u32) << (AFTER + BITS) | u32::from(byte) << 8 | bits
 }

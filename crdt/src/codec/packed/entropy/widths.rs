@@ -137,6 +137,24 @@ impl Widths {
     }
 }
 
+/// Fewer bits than these are not enough for bytes that come so often, [`COUNT_MAX`] times together at most, and their widths.
+///
+/// No code is shorter on average than the entropy, nor is that less than the one of order 2, which takes one logarithm: A. Rényi, "On
+/// Measures of Entropy and Information", 1961.
+pub(super) fn bits_min(counts: &[u32; 256]) -> usize {
+    const FRACTION: u32 = 7;
+    let (mut all, mut squares, mut different) = (0, 0, 0);
+    for &count in counts {
+        all += count;
+        squares += count * count;
+        different += u32::from(count > 0);
+    }
+    // As so many bytes that all come equally often, 256 at most.
+    let even = (u64::from(all * all) << FRACTION).checked_div(squares.into());
+    let eighths = even.map_or(0, |even| u128::from(even).pow(8).ilog2() - 8 * FRACTION);
+    (all * eighths / 8 + 4 * different) as usize
+}
+
 /// Puts numbers in order of the digit above so many bits; those that have the same keep theirs.
 fn sort_by_digit(from: &[u32], to: &mut [u32], shift: u32) {
     let digit = |number: u32| (number >> shift) as usize % (1 << DIGIT);
@@ -240,9 +258,18 @@ mod tests {
                 (end, all, longest) = (end + (WHOLE >> bits), all + bits * count, bits);
             });
             prop_assert_eq!((end, rest), (WHOLE, [0; 256]));
+            let mut halves = Vec::new();
+            Widths::write(Widths::of(&counts).as_ref(), &mut halves);
+            prop_assert!(bits_min(&counts) <= all as usize + 4 * halves.len());
             let spare = if longest < BITS { 0 } else { all / 50 };
             prop_assert!(all <= least(&counts) + spare, "{} for {}", all, least(&counts));
         }
+    }
+
+    #[test]
+    fn bytes_that_come_equally_often_are_seen_to_take_all_their_bits() {
+        assert_eq!(bits_min(&[0; 256]), 0);
+        assert_eq!(bits_min(&[64; 256]), 8 * COUNT_MAX + 4 * 256);
     }
 
     #[test]
