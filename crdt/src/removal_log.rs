@@ -156,7 +156,8 @@ impl RemovalLog {
             let last = entries.last_mut();
             let is_last = last.as_ref().is_none_or(|last| last.by <= entry.by);
             if !is_last {
-                entries.insert(entries.seek(|other| other.by <= entry.by), entry);
+                let by = entry.by;
+                entries.insert(entries.seek(move |other| other.by <= by), entry);
             } else if !last.is_some_and(|last| last.extend(&entry)) {
                 entries.push(entry);
             }

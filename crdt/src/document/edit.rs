@@ -171,12 +171,17 @@ impl<'a> Edit<'a> {
     }
 
     /// Ends the edit, once.
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn end(&mut self) {
         if !self.has_ended {
-            self.close();
-            self.inner.store_mut().sweep();
+            self.finish();
         }
+    }
+
+    #[inline]
+    fn finish(&mut self) {
+        self.close();
+        self.inner.store_mut().sweep();
     }
 
     /// As [`Self::end`], but containers that are of no use now are still there, to be told of.

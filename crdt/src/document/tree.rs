@@ -113,7 +113,7 @@ impl Default for Tree {
 }
 
 impl Tree {
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn get(&self, id: ContainerId) -> &Container {
         &self.containers[id]
     }

@@ -106,25 +106,23 @@ impl Span {
     /// The number of the element in the span.
     pub(super) fn find(self, id: Id) -> Option<u64> {
         let within = id.seq.wrapping_sub(self.seq());
-        (self.agent() == id.agent && within < self.len()).then_some(within)
+        // Most spans are of one replica, so the seq is what tells.
+        (within < self.len() && self.agent() == id.agent).then_some(within)
     }
 
     /// How many elements of content it has.
     pub(super) fn content_len(self) -> usize {
-        if self.head & LIFE < Life::Dead as u64 {
-            self.len() as usize
-        } else {
-            0
-        }
+        self.len_if(self.head & LIFE < Life::Dead as u64)
     }
 
     /// How many elements of it are shown.
     pub(super) fn shown_len(self) -> usize {
-        if self.is_shown() {
-            self.len() as usize
-        } else {
-            0
-        }
+        self.len_if(self.is_shown())
+    }
+
+    /// Without a branch: the living and the dead follow each other in no order that a processor could learn.
+    fn len_if(self, is_so: bool) -> usize {
+        std::hint::select_unpredictable(is_so, self.len() as usize, 0)
     }
 
     fn is_shown(self) -> bool {

@@ -57,6 +57,9 @@ impl<C: Content> Sequence<C> {
         let Some((content, minute)) = self.index.written_on(dots) else {
             return self.typed_anywhere(dots);
         };
+        let Some(minute) = minute else {
+            return Some((self.runs.part_of(dots)?, content));
+        };
         let link = RunLink {
             dots,
             parent: Some(Dot::new(dots.start.replica, dots.start.seq - 1)),

@@ -67,7 +67,7 @@ impl Shelf {
 impl Index<ContainerId> for Shelf {
     type Output = Container;
 
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn index(&self, id: ContainerId) -> &Container {
         let id = id as usize;
         match self.first.get(id) {

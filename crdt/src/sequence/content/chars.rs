@@ -40,7 +40,7 @@ impl Chars {
         self.utf16 += extent.utf16 as u32;
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn is_ascii(&self) -> bool {
         self.text.as_bytes().len() == self.len as usize
     }

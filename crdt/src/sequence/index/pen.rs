@@ -72,19 +72,20 @@ impl<C: Content> Index<C> {
         };
     }
 
-    /// The content of these elements and their minute, if they were written last, after others of their run.
+    /// The content of these elements, if they were written last; and their minute, if that was after others of their span.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(in crate::sequence) fn written_on(&self, dots: DotRun) -> Option<(C::View<'_>, Minute)> {
+    pub(in crate::sequence) fn written_on(
+        &self,
+        dots: DotRun,
+    ) -> Option<(C::View<'_>, Option<Minute>)> {
         let pen = self.pens.held.as_ref()?;
         let leaf = &self.leaves[pen.place.leaf as usize];
-        let is_it =
-            pen.next == dots.start.plus(dots.len) && leaf.spans[pen.place.slot].len() > dots.len;
-        is_it.then(|| {
-            (
-                leaf.content.view(pen.at - dots.len as usize..pen.at),
-                pen.minute,
-            )
-        })
+        let len = leaf.spans[pen.place.slot].len();
+        if pen.next != dots.start.plus(dots.len) || len < dots.len {
+            return None;
+        }
+        let content = leaf.content.view(pen.at - dots.len as usize..pen.at);
+        Some((content, (len > dots.len).then_some(pen.minute)))
     }
 
     /// What is shown before the pen whose run would go on with this element; it is held from now on.
