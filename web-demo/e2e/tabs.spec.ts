@@ -58,17 +58,16 @@ test.describe("two tabs of one browser", () => {
     const two = await openNotes({ context });
     await one.newNote("Undo");
     await two.openNote("Undo");
-    // At once: a pause between two keys, as a busy machine makes them, would begin another step.
-    await one.editor.focus();
-    await one.page.keyboard.insertText("mine ");
-    await two.expectText("mine ");
+    // One key: a pause between two, as a busy machine makes them, would begin another step.
+    await one.type("A");
+    await two.expectText("A");
     await two.type("theirs");
-    await one.expectText("mine theirs");
+    await one.expectText("Atheirs");
     await one.editor.press("Control+z");
     await one.expectText("theirs");
     await two.expectText("theirs");
     await one.editor.press("Control+y");
-    await two.expectText("mine theirs");
+    await two.expectText("Atheirs");
   });
 
   test("undo also after a look at another note, and leave the others' words where they are", async ({ openNotes, context }) => {
