@@ -228,10 +228,17 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
         alive.map(|(dot, entry)| Self::item(dot, entry)).collect()
     }
 
-    /// Removes a dot from what is in a slot; gives the key.
-    fn remove_from(&mut self, slot: u32, dot: Dot) -> K {
+    /// Removes all of these dots from what is in a slot, as one by one its siblings would be gone through for each; `dot` is the one
+    /// of them that was forgotten already. Gives the key.
+    fn remove_from(&mut self, slot: u32, dot: Dot, dots: &DotSet) -> K {
+        for at in 0..self.entries.get(slot).1.siblings().len() {
+            let start = self.entries.get(slot).1.siblings()[at].dot;
+            if start != dot && dots.contains(start) {
+                self.entries.forget(DotRun { start, len: 1 });
+            }
+        }
         let register = self.entries.register_mut(slot);
-        register.remove_dot(dot);
+        register.remove_all(dots);
         let is_empty = register.is_empty();
         let (key, _) = self.entries.get(slot);
         if !is_empty {

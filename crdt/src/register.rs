@@ -161,6 +161,11 @@ impl<V> MvRegister<V> {
         before > self.siblings().len()
     }
 
+    /// Removes the siblings that have one of these dots.
+    pub(crate) fn remove_all(&mut self, dots: &DotSet) {
+        self.retain(|s| !dots.contains(s.dot));
+    }
+
     fn retain(&mut self, mut keeps: impl FnMut(&Sibling<V>) -> bool) {
         match &mut self.siblings {
             Siblings::One(one) if keeps(one) => {}
@@ -219,6 +224,6 @@ impl<V: Clone + PartialEq + std::fmt::Debug> DotStore for MvRegister<V> {
     }
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
-        self.retain(|s| !dots.contains(s.dot));
+        self.remove_all(dots);
     }
 }

@@ -182,7 +182,7 @@ where
             while let Some((part, first)) = self.entries.first_in(run) {
                 self.entries.forget(part);
                 for (dot, slot) in part.dots().zip(first..) {
-                    changed.insert(self.remove_from(slot, dot));
+                    changed.insert(self.remove_from(slot, dot, dots));
                 }
             }
         }
