@@ -499,48 +499,48 @@ mod tests {
     }
 
     proptest! {
-    #[test]
-    fn knows_a_number_for_each_dot(steps in runs()) {
-        is_a_map(steps);
-    }
+        #[test]
+        fn knows_a_number_for_each_dot(steps in runs()) {
+            is_a_map(steps);
+        }
 
-    /// Each run is (replica, the dots left out before it, its length); those that are there already are few, or not.
-    #[test]
-    fn many_come_at_once(
-        old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * FEW),
-        new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
-        is_reversed: bool,
-    ) {
-        let apart = |mut all: Vec<(u64, u64, u64)>| {
-            all.sort_by_key(|&(replica, ..)| replica);
-            let mut free = [1; 2];
-            let runs = all.into_iter().map(|(replica, gap, len)| {
-                let start = Dot::new(ReplicaId::new(replica), free[replica as usize] + gap);
-                free[replica as usize] = start.seq + len;
-                DotRun { start, len }
-            });
-            runs.collect::<Vec<_>>()
-        };
-        let (old, mut new) = (apart(old), apart(new));
-        if is_reversed {
-            new.reverse();
-        }
-        let mut map = DotMap::default();
-        for &run in &old {
-            map.insert(run, 1);
-        }
-        let twice = map.insert_all(&mut |insert| new.chunks(7).for_each(|runs| insert(runs, 2)));
-        let has = |runs: &[DotRun], dot| runs.iter().any(|run| run.contains(dot));
-        if let Some(dot) = twice {
-            prop_assert!(has(&old, dot) && has(&new, dot));
-            return Ok(());
-        }
-        for (runs, number) in [(&old, 1), (&new, 2)] {
-            for dot in runs.iter().flat_map(|run| run.dots()) {
-                prop_assert_eq!(map.get(dot), Some(number));
+        /// Each run is (replica, the dots left out before it, its length); those that are there already are few, or not.
+        #[test]
+        fn many_come_at_once(
+            old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * FEW),
+            new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
+            is_reversed: bool,
+        ) {
+            let apart = |mut all: Vec<(u64, u64, u64)>| {
+                all.sort_by_key(|&(replica, ..)| replica);
+                let mut free = [1; 2];
+                let runs = all.into_iter().map(|(replica, gap, len)| {
+                    let start = Dot::new(ReplicaId::new(replica), free[replica as usize] + gap);
+                    free[replica as usize] = start.seq + len;
+                    DotRun { start, len }
+                });
+                runs.collect::<Vec<_>>()
+            };
+            let (old, mut new) = (apart(old), apart(new));
+            if is_reversed {
+                new.reverse();
+            }
+            let mut map = DotMap::default();
+            for &run in &old {
+                map.insert(run, 1);
+            }
+            let twice = map.insert_all(&mut |insert| new.chunks(7).for_each(|runs| insert(runs, 2)));
+            let has = |runs: &[DotRun], dot| runs.iter().any(|run| run.contains(dot));
+            if let Some(dot) = twice {
+                prop_assert!(has(&old, dot) && has(&new, dot));
+                return Ok(());
+            }
+            for (runs, number) in [(&old, 1), (&new, 2)] {
+                for dot in runs.iter().flat_map(|run| run.dots()) {
+                    prop_assert_eq!(map.get(dot), Some(number));
+                }
             }
         }
-    }
     }
 
     /// Those beside it were looked for last, and since then their chunk got shorter.

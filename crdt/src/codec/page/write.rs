@@ -14,7 +14,7 @@ pub(crate) fn write<C: Shown>(sequence: &Sequence<C>) -> Option<Page> {
     let runs = owners.iter().map(|&(_, count)| count).sum();
     let base = sequence.first_minute().unwrap_or_default().get().into();
 
-    // A run takes a byte of most, and two of its parent.
+    // Room for the bytes that a run mostly takes in each of them.
     let mut columns =
         [0, 1, 2, 1, 1, 1, 2].map(|each| Writer::after(Vec::with_capacity(each * runs)));
     let [counts, shapes, lens, gaps, places, minutes, parents] = &mut columns;
