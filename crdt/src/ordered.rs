@@ -44,17 +44,28 @@ pub fn sort_unstable_by_key<T, K: Ord>(items: &mut [T], mut key: impl FnMut(&T) 
 
 /// Sorts by numbers; what is equal keeps its order. O(n) for every eleven bits in which any of them differ.
 pub fn sort_bits<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
-    if items.len() < MANY {
-        return sort_by_key(items, key);
-    }
     if !cfg!(target_arch = "wasm32") {
-        return sort_many(items, key);
+        if items.is_sorted_by_key(&key) {
+            return;
+        }
+        if items.len() >= MANY {
+            return sort_many(items, key);
+        }
     }
     // So the sort itself is there once.
     let mut order: Vec<(u64, u32)> = items.iter().map(key).zip(0..).collect();
-    sort_many(&mut order, |&(key, _)| key);
+    sort_numbered(&mut order);
     let sorted = order.iter().map(|&(_, at)| items[at as usize]);
     *items = sorted.collect();
+}
+
+/// Sorts numbers, each with its place before.
+fn sort_numbered(order: &mut Vec<(u64, u32)>) {
+    if order.len() < MANY {
+        sort(order);
+    } else {
+        sort_many(order, |&(key, _)| key);
+    }
 }
 
 /// Sorts by dots, of which no two are equal.
