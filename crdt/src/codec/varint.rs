@@ -403,6 +403,19 @@ mod tests {
         }
 
         #[test]
+        fn many_numbers_are_written_as_each_alone(
+            numbers in prop::collection::vec((any::<i64>(), 0u32..30), 0..50),
+            least in prop_oneof![0u32..34, 34u32..37],
+        ) {
+            let shorter = |(number, shift): (i64, u32)| number >> least >> shift;
+            let numbers: Vec<i64> = numbers.into_iter().map(shorter).collect();
+            let (mut all, mut each) = (Writer::new(), Writer::new());
+            all.all_signed(&numbers);
+            numbers.iter().for_each(|&number| each.signed(number));
+            prop_assert_eq!(all.into_vec(), each.into_vec());
+        }
+
+        #[test]
         fn a_number_has_one_encoding(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
             let mut input = Reader::new(&bytes);
             let read = input.varint();

@@ -68,7 +68,8 @@ pub(super) fn join(parts: &Parts, len: usize) -> Option<Vec<u8>> {
         let count = COPIED_MIN + read_len(token & 0xf, &mut lens)?;
         let start = at.checked_sub(offset)?;
         if count <= AT_ONCE && count <= offset && at <= len {
-            out.copy_within(start..start + AT_ONCE, at);
+            let bytes: [u8; AT_ONCE] = *out[start..].first_chunk()?;
+            *out[at..].first_chunk_mut()? = bytes;
         } else {
             repeat(out.get_mut(start..)?, offset, count)?;
         }

@@ -75,7 +75,26 @@ impl Writer {
 
     /// A signed number, zigzag: 0, -1, 1, -2, …
     pub fn signed(&mut self, number: i64) {
-        self.varint(((number << 1) ^ (number >> 63)).cast_unsigned());
+        self.varint(zigzag(number));
+    }
+
+    /// Each as [`Self::signed`] writes it.
+    pub(in crate::codec) fn all_signed(&mut self, numbers: &[i64]) {
+        const AT_ONCE: usize = 16;
+        for some in numbers.chunks(AT_ONCE) {
+            let bits = some.iter().fold(0, |bits, &number| bits | zigzag(number));
+            if cfg!(target_arch = "wasm32") || bits >= 1 << 28 {
+                some.iter().for_each(|&number| self.signed(number));
+                continue;
+            }
+            let (mut bytes, mut end) = ([0; 4 * AT_ONCE], 0);
+            for &number in some {
+                let (word, len) = short_varint(zigzag(number) as u32);
+                bytes[end..end + 4].copy_from_slice(&word.to_le_bytes());
+                end += len;
+            }
+            self.raw(&bytes[..end]);
+        }
     }
 
     /// Eight bytes, least first.
@@ -121,4 +140,16 @@ impl Writer {
     pub fn into_vec(self) -> Vec<u8> {
         self.bytes
     }
+}
+
+fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)).cast_unsigned()
+}
+
+/// The bytes of a number of 28 bits at most, least first, and how many they are; without a branch.
+fn short_varint(number: u32) -> (u32, usize) {
+    let halves = number & 0x3fff | (number & 0xfff_c000) << 2;
+    let bytes = halves & 0x007f_007f | (halves & 0x3f80_3f80) << 1;
+    let more = (bytes | 1).ilog2() / 8;
+    (bytes | 0x0080_8080 >> (24 - 8 * more), more as usize + 1)
 }
