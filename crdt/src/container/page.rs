@@ -266,35 +266,48 @@ impl ListPart {
         }
     }
 
-    /// What is in a list, if there is one, in order; with names, but for some plain values.
+    /// What is in a list, if there is one, in order: what `int` makes of numbers that are kept as such, and `other` of
+    /// the rest, with names but for some plain values.
     ///
     /// It is one loop: iterators inside of each other took as long to read a list of numbers as it takes to load it.
-    pub(crate) fn shown(list: Option<&Self>) -> impl Iterator<Item = (Option<Dot>, Element<'_>)> {
+    pub(crate) fn shown<'a, T>(
+        list: Option<&'a Self>,
+        int: impl Fn(i64) -> T + 'a,
+        mut other: impl FnMut(Option<Dot>, Element<'a>) -> T + 'a,
+    ) -> impl Iterator<Item = T> + 'a {
         let unread = list.and_then(Self::unread).map(Cells::all);
         let built = list.filter(|_| unread.is_none()).map(|list| &**list);
         let mut parts = built.map(|list| list.cells.shown());
         // What is left of the part that was reached, and the dot of the next of these cells.
         let (mut ints, mut cells) = unread.map(CellsView::both).unwrap_or_default();
         let mut next: Option<Dot> = None;
-        plain(std::iter::from_fn(
-            #[inline(always)]
-            move || loop {
-                if let Some(&int) = ints.split_off_first() {
-                    return Some((None, Element::Int(int)));
-                }
+        plain(std::iter::from_fn(move || {
+            if let Some(&number) = ints.split_off_first() {
+                return Some(int(number));
+            }
+            apart(|| loop {
                 let Some(cell) = cells.split_off_first().map(CellRef::Any) else {
                     let (start, part) = parts.as_mut()?.next()?;
                     (next, (ints, cells)) = (Some(start), part.both());
-                    continue;
+                    match ints.split_off_first() {
+                        Some(&number) => return Some(int(number)),
+                        None => continue,
+                    }
                 };
                 let Some((list, dot)) = built.zip(next) else {
-                    return Some((None, Element::of(cell)?));
+                    return Some(other(None, Element::of(cell)?));
                 };
                 next = Some(dot.plus(1));
                 if let Some((dot, element)) = list.element(dot, cell) {
-                    return Some((Some(dot), element));
+                    return Some(other(Some(dot), element));
                 }
-            },
-        ))
+            })
+        }))
     }
+}
+
+/// Keeps what is called out of its caller, which stays small enough to go into its own.
+#[cfg_attr(not(target_arch = "wasm32"), inline(never))]
+fn apart<T>(call: impl FnOnce() -> T) -> T {
+    call()
 }

@@ -103,8 +103,8 @@ impl<'a> ListRef<'a> {
     /// As [`Self::iter`], without a copy.
     pub fn items(&self) -> impl Iterator<Item = ItemRef<'a>> {
         let (list, mut next) = (*self, Listed::default());
-        let elements = ListPart::shown(self.list());
-        plain(elements.map(move |(dot, element)| list.item_of(dot, element, &mut next)))
+        let item = move |dot, element| list.item_of(dot, element, &mut next);
+        ListPart::shown(self.list(), ItemRef::Int, item)
     }
 
     /// As [`Self::get`], without a copy; O(log n).

@@ -3,7 +3,6 @@
 use super::{Item, MapRef, NodeRef, TextRef};
 use crate::container::{Body, ListPart};
 use crate::document::path::Kind;
-use crate::plain::plain;
 use crate::{Cursor, Dot, EditError, Side, Value};
 
 /// A list, for reading.
@@ -104,8 +103,8 @@ impl<'a> ListRef<'a> {
 
     /// What is in it, in order, one after the other.
     pub fn iter(&self) -> impl Iterator<Item = Item> + 'a {
-        let elements = ListPart::shown(self.list());
-        plain(elements.map(|(_, element)| element.into()))
+        let int = |int| Item::Value(Value::Int(int));
+        ListPart::shown(self.list(), int, |_, element| element.into())
     }
 
     /// The elements as plain values.
