@@ -101,16 +101,17 @@ fn replicas(n: u64) -> Vec<u8> {
 
 /// As many as fit.
 pub(crate) fn fitting(bytes: usize, make: impl Fn(u64) -> Vec<u8>) -> Vec<u8> {
-    let (mut low, mut high) = (1, bytes as u64);
-    while low < high {
-        let middle = (low + high).div_ceil(2);
-        if make(middle).len() <= bytes {
-            low = middle;
-        } else {
-            high = middle - 1;
+    let bytes = bytes as u64;
+    // A shape grows about as its number does.
+    let scaled = |n: u64, made: &[u8]| (n * bytes / made.len() as u64).clamp(1, bytes);
+    let mut n = (0..3).fold(64, |n, _| scaled(n, &make(n)));
+    loop {
+        let made = make(n);
+        if made.len() as u64 <= bytes || n == 1 {
+            return made;
         }
+        n = scaled(n, &made);
     }
-    make(low)
 }
 
 fn nulls(n: u64) -> Vec<u8> {
