@@ -55,24 +55,23 @@ pub(crate) fn ensure(workspace: &Workspace) -> Result<()> {
         found,
         "CHROMIUM_PATH and CHROMEDRIVER",
     )
-    .map(drop)
 }
 
-/// Installs Firefox where there is none and apt can do it, and says where it is.
-pub(crate) fn ensure_firefox(workspace: &Workspace) -> Result<PathBuf> {
+/// Installs Firefox where there is none and apt can do it.
+pub(crate) fn ensure_firefox(workspace: &Workspace) -> Result<()> {
     install(workspace, &["firefox-esr"], find_firefox, "FIREFOX_PATH")
 }
 
-/// Gives what `found` finds, after installing `packages` of Debian if that is nothing. `named` are the variables that name it.
+/// Installs `packages` of Debian if `found` finds nothing. `named` are the variables that name it.
 fn install(
     workspace: &Workspace,
     packages: &[&str],
     found: impl Fn() -> Option<PathBuf>,
     named: &str,
-) -> Result<PathBuf> {
+) -> Result<()> {
     if let Some(browser) = found() {
         println!("Browser: {}", browser.display());
-        return Ok(browser);
+        return Ok(());
     }
     let wanted = packages.join(" ");
     let help = format!("install it (on Debian: apt-get install {wanted}), or name it in {named}");
@@ -88,7 +87,7 @@ fn install(
             .args(packages)
             .env("DEBIAN_FRONTEND", "noninteractive"),
     )?;
-    found().context(help)
+    found().map(drop).context(help)
 }
 
 fn named(variable: &str) -> Option<PathBuf> {

@@ -111,10 +111,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_runs_beside_the_tests_of_the_page_or_of_bounds() {
+    fn nothing_runs_beside_the_tests_of_the_page() {
         let last_ahead = STEPS.iter().rposition(|step| step.ahead).unwrap();
         let alone = &STEPS[last_ahead + 1..];
-        for name in ["e2e", "firefox", "bounds"] {
+        for name in ["e2e", "firefox"] {
             assert!(alone.iter().any(|step| step.name == name), "{name}");
         }
     }

@@ -69,7 +69,7 @@ const NO_DEBUG_INFO: &str = "profile.dev.debug=false";
 /// The tests of the wasm crate ask little of the engine, which is compiled for them alone: so, in a quarter of the time.
 const NOT_OPTIMISED: &str = "profile.dev.package.driftwood-crdt.opt-level=0";
 
-pub(super) static STEPS: [Step; 20] = [
+pub(super) static STEPS: [Step; 21] = [
     Step {
         name: "setup",
         about: "wasm target, wasm tools, npm packages",
@@ -135,6 +135,13 @@ pub(super) static STEPS: [Step; 20] = [
         ..STEP
     },
     Step {
+        name: "gecko",
+        about: "Firefox",
+        ahead: true,
+        run: browser::ensure_firefox,
+        ..STEP
+    },
+    Step {
         name: "wasm",
         about: "tests of the wasm crate in headless Chromium",
         needs: &["setup", "browser"],
@@ -172,6 +179,14 @@ pub(super) static STEPS: [Step; 20] = [
         suites: Some(tally::vitest),
         ..STEP
     },
+    // It keeps one core busy, and leaves the other to what is still ahead.
+    Step {
+        name: "bounds",
+        about: "what hostile deltas may take of memory and time, in release",
+        run: |workspace| process::run(&mut schedules::release_test(workspace, "bounds", true)),
+        suites: Some(tally::cargo),
+        ..STEP
+    },
     Step {
         name: "wasm32",
         about: "the suites of the data and the protocol once more, in wasm in Node",
@@ -183,7 +198,6 @@ pub(super) static STEPS: [Step; 20] = [
     Step {
         name: "schedules",
         about: "100,000 random schedules against the engine, in release",
-        ahead: true,
         run: random_schedules,
         suites: Some(schedules::suites),
         ..STEP
@@ -200,16 +214,9 @@ pub(super) static STEPS: [Step; 20] = [
     Step {
         name: "firefox",
         about: "what browsers do differently, once more in headless Firefox: storage, tabs, focus and typing",
-        needs: &["setup", "binaries", "page"],
+        needs: &["setup", "gecko", "binaries", "page"],
         run: in_firefox,
         suites: Some(tally::playwright),
-        ..STEP
-    },
-    Step {
-        name: "bounds",
-        about: "what hostile deltas may take of memory and time, in release",
-        run: |workspace| process::run(&mut schedules::release_test(workspace, "bounds", true)),
-        suites: Some(tally::cargo),
         ..STEP
     },
 ];
@@ -267,7 +274,7 @@ fn end_to_end(workspace: &Workspace) -> Result<()> {
 }
 
 fn in_firefox(workspace: &Workspace) -> Result<()> {
-    let firefox = browser::ensure_firefox(workspace)?;
+    let firefox = browser::find_firefox().context("Firefox is gone")?;
     let mut test = end_to_end_tests(workspace);
     test.args(["--", "fields", "offline", "presence", "reload", "tabs"])
         .env("DRIFTWOOD_BROWSER", "firefox")
