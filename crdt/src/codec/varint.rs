@@ -411,7 +411,9 @@ mod tests {
             let numbers: Vec<i64> = numbers.into_iter().map(shorter).collect();
             let (mut all, mut each) = (Writer::new(), Writer::new());
             all.all_signed(&numbers);
-            numbers.iter().for_each(|&number| each.signed(number));
+            for number in numbers {
+                each.signed(number);
+            }
             prop_assert_eq!(all.into_vec(), each.into_vec());
         }
 

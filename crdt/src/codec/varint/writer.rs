@@ -84,7 +84,9 @@ impl Writer {
         for some in numbers.chunks(AT_ONCE) {
             let bits = some.iter().fold(0, |bits, &number| bits | zigzag(number));
             if cfg!(target_arch = "wasm32") || bits >= 1 << 28 {
-                some.iter().for_each(|&number| self.signed(number));
+                for &number in some {
+                    self.signed(number);
+                }
                 continue;
             }
             let (mut bytes, mut end) = ([0; 4 * AT_ONCE], 0);
