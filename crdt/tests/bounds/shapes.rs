@@ -103,14 +103,14 @@ fn replicas(n: u64) -> Vec<u8> {
 pub(crate) fn fitting(bytes: usize, make: impl Fn(u64) -> Vec<u8>) -> Vec<u8> {
     let bytes = bytes as u64;
     // A shape grows about as its number does.
-    let scaled = |n: u64, made: &[u8]| (n * bytes / made.len() as u64).clamp(1, bytes);
+    let scaled = |n: u64, delta: &[u8]| (n * bytes / delta.len() as u64).clamp(1, bytes);
     let mut n = (0..3).fold(64, |n, _| scaled(n, &make(n)));
     loop {
-        let made = make(n);
-        if made.len() as u64 <= bytes || n == 1 {
-            return made;
+        let delta = make(n);
+        if delta.len() as u64 <= bytes || n == 1 {
+            return delta;
         }
-        n = scaled(n, &made);
+        n = scaled(n, &delta);
     }
 }
 
