@@ -198,6 +198,7 @@ pub(super) static STEPS: [Step; 21] = [
     Step {
         name: "schedules",
         about: "100,000 random schedules against the engine, in release",
+        ahead: true,
         run: random_schedules,
         suites: Some(schedules::suites),
         ..STEP
