@@ -91,7 +91,7 @@ impl Writer {
             }
             let (mut bytes, mut end) = ([0; 4 * AT_ONCE], 0);
             for &number in some {
-                let (word, len) = short_varint(zigzag(number) as u32);
+                let (word, len) = varint_word(zigzag(number) as u32);
                 bytes[end..end + 4].copy_from_slice(&word.to_le_bytes());
                 end += len;
             }
@@ -149,7 +149,7 @@ fn zigzag(number: i64) -> u64 {
 }
 
 /// The bytes of a number of 28 bits at most, least first, and how many they are; without a branch.
-fn short_varint(number: u32) -> (u32, usize) {
+fn varint_word(number: u32) -> (u32, usize) {
     let halves = number & 0x3fff | (number & 0xfff_c000) << 2;
     let bytes = halves & 0x007f_007f | (halves & 0x3f80_3f80) << 1;
     let more = (bytes | 1).ilog2() / 8;
