@@ -37,6 +37,8 @@ pub(crate) struct TreeBody {
     live: usize,
     /// Made out when it is first asked for after a change.
     shape: OnceLock<Shape>,
+    /// How many changes there were after which it had to be, wrapping.
+    pub(crate) reshuffles: u32,
 }
 
 impl TreeBody {
@@ -60,7 +62,7 @@ impl TreeBody {
         cells.flat_map(|(start, cells)| (0..).map(move |i| start.plus(i)).zip(cells.others()))
     }
 
-    /// Makes a node, or one that was deleted once more; gives its name.
+    /// Makes a node, or once more one that was deleted and has no places; gives its name.
     ///
     /// # Errors
     /// When `under` is not there, and past the end of its children.

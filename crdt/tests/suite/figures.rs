@@ -371,6 +371,28 @@ fn two_moves_that_would_close_a_cycle() {
 }
 
 #[test]
+fn what_two_did_to_some_nodes_does_not_reshuffle_the_others() {
+    both_ways(
+        |e| (0..4).for_each(|index| _ = e.tree("t").create(None, index).unwrap()),
+        |a, b| {
+            let [x, y, gone, other] = a.tree("t").children(None).try_into().unwrap();
+            write(a, 2, |e| e.tree("t").move_to(x, Some(y), 0).unwrap());
+            write(a, 2, |e| assert!(e.tree("t").delete(gone).unwrap()));
+            write(b, 3, |e| e.tree("t").move_to(y, Some(x), 0).unwrap());
+            write(b, 3, |e| _ = e.tree("t").create(Some(gone), 0).unwrap());
+            exchange(a, b);
+            let before = a.tree("t").reshuffles();
+            write(a, 4, |e| _ = e.tree("t").create(Some(other), 0).unwrap());
+            write(a, 4, |e| e.tree("t").move_to(other, Some(y), 0).unwrap());
+            assert_eq!(a.tree("t").reshuffles(), before);
+            write(a, 5, |e| e.tree("t").move_to(y, None, 0).unwrap());
+            assert_eq!(a.tree("t").parent(x), Some(y), "now that one counts");
+            assert_ne!(a.tree("t").reshuffles(), before);
+        },
+    );
+}
+
+#[test]
 fn a_move_made_later_by_a_slow_clock_counts() {
     both_ways(
         |e| {

@@ -4,7 +4,7 @@ use super::siblings::Siblings;
 use super::TreeBody;
 use crate::container::cell::Cell;
 use crate::container::Touched;
-use crate::ordered::{self, BTreeMap};
+use crate::ordered::{self, BTreeMap, BTreeSet};
 use crate::{guess, Dot, Stamp};
 use std::cmp::Ordering;
 
@@ -21,8 +21,9 @@ const NEAR: usize = if cfg!(debug_assertions) { 2 } else { 32 };
 pub(crate) struct Shape {
     spots: BTreeMap<Dot, Spot>,
     children: BTreeMap<Option<Dot>, Siblings>,
-    /// Whether a place had to give way to another one, as both would close a cycle: then any move may change what gives way.
-    contested: bool,
+    /// The nodes of cycles that a place would have closed, and those above them: a move of one may change what gives way. That of
+    /// another cannot, as each such cycle is still there.
+    contested: BTreeSet<Dot>,
     /// Nodes that are at the top as what they were put under is gone, and what that is: if it came back, they would be under it.
     waiting: BTreeMap<Dot, Dot>,
 }
@@ -37,7 +38,12 @@ struct Spot {
 impl Shape {
     /// Whether each node is where it was put last.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.contested && self.waiting.is_empty()
+        self.contested.is_empty() && self.waiting.is_empty()
+    }
+
+    /// What a node was put under, if that is gone.
+    pub(crate) fn awaited_by(&self, node: Dot) -> Option<Dot> {
+        self.waiting.get(&node).copied()
     }
 
     /// Whether the node is in the tree.
@@ -73,6 +79,9 @@ impl Shape {
 
     /// Whether `node` is `above` or somewhere under it.
     pub(crate) fn is_within(&self, node: Option<Dot>, above: Dot) -> bool {
+        if self.children(Some(above)).is_empty() {
+            return node == Some(above);
+        }
         let mut at = node;
         while let Some(node) = at {
             if node == above {
@@ -158,7 +167,7 @@ impl TreeBody {
         ordered::sort_unstable_by_key(&mut edges, |&(rank, stamp, cell, ..)| {
             std::cmp::Reverse((rank, stamp, cell))
         });
-        let mut roots = Roots::default();
+        let (mut roots, mut refused) = (Roots::default(), Vec::new());
         for (_, _, cell, node, under) in edges {
             if shape.spots[&node].cell.is_some() {
                 continue;
@@ -166,7 +175,7 @@ impl TreeBody {
             let under = shape.under(node, under);
             // It is at the top as yet: whatever is in it has it as its root.
             if under.is_some_and(|under| roots.of(under) == node) {
-                shape.contested = true;
+                refused.push(under);
                 continue;
             }
             if let Some(under) = under {
@@ -174,6 +183,11 @@ impl TreeBody {
             }
             let cell = Some(cell);
             shape.spots.insert(node, Spot { under, cell });
+        }
+        for mut at in refused {
+            while let Some(node) = at.filter(|&node| shape.contested.insert(node)) {
+                at = shape.parent(node);
+            }
         }
         for (dot, cell) in self.living() {
             let node = cell.about().unwrap_or(dot);
@@ -192,13 +206,15 @@ impl TreeBody {
     /// siblings, where that is known. O(log n + depth + siblings) each; where more depends on them, all is made out when the tree
     /// is read next.
     pub(super) fn settle(&mut self, nodes: &Touched<Dot>, index: Option<usize>) {
-        let Some(mut shape) = self.shape.take() else {
-            return;
-        };
-        let is_little = nodes.len() <= FEW + shape.spots.len() / PART;
-        if is_little && !shape.contested && self.settle_in(&mut shape, nodes, index) {
-            self.shape = shape.into();
+        if let Some(mut shape) = self.shape.take() {
+            let is_little = nodes.len() <= FEW + shape.spots.len() / PART;
+            let is_contested = nodes.iter().any(|node| shape.contested.contains(node));
+            if is_little && !is_contested && self.settle_in(&mut shape, nodes, index) {
+                self.shape = shape.into();
+                return;
+            }
         }
+        self.reshuffles = self.reshuffles.wrapping_add(1);
     }
 
     /// `false` if it is not sure that all is right then.
@@ -231,8 +247,7 @@ impl TreeBody {
         let cell = self.places.last_of(node).or_else(|| self.made(node).last());
         let under = cell.and_then(|cell| self.cell(cell)?.under());
         let under = shape.under(node, under);
-        let has_inside = !shape.children(Some(node)).is_empty();
-        if has_inside && shape.is_within(under, node) {
+        if shape.is_within(under, node) {
             return false;
         }
         self.take_out(shape, node);
@@ -301,6 +316,7 @@ impl TreeBody {
                 .collect::<Vec<_>>(),
             "the shape is kept right"
         );
+        assert_eq!(kept.contested, fresh.contested);
         let mut found = 0;
         let mut open = vec![None];
         while let Some(under) = open.pop() {

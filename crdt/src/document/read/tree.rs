@@ -39,6 +39,12 @@ impl<'a> TreeRef<'a> {
         self.tree().is_none_or(|tree| tree.shape().is_settled())
     }
 
+    /// A number that is another one after each change that may have moved nodes which it does not name. It means nothing to
+    /// another copy.
+    pub fn reshuffles(&self) -> u32 {
+        self.tree().map_or(0, |tree| tree.reshuffles)
+    }
+
     /// The data of a node.
     pub fn data(&self, node: Dot) -> MapRef<'a> {
         MapRef(self.0.child(node.into(), Kind::Map))
