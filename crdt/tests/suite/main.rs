@@ -14,6 +14,7 @@ mod journal;
 mod order;
 mod reclaim;
 mod regressions;
+mod revert;
 mod rich;
 #[cfg(feature = "serde")]
 mod rust_types;

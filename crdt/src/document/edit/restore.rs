@@ -15,7 +15,7 @@ use crate::container::Body;
 use crate::document::path::{Kind, Path, Step};
 use crate::document::read::NodeRef;
 use crate::document::tree::{ContainerId, Seen, Tree, ROOT};
-use crate::{limits, Delta, Doc, EditError, Value};
+use crate::{limits, Delta, Doc, DotSet, EditError, Value};
 
 impl Doc {
     /// Makes the content equal to that of an older state of this document, from a
@@ -91,6 +91,15 @@ impl NodeEdit<'_> {
             Kind::Counter => self.restore_counter(then),
             Kind::Tree => self.restore_tree(then),
         }
+    }
+
+    /// Removes the places of deleted elements or nodes that are to come back. Whoever moved them meanwhile left these, and they
+    /// would count again.
+    fn drop_places(&mut self, places: &DotSet) -> Result<(), EditError> {
+        if places.is_empty() {
+            return Ok(());
+        }
+        self.delete_cells(places, Vec::new(), Vec::new(), |body| body.remove(places))
     }
 
     fn now(&self) -> Then<'_> {

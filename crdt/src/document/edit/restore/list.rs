@@ -8,7 +8,7 @@ use crate::container::list::{Element, ListBody};
 use crate::container::{Body, ChangeKind, ListPatch};
 use crate::document::edit::{ListEdit, NodeEdit};
 use crate::document::path::Step;
-use crate::{Dot, EditError, Kind, Value};
+use crate::{Dot, DotSet, EditError, Kind, Value};
 
 /// An element that is to be there, and whether it is.
 struct Wanted {
@@ -24,6 +24,13 @@ impl NodeEdit<'_> {
         let mut wanted = self.wanted(then);
         self.find_equal(then, &mut wanted);
         self.delete_unwanted(&wanted)?;
+        let mut left = DotSet::new();
+        if let Some(list) = list(self.now()) {
+            for gone in wanted.iter().filter(|wanted| wanted.now.is_none()) {
+                left.extend(&list.places_of(Some(gone.then)));
+            }
+        }
+        self.drop_places(&left)?;
         let list = list(self.now());
         let places = wanted
             .iter()

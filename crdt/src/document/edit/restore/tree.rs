@@ -7,7 +7,7 @@ use crate::container::tree::{Shape, TreeBody};
 use crate::container::Body;
 use crate::document::edit::{NodeEdit, TreeEdit};
 use crate::document::path::Step;
-use crate::{Dot, EditError, Kind};
+use crate::{Dot, DotSet, EditError, Kind};
 
 /// Taking away a place that counted can make one count that did not: then it takes another turn.
 const TURNS_MAX: usize = 8;
@@ -21,6 +21,13 @@ impl NodeEdit<'_> {
         let was = tree(then).unwrap_or(&nothing);
         let mut names = self.names_now(then, was);
         self.find_equal_nodes(then, was, &mut names);
+        let (now, mut left) = (tree(self.now()).expect("this is a tree"), DotSet::new());
+        for node in all_nodes(was.shape()) {
+            if !names.contains_key(&node) {
+                left.extend(&now.places_of(node));
+            }
+        }
+        self.drop_places(&left)?;
         for _ in 0..TURNS_MAX {
             let before = self.change.last();
             self.place_nodes(was.shape(), &mut names)?;
@@ -86,7 +93,7 @@ impl NodeEdit<'_> {
         while let Some(parent) = open.pop() {
             let wanted = was.children(parent);
             let under = parent.map(|parent| names[&parent]);
-            let stays = self.staying(wanted, under, names);
+            let stays = self.staying(was, wanted, under, names);
             let mut next: Option<Dot> = None;
             let mut end = wanted.len();
             while let Some(last) = end.checked_sub(1) {
@@ -106,11 +113,14 @@ impl NodeEdit<'_> {
                         if self.shape().has(node) {
                             index = self.index_before(next, under, Some(node));
                         }
-                        names.insert(
-                            node,
-                            TreeEdit(self.again()).create_as(Some(node), under, index)?,
-                        );
+                        let len = self.len_without(under, Some(node));
+                        let made = TreeEdit(self.again()).create_as(Some(node), under, index)?;
+                        names.insert(node, made);
                         index += 1;
+                        // What was at the top as this was gone is under it now.
+                        if self.shape().children(under).len() != len + 1 {
+                            index = self.index_before(next, under, None);
+                        }
                     }
                     start
                 };
@@ -122,7 +132,13 @@ impl NodeEdit<'_> {
     }
 
     /// The nodes that others are moved around.
-    fn staying(&self, wanted: &[Dot], under: Option<Dot>, names: &Names) -> BTreeSet<Dot> {
+    fn staying(
+        &self,
+        was: &Shape,
+        wanted: &[Dot],
+        under: Option<Dot>,
+        names: &Names,
+    ) -> BTreeSet<Dot> {
         let now = tree(self.now()).expect("this is a tree");
         let here = now.shape().children(under).iter().enumerate();
         let here: BTreeMap<Dot, usize> = here.map(|(at, &node)| (node, at)).collect();
@@ -135,7 +151,10 @@ impl NodeEdit<'_> {
                 .and_then(|node| Some((*node, *here.get(node)?)));
             let kept = found.is_some_and(|(node, _)| !now.has_cell(node));
             at_end &= kept;
-            if let Some((node, at)) = found.filter(|_| !kept || at_end) {
+            // It would go under what comes back.
+            let awaited = found.and_then(|(node, _)| now.shape().awaited_by(node));
+            let leaves = awaited.is_some_and(|gone| was.has(gone));
+            if let Some((node, at)) = found.filter(|_| (!kept || at_end) && !leaves) {
                 there.push((node, at));
             }
         }

@@ -1,0 +1,112 @@
+//! Lists and trees are made what they were, whatever others moved or made while something was deleted.
+
+use crate::docs::{doc, exchange, write};
+use driftwood_crdt::{Doc, Dot, Edit, UndoManager, Value};
+use proptest::prelude::*;
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+fn seen(doc: &Doc) -> (Vec<Value>, Value) {
+    (doc.list("l").values(), doc.tree("t").to_value())
+}
+
+/// Brings an older state back, takes that back, and brings it back again.
+fn assert_reverts(doc: &mut Doc, old: &Doc) {
+    let mut undo = UndoManager::default();
+    let mut edit = doc.edit_recorded(9_000, &mut undo);
+    edit.restore(old).unwrap();
+    let _ = edit.commit();
+    doc.assert_invariants();
+    assert_eq!(seen(doc), seen(old));
+    undo.undo(doc, 9_001);
+    doc.assert_invariants();
+    doc.revert_to(old, 9_002).unwrap();
+    assert_eq!(seen(doc), seen(old));
+}
+
+fn node(edit: &mut Edit<'_>, under: Option<Dot>, index: usize, name: i64) {
+    let node = edit.tree("t").create(under, index).unwrap();
+    edit.tree("t").data(node).set("name", name).unwrap();
+}
+
+/// Two elements and two nodes; each of two does something to them, and the first wants back what was.
+fn after(mine: impl Fn(&mut Edit<'_>, [Dot; 2]), theirs: impl Fn(&mut Edit<'_>, [Dot; 2])) {
+    let (mut ann, mut ben) = (doc(1), doc(2));
+    write(&mut ann, 1, |edit| {
+        for (index, name) in [(0, 10), (1, 11)] {
+            edit.list("l").push(name).unwrap();
+            node(edit, None, index, name);
+        }
+    });
+    exchange(&mut ann, &mut ben);
+    let old = ann.clone();
+    let nodes = old.tree("t").children(None).try_into().unwrap();
+    write(&mut ann, 2, |edit| mine(edit, nodes));
+    write(&mut ben, 3, |edit| theirs(edit, nodes));
+    exchange(&mut ann, &mut ben);
+    assert_reverts(&mut ann, &old);
+    exchange(&mut ann, &mut ben);
+}
+
+#[test]
+fn an_element_that_was_deleted_and_moved_comes_back_where_it_was() {
+    after(
+        |edit, _| edit.list("l").delete(0..1).unwrap(),
+        |edit, _| edit.list("l").move_to(0, 1).unwrap(),
+    );
+}
+
+#[test]
+fn a_node_that_was_deleted_and_moved_comes_back_where_it_was() {
+    after(
+        |edit, [_, y]| assert!(edit.tree("t").delete(y).unwrap()),
+        |edit, [x, y]| edit.tree("t").move_to(y, Some(x), 0).unwrap(),
+    );
+}
+
+#[test]
+fn nodes_come_back_under_one_of_which_another_was_made() {
+    after(
+        |edit, nodes| assert!(nodes.iter().all(|&x| edit.tree("t").delete(x).unwrap())),
+        |edit, [x, _]| node(edit, Some(x), 0, 12),
+    );
+}
+
+/// Some edit of the list or the tree; what is refused is left out.
+fn act(doc: &mut Doc, now: u32, what: u8, (a, b): (usize, usize)) {
+    let (nodes, len) = (doc.tree("t").nodes(), doc.list("l").len());
+    let [x, y] = [a, b].map(|at| nodes.get(at % (nodes.len() + 1)).copied());
+    let (from, to) = (a % (len + 1), b % (len + 1));
+    write(doc, now.into(), |edit| match (what, x) {
+        (0, _) => edit.list("l").insert(from, now).unwrap(),
+        (1, _) => drop(edit.list("l").insert_map(from).unwrap().set("k", now)),
+        (2, _) => drop(edit.list("l").delete(from..from + 1)),
+        (3, _) => drop(edit.list("l").move_to(from, to)),
+        (4, _) => drop(edit.list("l").map(from).map(|mut map| map.set("k", now))),
+        (5, Some(x)) => drop(edit.tree("t").delete(x)),
+        (6 | 7, Some(x)) => drop(edit.tree("t").move_to(x, y, a % 2)),
+        (8, Some(x)) => edit.tree("t").data(x).set("k", now).unwrap(),
+        _ => node(edit, y, 0, now.into()),
+    });
+}
+
+proptest! {
+    #[test]
+    fn what_two_did_at_once_can_be_taken_back(
+        steps in prop::collection::vec((0usize..2, 0u8..14, 0usize..60, 0usize..60), 10..70),
+    ) {
+        let (mut docs, mut olds) = ([doc(1), doc(2)], Vec::new());
+        for (now, (who, what, a, b)) in (0..).zip(steps) {
+            match what {
+                12 => {
+                    let [ann, ben] = &mut docs;
+                    exchange(ann, ben);
+                    olds.push(ann.clone());
+                }
+                13 if !olds.is_empty() => assert_reverts(&mut docs[who], &olds[a % olds.len()]),
+                _ => act(&mut docs[who], now, what, (a, b)),
+            }
+            docs[who].assert_invariants();
+        }
+    }
+}
