@@ -175,7 +175,8 @@ impl Journal {
         Ok(true)
     }
 
-    /// Records all that the document has and the journal has not, as one step.
+    /// Records all that the document has and the journal has not, as one step. Once something was erased this costs a walk over
+    /// the journal, which [`Self::record`] takes only for a delta that overlaps.
     ///
     /// # Errors
     /// As [`Self::record`].
@@ -311,8 +312,9 @@ impl Journal {
         let mut tip = self.state_after(self.entries.len())?;
         let mut deltas = self.placed(&tip)?;
         tip.keep_skeletons(false);
+        let earlier = self.erased.clone();
         self.erased.extend(&dots);
-        let mut redaction = Redaction::of(dots);
+        let mut redaction = Redaction::of(dots, earlier);
         for delta in &deltas {
             redaction.look_at(delta);
         }

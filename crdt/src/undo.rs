@@ -18,7 +18,7 @@
 pub(crate) mod names;
 pub(crate) mod write;
 
-use crate::{Changes, Cursor, Delta, Doc, DotSet, Path};
+use crate::{Changes, Cursor, Delta, Doc, DotSet, Path, VersionVector};
 use names::Names;
 use write::Write;
 
@@ -106,6 +106,8 @@ pub struct UndoManager {
     data: Vec<u8>,
     /// What was erased, as far as is known, and what that was called here by then.
     erased: DotSet,
+    /// The version up to which that is known.
+    erased_by: VersionVector,
     /// When the last change was, while others may join it.
     open: Option<u64>,
 }
@@ -201,7 +203,8 @@ impl UndoManager {
     /// Learns what was erased. Somebody else may have erased what I had brought back and taken away again meanwhile: that is
     /// gone under its new name too. What is there when I hear of it was written after all.
     fn learn_erased(&mut self, doc: &Doc) {
-        let new = doc.erased().difference(&self.erased);
+        let new = doc.erased_since(&self.erased_by).difference(&self.erased);
+        self.erased_by.clone_from(doc.version());
         let again = new.dots().filter(|&dot| self.names.has(dot));
         let again = again.map(|dot| self.names.now(dot));
         let again: DotSet = again.filter(|&dot| !doc.is_alive(dot)).collect();

@@ -4,13 +4,14 @@ use super::tree::Tree;
 use super::Doc;
 use crate::container::cell::Cells;
 use crate::container::Body;
-use crate::{Dot, DotRun, DotSet, Replicated, Sequence, VersionVector};
+use crate::{Dot, DotRun, DotSet, Interval, Replicated, Sequence, VersionVector};
 
 impl Doc {
-    /// All that was erased, and what that had been before, as far as is remembered.
-    pub(crate) fn erased(&self) -> DotSet {
-        let mut erased = DotSet::new();
-        for run in self.inner.store().erased_dots().runs() {
+    /// What was erased after a version, and what that had been before, as far as is remembered.
+    pub(crate) fn erased_since(&self, from: &VersionVector) -> DotSet {
+        let (mut erased, to) = (DotSet::new(), self.version());
+        let records = self.inner.store().erased(Interval { from, to });
+        for &run in records.iter().flat_map(|(_, runs)| runs) {
             erased.extend(&self.inner.with_former(&[run]));
         }
         erased

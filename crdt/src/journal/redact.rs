@@ -14,6 +14,9 @@ use crate::{Delta, Doc, Dot, DotRun, DotSet, DotStore, Kind, Value};
 #[derive(Debug, Default)]
 pub(super) struct Redaction {
     dots: DotSet,
+    /// What was erased before, but for elements in which something lives: what others wrote in one meanwhile may have been
+    /// deleted since, and no erasure names it again.
+    earlier: DotSet,
     /// Keys of maps; `None` is everything at the key.
     keys: BTreeSet<(Path, String, Option<Kind>)>,
     /// Values of sets.
@@ -25,9 +28,10 @@ pub(super) struct Redaction {
 }
 
 impl Redaction {
-    pub(super) fn of(dots: DotSet) -> Self {
+    pub(super) fn of(dots: DotSet, earlier: DotSet) -> Self {
         Self {
             dots,
+            earlier,
             ..Self::default()
         }
     }
@@ -67,9 +71,17 @@ impl Redaction {
         let whole = now.whole();
         self.alive = crate::document::Tree::dots_of(&whole.items);
         let paths = paths(&whole.items);
+        let mut awake = DotSet::new();
         for (number, body) in &whole.items.bodies {
+            let path = &paths[*number as usize];
+            if !body.live().is_empty() {
+                for step in path.steps() {
+                    if let Key::Element(element) = step.key {
+                        awake.insert(element);
+                    }
+                }
+            }
             if let BodyItems::Map { children, .. } = body {
-                let path = &paths[*number as usize];
                 let marked = children.iter().map(|item| {
                     let (name, kind) = &item.key;
                     path.key(name, *kind)
@@ -78,6 +90,7 @@ impl Redaction {
             }
         }
         self.there.extend(paths);
+        self.earlier = self.earlier.difference(&awake);
     }
 
     /// Takes what is to go out of a delta; whether there was anything.
@@ -135,7 +148,9 @@ impl Redaction {
             let parent = *parent as usize;
             let is_gone = match &step.key {
                 Key::Name(name) => self.has_key(&paths[parent], name, Some(step.kind)),
-                Key::Element(element) => self.dots.contains(*element),
+                Key::Element(element) => {
+                    self.dots.contains(*element) || self.earlier.contains(*element)
+                }
             };
             gone.push(gone[parent] || is_gone);
         }

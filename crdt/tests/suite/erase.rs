@@ -43,6 +43,25 @@ fn assert_clean(doc: &Doc, needle: &str) {
     assert!(!format!("{doc:?}").contains(needle), "in memory");
 }
 
+#[test]
+fn to_erase_the_oldest_takes_as_few_bytes_each_time() {
+    let mut doc = doc(1);
+    for _ in 0..100 {
+        let mut edit = doc.edit(1);
+        edit.list("l").push("a message").unwrap();
+        let end = edit.text("t").extent().chars;
+        edit.text("t").insert(end, "a line").unwrap();
+        let _ = edit.commit();
+    }
+    for _ in 0..99 {
+        let mut edit = doc.edit(2);
+        edit.list("l").erase(0..1).unwrap();
+        edit.text("t").erase(0..6).unwrap();
+        let len = edit.commit_encoded().len();
+        assert!(len < 80, "{len}");
+    }
+}
+
 fn exchange(a: &mut Doc, b: &mut Doc) {
     for _ in 0..2 {
         bring(a, b);

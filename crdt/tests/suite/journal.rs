@@ -552,6 +552,28 @@ fn only_what_differs_is_brought_back() {
 }
 
 #[test]
+fn what_outlived_an_erasure_and_was_deleted_goes_with_its_neighbour() {
+    let (mut kept, mut other) = (Kept::new(1), Doc::new(ReplicaId::new(2)));
+    committed(&mut kept, |edit| {
+        edit.list("a").insert_map(0).unwrap();
+        edit.list("a").push(1).unwrap();
+        edit.list("a").push(2).unwrap();
+    });
+    other.merge(&kept.doc.whole()).unwrap();
+    committed(&mut kept, |edit| edit.list("a").erase(0..1).unwrap());
+    for value in [NEEDLE, "later"] {
+        let mut edit = other.edit(1);
+        edit.list("a").map(0).unwrap().set("k", value).unwrap();
+        kept.merge(&edit.commit());
+    }
+    committed(&mut kept, |edit| edit.list("a").erase(2..3).unwrap());
+    assert!(has(&kept.journal.to_bytes(), NEEDLE), "it has a past");
+    committed(&mut kept, |edit| edit.list("a").delete(0..1).unwrap());
+    committed(&mut kept, |edit| edit.list("a").erase(0..1).unwrap());
+    assert!(!has(&kept.journal.to_bytes(), NEEDLE));
+}
+
+#[test]
 fn a_journal_catches_up_with_what_hangs_on_what_was_erased() {
     let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
     let push = |doc: &mut Doc, value| {

@@ -3,6 +3,8 @@
 //! Deleting frees content at once. Erasing says besides which dots are not to be shown any more: that
 //! travels and stays, and names dots only. A copy that learns of it lets go of the names of the
 //! containers, and a [`Journal`](crate::Journal) of what it has recorded.
+//!
+//! What was erased before is not named again: of neighbours each would name all before it, for good.
 
 use std::ops::Range;
 
@@ -175,6 +177,9 @@ impl ListEdit<'_> {
         let gap: DotSet = gone.collect();
         known.extend(&self.0.known_at(gap.dots().map(Key::from)));
         known.extend(&gap);
+        let mut known = known.difference(self.0.tree.erased_dots());
+        // One that had come back may have been erased before.
+        known.extend(&elements.into_iter().collect());
         self.0.erased(first, known);
         Ok(())
     }
@@ -217,7 +222,8 @@ impl TextEdit<'_> {
         self.replace_in(unit, range, "")?;
         let before = start.chars.checked_sub(1);
         let gap = dead_after(&super::text::text(&self.0).chars, before);
-        self.0.erased(first, gap);
+        self.0
+            .erased(first, gap.difference(self.0.tree.erased_dots()));
         Ok(())
     }
 }
