@@ -63,10 +63,12 @@ pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>
     if plain.len() <= PLAIN_MAX.max(least) {
         return None;
     }
-    let mut packed = Writer::new();
+    let parts = parts::split(&lz4_flex::block::compress(plain))?;
+    // Memory that is new costs more than most that is done with it: this has room where the block was.
+    let mut packed = Writer::after(Vec::with_capacity(parts.iter().map(Vec::len).sum()));
     packed.byte(PACKED);
     packed.varint(plain.len() as u64);
-    for part in parts::split(&lz4_flex::block::compress(plain))? {
+    for part in parts {
         entropy::write(&mut packed, &part);
     }
     packed.fill(0, least.saturating_sub(packed.len()));
