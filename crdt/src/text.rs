@@ -101,7 +101,7 @@ impl Sequence<Chars> {
 
     /// Inserts text where the last was typed, if this goes on there; gives where that is. O(height).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn type_text(
+    pub(crate) fn type_text(
         &mut self,
         unit: Unit,
         offset: usize,

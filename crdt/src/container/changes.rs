@@ -9,8 +9,8 @@ use crate::sequence::content::{Chars, Extent};
 use crate::sequence::Patch;
 use crate::{Dot, Kind, Path, Step};
 
-/// A change to a text; see [`Patch`]. Offsets and lengths are in both units. One that deletes and inserts nothing
-/// says that marks changed.
+/// A change to a text; see [`Patch`]. Offsets and lengths are in both units. Those that delete and insert nothing
+/// come in pairs, and say that marks changed somewhere between the two.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TextPatch {
     /// Where.
@@ -22,13 +22,14 @@ pub struct TextPatch {
 }
 
 impl TextPatch {
-    /// Says that marks changed.
-    pub(crate) fn of_marks() -> Self {
-        Self {
-            at: Extent::default(),
+    /// Say that marks changed in a range.
+    pub(crate) fn of_marks((start, end): (Extent, Extent)) -> [Self; 2] {
+        let at = |at| Self {
+            at,
             deleted: Extent::default(),
             inserted: String::new(),
-        }
+        };
+        [at(start), at(end)]
     }
 
     /// Whether it says that marks changed, and nothing else.
@@ -82,13 +83,13 @@ impl ChangeKind {
         match (self, later) {
             (Self::Map(keys), Self::Map(later)) => keys.extend(later),
             (Self::List(patches), Self::List(later)) => patches.extend(later),
-            (Self::Text(patches), Self::Text(later)) => {
+            (Self::Text(patches), Self::Text(later)) => match (&mut patches[..], &later[..]) {
                 // Many marks are one change of marks.
-                let is_told = |told: &[TextPatch]| told.last().is_some_and(TextPatch::is_of_marks);
-                if !(later.len() == 1 && is_told(&later) && is_told(patches)) {
-                    patches.extend(later);
+                ([.., start, end], [from, to]) if end.is_of_marks() && to.is_of_marks() => {
+                    (start.at, end.at) = (start.at.min(from.at), end.at.max(to.at));
                 }
-            }
+                _ => patches.extend(later),
+            },
             (Self::Tree(nodes), Self::Tree(later)) => nodes.extend(later),
             _ => {}
         }

@@ -50,6 +50,9 @@ pub(crate) const EMBED: &str = "";
 /// The character that stands for an embed.
 pub(crate) const EMBED_CHAR: &str = "\u{fffc}";
 
+/// Of more marks than these a reader is told that they changed anywhere in the text.
+const REACH_MAX: usize = 32;
+
 /// At which of its ends a mark takes in what is typed there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Expand {
@@ -93,6 +96,9 @@ pub(crate) struct TextBody {
     pub(crate) marks: LwwMap<Span, Value>,
     /// The marks by the characters that they end beside.
     anchored: Anchors,
+    /// The seq of the last own character. As long as that is the last own change and its pen is held, no mark ends among the
+    /// deleted ones after it.
+    typed: u64,
 }
 
 /// What a delta says of a text.
@@ -160,12 +166,20 @@ impl TextBody {
         if self.anchored.is_empty() {
             return self.chars.replace(unit, range, text, change);
         }
+        if range.start == range.end && self.typed == change.last() {
+            if let Some(at) = self.chars.type_text(unit, range.start, text, change) {
+                self.typed = change.last();
+                return Ok((at, Extent::default()));
+            }
+        }
         let (start, end) = self.chars.resolve_range(unit, range)?;
         let chars = Chars::from(text);
         let inserted = chars.extent().chars;
         if inserted > 0 {
             let (left, right) = self.gap(start.chars);
             self.chars.insert_between(left, right, chars, change);
+            self.chars.hold_pen_after(change);
+            self.typed = change.last();
         }
         if start != end {
             let by = change.dot();
@@ -213,9 +227,9 @@ impl TextBody {
     }
 
     /// The marks that cover nothing, after what stood at an offset was deleted.
-    fn empty_marks(&self, offset: usize) -> Vec<Span> {
+    fn empty_marks(&self, offset: usize) -> BTreeSet<Span> {
         if self.anchored.is_empty() {
-            return Vec::new();
+            return BTreeSet::new();
         }
         let left = offset
             .checked_sub(1)
@@ -231,14 +245,10 @@ impl TextBody {
             let (start, end) = (self.resolve(span.start), self.resolve(span.end));
             start.zip(end).is_some_and(|(start, end)| start >= end)
         });
-        empty
-            .cloned()
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect()
+        empty.cloned().collect()
     }
 
-    fn drop_marks(&mut self, spans: Vec<Span>, by: Dot, change: &mut Change) {
+    fn drop_marks(&mut self, spans: BTreeSet<Span>, by: Dot, change: &mut Change) {
         for span in spans {
             if let (Some(record), Some(register)) = (&mut change.record, self.marks.register(&span))
             {
@@ -358,28 +368,50 @@ impl TextBody {
             .marks
             .iter()
             .filter(|item| !seen.contains(item.sibling.dot));
-        let mut is_marked = false;
-        for MapItem { key, sibling } in new {
+        for MapItem { key, sibling } in new.clone() {
             self.anchored.insert(key, sibling.dot);
-            is_marked = true;
+            self.typed = 0;
         }
         self.marks.take_in(Cow::Borrowed(&items.marks), seen);
-        told_of(patches, is_marked)
+        let marked = is_told.then(|| self.reach(&mut new.map(|item| &item.key)));
+        told_of(patches, marked.flatten())
     }
 
     /// Removes those of the dots that are alive.
     pub(crate) fn remove(&mut self, dots: &DotSet) -> Vec<TextPatch> {
         let mut patches: Vec<Patch<Chars>> = Vec::new();
         self.chars.remove(dots, &mut patches);
-        let mut is_marked = false;
+        let mut marked = None;
         if !self.marks.is_empty() {
+            let mut spans = Vec::new();
             for (mark, span) in self.marks.named(dots) {
                 self.anchored.remove(span, mark);
-                is_marked = true;
+                spans.push(span);
             }
+            marked = self.reach(&mut spans.into_iter());
             self.marks.remove(dots, &mut BTreeSet::new());
         }
-        told_of(patches, is_marked)
+        told_of(patches, marked)
+    }
+
+    /// From its start to its end.
+    pub(crate) fn whole(&self) -> (Extent, Extent) {
+        (Extent::default(), self.chars.extent())
+    }
+
+    /// A range in which all of these are, if there are any.
+    fn reach(&self, spans: &mut dyn Iterator<Item = &Span>) -> Option<(Extent, Extent)> {
+        let mut reach = None;
+        for (count, span) in spans.enumerate() {
+            let ends = self.resolve(span.start).zip(self.resolve(span.end));
+            let Some((start, end)) = ends.filter(|_| count < REACH_MAX) else {
+                return Some(self.whole());
+            };
+            // What covers nothing may end before it begins.
+            let (from, to): (Extent, Extent) = reach.unwrap_or((start, start));
+            reach = Some((from.min(start.min(end)), to.max(start.max(end))));
+        }
+        reach
     }
 
     #[cfg(any(test, debug_assertions))]
@@ -404,10 +436,10 @@ impl TextBody {
 }
 
 /// What a reader is told of what happened to the characters, and of marks.
-fn told_of(patches: Vec<Patch<Chars>>, is_marked: bool) -> Vec<TextPatch> {
+fn told_of(patches: Vec<Patch<Chars>>, marked: Option<(Extent, Extent)>) -> Vec<TextPatch> {
     let mut told: Vec<_> = patches.into_iter().map(TextPatch::from).collect();
-    if is_marked {
-        told.push(TextPatch::of_marks());
+    if let Some(range) = marked {
+        told.extend(TextPatch::of_marks(range));
     }
     told
 }

@@ -360,7 +360,11 @@ fn new_in_text(text: &TextPart, interval: Interval<'_>) -> Vec<Difference> {
         Difference::TextInserted { start, .. } => *start,
         _ => Extent::default(),
     });
-    for mark in text.placed_marks() {
+    let mut marks = text.marks.iter().filter(|(_, register)| {
+        let mut siblings = register.siblings().iter();
+        siblings.any(|sibling| interval.contains(sibling.dot))
+    });
+    for mark in text.placed_marks(&mut marks) {
         let (_, stamp, dot) = mark.rank;
         if interval.contains(dot) {
             new.push(Difference::Marked {

@@ -8,6 +8,7 @@ mod kept;
 mod map_pages;
 mod named;
 mod paged;
+mod placed;
 mod report;
 mod seen;
 mod shelf;
@@ -21,13 +22,13 @@ use super::erasures::Erasures;
 use super::homes::Homes;
 use super::path::{Key, Kind, Path, Step};
 use super::stroke::Replaced;
-use crate::container::text::Places;
 use crate::container::{Body, ChangeKind, MapBody, Touched};
 use crate::ordered::BTreeSet;
 use crate::{limits, Dot, DotRun, DotSet, EditError};
 use children::Children;
 use kept::Kept;
 pub(crate) use named::Listed;
+use placed::Placed;
 pub(crate) use report::Noted;
 pub(crate) use seen::Seen;
 use shelf::Shelf;
@@ -72,8 +73,7 @@ pub(crate) struct Tree {
     /// it is in: all of that says that it is there, and nothing else was changed since.
     ready: Option<ContainerId>,
     kept: Kept,
-    /// Where the marks of the text are that was marked last, until somebody else changes it.
-    placed: Option<(ContainerId, Places)>,
+    placed: Placed,
     /// The texts that are ready to be written in.
     written: Written,
     /// The last write to a text, so that its delta is made without a search.
@@ -105,7 +105,7 @@ impl Default for Tree {
             last_root: ROOT,
             ready: None,
             kept: Kept::default(),
-            placed: None,
+            placed: Placed::default(),
             written: Written::default(),
             replaced: None,
         }
@@ -123,7 +123,7 @@ impl Tree {
         if self.ready != Some(id) {
             self.ready = None;
         }
-        if self.written.last != id || self.placed.is_some() || !self.kept.has_forgotten(id) {
+        if self.written.last != id || !self.placed.is_empty() || !self.kept.has_forgotten(id) {
             self.leave_derived(id);
         }
         &mut self.containers[id].body
@@ -137,24 +137,6 @@ impl Tree {
         if self.written.last != id {
             self.turn_to(id);
         }
-    }
-
-    /// Takes what [`Self::keep_placed`] was given last, if it was for this text, which nobody has changed since.
-    #[inline]
-    pub(crate) fn take_placed(&mut self, text: ContainerId) -> Option<Places> {
-        let placed = self.placed.take_if(|(other, _)| *other == text);
-        placed.map(|(_, places)| places)
-    }
-
-    /// Whether [`Self::take_placed`] would give something.
-    #[inline]
-    pub(crate) fn is_placed(&self, text: ContainerId) -> bool {
-        matches!(self.placed, Some((other, _)) if other == text)
-    }
-
-    /// Remembers where all marks of a text are: to look that up takes longer than most that is done with it.
-    pub(crate) fn keep_placed(&mut self, text: ContainerId, places: Places) {
-        self.placed = Some((text, places));
     }
 
     pub(crate) fn map_body(&self, id: ContainerId) -> Option<&MapBody> {
@@ -277,7 +259,11 @@ impl Tree {
     pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, noted: &mut Noted) {
         let before = self.get(id).body.live_len();
         self.note_departing(id, dots);
+        let places = self.take_placed(id);
         let change = self.body_mut(id).remove(dots);
+        if let Some(places) = places {
+            self.shift_placed(id, places, &change, BTreeSet::new());
+        }
         self.note(id, change, noted);
         self.unsettle(dots.runs(), Some(id));
         self.recount(id, before, noted);

@@ -200,6 +200,14 @@ impl<C: Content> Sequence<C> {
         }
     }
 
+    /// Remembers that the last element of a change, which was just inserted, was typed last.
+    pub(crate) fn hold_pen_after(&mut self, change: &Change) {
+        let last = Dot::new(change.replica(), change.last());
+        if let Some((place, _)) = self.id(last).and_then(|id| self.locate(id)) {
+            self.hold_pen(place.next(), last.plus(1), change.stamp().into());
+        }
+    }
+
     /// Whether elements from `start` on, right after those of `span`, are the rest of its run.
     pub(super) fn types_on(&self, span: Span, start: Dot, minute: Minute) -> bool {
         let end = span.end();

@@ -1,7 +1,9 @@
 //! Rich text as operations.
 
-use crate::docs::doc;
-use driftwood_crdt::{DeltaOp, Doc, EditError, Expand, Marks, Segment, Unit, Value};
+use crate::docs::{doc, exchange};
+use driftwood_crdt::{
+    ChangeKind, Changes, DeltaOp, Doc, EditError, Expand, Marks, Segment, Unit, Value,
+};
 use proptest::prelude::*;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -333,6 +335,76 @@ proptest! {
         }
         prop_assert_eq!(flat(other.text("t").segments()), model);
     }
+
+    #[test]
+    fn a_reader_is_told_where_others_changed_marks(
+        steps in prop::collection::vec((0usize..2, 0u8..4, 0usize..20, any_op()), 1..40),
+    ) {
+        let mut docs = [doc(1), doc(2)];
+        for (who, way, at, op) in steps {
+            let ops = fitted(vec![retain(at), op], docs[who].text("t").len());
+            let mut edit = docs[who].edit(1);
+            edit.text("t").apply_delta(Unit::Chars, &ops).unwrap();
+            let bytes = edit.commit_encoded();
+            let missed = docs[who].delta_since(docs[1 - who].version());
+            let reader = &mut docs[1 - who];
+            let before = flat(reader.text("t").segments());
+            let changes = match way {
+                0 => continue,
+                1 => reader.merge(&missed).unwrap(),
+                _ => reader.merge_encoded(&bytes).unwrap_or_default(),
+            };
+            let (now, len) = (flat(reader.text("t").segments()), reader.text("t").len());
+            let kept = unchanged(before, &changes);
+            prop_assert_eq!(kept.len(), len);
+            for (kept, now) in kept.iter().zip(&now) {
+                prop_assert!(kept.as_ref().is_none_or(|kept| kept == now));
+            }
+            let part = at.min(len) / 2..at.min(len);
+            let found = reader.text("t").segments_in(Unit::Chars, part.clone()).unwrap();
+            prop_assert_eq!(&flat(found), &now[part]);
+        }
+    }
+}
+
+/// The characters after changes, as they were; `None` for those that came, or may have other marks.
+fn unchanged<T>(before: Vec<T>, changes: &Changes) -> Vec<Option<T>> {
+    let mut all: Vec<_> = before.into_iter().map(Some).collect();
+    for (_, change) in changes.iter() {
+        let ChangeKind::Text(patches) = change else {
+            continue;
+        };
+        let mut patches = patches.iter();
+        while let Some(patch) = patches.next() {
+            let at = patch.at.chars;
+            if patch.is_of_marks() {
+                let end = patches.next().filter(|end| end.is_of_marks()).unwrap();
+                all[at..end.at.chars].fill_with(|| None);
+            } else {
+                let new = patch.inserted.chars().map(|_| None);
+                all.splice(at..at + patch.deleted.chars, new);
+            }
+        }
+    }
+    all
+}
+
+#[test]
+fn who_types_on_leaves_a_link_that_came_meanwhile() {
+    let [mut ann, mut ben] = [doc(1), doc(2)];
+    apply(&mut ann, Unit::Chars, &[insert("abc", bold())]);
+    exchange(&mut ann, &mut ben);
+    let mut edit = ben.edit(1);
+    let mut text = edit.text("t");
+    text.mark(Unit::Chars, 0..2, "link", "x", Expand::None)
+        .unwrap();
+    let link = edit.commit();
+    ann.edit(1).text("t").delete(1..2).unwrap();
+    ann.edit(1).text("t").insert(1, "1").unwrap();
+    ann.merge(&link).unwrap();
+    ann.edit(1).text("t").insert(2, "2").unwrap();
+    let (typed, _, marks) = flat(ann.text("t").segments()).remove(2);
+    assert_eq!((typed, marks), ('2', bold()));
 }
 
 /// Two marked the same characters in other ways: whoever brings that back does it as the first of these marks says,

@@ -6,7 +6,7 @@ use crate::ordered::{BTreeMap, BTreeSet};
 use crate::plain::plain;
 use crate::sequence::content::Extent;
 use crate::sequence::run::Side;
-use crate::{Change, Dot, Stamp, Value};
+use crate::{Change, Dot, MvRegister, Stamp, Value};
 
 impl TextBody {
     /// Marks a range; [`Value::Null`] takes the mark away. Nothing is written where nothing would
@@ -29,7 +29,8 @@ impl TextBody {
             Expand::None | Expand::Before => self.anchor_at(end.chars, Side::Left),
         };
         let mut level = 0;
-        let (mut covered, mut beyond) = (Vec::new(), false);
+        // In their own order: that of the places depends on how these came about, and a delta should not.
+        let (mut covered, mut beyond) = (BTreeSet::new(), false);
         let (starts, ends) = (range.0.chars, range.1.chars);
         // Deleted characters decide only where the offsets do not.
         let order = |(at, a): (usize, Anchor), (other, b): (usize, Anchor)| {
@@ -44,7 +45,7 @@ impl TextBody {
             level = level.max(span.level.saturating_add(1));
             let is_covered = order((starts, start), from).is_le() && order(to, (ends, end)).is_le();
             if is_covered {
-                covered.push(span.clone());
+                covered.insert(span.clone());
             }
             beyond |= !is_covered;
             is_covered
@@ -58,7 +59,7 @@ impl TextBody {
             };
             places.add((starts, ends), span.clone());
             // Levels have an end: a hostile mark may have the very span.
-            covered.retain(|other| *other != span);
+            covered.remove(&span);
             let old: Vec<Dot> = self.marks.dots_at(&span).collect();
             for mark in old {
                 self.anchored.remove(&span, mark);
@@ -101,10 +102,13 @@ impl TextBody {
         expands
     }
 
-    /// The marks and where each is: its start and its end, the value, and what decides among those
+    /// These marks and where each is: its start and its end, the value, and what decides among those
     /// of one name. Only those that cover something.
-    pub(crate) fn placed_marks(&self) -> Vec<PlacedMark<'_>> {
-        let spans = self.marks.iter().filter_map(|(span, register)| {
+    pub(crate) fn placed_marks<'a>(
+        &self,
+        marks: &mut dyn Iterator<Item = (&'a Span, &'a MvRegister<Value>)>,
+    ) -> Vec<PlacedMark<'a>> {
+        let spans = marks.filter_map(|(span, register)| {
             let (start, end) = (self.resolve(span.start)?, self.resolve(span.end)?);
             (start.chars < end.chars).then_some((span, register, start, end))
         });
@@ -122,57 +126,63 @@ impl TextBody {
 
     /// The text as pieces with the same marks all through; O(text + marks · log marks + result).
     pub(crate) fn segments(&self) -> Vec<Segment> {
-        let whole = (Extent::default(), self.chars.extent());
-        self.segments_of(&self.chars.to_string(), whole)
+        let marks = self.placed_marks(&mut self.marks.iter());
+        segments_of(&self.chars.to_string(), self.whole(), &marks)
     }
 
     /// As [`Self::segments`], from a place up to another one.
-    pub(crate) fn segments_in(&self, (from, to): (Extent, Extent)) -> Vec<Segment> {
-        self.segments_of(&self.chars.slice(from, to), (from, to))
+    pub(crate) fn segments_in(
+        &self,
+        places: &Places,
+        (from, to): (Extent, Extent),
+    ) -> Vec<Segment> {
+        let spans = places.covering((from.chars, to.chars));
+        let mut marks = spans.filter_map(|span| Some((span, self.marks.register(span)?)));
+        let marks = self.placed_marks(&mut marks);
+        segments_of(&self.chars.slice(from, to), (from, to), &marks)
     }
+}
 
-    fn segments_of(&self, text: &str, (from, to): (Extent, Extent)) -> Vec<Segment> {
-        let mut marks = self.placed_marks();
-        marks.retain(|mark| mark.start.chars < to.chars && from.chars < mark.end.chars);
-        let mut cuts: BTreeMap<usize, Vec<(bool, usize)>> = BTreeMap::new();
-        for (number, mark) in marks.iter().enumerate() {
-            for (opens, at) in [(true, mark.start), (false, mark.end)] {
-                let at = at.chars.clamp(from.chars, to.chars);
-                cuts.entry(at).or_default().push((opens, number));
-            }
+/// The text of a range as pieces, with the marks that cover something of it.
+fn segments_of(text: &str, (from, to): (Extent, Extent), marks: &[PlacedMark<'_>]) -> Vec<Segment> {
+    let mut cuts: BTreeMap<usize, Vec<(bool, usize)>> = BTreeMap::new();
+    for (number, mark) in marks.iter().enumerate() {
+        for (opens, at) in [(true, mark.start), (false, mark.end)] {
+            let at = at.chars.clamp(from.chars, to.chars);
+            cuts.entry(at).or_default().push((opens, number));
         }
-        cuts.entry(to.chars).or_default();
-        let mut open: BTreeMap<&str, BTreeSet<(Rank, usize)>> = BTreeMap::new();
-        let mut shown: BTreeMap<&str, &Value> = BTreeMap::new();
-        let mut segments = Vec::new();
-        let mut rest = text.chars();
-        let mut at = from.chars;
-        for (cut, events) in cuts {
-            let text: String = rest.by_ref().take(cut - at).collect();
-            at = cut;
-            if !text.is_empty() {
-                // Each piece names all of its marks: without a limit few bytes make very many names.
-                let shown = shown.iter().take(MARKS_SHOWN_MAX);
-                let shown = shown.map(|(&name, &value)| (name.to_owned(), value.clone()));
-                push_segment(&mut segments, text, shown.collect());
-            }
-            for (opens, number) in events {
-                let mark = &marks[number];
-                let of_name = open.entry(mark.name).or_default();
-                if opens {
-                    of_name.insert((mark.rank, number));
-                } else {
-                    of_name.remove(&(mark.rank, number));
-                }
-                let winner = of_name.last().map(|&(_, winner)| marks[winner].value);
-                match winner.filter(|value| mark.name == EMBED || **value != Value::Null) {
-                    Some(value) => shown.insert(mark.name, value),
-                    None => shown.remove(mark.name),
-                };
-            }
-        }
-        segments
     }
+    cuts.entry(to.chars).or_default();
+    let mut open: BTreeMap<&str, BTreeSet<(Rank, usize)>> = BTreeMap::new();
+    let mut shown: BTreeMap<&str, &Value> = BTreeMap::new();
+    let mut segments = Vec::new();
+    let mut rest = text.chars();
+    let mut at = from.chars;
+    for (cut, events) in cuts {
+        let text: String = rest.by_ref().take(cut - at).collect();
+        at = cut;
+        if !text.is_empty() {
+            // Each piece names all of its marks: without a limit few bytes make very many names.
+            let shown = shown.iter().take(MARKS_SHOWN_MAX);
+            let shown = shown.map(|(&name, &value)| (name.to_owned(), value.clone()));
+            push_segment(&mut segments, text, shown.collect());
+        }
+        for (opens, number) in events {
+            let mark = &marks[number];
+            let of_name = open.entry(mark.name).or_default();
+            if opens {
+                of_name.insert((mark.rank, number));
+            } else {
+                of_name.remove(&(mark.rank, number));
+            }
+            let winner = of_name.last().map(|&(_, winner)| marks[winner].value);
+            match winner.filter(|value| mark.name == EMBED || **value != Value::Null) {
+                Some(value) => shown.insert(mark.name, value),
+                None => shown.remove(mark.name),
+            };
+        }
+    }
+    segments
 }
 
 /// What decides which of several marks of one name counts.

@@ -2,7 +2,7 @@
 
 use super::marks::Rank;
 use super::{Anchor, Span, TextBody, EMBED};
-use crate::ordered::BTreeMap;
+use crate::ordered::{BTreeMap, BTreeSet};
 use crate::{Marks, MvRegister, Value};
 
 /// A mark, and from which to which character it is.
@@ -12,6 +12,8 @@ type Placed = ((usize, usize), Span);
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Places {
     parts: Vec<Part>,
+    /// How many merges they were shifted for since somebody asked for them.
+    pub(crate) unasked: u32,
 }
 
 /// Marks that begin near each other.
@@ -81,6 +83,18 @@ impl Part {
 }
 
 impl Places {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// The spans that cover something of a range.
+    pub(super) fn covering(&self, (start, end): (usize, usize)) -> impl Iterator<Item = &Span> {
+        let parts = self.parts.iter();
+        let near = parts.filter(move |part| part.is_near((start, end)));
+        let marks = near.flat_map(Part::marks);
+        marks.filter_map(move |((from, to), span)| (from < end && start < to).then_some(span))
+    }
+
     pub(super) fn add(&mut self, range: (usize, usize), span: Span) {
         // Where that is does not matter but for how many are passed over.
         let after = self.parts.iter().rposition(|part| part.bounds.0 <= range.0);
@@ -214,18 +228,33 @@ impl TextBody {
                 }
             }
         }
+        places.parts.retain(|part| !part.marks.is_empty());
+    }
+
+    /// Brings the places up to date after marks came and went in a range. `new` are those that came.
+    pub(crate) fn renew(
+        &self,
+        places: &mut Places,
+        range: (usize, usize),
+        mut new: BTreeSet<Span>,
+    ) {
+        places.take_near(range, |_, span| {
+            new.remove(span);
+            self.marks.register(span).is_none()
+        });
+        for span in new {
+            let range = self.marks.register(&span).and(self.range_of(&span));
+            if let Some(range) = range {
+                places.add(range, span);
+            }
+        }
     }
 
     /// The marks that the character at an offset has, but for what makes it an embed.
     pub(crate) fn marks_at(&self, places: &Places, at: usize) -> Marks {
         // What was written last has the highest level, however much there is below.
         let mut levels: BTreeMap<&str, u32> = BTreeMap::new();
-        let near = || places.parts.iter().filter(|part| part.is_near((at, at)));
-        let covers = |&((start, end), _): &((usize, usize), &Span)| start <= at && at < end;
-        let covering = || {
-            let marks = near().flat_map(Part::marks);
-            marks.filter(covers).map(|(_, span)| span)
-        };
+        let covering = || places.covering((at, at + 1));
         for span in covering().filter(|span| span.name != EMBED) {
             let highest = levels.entry(&span.name).or_default();
             *highest = span.level.max(*highest);

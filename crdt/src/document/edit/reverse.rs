@@ -9,7 +9,7 @@ mod counter;
 mod put;
 
 use super::{Edit, NodeEdit};
-use crate::container::{Body, ChangeKind};
+use crate::container::{Body, ChangeKind, TextPatch};
 use crate::document::tree::Seen;
 use crate::sequence::content::{Chars, Content};
 use crate::sequence::near::Spot;
@@ -197,9 +197,12 @@ impl NodeEdit<'_> {
             let by = change.dot();
             change.removed(by, old.runs());
             text.remove(&old);
-            Ok(())
+            Ok(ChangeKind::Text(TextPatch::of_marks(text.whole()).into()))
         });
-        assert!(moved.is_ok(), "marks can be moved");
+        let Ok((seen, _)) = moved else {
+            unreachable!("marks can be moved")
+        };
+        self.tree.note(self.at, seen, self.noted);
     }
 
     /// Removes what a write made and gives it.

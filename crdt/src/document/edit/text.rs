@@ -100,19 +100,15 @@ impl TextEdit<'_> {
         let mut places = self.places();
         self.0.write(|body, change| {
             text_mut(body).mark(&mut places, range, name, says, change);
-            Ok(((), ChangeKind::Text(vec![TextPatch::of_marks()])))
+            Ok(((), ChangeKind::Text(TextPatch::of_marks(range).into())))
         })?;
         self.0.tree.keep_placed(self.0.at, places);
         Ok(())
     }
 
     /// Where all marks of the text are, to be remembered again.
-    fn places(&mut self) -> Places {
-        let known = self.0.tree.take_placed(self.0.at);
-        let text = self.body();
-        #[cfg(debug_assertions)]
-        assert!(known.as_ref().is_none_or(|places| text.has_places(places)));
-        known.unwrap_or_else(|| text.places())
+    fn places(&self) -> Places {
+        self.0.tree.places_in(self.0.at, self.body())
     }
 
     /// The marks of the character after an offset, which is inside of the text.

@@ -99,14 +99,22 @@ impl<'a> TextRef<'a> {
         self.text().map(TextPart::segments).unwrap_or_default()
     }
 
-    /// As [`Self::segments`], of a range alone; O(range + marks · log marks).
+    /// As [`Self::segments`], of a range alone. It looks up all marks the first time, and after an undo or many merges; else
+    /// little more than those that are there.
     ///
     /// # Errors
     /// Past the end, inside of a character, and where the range ends before it starts.
     pub fn segments_in(&self, unit: Unit, range: Range<usize>) -> Result<Vec<Segment>, EditError> {
         let empty = TextPart::default();
         let text = self.text().unwrap_or(&empty);
-        Ok(text.segments_in(text.chars.resolve_range(unit, range)?))
+        let range = text.chars.resolve_range(unit, range)?;
+        let (tree, Some(id)) = (self.0.tree, self.0.at) else {
+            return Ok(Vec::new());
+        };
+        let places = tree.places_in(id, text);
+        let segments = text.segments_in(&places, range);
+        tree.keep_placed(id, places);
+        Ok(segments)
     }
 }
 

@@ -6,6 +6,7 @@ use crate::container::{Body, ChangeKind, Changes};
 use crate::document::path::Path;
 use crate::document::tree::{ContainerId, Noted, Tree};
 use crate::document::Doc;
+use crate::ordered::BTreeSet;
 use crate::sequence::content::{even, Extent};
 use crate::sequence::stroke::{Struck, Typed};
 use crate::{Change, Delta, Dot, DotRun, ImportError, Minute, Replicated};
@@ -224,10 +225,14 @@ impl Tree {
         let mut guess = self.written_text();
         let (id, struck) = loop {
             let id = guess.or_else(|| self.struck_by(stroke))?;
-            let Body::Text(text) = self.body_mut(id) else {
+            let struck = if self.is_placed(id) {
+                self.strike_placed(id, stroke)
+            } else if let Body::Text(text) = self.body_mut(id) {
+                text.chars.strike(stroke.removed, new)
+            } else {
                 return None;
             };
-            if let Some(struck) = text.chars.strike(stroke.removed, new) {
+            if let Some(struck) = struck {
                 break (id, struck);
             }
             guess.take()?;
@@ -238,6 +243,21 @@ impl Tree {
         let went = struck.gone.map_or(0, |(_, gone)| gone.chars);
         self.count(id, (came, went), noted);
         Some((id, struck))
+    }
+
+    /// Does it in a text of which it is remembered where its marks are.
+    #[inline(never)]
+    fn strike_placed(&mut self, id: ContainerId, stroke: &Keystroke<'_, '_>) -> Option<Struck> {
+        let (places, new) = (self.take_placed(id)?, stroke.new.as_ref());
+        let Body::Text(text) = self.body_mut(id) else {
+            return None;
+        };
+        let struck = text.chars.strike(stroke.removed, new);
+        let typed = new.map_or("", |typed| typed.content);
+        let patches = struck.as_ref().map(|struck| text_patches(struck, typed));
+        let change = ChangeKind::Text(patches.unwrap_or_default());
+        self.shift_placed(id, places, &change, BTreeSet::new());
+        struck
     }
 
     /// The one container that a keystroke is of.

@@ -8,6 +8,7 @@ use crate::document::path::{Key, Step};
 use crate::document::tree::{ContainerId, Noted, Tree, ROOT};
 use crate::document::Doc;
 use crate::name::Name;
+use crate::ordered::BTreeSet;
 use crate::sequence::content::{self, Extent};
 use crate::sequence::stroke::{Struck, Typed};
 use crate::{limits, Delta, Dot, DotRun, Sibling};
@@ -112,7 +113,11 @@ impl Tree {
             return None;
         }
         let before = self.get(id).body.live_len();
+        let places = self.take_placed(id);
         let change = self.body_mut(id).strike(removed, new, !noted.is_silent())?;
+        if let Some(places) = places {
+            self.shift_placed(id, places, &change, BTreeSet::new());
+        }
         if let Thing::Value(key, _) = new {
             self.loosen_at(id, key);
         }

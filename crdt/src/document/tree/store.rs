@@ -1,13 +1,15 @@
 //! The tree as a store of dots: what it takes in; [`collect`](super::collect) has what it gives out.
 
-use crate::ordered::{self, BTreeMap};
+use crate::ordered::{self, BTreeMap, BTreeSet};
 use std::borrow::Cow;
 
 use super::{ContainerId, Listed, Noted, Tree, ROOT};
+use crate::container::text::Span;
 use crate::container::{Body, BodyItems, ChangeKind, Plan};
 use crate::document::erasures::Erasures;
 use crate::document::items::{Items, Place};
 use crate::document::path::Kind;
+use crate::map::MapItem;
 use crate::{Dot, DotRun, DotSet, DotStore, Interval, MergeError, ReplicaId, Stamp, VersionVector};
 
 /// A plan of fewer runs is not kept.
@@ -129,9 +131,14 @@ impl Tree {
                     None
                 }
             };
+            let places = self.take_placed(id).filter(|_| is_told);
+            let places = places.map(|places| (places, new_spans(&items, seen)));
             let change = self
                 .body_mut(id)
                 .join(items, plan, &wanted, (seen, is_told));
+            if let Some((places, new)) = places {
+                self.shift_placed(id, places, &change, new);
+            }
             self.note(id, change, noted);
             self.settle_restored(id);
             if !counted.is_empty() {
@@ -180,7 +187,8 @@ impl Tree {
     }
 
     fn settle_restored(&mut self, id: ContainerId) {
-        let restored = self.body_mut(id).take_restored();
+        // It was just written to, and this changes nothing of what is derived from it.
+        let restored = self.containers[id].body.take_restored();
         self.homes.settle(id, restored);
     }
 
@@ -211,6 +219,19 @@ fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
     let len = run.len.checked_sub(skip).filter(|&len| len > 0)?;
     let start = run.start.plus(skip);
     Some(DotRun { start, len })
+}
+
+/// What the marks say that are new.
+fn new_spans(items: &BodyItems, seen: &VersionVector) -> BTreeSet<Span> {
+    let mut spans = BTreeSet::new();
+    if let BodyItems::Text(text) = items {
+        for MapItem { key, sibling } in &text.marks {
+            if !seen.contains(sibling.dot) {
+                spans.insert(key.clone());
+            }
+        }
+    }
+    spans
 }
 
 /// Calls back with the dots that are new, neighbours together.

@@ -152,7 +152,7 @@ impl Tree {
         self.free.insert(id);
         self.kept.let_go(id);
         self.ready = None;
-        self.placed = None;
+        self.take_placed(id);
         self.departed.forget(id);
         self.loose.push(gone.parent);
     }

@@ -113,7 +113,10 @@ impl NodeEdit<'_> {
                 let expand = expands.get(&(start, end)).copied().unwrap_or(usual);
                 text.mark(&mut places, range, name, (value, expand), change);
             }
-            Ok(((), ChangeKind::Text(vec![TextPatch::of_marks()])))
+            Ok((
+                (),
+                ChangeKind::Text(TextPatch::of_marks(text.whole()).into()),
+            ))
         })
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn back(
         ) => {
             let mut patches = pieces_back(text, pieces, names, change);
             if !marks.is_empty() {
-                patches.push(TextPatch::of_marks());
+                patches.extend(TextPatch::of_marks(text.whole()));
             }
             self::marks(text, marks, inner, names, change);
             ChangeKind::Text(patches)
