@@ -24,8 +24,10 @@ use crate::undo::Undo;
 pub(crate) use merging::refusal_code;
 
 /// Marks carry which of the document's replica ids they mean above these bits, and a seq below: no
-/// replica reaches 2^43 changes, and JavaScript's numbers hold 53 bits.
-const MARK_SEQ: f64 = (1u64 << 43) as f64;
+/// replica reaches 2^42 changes, and JavaScript's numbers hold 53 bits.
+const MARK_SEQ: f64 = (1u64 << 42) as f64;
+/// So much more is the mark of an edit that changed nothing.
+const MARK_UNCHANGED: f64 = 0.5;
 
 thread_local! {
     /// The documents whose deltas are to be made when the present task has run.
@@ -244,6 +246,7 @@ impl Document {
             edits.keep_values();
             edit(edits, path)
         };
+        let before = doc.version().get(doc.replica());
         // A seed is written at the beginning of time: it wins over nothing.
         let now_ms = if seeding { 0 } else { self.task_ms() };
         let result = if seeding {
@@ -258,7 +261,8 @@ impl Document {
         room::keep_ahead();
         let seq = doc.version().get(doc.replica());
         let index = self.replicas.borrow().len() - 1;
-        result.map(|()| index as f64 * MARK_SEQ + seq as f64)
+        let unchanged = if seq == before { MARK_UNCHANGED } else { 0.0 };
+        result.map(|()| index as f64 * MARK_SEQ + seq as f64 + unchanged)
     }
 
     /// What time it is for the present task: asking for each keystroke takes longer than some of what it does.

@@ -32,6 +32,15 @@ impl RawDocument {
         self.write(handle, Kind::Set, edit)
     }
 
+    /// How many values there are.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = setSize)]
+    pub fn set_size(&self, handle: Handle) -> Result<usize, Failure> {
+        self.read(handle, Kind::Set, |node| node.as_set().len())
+    }
+
     /// Whether a value is in it.
     ///
     /// # Errors

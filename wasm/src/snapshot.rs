@@ -4,7 +4,7 @@
 //! Words of 32 bits say what comes: a [`Tag`], and above it a count or a small number. All strings stand together after
 //! them, in pieces that are decoded at once; `cuts` says how long those are.
 
-use driftwood_crdt::{ItemRef, Key, Kind, NodeRef, Step, Value};
+use driftwood_crdt::{ItemRef, Key, Kind, NodeRef, Segment, Step, Value};
 use wasm_bindgen::prelude::*;
 
 use crate::convert;
@@ -129,6 +129,28 @@ impl Snapshot<'_> {
                     self.value(value);
                 }
             }
+        }
+    }
+
+    /// What a part of a text inserts, and its attributes.
+    fn segment(&mut self, Segment { text, embed, marks }: &Segment) {
+        match embed {
+            None => self.string(text),
+            Some(embed @ Value::Map(_)) => self.value(embed),
+            // Text would be taken for text, and a number for nothing.
+            Some(other) => {
+                self.word(Tag::Map, 1);
+                self.string("embed");
+                self.value(other);
+            }
+        }
+        if marks.is_empty() {
+            return self.word(Tag::Nothing, 0);
+        }
+        self.word(Tag::Map, marks.len());
+        for (name, value) in marks {
+            self.string(name);
+            self.value(value);
         }
     }
 
@@ -284,6 +306,20 @@ impl RawDocument {
             }
         };
         matches!(item, Some(ItemRef::Container(_, kind)) if kind == step.kind)
+    }
+
+    /// Hands out the parts of a text.
+    pub(crate) fn hand_out_segments(
+        &self,
+        handle: Handle,
+        segments: &[Segment],
+    ) -> Result<usize, Failure> {
+        self.hand_out(handle, |snapshot, _, _| {
+            snapshot.word(Tag::List, 2 * segments.len());
+            for segment in segments {
+                snapshot.segment(segment);
+            }
+        })
     }
 
     fn hand_out(

@@ -1,7 +1,7 @@
 //! Texts. Offsets are in UTF-16 code units.
 
 use driftwood_crdt::{DeltaOp, Expand, Kind, Marks, NodeEdit, TextEdit, Unit, Value};
-use js_sys::{Array, JsString, Object, Reflect};
+use js_sys::{Array, JsString};
 use wasm_bindgen::prelude::*;
 
 use crate::convert;
@@ -97,7 +97,8 @@ impl RawDocument {
         self.write(handle, Kind::Text, edit)
     }
 
-    /// The text, or what it has from `start` up to `end`, as the inserts of a Quill delta, frozen.
+    /// Hands out the text, or what it has from `start` up to `end`, as a snapshot of `[insert, attributes or nothing]*`, flat;
+    /// gives how many bytes that is.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`, `OUT_OF_RANGE`, `SPLIT_SURROGATE`.
@@ -107,7 +108,7 @@ impl RawDocument {
         handle: Handle,
         start: usize,
         end: Option<usize>,
-    ) -> Result<Array, Failure> {
+    ) -> Result<usize, Failure> {
         self.0.handles.borrow_mut().take_snapshot(handle);
         let segments = self.read(handle, Kind::Text, |node| {
             let text = node.as_text();
@@ -116,25 +117,7 @@ impl RawDocument {
                 |end| text.segments_in(Unit::Utf16, start..end),
             )
         })??;
-        let ops: Array = segments
-            .into_iter()
-            .map(|segment| {
-                let insert = match segment.embed {
-                    None => Value::String(segment.text),
-                    Some(Value::Map(embed)) => Value::Map(embed),
-                    // Text would be taken for text, and a number for nothing.
-                    Some(other) => Value::Map([("embed".to_owned(), other)].into_iter().collect()),
-                };
-                let op = Object::new();
-                put(&op, "insert", &convert::to_js(&insert));
-                if !segment.marks.is_empty() {
-                    let marks = Value::Map(segment.marks.into_iter().collect());
-                    put(&op, "attributes", &convert::to_js(&marks));
-                }
-                Object::freeze(&op)
-            })
-            .collect();
-        Ok(Object::freeze(&ops).unchecked_into())
+        self.hand_out_segments(handle, &segments)
     }
 
     /// The whole text.
@@ -155,11 +138,6 @@ impl RawDocument {
     pub fn text_length(&self, handle: Handle) -> Result<usize, Failure> {
         self.read(handle, Kind::Text, |node| node.as_text().len_utf16())
     }
-}
-
-fn put(object: &Object, name: &str, value: &JsValue) {
-    // Setting a new property of a fresh object cannot fail.
-    let _ = Reflect::set(object, &name.into(), value);
 }
 
 #[allow(clippy::cast_sign_loss, reason = "the facade has checked it")]

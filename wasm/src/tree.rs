@@ -114,13 +114,13 @@ impl RawDocument {
         })
     }
 
-    /// Whether each node is where it was put last: if not, a change may also move nodes that it does not name.
+    /// A number that is another one after each change that may have moved nodes which it does not name.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
-    #[wasm_bindgen(js_name = treeIsSettled)]
-    pub fn tree_is_settled(&self, handle: Handle) -> Result<bool, Failure> {
-        self.in_tree(handle, |tree| tree.is_settled())
+    #[wasm_bindgen(js_name = treeReshuffles)]
+    pub fn tree_reshuffles(&self, handle: Handle) -> Result<u32, Failure> {
+        self.in_tree(handle, |tree| tree.reshuffles())
     }
 
     /// The id of what a node is under: `null` at the top, `undefined` for one that is not there, whatever its id looks like.

@@ -276,6 +276,43 @@ test("a text is read once, however many lines are made headings", async () => {
   expect(reads).toHaveBeenCalledTimes(1);
 });
 
+test("what the app writes in answer to typing is shown", async () => {
+  const one = await editor();
+  write(one, page(p("ebb"), p("and"), p("flow")));
+  await Promise.resolve();
+  const off = one.text.subscribe(() => {
+    off();
+    one.text.mark(0, 3, "strong", true);
+  });
+  go(one, "flow");
+  type(one, "over");
+  await Promise.resolve();
+  expect(shown(one)).toBe(page(p(strong("ebb")), p("and"), p("overflow")).toString());
+});
+
+test("of a long page little is read when a line is split, joined or formatted", async () => {
+  const [one, other] = [await editor(), await editor()];
+  const lines = (count: number) => Array.from({ length: count }, () => p("some ", em("words")));
+  write(one, page(...lines(30), h1("ebb and flow"), ...lines(30), ul(...[...lines(30), p("an item"), ...lines(30)].map((line) => li(line)))));
+  await Promise.resolve();
+  meet(one, other);
+  const reads = [one, other].map(({ text }) => vi.spyOn(text, "toDelta"));
+  const steps: [string, Command][] = [
+    ["and", splitBlock], ["and", joinBackward], ["flow", toggleMark(schema.marks["strong"]!)], ["item", splitListItem(schema.nodes["list_item"]!)],
+  ];
+  for (const [place, command] of steps) {
+    const before = shown(one);
+    go(one, place, place === "flow");
+    run(one, command);
+    await Promise.resolve();
+    meet(one, other);
+    expect(shown(other)).not.toBe(before);
+    expect(shown(other)).toBe(shown(one));
+  }
+  for (const [start = 0, end = Infinity] of reads.flatMap(({ mock }) => mock.calls)) expect(end - start).toBeLessThan(100);
+  expect(other.view.state.doc.toJSON()).toEqual(nodeOf(schema, other.text).toJSON());
+});
+
 test("what others write is shown whatever plugins think of it", async () => {
   // As one that counts characters has it.
   const short = new Plugin({ filterTransaction: ({ doc }) => doc.textContent.length < 9 });
@@ -615,7 +652,9 @@ test("whatever several people do, all see the same, and it is what the text says
       const context = `seed ${seed}\n${said.slice(-2).join("\n")}`;
       if (seed % 2 === 1) expect(shown(one), context).toBe(nodeOf(schema, one.text).toString());
       one.view.state.doc.check();
-      if (random(4) === 0) meet(one, all[random(all.length)]!);
+      if (random(seed % 4 === 1 ? 1 : 4) > 0) continue;
+      meet(one, all[random(all.length)]!);
+      if (seed % 2 === 1) expect(one.view.state.doc.toJSON(), context).toEqual(nodeOf(schema, one.text).toJSON());
     }
     for (const one of composing) one.mockReturnValue(false);
     meet(...all);

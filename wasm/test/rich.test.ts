@@ -1,6 +1,8 @@
 import { open, type DeltaOp, type Doc, type DocText } from "driftwood-sync";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
+import { dice } from "./dice.js";
+
 let doc: Doc;
 let text: DocText;
 let count = 0;
@@ -16,6 +18,34 @@ async function elsewhere(): Promise<Doc> {
   other.import(doc.export());
   return other;
 }
+
+test("a delta is made from the last one, whatever happened since", async () => {
+  const other = await elsewhere();
+  const copies = [doc, other].map((doc) => ({ doc, text: doc.text("body"), steps: doc.undoManager({ groupMs: 0 }) }));
+  for (const { text } of copies) text.subscribe(() => undefined);
+  const random = dice(1);
+  for (let step = 0; step < 3_000; step += 1) {
+    const { doc: own, text, steps } = copies[random(2)]!;
+    const at = random(text.length + 1);
+    const count = Math.min(random(5), text.length - at);
+    const acts = [
+      () => text.insert(at, "ebb"),
+      () => text.delete(at, count),
+      () => text.embed(at, { step }),
+      () => text.mark(at, at + count, ["bold", "link"][random(2)]!, [true, null][random(2)]!),
+      () => text.applyDelta([{ retain: at }, { retain: count, attributes: { bold: true } }, { insert: "x", attributes: { link: true } }]),
+      () => steps.undo(),
+      () => steps.redo(),
+      () => own.import((own === doc ? other : doc).export({ since: own.version() })),
+    ];
+    acts[text.length > 60 ? 1 : random(acts.length)]!();
+    if (random(2) === 0) expect(text.toDelta(), `step ${step}`).toEqual(text.toDelta(0, text.length));
+  }
+  const [first] = text.toDelta();
+  text.embed(text.length, { last: true });
+  expect(text.toDelta()[0]).toBe(first);
+  await other.close();
+});
 
 describe("marks", () => {
   test("take a range in either form, and grow as they are told", () => {
@@ -57,8 +87,8 @@ describe("marks", () => {
     text.mark(0, 2, "bold", true);
     other.import(doc.export({ since: other.version() }));
     expect(heard).toEqual([
-      ["abc", { origin: "local", patches: [] }],
-      ["abc", { origin: "remote", patches: [] }],
+      ["abc", { origin: "local", patches: [], marked: { start: 0, end: 2 } }],
+      ["abc", { origin: "remote", patches: [], marked: { start: 0, end: 2 } }],
     ]);
     expect(other.text("body").toDelta()).toEqual(text.toDelta());
     await other.close();
@@ -71,13 +101,13 @@ describe("marks", () => {
     text.subscribe((_, { patches }) => heard.push(patches));
     other.text("body").subscribe((_, { patches }) => heard.push(patches));
     const typed = { at: 3, deleted: 0, inserted: "d" };
-    const marked = { at: 0, deleted: 0, inserted: "" };
+    const marked = [0, 2].map((at) => ({ at, deleted: 0, inserted: "" }));
     doc.transact(() => {
       text.mark(0, 2, "bold", true);
       text.insert(3, "d");
     });
     other.import(doc.export({ since: other.version() }));
-    expect(heard).toEqual([[marked, typed], [typed, marked]]);
+    expect(heard).toEqual([[...marked, typed], [typed, ...marked]]);
     await other.close();
   });
 
@@ -181,6 +211,7 @@ describe("deltas", () => {
       { at: 7, deleted: 0, inserted: "\ufffc" },
       // What it retains is bold now.
       { at: 0, deleted: 0, inserted: "" },
+      { at: 5, deleted: 0, inserted: "" },
     ];
     expect(heard).toEqual([["Hello😀\ufffc", patches]]);
   });

@@ -1,3 +1,5 @@
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import {
   open, type Change, type Container, type Doc, type DocList, type DocMap, type DocText, type Kind, type ListChange,
   type MapChange, type TextChange, type TextPatch,
@@ -24,6 +26,43 @@ const patched = (text: string, patches: readonly TextPatch[]) =>
 const pull = () => doc.import(other.export({ since: doc.version() }));
 
 describe("snapshots", () => {
+  test("have the object that was got by its key, for which none is made", () => {
+    const map = doc.map("m");
+    map.set("a", { n: 1 });
+    map.set("b", { n: 2 });
+    const a = map.get("a");
+    const made = vi.spyOn(map, "toJSON");
+    map.set("b", { n: 3 });
+    expect(map.get("b")).toEqual({ n: 3 });
+    map.set("b", { n: 4 });
+    const b = map.get("b");
+    expect([map.get("a"), b]).toEqual([{ n: 1 }, { n: 4 }]);
+    expect(map.get("b")).toBe(b);
+    expect(made).not.toHaveBeenCalled();
+    expect(map.toJSON()["a"]).toBe(a);
+    expect(map.toJSON()["b"]).toBe(b);
+  });
+
+  test("of what was deleted are let go", async () => {
+    setFlagsFromString("--expose-gc");
+    const collect = runInNewContext("gc") as () => void;
+    const node = doc.tree("t").create();
+    const records = [doc.map("m").map("a"), doc.list("l").insertMap(0), doc.tree("t").data(node)];
+    const held = records.map((record) => {
+      record.map("inner").set("value", { large: true });
+      return new WeakRef(record.map("inner").get("value") as object);
+    });
+    doc.toJSON();
+    doc.map("m").delete("a");
+    doc.list("l").delete(0);
+    doc.tree("t").delete(node);
+    doc.toJSON();
+    await expect.poll(() => {
+      collect();
+      return held.map((value) => value.deref() !== undefined);
+    }).toEqual([false, false, false]);
+  });
+
   test("are frozen and keep the identity of what did not change", () => {
     doc.transact(() => {
       doc.map("m").map("a").set("x", { deep: [1] });
@@ -325,6 +364,15 @@ describe("snapshots", () => {
 });
 
 describe("subscribers", () => {
+  test("hear nothing of a write that changes nothing, whatever came before it", () => {
+    const heard = vi.fn();
+    doc.map("m").subscribe(heard);
+    doc.map("m").delete("missing");
+    doc.list("l").insertMap(0);
+    doc.map("m").delete("missing");
+    expect(heard).not.toHaveBeenCalled();
+  });
+
   test("are called once for a write, with the change, before it returns", () => {
     const calls: [unknown, MapChange][] = [];
     const stop = doc.map("m").subscribe((snapshot, change) => calls.push([snapshot, change]));

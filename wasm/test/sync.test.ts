@@ -21,6 +21,47 @@ test("what is no option is an error, as nobody would ever see the document", asy
 });
 
 describe("two copies", () => {
+  test("get deltas in their order, also where a listener writes", async () => {
+    const [one, other] = [await open(name()), await open(name())];
+    const off = one.on("delta", () => {
+      off();
+      one.transact(() => one.map("m").set("second", 2));
+    });
+    one.on("delta", (delta) => other.import(delta));
+    one.transact(() => one.map("m").set("first", 1));
+    expect(other.toJSON()).toEqual({ m: { first: 1, second: 2 } });
+    await Promise.all([one.close(), other.close()]);
+  });
+
+  test("get a transaction in one delta, also if something is exported in it", async () => {
+    const doc = await open(name());
+    const told = vi.fn();
+    doc.on("delta", told);
+    doc.transact(() => {
+      doc.map("m").set("a", 1);
+      doc.export();
+      doc.map("m").set("b", 2);
+    });
+    await nextTask();
+    expect(told).toHaveBeenCalledTimes(1);
+    await doc.close();
+  });
+
+  test("that meet in the task in which they wrote make deltas that a third can merge", async () => {
+    const [one, other, third] = [await open(name()), await open(name()), await open(name())];
+    const deltas: Uint8Array[] = [];
+    for (const [key, doc] of Object.entries({ one, other })) {
+      doc.on("delta", (delta) => deltas.push(delta));
+      doc.map("m").set(key, true);
+    }
+    other.import(one.export({ since: other.version() }));
+    one.import(other.export({ since: one.version() }));
+    await nextTask();
+    for (const delta of deltas) third.import(delta);
+    expect(third.toJSON()).toEqual({ m: { one: true, other: true } });
+    await Promise.all([one.close(), other.close(), third.close()]);
+  });
+
   test("converge by exchanging bytes, whatever was done at the same time", async () => {
     const [a, b] = [await open(name()), await open(name())];
     a.text("body").insert(0, "Hello");

@@ -22,6 +22,14 @@ const titles = (nodes: readonly TreeNode[]): Titles =>
   Object.fromEntries(nodes.map(({ data, children }) => [data["title"] as string, titles(children)]));
 
 describe("trees", () => {
+  test("show nothing of what was under a node whose data is erased", () => {
+    const above = node("above");
+    const under = tree.data(node("secret", above));
+    expect(under.toJSON()).toEqual({ title: "secret" });
+    doc.erase(tree.data(above));
+    expect([tree.toJSON(), under.toJSON()]).toEqual([[], {}]);
+  });
+
   test("have nodes under nodes, in order", () => {
     const b = node("b");
     const a = node("a", null, 0);

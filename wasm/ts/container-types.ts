@@ -158,7 +158,7 @@ export interface DocText extends Observable<string, TextChange> {
   embed(at: number, value: { readonly [key: string]: Value }): Write;
   /**
    * The text with its marks and embeds as the inserts of a Quill delta; frozen, and the same until it changes. Or the part from offset
-   * `start` up to `end`, which costs what is in it, and a glance at every mark.
+   * `start` up to `end`, which costs little more than what is in it.
    */
   toDelta(start?: number, end?: number): DeltaInsert[];
   /**

@@ -67,7 +67,7 @@ export function destroyDocument(name: string): Promise<void>;
 export type RawKind = 0 | 1 | 2 | 3 | 4 | 5;
 /** A container of this document, for as long as the page lives. */
 export type Handle = number;
-/** Names a change, so that one can ask how far it is saved. */
+/** Names a change, so that one can ask how far it is saved. Of a write that changed nothing it is no whole number. */
 export type Mark = number;
 /** What follows a tag: -1 a plain value, 0 to 5 the handle of a container of that kind. */
 export type Tag = -1 | RawKind;
@@ -120,7 +120,8 @@ export class RawDocument {
   textEmbed(handle: Handle, at: number, value: unknown): Mark;
   /** `[kind, what, attributes]*`; 0 retain, 1 insert, 2 embed, 3 delete. */
   textApplyDelta(handle: Handle, flat: readonly unknown[]): Mark;
-  textDelta(handle: Handle, start: number, end: number | undefined): unknown[];
+  /** Hands out a snapshot of `[insert, attributes or undefined]*`. */
+  textDelta(handle: Handle, start: number, end: number | undefined): number;
   textString(handle: Handle): string;
   textLength(handle: Handle): number;
 
@@ -134,6 +135,7 @@ export class RawDocument {
 
   setAdd(handle: Handle, value: unknown): Mark;
   setDelete(handle: Handle, value: unknown): Mark;
+  setSize(handle: Handle): number;
   setHas(handle: Handle, value: unknown): boolean;
 
   counterAdd(handle: Handle, n: number): Mark;
@@ -147,8 +149,8 @@ export class RawDocument {
   /** Which of its siblings a node is; -1 for one that is not there. */
   treeIndex(handle: Handle, id: string): number;
   treeData(handle: Handle, id: string): Handle;
-  /** Whether each node is where it was put last: if not, a change may also move nodes that it does not name. */
-  treeIsSettled(handle: Handle): boolean;
+  /** Another number after each change that may have moved nodes which it does not name. */
+  treeReshuffles(handle: Handle): number;
 
   version(): Uint8Array;
   exportChanges(version: Uint8Array): Uint8Array;

@@ -1,6 +1,7 @@
 import { isEmbed } from "./check.js";
+import { covering } from "./covering.js";
 import { DriftwoodError } from "./error.js";
-import type { DeltaOp, TextPatch } from "./types.js";
+import type { DeltaInsert, DeltaOp, TextPatch } from "./types.js";
 
 /** Kinds of operation, as `core.js` numbers them. */
 const RETAIN = 0;
@@ -31,8 +32,8 @@ export function flatDelta(ops: readonly DeltaOp[]): unknown[] {
   return ops.flatMap((op: DeltaOp, index) => [...read(op, index), op.attributes ?? undefined]);
 }
 
-/** Says among patches that marks changed. */
-export const MARKS: TextPatch = Object.freeze({ at: 0, deleted: 0, inserted: "" });
+/** Say among patches that marks changed between two offsets. */
+export const marksIn = (start: number, end: number): TextPatch[] => [start, end].map((at) => ({ at, deleted: 0, inserted: "" }));
 
 /** Whether a patch says that and nothing else. */
 export const isMarks = ({ deleted, inserted }: TextPatch): boolean => deleted === 0 && inserted === "";
@@ -40,12 +41,13 @@ export const isMarks = ({ deleted, inserted }: TextPatch): boolean => deleted ==
 /** What a delta, as the module takes it, does to the characters, and whether it changes marks of others than it inserts. */
 export function patchesOf(flat: readonly unknown[]): TextPatch[] {
   const patches: TextPatch[] = [];
-  let [at, marks] = [0, false];
+  let at = 0;
+  let marked: [start: number, end: number] | undefined;
   for (let i = 0; i < flat.length; i += 3) {
     const [kind, what, attributes] = flat.slice(i, i + 3);
     if (kind === RETAIN) {
+      if (attributes !== undefined) marked = [marked?.[0] ?? at, at + (what as number)];
       at += what as number;
-      marks ||= attributes !== undefined;
       continue;
     }
     const inserted = kind === INSERT ? (what as string) : kind === EMBED ? "\ufffc" : "";
@@ -53,5 +55,33 @@ export function patchesOf(flat: readonly unknown[]): TextPatch[] {
     if (inserted !== "" || deleted > 0) patches.push({ at, deleted, inserted });
     at += inserted.length;
   }
-  return marks ? [...patches, MARKS] : patches;
+  return marked ? [...patches, ...marksIn(...marked)] : patches;
+}
+
+/** A delta of what the module hands out: `[insert, attributes or undefined]*`. */
+export function insertsOf(flat: readonly unknown[]): DeltaInsert[] {
+  const ops: unknown[] = [];
+  for (let i = 0; i + 1 < flat.length; i += 2) {
+    const [insert, attributes] = [flat[i], flat[i + 1]];
+    ops.push(Object.freeze(attributes === undefined ? { insert } : { insert, attributes }));
+  }
+  return Object.freeze(ops) as DeltaInsert[];
+}
+
+/** The delta of a text after some changes, from the one before; `read` gives that of a range. */
+export function amended(ops: DeltaInsert[], patches: readonly TextPatch[], read: (start: number, end: number) => DeltaInsert[]): DeltaInsert[] {
+  if (patches.length === 0) return ops;
+  const { start, end } = covering(patches);
+  const grown = patches.reduce((sum, { deleted, inserted }) => sum - deleted + inserted.length, 0);
+  // Those that only touch the range are read too: they may be one with what is in it now.
+  let [first, from, next, to] = [0, 0, 0, 0];
+  for (const { insert } of ops) {
+    if (to > end - grown) break;
+    next += 1;
+    to += typeof insert === "string" ? insert.length : 1;
+    if (to < start) [first, from] = [next, to];
+  }
+  // What is frozen is sliced slowly.
+  const all = [...ops];
+  return Object.freeze(all.slice(0, first).concat(read(from, to + grown), all.slice(next))) as DeltaInsert[];
 }

@@ -9,6 +9,7 @@ import { opaque } from "./opaque.js";
 import { PresenceState } from "./presence.js";
 import { type Batch, Session } from "./session.js";
 import { put } from "./snapshot.js";
+import { TreeContainer } from "./tree.js";
 import type {
   Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocText, DocTree, ExportOptions, Journal, Level, Presence, Seed,
   Status, StorageReport, UndoManager, UndoOptions, Unsubscribe, Value, Write,
@@ -57,6 +58,7 @@ export class DocumentFace implements Doc {
   #presenceDue = false;
   /** Whether the module has panicked, and cannot be asked for news. */
   #hasFailed = false;
+  #isTelling = false;
 
   constructor(
     readonly name: string,
@@ -113,23 +115,31 @@ export class DocumentFace implements Doc {
     try {
       return this.#session.transact(checkedFunction(fn), options?.undo);
     } finally {
-      if (this.#events.delta.size > 0 && !this.#session.inTransaction) {
+      if (this.#isDeltaWanted) {
         const delta = this.#session.takeDelta();
-        if (this.#deltas.length > 0) this.#tellDeltas();
-        if (delta !== undefined) this.#events.delta.call(delta);
+        if (delta !== undefined) this.#deltas.push(delta);
+        this.#tellDeltas();
       }
     }
   }
 
   /** It comes from inside the module. */
+  get #isDeltaWanted(): boolean {
+    return this.#events.delta.size > 0 && !this.#session.inTransaction;
+  }
+
   #deltaNews(delta: Uint8Array): void {
     if (this.#deltas.push(delta) === 1) queueMicrotask(() => this.#tellDeltas());
   }
 
   #tellDeltas(): void {
+    // What a listener writes comes after what it is told, for those after it too.
+    if (this.#isTelling) return;
+    this.#isTelling = true;
     for (let delta = this.#deltas.shift(); delta !== undefined; delta = this.#deltas.shift()) {
       this.#events.delta.call(delta);
     }
+    this.#isTelling = false;
   }
 
   toJSON(): DocSnapshot {
@@ -231,6 +241,9 @@ export class DocumentFace implements Doc {
   export(options?: ExportOptions): Uint8Array {
     // A copy that has nothing lacks everything: the encoded empty version is one zero byte.
     const { since = new Uint8Array(1) } = options ?? {};
+    // Later this delta would wait for what is merged meanwhile, which may wait for these very edits: nobody could merge either.
+    const delta = this.#isDeltaWanted ? this.#session.takeDelta() : undefined;
+    if (delta !== undefined) this.#deltaNews(delta);
     return this.#session.ask((raw) => raw.exportChanges(checkedBytes(since)));
   }
 
@@ -269,6 +282,8 @@ export class DocumentFace implements Doc {
       throw new DriftwoodError("INVALID_ARGUMENT", "only a container of this document can be erased");
     }
     const node = container as AnyNode;
+    // All under a node goes with its data.
+    if (node.outer instanceof TreeContainer) return node.outer.erase(node.key as string);
     return this.#session.write(node, (raw) => raw.erase(node.handle), {}, [node]);
   }
 

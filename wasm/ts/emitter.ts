@@ -55,8 +55,9 @@ export class Listeners<Args extends Told> {
   /** What calls those who are here now, and tells them what happened: who came in the midst of it only what came after. */
   ready<T extends Dated>(news: T[], args: (news: T[]) => Args): (() => void)[] {
     const all = args(news);
+    const first = news.reduce((least, { at }) => Math.min(least, at), Infinity);
     return this.#entries.map((entry) => {
-      const later = news.filter(({ at }) => at >= entry.came);
+      const later = entry.came <= first ? news : news.filter(({ at }) => at >= entry.came);
       const told = later.length === news.length ? all : later.length > 0 && args(later);
       return () => { if (told) tell(entry, told[0], told[1]); };
     });

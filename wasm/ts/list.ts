@@ -12,8 +12,9 @@ import type {
 /** Stands for an element that is to be read. */
 const UNREAD = Symbol("unread");
 
-/** Beyond this many elements to read, all are read at once: one call into the module instead of many. */
-const READ_EACH_MAX = 16;
+/** Where more elements than these, and than that part of all, are to be read, all are: one call into the module instead of many. */
+const FEW = 16;
+const PART = 8;
 
 /** Beyond this many changes that nobody has looked at the list is read anew, and they need not be kept. */
 const PATCHES_MAX = 1_000;
@@ -109,7 +110,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
       this,
       (raw) => {
         handle = raw.listInsertContainer(this.handle, at, kindNumber(kind));
-        return NaN;
+        return 0;
       },
       { patches: [{ at, deleted: 0, inserted: 1 }] },
     );
@@ -143,6 +144,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
 
   protected forget(): void {
     this.#patches = [];
+    for (const child of this.#changed) child.catchUp();
     this.#changed.clear();
   }
 
@@ -167,7 +169,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
     for (const { index } of this.#changed) if (index >= 0) items[index] = UNREAD;
     const unread: number[] = [];
     for (let index = items.indexOf(UNREAD); index >= 0; index = items.indexOf(UNREAD, index + 1)) unread.push(index);
-    const all = unread.length > READ_EACH_MAX ? this.#readAll() : undefined;
+    const all = unread.length > FEW + items.length / PART ? this.#readAll() : undefined;
     for (const index of unread) {
       items[index] = all?.[index] ?? this.handedOut((raw) => raw.snapshotIn(this.handle, index)) ?? null;
     }

@@ -11,8 +11,8 @@ import { checkedCharacters, checkedText } from "./check.js";
 /** A map and its snapshot. */
 export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements DocMap {
   readonly kind = "map";
-  /** Keys of which something changed since the last snapshot. */
-  #changed: Set<string> | undefined;
+  /** Keys of which something changed since the last snapshot, each with its plain value if somebody got that. */
+  #changed: Map<string, Value | undefined> | undefined;
   /** The keys of the snapshot, in order, once keys came or went. */
   #keys: string[] | undefined;
 
@@ -83,18 +83,28 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   #item(key: string, entry: readonly [number, unknown]): Item {
     if (entry[0] >= 0) return this.session.container(entry[1] as number);
     const value = entry[1];
-    return typeof value === "object" && value !== null ? (this.toJSON()[key] as Item) : (value as Item);
+    if (typeof value !== "object" || value === null) return value as Item;
+    if (!this.#changed?.has(key)) return (this.lastSnapshot ?? this.toJSON())[key] as Item;
+    const now = this.#now(key);
+    this.#changed.set(key, now);
+    return now as Item;
+  }
+
+  /** What is at a key that changed. */
+  #now(key: string): Value | undefined {
+    return this.#changed?.get(key) ?? this.handedOut((raw) => raw.snapshotAt(this.handle, key));
   }
 
   protected note(detail: Detail): void {
-    for (const key of detail.keys ?? []) (this.#changed ??= new Set()).add(key);
+    for (const key of detail.keys ?? []) (this.#changed ??= new Map()).set(key, undefined);
   }
 
   protected noteChild(child: AnyNode): void {
-    if (child.key !== undefined) (this.#changed ??= new Set()).add(child.key);
+    if (child.key !== undefined) (this.#changed ??= new Map()).set(child.key, undefined);
   }
 
   protected forget(): void {
+    if (this.#changed) for (const child of this.within({ keys: this.#changed.keys() })) child.catchUp();
     this.#changed = undefined;
   }
 
@@ -109,9 +119,9 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
       return this.handedOut((raw) => raw.snapshot(this.handle)) as MapSnapshot;
     }
     const read = new Map<string, Value>();
-    const changed = this.#changed ?? new Set();
+    const changed = new Set(this.#changed?.keys());
     for (const key of changed) {
-      const value = this.handedOut((raw) => raw.snapshotAt(this.handle, key));
+      const value = this.#now(key);
       if (value !== undefined) read.set(key, value);
     }
     // What was written again is what it was.

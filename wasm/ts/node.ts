@@ -119,6 +119,16 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
     return this.#snapshot as Snapshot;
   }
 
+  /** The last snapshot, whatever changed since. */
+  protected get lastSnapshot(): Snapshot | undefined {
+    return this.#snapshot;
+  }
+
+  /** Replaces a stale snapshot. Nobody asks for the next one of what was deleted, and the last would hold all that was in it. */
+  catchUp(): void {
+    if (this.isShown) this.toJSON();
+  }
+
   #put(snapshot: Snapshot): void {
     this.#snapshot = snapshot;
     this.#stale = false;

@@ -43,8 +43,6 @@ export class Session {
   #delivering = false;
   #deliveryDue = false;
   #apart = false;
-  /** The mark of the last write; NaN, which is like no other, after one that gives none. */
-  #last: Mark | undefined;
 
   constructor(
     readonly raw: RawDocument,
@@ -182,8 +180,7 @@ export class Session {
 
   /** Records a write, unless nothing was written, such as where what is not there was deleted. */
   #wrote(mark: Mark, node: AnyNode, detail: Detail): boolean {
-    if (mark === this.#last) return false;
-    this.#last = mark;
+    if (!Number.isInteger(mark)) return false;
     this.record("local", node, detail);
     return true;
   }

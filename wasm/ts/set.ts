@@ -6,7 +6,7 @@ export class SetNode extends ContainerNode<readonly Value[], Change> implements 
   readonly kind = "set";
 
   get size(): number {
-    return this.values().length;
+    return this.ask((raw) => raw.setSize(this.handle));
   }
 
   add(value: Value): Write {

@@ -1,7 +1,8 @@
 import { checkedCharacters, checkedCount, checkedName, checkedText, isEmbed } from "./check.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
+import { covering } from "./covering.js";
 import { cursorBytes, cursorText, isRight } from "./cursor.js";
-import { flatDelta, isMarks, MARKS, patchesOf } from "./delta.js";
+import { amended, flatDelta, insertsOf, isMarks, marksIn, patchesOf } from "./delta.js";
 import { DriftwoodError } from "./error.js";
 import { putString, takeNumbers, takeString } from "./hatch.js";
 import { ContainerNode, type Detail } from "./node.js";
@@ -17,10 +18,14 @@ const UNTOLD: Detail = {};
 /** Of so many changes each is put into the last snapshot, which takes a fraction of reading it anew. */
 const FEW = 16;
 
+/** So many changes are kept until somebody asks for the delta again. */
+const AMENDED_MAX = 256;
+
 /** A text; its snapshot is a string. */
 export class TextNode extends ContainerNode<string, TextChange> implements DocText {
   readonly kind = "text";
-  #delta: DeltaInsert[] | undefined;
+  /** What `toDelta` gave last, and what changed since, as long as that is known and little. */
+  #delta: { readonly ops: DeltaInsert[]; readonly since: TextPatch[] } | undefined;
   /** What changed since the last snapshot, if that is known and little. */
   #changed: TextPatch[] | undefined;
 
@@ -54,7 +59,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     const [now, most] = [this.toJSON(), Math.min(this.length, checkedText(text, "the text").length)];
     let [start, end] = [0, 0];
     while (start < most && now.codePointAt(start) === text.codePointAt(start)) start += 1;
-    while (end < most - start && now.at(~end) === text.at(~end)) end += 1;
+    while (end < most - start && now.charCodeAt(now.length - 1 - end) === text.charCodeAt(text.length - 1 - end)) end += 1;
     // Two characters that are alike in their second half alone.
     if (/^[\udc00-\udfff]/.test(now.slice(now.length - end))) end -= 1;
     return this.replace(start, now.length - start - end, text.slice(start, text.length - end));
@@ -74,7 +79,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     return this.session.write(
       this,
       (raw) => raw.textMark(this.handle, start, end, checkedText(name, "a mark's name"), value, number),
-      { patches: [MARKS] },
+      { patches: marksIn(start, end) },
     );
   }
 
@@ -96,9 +101,13 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   }
 
   toDelta(start?: number, end?: number): DeltaInsert[] {
-    const read = (from: number, to?: number) => this.ask((raw) => raw.textDelta(this.handle, from, to)) as DeltaInsert[];
-    if (start === undefined && end === undefined) return (this.#delta ??= read(0));
-    return read(checkedCount(start ?? 0, "a range's start"), checkedCount(end ?? this.length, "a range's end"));
+    const read = (from: number, to?: number) => insertsOf(this.handedOut((raw) => raw.textDelta(this.handle, from, to)) as unknown[]);
+    if (start !== undefined || end !== undefined) {
+      return read(checkedCount(start ?? 0, "a range's start"), checkedCount(end ?? this.length, "a range's end"));
+    }
+    const ops = this.#delta ? amended(this.#delta.ops, this.#delta.since, read) : read(0);
+    this.#delta = { ops, since: [] };
+    return ops;
   }
 
   applyDelta(ops: readonly DeltaOp[]): Write {
@@ -139,13 +148,15 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   }
 
   override invalidate(detail: Detail): void {
-    this.#delta = undefined;
+    const patches = detail.patches as readonly TextPatch[] | undefined;
+    if (patches && this.#delta && this.#delta.since.length + patches.length <= AMENDED_MAX) this.#delta.since.push(...patches);
+    else this.#delta = undefined;
     super.invalidate(detail);
   }
 
   protected note({ patches }: Detail): void {
     const isLittle = patches !== undefined && (this.#changed?.length ?? FEW) + patches.length <= FEW;
-    if (isLittle) this.#changed?.push(...(patches as readonly TextPatch[]));
+    if (isLittle) this.#changed?.push(...(patches as readonly TextPatch[]).filter((patch) => !isMarks(patch)));
     else this.#changed = undefined;
   }
 
@@ -178,7 +189,8 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
 
   protected change(origin: Origin, detail: Detail): TextChange {
     const patches = (detail.patches ?? []) as readonly TextPatch[];
-    return { origin, patches: patches.every(isMarks) ? [] : patches };
+    if (!patches.some(isMarks)) return { origin, patches };
+    return { origin, patches: patches.every(isMarks) ? [] : patches, marked: covering(patches) };
   }
 }
 

@@ -15,8 +15,8 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
   /** Nodes that came, went or moved since the last snapshot, and those whose data changed. */
   readonly #moved = new Set<string>();
   readonly #changed = new Set<string>();
-  /** Whether no others can have moved since. */
-  #isSettled = false;
+  /** While the module says the same, no others have moved since. */
+  #reshuffles = -1;
   /** Others that moved, of which nobody was told. */
   #displaced: string[] = [];
   /** The nodes of a snapshot, once somebody wanted to know. */
@@ -28,7 +28,7 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
       this,
       (raw) => {
         made.push(raw.treeCreate(this.handle, above(parent), place(index)));
-        return NaN;
+        return 0;
       },
       { keys: made },
     );
@@ -89,6 +89,7 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
 
   protected forget(): void {
     this.#moved.clear();
+    for (const child of this.within({ keys: this.#changed })) child.catchUp();
     this.#changed.clear();
   }
 
@@ -115,9 +116,9 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
     };
     // What was deleted before goes with the last that others wrote in it.
     for (const id of this.#changed) if (!this.has(id)) this.#moved.add(id);
-    const wasSettled = this.#isSettled;
-    this.#isSettled = this.ask((raw) => raw.treeIsSettled(this.handle));
-    const isKnown = this.#moved.size === 0 || (wasSettled && this.#isSettled);
+    const before = this.#reshuffles;
+    this.#reshuffles = this.ask((raw) => raw.treeReshuffles(this.handle));
+    const isKnown = this.#moved.size === 0 || before === this.#reshuffles;
     const isLittle = this.#moved.size + this.#changed.size <= FEW + old.size / PART;
     if (previous !== undefined && isKnown && isLittle) {
       const next = old.next(this.#places(old), this.#changed, (id) => this.#data(id), grow);

@@ -8,6 +8,7 @@
  */
 import type { Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree } from "./container-types.js";
 import type { AsElement, AsMap, AsNode, KeyOf, Shown } from "./shape.js";
+import type { Range } from "./text-types.js";
 import type { UndoManager, UndoOptions } from "./undo-types.js";
 
 export type * from "./container-types.js";
@@ -128,10 +129,12 @@ export interface Conflict<V = Value> {
 
 /**
  * A change of a text: apply the patches in order, each to the result of the one before. Empty `patches` mean that
- * only marks changed; beside others, one that deletes and inserts nothing says that marks changed too.
+ * only marks changed; beside others, those that delete and insert nothing say that marks changed too.
  */
 export interface TextChange extends Change {
   readonly patches: readonly TextPatch[];
+  /** If marks changed: a range of the text as it is now, outside of which it has the characters and the marks that it had. */
+  readonly marked?: Range;
 }
 
 /**
@@ -150,7 +153,7 @@ export interface TreeChange extends Change {
 
 /** A change of the document. */
 export interface DocChange extends Change {
-  /** The containers that changed, as paths from the root: names, keys, and list positions (as they are now). */
+  /** The containers that changed, as paths from the root: names, keys, and list positions (as they are now; -1 where deleted). */
   readonly paths: readonly (readonly (string | number)[])[];
 }
 

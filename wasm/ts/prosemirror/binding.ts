@@ -11,10 +11,12 @@ import type { PluginView, Selection, Transaction } from "prosemirror-state";
 import type { StepMap } from "prosemirror-transform";
 import type { EditorView } from "prosemirror-view";
 
-import type { DeltaInsert, DeltaOp, Doc, DocText, TextChange, TextPatch } from "../types.js";
+import { covering, type Replaced } from "../covering.js";
+import type { DeltaInsert, DeltaOp, Doc, DocText, Range, TextChange, TextPatch } from "../types.js";
 import { Behind } from "./behind.js";
 import { changedLines } from "./changed.js";
 import { difference, unlike } from "./difference.js";
+import { readPart } from "./part.js";
 import { lineAt, offsetAt, positionAt, widthOf } from "./places.js";
 import { leavesOf, read, readLine } from "./read.js";
 import type { Reading } from "./read.js";
@@ -24,6 +26,12 @@ import type { Line } from "./write.js";
 
 /** The transactions of this editor that changed something since its view was last updated. */
 type Own = readonly Transaction[];
+
+/** The lines that a step wrote. */
+interface Written extends Replaced {
+  /** Lines may read otherwise than they were written: lists between which nothing is left are one. */
+  readonly mayDiffer: boolean;
+}
 
 /** How often it is looked whether a character is composed still: on phones nothing tells. */
 const LOOK_MS = 50;
@@ -76,7 +84,10 @@ export function positionIn(view: EditorView, offset: number): number {
 
 class Binding implements PluginView {
   private readonly stop: () => void;
-  private writing = false;
+  /** While something is written here: how often the text has told of a change. */
+  private writing: number | undefined;
+  /** Whether the text may say what is not shown, anywhere. */
+  private isDoubtful = false;
   private showing = false;
   private isDue = false;
   /** How often plugins changed what was shown, in the present task. */
@@ -143,22 +154,24 @@ class Binding implements PluginView {
       this.shown = own.at(-1)!.doc;
       return;
     }
-    this.writing = true;
+    this.writing = 0;
+    const steps: Written[] = [];
     try {
       this.doc.transact(() => {
         this.complete();
         for (const transaction of own) {
           const { docs, doc, mapping } = transaction;
-          const write = () => docs.forEach((before, i) => this.writeStep(before, docs[i + 1] ?? doc, mapping.maps[i]!));
+          const write = () => docs.forEach((before, i) => steps.push(this.writeStep(before, docs[i + 1] ?? doc, mapping.maps[i]!)));
           this.doc.transact(write, { undo: isUndone(transaction) });
         }
       });
       this.shown = own.at(-1)!.doc;
       this.length = this.text.length;
+      if (steps.some(({ mayDiffer }) => mayDiffer)) this.showSoon(covering(steps));
     } catch (error) {
       this.refused?.(error);
     } finally {
-      this.writing = false;
+      this.writing = undefined;
     }
   }
 
@@ -191,10 +204,10 @@ class Binding implements PluginView {
     [this.isEnded, this.gaps] = [true, []];
   }
 
-  private writeStep(before: Node, after: Node, map: StepMap): void {
+  private writeStep(before: Node, after: Node, map: StepMap): Written {
     const { old, now, ...place } = changedLines(before, after);
     const [first, endOld, endNow] = unlike(old, now, (x, y) => x.leaf === y.leaf && isSame(x.end, y.end));
-    const offset = old.slice(0, first).reduce((sum, { leaf }) => sum + widthOf(leaf), place.offset);
+    const offset = place.offset + widthOfAll(old.slice(0, first));
     const [gone, come] = [old.slice(first, endOld), now.slice(first, endNow)];
     let from = Infinity;
     map.forEach((position) => (from = Math.min(from, position)));
@@ -202,17 +215,21 @@ class Binding implements PluginView {
     const ops = difference(gone.flatMap(piecesOf), come.flatMap(piecesOf), from);
     const all = [{ retain: offset }, ...ops];
     if (ops.length > 0) this.text.applyDelta(this.behind?.carry(all) ?? all);
-    // Lines may read otherwise than they were written: lists between which nothing is left are one.
-    if (gone.length !== come.length || gone.some(({ end }, i) => !isSame(end, come[i]!.end))) this.showSoon();
+    const mayDiffer = gone.length !== come.length || gone.some(({ end }, i) => !isSame(end, come[i]!.end));
+    return { at: offset, deleted: widthOfAll(gone), inserted: { length: widthOfAll(come) }, mayDiffer };
   }
 
-  private receive(now: string, { origin, patches }: TextChange): void {
+  private receive(now: string, { origin, patches, marked }: TextChange): void {
     // Something from elsewhere may come in just before what is being written: the offsets were meant for a text without it.
-    if (this.writing) {
-      if (origin === "remote") this.showSoon();
+    // And another subscriber may write in answer.
+    if (this.writing !== undefined) {
+      if ((this.writing += 1) > 1 || origin === "remote") this.showSoon();
       return;
     }
-    if (this.answers > ANSWERS_MAX) return;
+    if (this.answers > ANSWERS_MAX) {
+      this.isDoubtful = true;
+      return;
+    }
     const length = patches.reduce((sum, { deleted, inserted }) => sum - deleted + inserted.length, this.length);
     // Another subscriber had written when this was told, or it was written in this editor: so it is shown already.
     if (now !== this.text.toJSON() || length !== this.text.length) return this.show();
@@ -222,23 +239,33 @@ class Binding implements PluginView {
       // What was done here, as by an undo, is seen at once.
       return origin === "remote" ? undefined : this.show([]);
     }
-    const line = this.showLine(patches);
-    const reading = line ? undefined : this.read();
-    const transaction = line ?? showIn(this.view.state.tr, reading!.doc);
+    const part = this.showLine(patches) ?? this.showPart(marked ?? covering(patches));
+    const reading = part ? undefined : this.read();
+    const transaction = part ?? showIn(this.view.state.tr, reading!.doc);
     if (origin === "remote" && this.isComposedIn(transaction)) this.wait(patches);
     else this.dispatch(transaction, patches, reading);
   }
 
   /** Shows what somebody typed in a line by reading no more than that, if that is all there is to it. */
   private showLine([patch, ...more]: readonly TextPatch[]): Transaction | undefined {
-    if (!patch || more.length > 0 || this.gaps.length > 0 || !this.isEnded || patch.inserted.includes("\n")) return undefined;
-    if (this.view.state.doc !== this.shown) return undefined;
+    if (!patch || more.length > 0 || !this.isInStep() || patch.inserted.includes("\n")) return undefined;
     const { at, deleted, inserted } = patch;
     const { leaf, position, start, path } = lineAt(this.shown, at);
     const end = start + widthOf(leaf);
     if (at + deleted >= end) return undefined;
     const line = readLine(lineOn(this.shown, path), this.text.toDelta(start, end - deleted + inserted.length));
     return line && showLineIn(this.view.state.tr, position, leaf, line);
+  }
+
+  /** Shows what changed in a range by reading no more than the blocks there, if that is all there is to it. */
+  private showPart(range: Range): Transaction | undefined {
+    const doc = this.isInStep() ? readPart(this.shown, this.text, range, this.text.length - this.length) : undefined;
+    return doc && showIn(this.view.state.tr, doc);
+  }
+
+  /** Whether the editor has the lines that the text had, no more and no others. */
+  private isInStep(): boolean {
+    return this.view.state.doc === this.shown && this.gaps.length === 0 && this.isEnded && !this.behind && !this.isDoubtful;
   }
 
   /** Whether a transaction would change the line in which a character is being composed. */
@@ -257,13 +284,19 @@ class Binding implements PluginView {
     }, LOOK_MS);
   }
 
-  /** Shows what the text says once the update that is going on has ended. */
-  private showSoon(): void {
+  /** Shows what the text says once the update that is going on has ended; outside of a range it is shown already. */
+  private showSoon(range?: Range): void {
+    if (!range || this.isDue) this.isDoubtful = true;
     if (this.isDue) return;
     this.isDue = true;
+    const { shown } = this;
     queueMicrotask(() => {
       this.isDue = false;
-      if (bindings.get(this.view) === this && this.answers <= ANSWERS_MAX) this.show();
+      if (bindings.get(this.view) !== this) return;
+      const part = range && shown === this.shown && this.length === this.text.length ? this.showPart(range) : undefined;
+      if (this.answers > ANSWERS_MAX) this.isDoubtful = true;
+      else if (part) this.dispatch(part, undefined);
+      else this.show();
     });
   }
 
@@ -314,7 +347,7 @@ class Binding implements PluginView {
 
   /** Takes over what a reading says of the lines that are shown. */
   private take({ doc, missing, isEnded }: Reading): void {
-    this.isEnded = isEnded;
+    [this.isEnded, this.isDoubtful] = [isEnded, false];
     const gaps: number[] = [];
     let offset = 0;
     for (const leaf of missing.size > 0 ? leavesOf(doc) : []) {
@@ -330,6 +363,8 @@ function isUndone(transaction: Transaction): boolean {
   const first = transaction.getMeta("appendedTransaction") as Transaction | undefined;
   return [transaction, first].every((one) => one?.getMeta("addToHistory") !== false);
 }
+
+const widthOfAll = (lines: readonly Line[]): number => lines.reduce((sum, { leaf }) => sum + widthOf(leaf), 0);
 
 const isSame = (a: DeltaInsert, b: DeltaInsert): boolean => JSON.stringify(a) === JSON.stringify(b);
 

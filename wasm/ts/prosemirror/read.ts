@@ -30,6 +30,11 @@ export function read(schema: Schema, delta: readonly DeltaInsert[]): Reading {
   return new Reader(schema).read(delta);
 }
 
+/** The blocks that some lines are, all of which are in these nodes; none if they are not, or if the schema wants more of them. */
+export function readBlocks(schema: Schema, delta: readonly DeltaInsert[], around: readonly Node[]): Node[] | undefined {
+  return new Reader(schema).blocks(delta, around);
+}
+
 /** A line again, with what the text has in it now, its end included; none if it is another kind of line than it was. */
 export function readLine(line: Line, delta: readonly DeltaInsert[]): Node | undefined {
   const { insert, attributes } = delta.at(-1)!;
@@ -68,6 +73,22 @@ class Reader {
   }
 
   read(delta: readonly DeltaInsert[]): Reading {
+    const isEnded = this.lines(delta);
+    this.close(0);
+    const { node, children } = this.top;
+    return { doc: node!.copy(this.fit(node!.type, children)), missing: this.missing, isEnded };
+  }
+
+  blocks(delta: readonly DeltaInsert[], around: readonly Node[]): Node[] | undefined {
+    const isEnded = this.lines(delta);
+    this.close(around.length);
+    const open = [this.top, ...this.open];
+    const isInside = around.every((node, depth) => open[depth]!.children.length === 0 && open[depth + 1]?.node?.sameMarkup(node));
+    return isEnded && isInside && this.missing.size === 0 ? open.at(-1)!.children : undefined;
+  }
+
+  /** Takes in lines; whether the last one ends. */
+  private lines(delta: readonly DeltaInsert[]): boolean {
     let line: Node[] = [];
     for (const { insert, attributes = {} } of delta) {
       const marks = this.marksOf(attributes);
@@ -86,9 +107,7 @@ class Reader {
     }
     const isEnded = line.length === 0;
     if (!isEnded) this.end(line, undefined);
-    this.close(0);
-    const { node, children } = this.top;
-    return { doc: node!.copy(this.fit(node!.type, children)), missing: this.missing, isEnded };
+    return isEnded;
   }
 
   again(leaf: Node, delta: readonly DeltaInsert[]): Node | undefined {
