@@ -3,8 +3,8 @@
 
 use crate::support::{Step, World};
 use driftwood_crdt::{
-    checksum, Delta, Doc, Expand, Journal, JournalError, Kind, MergeError, Path, ReplicaId,
-    Segment, Unit, Value, VersionVector,
+    checksum, Delta, Doc, Dot, Edit, Expand, Journal, JournalError, Kind, ListEdit, MergeError,
+    Path, ReplicaId, Segment, Unit, Value, VersionVector,
 };
 use proptest::prelude::*;
 #[cfg(target_arch = "wasm32")]
@@ -571,6 +571,28 @@ fn what_outlived_an_erasure_and_was_deleted_goes_with_its_neighbour() {
     committed(&mut kept, |edit| edit.list("a").delete(0..1).unwrap());
     committed(&mut kept, |edit| edit.list("a").erase(0..1).unwrap());
     assert!(!has(&kept.journal.to_bytes(), NEEDLE));
+}
+
+#[test]
+fn what_brought_back_an_erased_list_can_be_erased_too() {
+    fn inner<'e>(edit: &'e mut Edit<'_>, element: Dot) -> ListEdit<'e> {
+        let outer = Path::root("a", Kind::Map).key("k", Kind::List);
+        edit.at(&outer.element(element, Kind::List)).into()
+    }
+    let (mut kept, mut other) = (Kept::new(1), Doc::new(ReplicaId::new(2)));
+    committed(&mut kept, |edit| {
+        edit.map("a").list("k").insert_list(0).unwrap();
+    });
+    other.merge(&kept.doc.whole()).unwrap();
+    let element = other.map("a").list_at("k").ids()[0];
+    committed(&mut kept, |edit| assert!(edit.map("a").erase("k").unwrap()));
+    inner(&mut other.edit(1), element).push(7).unwrap();
+    bring(&other, &mut kept);
+    other.edit(2).map("a").list("k").push(8).unwrap();
+    bring(&other, &mut kept);
+    committed(&mut kept, |edit| inner(edit, element).erase(0..1).unwrap());
+    let now = kept.journal.at(kept.doc.version()).unwrap();
+    assert_eq!(view(&now), view(&kept.doc));
 }
 
 #[test]

@@ -171,6 +171,31 @@ impl Tree {
         self.settle_dozing(noted);
     }
 
+    /// Adds the elements of lists that were dropped here and that the items can bring back. In a journal, what they came along
+    /// for may have been erased since, and what follows hangs on them all the same.
+    fn want_carried(
+        &self,
+        items: &Items,
+        ids: &[Option<ContainerId>],
+        seen: &VersionVector,
+        wanted: &mut BTreeMap<u32, Vec<Dot>>,
+    ) {
+        let nothing = Body::new(Kind::List);
+        for (number, items) in &items.bodies {
+            let body = ids[*number as usize].map_or(&nothing, |id| &self.get(id).body);
+            let (BodyItems::List(runs), Body::List(list)) = (items, body) else {
+                continue;
+            };
+            for run in runs.links().filter(|run| seen.contains(run.dots.start)) {
+                let replica = run.dots.start.replica;
+                let dot = Dot::new(replica, seen.get(replica).min(run.dots.end() - 1));
+                if !list.cells.knows(dot) && body.check(items, &[dot], seen).is_ok() {
+                    wanted.entry(*number).or_default().push(dot);
+                }
+            }
+        }
+    }
+
     /// Notes which containers a map has.
     fn name_children(&mut self, id: ContainerId, items: &BodyItems) {
         if let BodyItems::Map { children, .. } = items {
@@ -290,7 +315,10 @@ impl DotStore for Tree {
             let parent: Option<ContainerId> = ids[*parent as usize];
             ids.push(parent.and_then(|parent| self.child(parent, step)));
         }
-        let wanted = items.wanted();
+        let mut wanted = items.wanted();
+        if self.keeps_skeletons {
+            self.want_carried(items, &ids, seen, &mut wanted);
+        }
         let (mut missing, mut each) = (Vec::new(), Vec::new());
         let mut check = |number: u32, items: &BodyItems| {
             let wanted = wanted.get(&number).map_or(&[][..], Vec::as_slice);
