@@ -72,6 +72,21 @@ fn nodes_come_back_under_one_of_which_another_was_made() {
     );
 }
 
+#[test]
+fn a_text_in_a_list_is_not_taken_for_a_string() {
+    let mut doc = doc(1);
+    write(&mut doc, 1, |edit| {
+        let mut list = edit.list("l");
+        list.insert_text(0).unwrap().insert(0, "x").unwrap();
+        list.push("x").unwrap();
+        list.push("x").unwrap();
+    });
+    let old = doc.clone();
+    write(&mut doc, 2, |edit| edit.list("l").move_to(0, 2).unwrap());
+    assert_reverts(&mut doc, &old);
+    assert_eq!(doc.list("l").ids(), old.list("l").ids());
+}
+
 /// Some edit of the list or the tree; what is refused is left out.
 fn act(doc: &mut Doc, now: u32, what: u8, (a, b): (usize, usize)) {
     let (nodes, len) = (doc.tree("t").nodes(), doc.list("l").len());

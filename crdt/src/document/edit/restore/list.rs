@@ -55,13 +55,12 @@ impl NodeEdit<'_> {
     fn wanted(&self, then: Then<'_>) -> Vec<Wanted> {
         let elements = |of| list(of).into_iter().flat_map(ListBody::elements);
         // If it is as it was, each is what stands in its place, whatever its name.
-        let is_same = then.to_value() == self.now().to_value();
+        let mut pairs = elements(then).zip(elements(self.now()));
+        let is_same = pairs.all(|((_, then), (_, now))| kind_of(then) == kind_of(now))
+            && then.to_value() == self.now().to_value();
         let mut here = elements(self.now());
         let wanted = elements(then).map(|(dot, element)| {
-            let kind = match element {
-                Element::Child(kind) => Some(kind),
-                Element::Int(_) | Element::Value(_) => None,
-            };
+            let kind = kind_of(element);
             let now = if is_same {
                 here.next().map(|(now, _)| now)
             } else {
@@ -112,11 +111,7 @@ impl NodeEdit<'_> {
     /// Whether an element is a container of this kind, or a plain value.
     fn is_of(&self, element: Dot, kind: Option<Kind>) -> bool {
         let element = list(self.now()).and_then(|list| list.by_dot(element));
-        match (element, kind) {
-            (Some(Element::Child(now)), Some(then)) => now == then,
-            (Some(Element::Int(_) | Element::Value(_)), None) => true,
-            _ => false,
-        }
+        element.map(kind_of) == Some(kind)
     }
 
     /// Whether the element is there and can be made what it was. One that is only shown for what
@@ -220,6 +215,14 @@ impl NodeEdit<'_> {
             }
             Ok(((), ChangeKind::List(vec![patch])))
         })
+    }
+}
+
+/// Of a container; a plain value has none.
+fn kind_of(element: Element<'_>) -> Option<Kind> {
+    match element {
+        Element::Child(kind) => Some(kind),
+        Element::Int(_) | Element::Value(_) => None,
     }
 }
 
