@@ -63,8 +63,9 @@ impl Doc {
             let differences = tree.new_in(id, interval);
             found.entry(id).or_default().extend(differences);
         }
+        let mut counted = DotSet::new();
         for (by, removal) in removals.iter().flatten() {
-            tree.gone_by(*by, removal, since, &mut found);
+            tree.gone_by((*by, removal), since, &mut counted, &mut found);
         }
         self.gone_after_writes(removals.iter().flatten(), since, &mut found);
         found.remove(&ROOT);
@@ -211,9 +212,9 @@ impl Tree {
     /// What one change removed of what was there at `since`.
     fn gone_by(
         &self,
-        by: Dot,
-        removal: &Removal,
+        (by, removal): (Dot, &Removal),
         since: &VersionVector,
+        counted: &mut DotSet,
         found: &mut BTreeMap<ContainerId, Vec<Difference>>,
     ) {
         // An element that removed something is that which came again, and was gone before.
@@ -244,10 +245,14 @@ impl Tree {
                 tell(gone, found.entry(id).or_default());
                 debug_assert!(run.contains(dot), "only what was asked for is found");
             }
+            if came_again {
+                continue;
+            }
+            // Several may have deleted the same.
             let rest: DotSet = [run].into_iter().collect();
-            let rest = rest.difference(&told);
-            let elements = rest.runs().flat_map(|run| self.homes.of(run));
-            for (part, id) in elements.filter(|_| !came_again) {
+            let rest = rest.difference(&told).difference(counted);
+            counted.extend(&rest);
+            for (part, id) in rest.runs().flat_map(|run| self.homes.of(run)) {
                 let gone = self.gone_elements(id, part, by, minute);
                 found.entry(id).or_default().extend(gone);
             }

@@ -21,6 +21,20 @@ fn sync(from: &Doc, to: &mut Doc) {
 }
 
 #[test]
+fn what_two_deleted_went_once() {
+    let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
+    write(&mut ann, 1, |e| e.text("t").insert(0, "ab").unwrap());
+    sync(&ann, &mut ben);
+    let left = ann.version().clone();
+    for doc in [&mut ann, &mut ben] {
+        write(doc, 2, |e| e.text("t").delete(0..1).unwrap());
+    }
+    sync(&ben, &mut ann);
+    let news = ann.changes_since(&left);
+    assert_eq!(news.of(&Path::root("t", Kind::Text)).len(), 1, "{news:?}");
+}
+
+#[test]
 fn the_news_of_every_kind() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     write(&mut ann, 1, |e| {
