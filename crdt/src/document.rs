@@ -127,6 +127,8 @@ impl Doc {
 
     /// Begins an edit that `undo` remembers once it ends, however it ends; see [`UndoManager`].
     pub fn edit_recorded<'a>(&'a mut self, now_ms: u64, undo: &'a mut UndoManager) -> Edit<'a> {
+        // This edit may take away what is there in spite of an erasure.
+        undo.learn_erased(self);
         self.edit(now_ms).recorded(now_ms, undo)
     }
 

@@ -202,7 +202,10 @@ impl UndoManager {
 
     /// Learns what was erased. Somebody else may have erased what I had brought back and taken away again meanwhile: that is
     /// gone under its new name too. What is there when I hear of it was written after all.
-    fn learn_erased(&mut self, doc: &Doc) {
+    pub(crate) fn learn_erased(&mut self, doc: &Doc) {
+        if !doc.has_erasures() {
+            return;
+        }
         let new = doc.erased_since(&self.erased_by).difference(&self.erased);
         self.erased_by.clone_from(doc.version());
         let again = new.dots().filter(|&dot| self.names.has(dot));

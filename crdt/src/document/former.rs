@@ -7,6 +7,11 @@ use crate::container::Body;
 use crate::{Dot, DotRun, DotSet, Interval, Replicated, Sequence, VersionVector};
 
 impl Doc {
+    /// Whether anything was ever erased.
+    pub(crate) fn has_erasures(&self) -> bool {
+        self.inner.store().has_erasures()
+    }
+
     /// What was erased after a version, and what that had been before, as far as is remembered.
     pub(crate) fn erased_since(&self, from: &VersionVector) -> DotSet {
         let (mut erased, to) = (DotSet::new(), self.version());

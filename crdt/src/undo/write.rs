@@ -28,6 +28,9 @@ pub(crate) struct Part {
     /// Whether a reader did not find the container any more then, as this had been all that was in it. What others deleted is left
     /// alone, but this may be filled again.
     pub(crate) vanished: bool,
+    /// How many containers from this one up were only in sight for what was in them, inside of one that the write removed. It
+    /// may be filled again where the next above them is back.
+    pub(crate) kept: u8,
 }
 
 impl Write {
@@ -63,6 +66,7 @@ impl Part {
             made,
             lost,
             vanished: false,
+            kept: 0,
         }
     }
 

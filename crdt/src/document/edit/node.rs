@@ -250,10 +250,12 @@ impl NodeEdit<'_> {
         let Key::Name(name) = key else { return None };
         let lost = self.change.record.is_some().then(|| {
             let body = &self.tree.get(parent).body;
-            let values = body
-                .as_map()
-                .map(|map| map.values.dots_at(&*name).collect());
-            Lost::capture(body, &values.unwrap_or_default())
+            let slot = ((*name).into(), kind);
+            let replaced = body.as_map().map(|map| {
+                let values = map.values.dots_at(&*name);
+                values.chain(map.children.dots_at(&slot)).collect()
+            });
+            Lost::capture(body, &replaced.unwrap_or_default())
         });
         let marked = self.write_at(parent, |body, change| {
             let Body::Map(map) = body else {
@@ -286,7 +288,9 @@ impl NodeEdit<'_> {
             let parts = containers.iter().map(|&id| {
                 let body = &self.tree.get(id).body;
                 let lost = Lost::capture(body, &body.live());
-                Part::new(self.tree.path(id), DotSet::new(), lost)
+                let kept = self.tree.kept_below(id, self.at);
+                let part = Part::new(self.tree.path(id), DotSet::new(), lost);
+                Part { kept, ..part }
             });
             record.inside.extend(parts);
         }

@@ -105,8 +105,8 @@ impl NodeEdit<'_> {
     /// then, or the container is gone.
     fn put_back(&mut self, part: &Part, names: &mut Names) -> Option<Restored> {
         self.change.check_room().ok()?;
-        let may_be_filled = part.vanished && self.tree.is_known(self.at);
-        if !may_be_filled && !self.is_found() {
+        let may_be_filled = part.vanished || part.kept > 0 && self.above(part.kept).is_found();
+        if !(may_be_filled && self.tree.is_known(self.at) || self.is_found()) {
             return None;
         }
         let replica = self.change.replica();
@@ -145,6 +145,12 @@ impl NodeEdit<'_> {
             gone,
             replaced: Lost::Nothing,
         })
+    }
+
+    /// The container so many levels further up.
+    fn above(&mut self, levels: u8) -> NodeEdit<'_> {
+        let at = (0..levels).fold(self.at, |id, _| self.tree.get(id).parent);
+        NodeEdit { at, ..self.again() }
     }
 
     fn put_back_in_counter(&mut self, plan: counter::Plan, names: &mut Names) -> Restored {

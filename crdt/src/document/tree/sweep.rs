@@ -139,6 +139,18 @@ impl Tree {
         }
     }
 
+    /// How many containers from this one up are not said to be there, of those that are in a child of `outer`.
+    pub(in crate::document) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
+        let mut count = 0;
+        loop {
+            let Container { parent, step, .. } = self.get(id);
+            if *parent == outer || step.as_ref().is_none_or(|step| self.is_held(*parent, step)) {
+                return count;
+            }
+            (id, count) = (*parent, count + 1);
+        }
+    }
+
     fn let_go(&mut self, id: ContainerId) {
         for run in self.get(id).body.known().runs() {
             for (part, home) in self.homes.of(run) {

@@ -1,5 +1,6 @@
 //! Undo and redo: what comes back, and what is left alone.
 
+mod back;
 mod copies;
 mod erased;
 mod laws;

@@ -222,11 +222,12 @@ fn cells_again<'a>(
     let element = |spot: &Spot, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
     let lost = lost.map(|(spot, cell)| (element(spot, cell), spot, cell));
     let lost: Vec<(Dot, &Spot, &Cell)> = lost.collect();
-    // Several cells may have made one: the first of them does again.
+    // Several cells may have made one once more: that which counted does again.
     let mut makers = BTreeMap::new();
-    for &(element, spot, cell) in lost.iter().rev() {
+    for &(element, spot, cell) in &lost {
         if cell.made().is_some() && !is_alive(element) {
-            makers.insert(element, spot.dot);
+            let maker = makers.entry(element).or_insert(spot.dot);
+            *maker = spot.dot.max(*maker);
         }
     }
     let comes = |&(element, spot, cell): &(Dot, &Spot, &Cell)| match (cell, makers.get(&element)) {

@@ -1,0 +1,66 @@
+//! A step that is undone at once leaves what was before it, however that came about.
+
+use super::copies::{bring, Copy};
+use driftwood_crdt::Edit;
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+fn assert_undoes(copy: &mut Copy, write: impl FnOnce(&mut Edit<'_>)) {
+    let before = copy.doc.to_value();
+    copy.edit(write);
+    let after = copy.doc.to_value();
+    assert_ne!(after, before);
+    for _ in 0..2 {
+        copy.undo().unwrap();
+        assert_eq!(copy.doc.to_value(), before);
+        copy.redo().unwrap();
+        assert_eq!(copy.doc.to_value(), after);
+    }
+}
+
+#[test]
+fn text_that_came_back_beside_what_was_erased() {
+    let mut ann = Copy::new(1);
+    ann.edit(|e| e.text("t").insert(0, "abc").unwrap());
+    ann.edit(|e| e.text("t").delete(0..3).unwrap());
+    ann.undo().unwrap();
+    ann.edit(|e| e.text("t").erase(2..3).unwrap());
+    assert_undoes(&mut ann, |e| e.text("t").delete(0..2).unwrap());
+}
+
+#[test]
+fn what_outlived_a_deletion_in_a_container() {
+    let (mut ann, mut ben) = (Copy::new(1), Copy::new(2));
+    ann.edit(|e| _ = e.map("m").list("l").insert_map(0).unwrap());
+    bring(&ann.doc, &mut ben.doc);
+    ben.edit(|e| e.map("m").list("l").delete(0..1).unwrap());
+    ann.edit(|e| e.map("m").list("l").map(0).unwrap().set("n", 1).unwrap());
+    bring(&ben.doc, &mut ann.doc);
+    assert_undoes(&mut ann, |e| assert!(e.map("m").delete("l").unwrap()));
+}
+
+#[test]
+fn a_value_in_whose_place_containers_are_brought_back() {
+    let mut ann = Copy::new(1);
+    ann.edit(|e| e.map("m").text("k").insert(0, "t").unwrap());
+    ann.edit(|e| e.map("m").list("k").push(1).unwrap());
+    let old = ann.doc.clone();
+    ann.edit(|e| e.map("m").set("k", "a value").unwrap());
+    assert_undoes(&mut ann, |e| e.restore(&old).unwrap());
+}
+
+#[test]
+fn an_element_that_two_brought_back() {
+    let mut copies = [Copy::new(1), Copy::new(2)];
+    let [ann, ben] = &mut copies;
+    ann.edit(|e| e.list("l").push("x").unwrap());
+    bring(&ann.doc, &mut ben.doc);
+    for copy in &mut copies {
+        copy.edit(|e| e.list("l").delete(0..1).unwrap());
+        copy.undo().unwrap();
+    }
+    let [ann, ben] = &mut copies;
+    ben.edit(|e| e.list("l").insert(0, "y").unwrap());
+    bring(&ben.doc, &mut ann.doc);
+    assert_undoes(ann, |e| e.list("l").delete(1..2).unwrap());
+}
