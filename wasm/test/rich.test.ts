@@ -22,7 +22,7 @@ async function elsewhere(): Promise<Doc> {
 test("a delta is made from the last one, whatever happened since", async () => {
   const other = await elsewhere();
   const copies = [doc, other].map((doc) => ({ doc, text: doc.text("body"), steps: doc.undoManager({ groupMs: 0 }) }));
-  for (const { text } of copies) text.subscribe(() => undefined);
+  text.subscribe(() => undefined);
   const random = dice(1);
   for (let step = 0; step < 3_000; step += 1) {
     const { doc: own, text, steps } = copies[random(2)]!;
@@ -41,9 +41,12 @@ test("a delta is made from the last one, whatever happened since", async () => {
     acts[text.length > 60 ? 1 : random(acts.length)]!();
     if (random(2) === 0) expect(text.toDelta(), `step ${step}`).toEqual(text.toDelta(0, text.length));
   }
-  const [first] = text.toDelta();
-  text.embed(text.length, { last: true });
-  expect(text.toDelta()[0]).toBe(first);
+  for (const { text } of copies) {
+    text.embed(0, { first: true });
+    const [first] = text.toDelta();
+    text.insert(text.length, "last");
+    expect(text.toDelta()[0]).toBe(first);
+  }
   await other.close();
 });
 

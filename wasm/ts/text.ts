@@ -33,6 +33,11 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     return this.ask((raw) => raw.textLength(this.handle));
   }
 
+  /** Whether it is of use to say what changed. */
+  get #isFollowed(): boolean {
+    return this.session.audience.size > 0 || this.#delta !== undefined;
+  }
+
   insert(at: number, text: string): Write {
     return this.replace(at, 0, text);
   }
@@ -46,7 +51,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     const deleted = checkedCount(count, "a count");
     checkedText(text, "the text");
     if (offset === 0 && text === "") return this.#deleteFirst(deleted);
-    const detail = this.session.audience.size === 0 ? UNTOLD : replaced(offset, deleted, text);
+    const detail = this.#isFollowed ? replaced(offset, deleted, text) : UNTOLD;
     return this.session.replace(this, offset, deleted, text, detail);
   }
 
@@ -178,7 +183,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   }
 
   struck(): Detail {
-    if (this.session.audience.size === 0) return UNTOLD;
+    if (!this.#isFollowed) return UNTOLD;
     const [at, deleted] = takeNumbers();
     return { patches: [{ at, deleted, inserted: takeString() }] };
   }
