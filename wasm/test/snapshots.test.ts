@@ -52,6 +52,9 @@ describe("snapshots", () => {
       record.map("inner").set("value", { large: true });
       return new WeakRef(record.map("inner").get("value") as object);
     });
+    const text = doc.map("m").map("a").text("text");
+    text.insert(0, "long");
+    held.push(new WeakRef(text.toDelta()));
     doc.toJSON();
     doc.map("m").delete("a");
     doc.list("l").delete(0);
@@ -60,7 +63,7 @@ describe("snapshots", () => {
     await expect.poll(() => {
       collect();
       return held.map((value) => value.deref() !== undefined);
-    }).toEqual([false, false, false]);
+    }).toEqual([false, false, false, false]);
   });
 
   test("are frozen and keep the identity of what did not change", () => {

@@ -123,11 +123,11 @@ export class DocumentFace implements Doc {
     }
   }
 
-  /** It comes from inside the module. */
   get #isDeltaWanted(): boolean {
     return this.#events.delta.size > 0 && !this.#session.inTransaction;
   }
 
+  /** It is told later: it may come from inside the module. */
   #deltaNews(delta: Uint8Array): void {
     if (this.#deltas.push(delta) === 1) queueMicrotask(() => this.#tellDeltas());
   }

@@ -152,6 +152,11 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     );
   }
 
+  override catchUp(): void {
+    if (this.#delta?.since.length && this.length === 0) this.#delta = undefined;
+    super.catchUp();
+  }
+
   override invalidate(detail: Detail): void {
     const patches = detail.patches as readonly TextPatch[] | undefined;
     if (patches && this.#delta && this.#delta.since.length + patches.length <= AMENDED_MAX) this.#delta.since.push(...patches);
