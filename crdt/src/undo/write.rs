@@ -82,7 +82,11 @@ pub(crate) enum Lost {
     Nothing,
     /// The least in rank first.
     Map(Vec<LostEntry>),
-    Cells(Vec<(Spot, Cell)>),
+    Cells {
+        cells: Vec<(Spot, Cell)>,
+        /// The places that stayed, of what lost one.
+        beside: Vec<Dot>,
+    },
     Text {
         pieces: Vec<(Spot, Chars)>,
         marks: Vec<MapItem<Span, Value>>,
@@ -120,7 +124,7 @@ impl Lost {
         match self {
             Self::Nothing => true,
             Self::Map(entries) => entries.is_empty(),
-            Self::Cells(cells) => cells.is_empty(),
+            Self::Cells { cells, .. } => cells.is_empty(),
             Self::Text { pieces, marks, .. } => pieces.is_empty() && marks.is_empty(),
             Self::Set(values) => values.is_empty(),
             Self::Counter { tallies, added } => tallies.is_empty() && *added == 0,
@@ -138,7 +142,8 @@ impl Lost {
                     dots.extend(&entry.beside);
                 }
             }
-            Self::Cells(cells) => {
+            Self::Cells { cells, beside } => {
+                dots.extend(beside);
                 for (spot, cell) in cells {
                     dots.extend(spot.dots(1));
                     dots.extend(cell.about());
@@ -165,7 +170,7 @@ impl Lost {
             Self::Nothing => {}
             Self::Counter { tallies, .. } => tallies.retain(|tally| !erased.contains(tally.dot)),
             Self::Map(entries) => entries.retain(|entry| !erased.contains(entry.dot)),
-            Self::Cells(cells) => cells.retain(|(spot, cell)| {
+            Self::Cells { cells, .. } => cells.retain(|(spot, cell)| {
                 !erased.contains(spot.dot) && !erased.contains(cell.about().unwrap_or(spot.dot))
             }),
             Self::Set(values) => values.retain(|(dot, _)| !erased.contains(*dot)),
@@ -216,8 +221,8 @@ impl Lost {
                     marks,
                 }
             }
-            Body::List(list) => Self::Cells(capture_cells(&list.cells, dots)),
-            Body::Tree(tree) => Self::Cells(capture_cells(&tree.cells, dots)),
+            Body::List(list) => capture_cells(&list.cells, dots, &|of| list.places_of(Some(of))),
+            Body::Tree(tree) => capture_cells(&tree.cells, dots, &|of| tree.places_of(of)),
             Body::Set(set) => {
                 let items = set.elements().items_of(dots).into_iter();
                 Self::Set(items.map(|item| (item.sibling.dot, item.key)).collect())
@@ -323,15 +328,24 @@ fn capture_text(text: &TextBody, dots: &DotSet) -> Vec<(Spot, Chars)> {
     spots.into_iter().zip(chars).collect()
 }
 
-fn capture_cells(cells: &Sequence<Cells>, dots: &DotSet) -> Vec<(Spot, Cell)> {
-    let dots = in_order(cells, dots).into_iter().flat_map(DotRun::dots);
-    let runs: Vec<DotRun> = dots.map(|start| DotRun { start, len: 1 }).collect();
+fn capture_cells(
+    cells: &Sequence<Cells>,
+    dots: &DotSet,
+    places_of: &dyn Fn(Dot) -> DotSet,
+) -> Lost {
+    let ordered = in_order(cells, dots).into_iter().flat_map(DotRun::dots);
+    let runs: Vec<DotRun> = ordered.map(|start| DotRun { start, len: 1 }).collect();
     let spots = Spot::all(cells, &runs).into_iter();
+    let mut beside = Vec::new();
     let lost = spots.map(|spot| {
         let cell = cells.cell(spot.dot).expect("the cell is alive");
+        if let Some(moved) = cell.place() {
+            beside.extend(places_of(moved.of).difference(dots).dots());
+        }
         (spot, cell.to_cell())
     });
-    lost.collect()
+    let cells = lost.collect();
+    Lost::Cells { cells, beside }
 }
 
 /// What an edit has recorded so far.

@@ -32,8 +32,10 @@ impl Edit<'_> {
     pub(crate) fn reverse(&mut self, write: &Write, names: &mut Names) -> Option<Write> {
         // What things are in comes before them, and goes after them.
         let mut done: Vec<Option<Restored>> = Vec::new();
+        let with_contents = write.parts.len() > 1;
         for part in &write.parts {
-            let restored = self.at(&names.path(&part.at)).put_back(part, names);
+            let mut node = self.at(&names.path(&part.at));
+            let restored = node.put_back(part, with_contents, names);
             if restored.is_none() && done.is_empty() {
                 return None;
             }
@@ -103,7 +105,12 @@ impl Edit<'_> {
 impl NodeEdit<'_> {
     /// Brings back what a write removed. `None` if somebody else has written over what was written
     /// then, or the container is gone.
-    fn put_back(&mut self, part: &Part, names: &mut Names) -> Option<Restored> {
+    fn put_back(
+        &mut self,
+        part: &Part,
+        with_contents: bool,
+        names: &mut Names,
+    ) -> Option<Restored> {
         self.change.check_room().ok()?;
         let may_be_filled = part.vanished || part.kept > 0 && self.above(part.kept).is_found();
         if !(may_be_filled && self.tree.is_known(self.at) || self.is_found()) {
@@ -129,7 +136,7 @@ impl NodeEdit<'_> {
             _ => {}
         }
         let written = self.write_at(self.at, |body, change| {
-            Ok(put::back(body, part, &gone, names, change))
+            Ok(put::back(body, (part, with_contents), &gone, names, change))
         });
         let Ok((seen, new)) = written else {
             unreachable!("what was there once can be there again")

@@ -1,6 +1,6 @@
 //! A step that is undone at once leaves what was before it, however that came about.
 
-use super::copies::{bring, Copy};
+use super::copies::{bring, exchange, Copy};
 use driftwood_crdt::Edit;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -63,4 +63,64 @@ fn an_element_that_two_brought_back() {
     ben.edit(|e| e.list("l").insert(0, "y").unwrap());
     bring(&ben.doc, &mut ann.doc);
     assert_undoes(ann, |e| e.list("l").delete(1..2).unwrap());
+}
+
+#[test]
+fn a_move_to_which_another_had_lost() {
+    for is_tree in [false, true] {
+        let (mut a, mut b) = (Copy::new(1), Copy::new(2));
+        let mut nodes = Vec::new();
+        for i in 0..3 {
+            a.edit(|e| {
+                e.list("l").push(i as i64).unwrap();
+                nodes.push(e.tree("t").create(None, i).unwrap());
+            });
+        }
+        exchange(&mut a, &mut b);
+        a.now = b.now + 10_000;
+        for (copy, to) in [(&mut a, 2), (&mut b, 1)] {
+            copy.edit(|e| match is_tree {
+                true => e.tree("t").move_to(nodes[0], None, to).unwrap(),
+                false => e.list("l").move_to(0, to).unwrap(),
+            });
+        }
+        let [won, lost] = [&a, &b].map(|copy| copy.doc.to_value());
+        exchange(&mut a, &mut b);
+        for _ in 0..2 {
+            assert_eq!(a.doc.to_value(), won);
+            a.undo().unwrap();
+            assert_eq!(a.doc.to_value(), lost);
+            a.redo().unwrap();
+        }
+        exchange(&mut a, &mut b);
+    }
+}
+
+#[test]
+fn the_deletion_of_what_outlived_one_and_was_moved() {
+    let (mut a, mut b) = (Copy::new(1), Copy::new(2));
+    let mut nodes = Vec::new();
+    for i in 0..2 {
+        a.edit(|e| {
+            e.list("l").insert_map(i).unwrap();
+            nodes.push(e.tree("t").create(None, i).unwrap());
+        });
+    }
+    exchange(&mut a, &mut b);
+    a.edit(|e| {
+        e.list("l").map(0).unwrap().set("k", 1).unwrap();
+        e.tree("t").data(nodes[0]).set("k", 1).unwrap();
+    });
+    b.edit(|e| {
+        e.list("l").delete(0..1).unwrap();
+        e.tree("t").delete(nodes[0]).unwrap();
+    });
+    exchange(&mut a, &mut b);
+    a.edit(|e| {
+        e.list("l").move_to(0, 1).unwrap();
+        e.tree("t").move_to(nodes[0], Some(nodes[1]), 0).unwrap();
+    });
+    assert_undoes(&mut a, |e| e.list("l").delete(1..2).unwrap());
+    assert_undoes(&mut a, |e| _ = e.tree("t").delete(nodes[0]).unwrap());
+    exchange(&mut a, &mut b);
 }

@@ -17,11 +17,11 @@ use crate::{Change, Dot, DotRun, DotSet, OrSet, Value};
 /// So many values that were concurrent may come back at one key; of more, the one that was shown.
 const SIBLINGS_MAX: usize = 16;
 
-/// Brings back what a write removed; `made` is what is alive of what it made. Gives what a reader
-/// sees of it.
+/// Brings back what a write removed; `made` is what is alive of what it made. `with_contents` says
+/// whether it removed what was in that too. Gives what a reader sees of it.
 pub(super) fn back(
     body: &mut Body,
-    part: &Part,
+    (part, with_contents): (&Part, bool),
     made: &DotSet,
     names: &mut Names,
     change: &mut Change,
@@ -32,11 +32,13 @@ pub(super) fn back(
                 .into_iter()
                 .collect(),
         ),
-        (Body::List(list), Lost::Cells(cells)) => {
-            ChangeKind::List(elements_back(list, cells, made, names, change))
+        (Body::List(list), Lost::Cells { cells, beside }) => {
+            let moves = Moves::new(made, beside, with_contents, names);
+            ChangeKind::List(elements_back(list, cells, &moves, names, change))
         }
-        (Body::Tree(tree), Lost::Cells(cells)) => {
-            ChangeKind::Tree(nodes_back(tree, cells, made, names, change))
+        (Body::Tree(tree), Lost::Cells { cells, beside }) => {
+            let moves = Moves::new(made, beside, with_contents, names);
+            ChangeKind::Tree(nodes_back(tree, cells, &moves, names, change))
         }
         (
             Body::Text(text),
@@ -207,6 +209,26 @@ pub(super) fn marks(
     }
 }
 
+/// Which elements or nodes may have a place again that they lost.
+struct Moves {
+    /// The places that the write knew of. Who has another was moved since.
+    known: DotSet,
+    /// Whether one that is gone may: it was only in sight for what was in it, which is about to come back.
+    of_gone: bool,
+}
+
+impl Moves {
+    fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Names) -> Self {
+        let mut known = made.clone();
+        beside.iter().for_each(|&dot| known.insert(names.now(dot)));
+        Self { known, of_gone }
+    }
+
+    fn allow(&self, is_there: bool, places: &DotSet) -> bool {
+        (is_there || self.of_gone) && places.dots().all(|dot| self.known.contains(dot))
+    }
+}
+
 /// The cells as they are to come again: as what makes the elements or nodes once more, which keep their names. What is alive has
 /// come back already; what is only in sight for what somebody else wrote in it comes back too. An element of a list that is not
 /// known any more comes as a new one.
@@ -268,15 +290,15 @@ fn cells_again<'a>(
 fn elements_back(
     list: &mut ListBody,
     cells: &[(Spot, Cell)],
-    made: &DotSet,
+    moves: &Moves,
     names: &mut Names,
     change: &mut Change,
 ) -> Vec<ListPatch> {
     let is_alive = |element| list.is_alive(element);
     let is_known = |element| list.cells.knows(element);
     let may_move = |element, _: &Moved| {
-        let moved = list.places_of(Some(element));
-        list.by_dot(element).is_some() && includes(made, &moved)
+        let is_there = list.by_dot(element).is_some();
+        is_known(element) && moves.allow(is_there, &list.places_of(Some(element)))
     };
     let again = cells_again(cells, &is_alive, &is_known, &may_move, names, change);
     let (mut patches, mut before) = (Vec::new(), None);
@@ -289,14 +311,13 @@ fn elements_back(
 fn nodes_back(
     tree: &mut TreeBody,
     cells: &[(Spot, Cell)],
-    made: &DotSet,
+    moves: &Moves,
     names: &mut Names,
     change: &mut Change,
 ) -> Touched<Dot> {
     let shape = tree.shape();
     let may_move = |node, place: &Moved| {
-        let moved = tree.places_of(node);
-        shape.has(node) && includes(made, &moved) && tree.may_put(node, place)
+        moves.allow(shape.has(node), &tree.places_of(node)) && tree.may_put(node, place)
     };
     let is_alive = |node| tree.is_alive(node);
     let again = cells_again(cells, &is_alive, &|_| true, &may_move, names, change);
@@ -305,8 +326,4 @@ fn nodes_back(
         nodes.extend(tree.put_again(named(spot, names), &cell, &mut before, change));
     }
     nodes
-}
-
-fn includes(all: &DotSet, some: &DotSet) -> bool {
-    some.dots().all(|dot| all.contains(dot))
 }
