@@ -36,31 +36,45 @@ pub(super) struct Departed {
 const DEPARTED_MAX: usize = 4_096;
 
 impl Departed {
-    pub(super) fn note(&mut self, dot: Dot, from: ContainerId, what: Departure) {
+    /// Gives the container of what was forgotten to make room.
+    pub(super) fn note(
+        &mut self,
+        dot: Dot,
+        from: ContainerId,
+        what: Departure,
+    ) -> Option<ContainerId> {
         if self.dots.insert(dot, (from, what)).is_none() {
             self.order.push_back(dot);
         }
         self.by_container.insert((from, dot));
-        if self.order.len() > DEPARTED_MAX {
-            let oldest = self.order.pop_front();
-            let gone = oldest.and_then(|dot| Some((self.dots.remove(&dot)?.0, dot)));
-            gone.map(|gone| self.by_container.remove(&gone));
+        if self.order.len() <= DEPARTED_MAX {
+            return None;
         }
+        let oldest = self.order.pop_front()?;
+        let (container, _) = self.dots.remove(&oldest)?;
+        self.by_container.remove(&(container, oldest));
+        Some(container)
+    }
+
+    /// One of the dots that are remembered of a container.
+    pub(super) fn any_in(&self, container: ContainerId) -> Option<Dot> {
+        let first = Dot::new(ReplicaId::new(0), 0);
+        let inside = (container, first)..(container + 1, first);
+        self.by_container.range(inside).next().map(|&(_, dot)| dot)
     }
 
     /// Forgets what was in a container, whose number another may get.
     pub(super) fn forget(&mut self, container: ContainerId) {
-        let first = Dot::new(ReplicaId::new(0), 0);
-        let inside = (container, first)..(container + 1, first);
-        while let Some(&(_, dot)) = self.by_container.range(inside.clone()).next() {
+        while let Some(dot) = self.any_in(container) {
             self.by_container.remove(&(container, dot));
             self.dots.remove(&dot);
         }
         // Its dots stay in the order, where they do no harm, until their turn comes.
     }
 
-    /// Forgets all: what was erased must not be found anywhere.
-    pub(super) fn clear(&mut self) {
+    /// Forgets all: what was erased must not be found anywhere. Adds the containers that it was in to `loose`.
+    pub(super) fn clear(&mut self, loose: &mut Vec<ContainerId>) {
+        loose.extend(self.by_container.iter().map(|&(container, _)| container));
         *self = Self::default();
     }
 

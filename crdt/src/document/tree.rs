@@ -118,7 +118,8 @@ impl Tree {
         &self.containers[id]
     }
 
-    #[inline]
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[cfg_attr(target_arch = "wasm32", inline)]
     pub(crate) fn body_mut(&mut self, id: ContainerId) -> &mut Body {
         if self.ready != Some(id) {
             self.ready = None;
@@ -272,7 +273,7 @@ impl Tree {
     /// Remembers the names of what is about to be deleted.
     pub(super) fn note_departing(&mut self, id: ContainerId, dots: &DotSet) {
         for (dot, what) in self.get(id).body.names_of(dots) {
-            self.departed.note(dot, id, what);
+            self.loose.extend(self.departed.note(dot, id, what));
         }
     }
 

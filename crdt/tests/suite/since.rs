@@ -361,3 +361,28 @@ fn what_was_moved_or_had_come_back_is_deleted_once() {
         .collect();
     assert_eq!(gone, [moved, back]);
 }
+
+#[test]
+fn the_last_key_of_an_element_is_gone_like_any_other() {
+    let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
+    write(&mut ann, 1, |e| {
+        e.list("l").insert_map(0).unwrap().set("k", 1).unwrap();
+    });
+    sync(&ann, &mut ben);
+    let before = ann.version().clone();
+    write(&mut ann, 2, |e| {
+        e.list("l").map(0).unwrap().delete("k").unwrap();
+    });
+    sync(&ann, &mut ben);
+    for doc in [&ann, &ben] {
+        let news = doc.changes_since(&before);
+        let [(_, gone)] = &news.containers[..] else {
+            panic!("{news:?}")
+        };
+        assert!(matches!(&gone[..], [Difference::Deleted { key, .. }] if key == "k"));
+    }
+    // The empty map is no part of the state.
+    let loaded = Doc::load(BEN, &ann.save()).unwrap();
+    assert_eq!(loaded.canonical(), ann.canonical());
+    assert_eq!(loaded.save(), ann.save());
+}

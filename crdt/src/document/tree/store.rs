@@ -164,7 +164,7 @@ impl Tree {
             self.settle_restored(id);
         }
         for (_, runs) in items.erasures.iter().filter(|(by, _)| !seen.contains(*by)) {
-            self.departed.clear();
+            self.departed.clear(&mut self.loose);
             self.loosen_homes(runs);
         }
         self.erasures.join(&items.erasures, (), seen, &mut ());

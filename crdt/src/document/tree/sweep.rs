@@ -14,7 +14,7 @@ const LOOSE: usize = 16;
 impl Tree {
     /// Notes that dots were erased by the change `by`. What is alive of them was removed before.
     pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
-        self.departed.clear();
+        self.departed.clear(&mut self.loose);
         self.loosen_homes(&runs);
         self.erasures.insert(by, runs);
     }
@@ -119,7 +119,8 @@ impl Tree {
             return true;
         }
         let held = self.is_held(container.parent, step);
-        if held && matches!(step.key, Key::Name(_)) {
+        // That of an element need not be there while it is empty, but for the news of what was in it.
+        if held && (matches!(step.key, Key::Name(_)) || self.departed.any_in(id).is_some()) {
             return true;
         }
         if container.body.is_bare() {
