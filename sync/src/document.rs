@@ -157,6 +157,8 @@ pub(crate) struct Party {
     pub(crate) stalled: bool,
     /// What they have dropped and need again, until it is loaded for them.
     pub(crate) anchors: Vec<Dot>,
+    /// What we have dropped and asked them for, the latest last.
+    pub(crate) asked: Vec<Dot>,
     /// A replica that they and somebody else write under.
     pub(crate) conflict: Option<ReplicaId>,
     /// What others wrote and have not handed in, on which hangs what they brought; rare, and so in a box.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Dot, VersionVector};
+use driftwood_crdt::{Delta, Dot, DotSet, VersionVector};
 
 use crate::config::RELAY;
 use crate::document::{Key, Loading};
@@ -14,6 +14,9 @@ use crate::node::Node;
 use crate::transfer::Transfer;
 use crate::writers::{Step, Writers};
 use crate::{Channel, DocumentName, ErrorCode, LinkId, Output};
+
+/// So much of what was asked for before is asked for again.
+const ASKED_MAX: usize = 4_096;
 
 impl Node {
     /// Sees to it that this link gets what it lacks.
@@ -175,14 +178,20 @@ impl Node {
     }
 
     /// Tells a peer what was dropped here that its delta hangs on, and where to send from; as often as
-    /// [`Self::report_gap`] does.
+    /// [`Self::report_gap`] does. What was asked for before is named again: the answer has all that we lack, may hang on more
+    /// than the first delta of it, and is refused as a whole. Else the next would lack what this one brought, and so on for ever.
     pub(crate) fn report_dropped(&mut self, link: LinkId, key: Key, dots: Vec<Dot>) {
-        let party = self
-            .documents
-            .get(key)
-            .and_then(|document| document.parties.get(&link));
-        if party.is_some_and(|party| party.may_report(self.now, self.config.limits.gap_time)) {
-            let channel = key;
+        let document = self.documents.get_mut(key);
+        let Some(party) = document.and_then(|document| document.parties.get_mut(&link)) else {
+            return;
+        };
+        let asked = &mut party.asked;
+        let new: DotSet = dots.iter().copied().collect();
+        asked.retain(|&dot| !new.contains(dot));
+        asked.drain(..asked.len().saturating_sub(ASKED_MAX));
+        asked.extend(dots);
+        if party.may_report(self.now, self.config.limits.gap_time) {
+            let (channel, dots) = (key, party.asked.clone());
             self.outbox
                 .send(link, &Message::NeedSkeleton { channel, dots });
             self.report_gap(link, key);

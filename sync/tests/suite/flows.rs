@@ -241,6 +241,35 @@ fn what_was_forgotten_is_asked_for_by_name() {
 }
 
 #[test]
+fn who_has_forgotten_two_things_gets_both_at_once() {
+    let (mut world, relay, anna, ben) = three();
+    let edit = |world: &mut World, host: usize, change: &dyn Fn(&mut driftwood_crdt::Edit<'_>)| {
+        let effects = world.hosts[host].edit(world.now, &name("notes"), change);
+        world.apply(host, effects);
+        world.settle();
+    };
+    for key in ["x", "y"] {
+        edit(&mut world, anna, &|e| {
+            e.map("m").text(key).insert(0, "old").unwrap()
+        });
+    }
+    world.cut(world.link_between(anna, relay).unwrap());
+    for key in ["x", "y"] {
+        edit(&mut world, anna, &|e| _ = e.map("m").erase(key).unwrap());
+        edit(&mut world, ben, &|e| {
+            e.map("m").text(key).insert(3, "new").unwrap()
+        });
+    }
+    world.connect_all();
+    world.run(Duration::from_secs(20));
+    let doc = &world.hosts[anna].docs[&name("notes")];
+    for key in ["x", "y"] {
+        assert_eq!(doc.map("m").text_at(key).to_string(), "new");
+    }
+    assert_eq!(world.delivered[&NEED_SKELETON], 2);
+}
+
+#[test]
 fn a_stale_load_does_no_harm() {
     let (mut world, relay, anna, ben) = three();
     world.type_text(anna, "notes", "a");
