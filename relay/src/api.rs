@@ -1,7 +1,7 @@
 //! Documents over plain HTTP, for servers and scripts: to list them, read one as JSON, change one.
 //!
-//! A change is written under a replica id that this process drew for itself, so that nothing another
-//! process lost can be named twice; it is answered when it is on disk, and from there goes the way of all
+//! A change is written under a replica id that this process drew for the document, so that nothing that
+//! was lost or purged can be named twice; it is answered when it is on disk, and from there goes the way of all
 //! changes. Documents are put together from the store for each request and not kept.
 
 mod change;
@@ -17,8 +17,8 @@ use axum::body::{to_bytes, Body};
 use axum::extract::{Path, Query, State};
 use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::routing::{get, MethodRouter};
-use driftwood_crdt::{Delta, Doc, Dot, ReplicaId};
-use driftwood_sync::{DocumentName, ErrorCode, Limits, Meters, Right, Rights};
+use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, ErrorCode, Limits, MarkId, Meters, Right, Rights};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
@@ -32,6 +32,7 @@ use crate::clock;
 use crate::connection::Commit;
 use crate::http::{bearer, Front};
 use crate::json::from_value;
+use crate::peers::random;
 use crate::purge::Lift;
 use crate::store::{blank, Store, StoreError, Stored};
 
@@ -56,12 +57,16 @@ const PAGE: usize = 1_000;
 /// And at most.
 const PAGE_MAX: usize = 10_000;
 
+/// The id of a document that is only read.
+const NOBODY: ReplicaId = ReplicaId::new(0);
+
 type Answer = Response<Body>;
 
 /// What all requests share.
 pub(crate) struct Api {
     store: Arc<dyn Store>,
-    replica: ReplicaId,
+    /// The last change that was made here, of each document.
+    last: std::sync::Mutex<BTreeMap<MarkId, Dot>>,
     readers: Arc<Semaphore>,
     /// The changes of a document are made one after the other: each needs to know what the one before took. Here
     /// are those that are written to.
@@ -147,7 +152,7 @@ async fn list(
         let Query(page) = page.map_err(|bad| Problem::Bad(bad.body_text()))?;
         let api = Arc::clone(&front.api);
         let limit = page.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
-        let read = api.read(move |store, _| {
+        let read = api.read(move |store| {
             let mut names = page.names(store, &caller, limit + 1)?;
             let more = names.len() > limit;
             names.truncate(limit);
@@ -189,16 +194,19 @@ async fn read(
         let api = Arc::clone(&front.api);
         let known = Tags::read(&headers, &header::IF_NONE_MATCH);
         let document = name.clone();
-        let read = api.read(move |store, replica| {
-            let doc = open(store, &document, replica)?.ok_or(Problem::Unknown)?;
-            let tag = tag(&doc);
-            if known.is_some_and(|known| known.name(Some(&tag), Compare::Weakly)) {
+        let read = api.read(move |store| {
+            let version = store
+                .version(&document)?
+                .filter(|version| !version.is_empty());
+            let now = tag(&version.ok_or(Problem::Unknown)?);
+            if known.is_some_and(|known| known.name(Some(&now), Compare::Weakly)) {
                 let mut answer = Response::new(Body::empty());
                 *answer.status_mut() = StatusCode::NOT_MODIFIED;
-                answer.headers_mut().insert(header::ETAG, tag);
+                answer.headers_mut().insert(header::ETAG, now);
                 return Ok(answer);
             }
-            Ok(say(&from_value(&doc.to_value()), Some(tag)))
+            let doc = open(store, &document)?.ok_or(Problem::Unknown)?;
+            Ok(say(&from_value(&doc.to_value()), Some(tag(doc.version()))))
         });
         match read.await {
             Err(Problem::Unknown) => {
@@ -290,23 +298,31 @@ async fn make(
     let api = Arc::clone(&front.api);
     let _turn = api.turn(&name).await?;
     let document = name.clone();
+    let id = MarkId::of(&name);
+    let before = api.last().get(&id).copied();
     let (delta, last, tag) = api
-        .read(move |store, replica| {
-            let doc = open(store, &document, replica)?;
-            let now = doc.as_ref().map(tag);
+        .read(move |store| {
+            let doc = open(store, &document)?;
+            let now = doc.as_ref().map(Doc::version).map(tag);
             let now = now.as_ref();
             if seen.is_some_and(|seen| !seen.name(now, Compare::Strongly))
                 || known.is_some_and(|known| known.name(now, Compare::Weakly))
             {
                 return Err(Problem::Changed);
             }
-            let mut doc = doc.unwrap_or_else(|| blank(replica));
+            let mut doc = doc.unwrap_or_else(|| blank(NOBODY));
+            // Others may have what the store has not any more.
+            let before = before.filter(|&last| doc.version().contains(last));
+            let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
+            let _nothing = doc.set_replica(replica);
             let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
             let last = Dot::new(replica, doc.version().get(replica));
-            Ok((delta, last, tag(&doc)))
+            Ok((delta, last, tag(doc.version())))
         })
         .await?;
     if !delta.is_empty() {
+        // What is not stored may have been told all the same: the next change has another id then.
+        api.last().remove(&id);
         let commit = Commit {
             document: name,
             delta: delta.encode().into(),
@@ -317,16 +333,17 @@ async fn make(
             ErrorCode::Purged => Problem::Gone,
             code => Problem::NotStored(code),
         })?;
+        api.last().insert(id, last);
     }
     let body = json!({ "changed": !delta.is_empty() });
     Ok(say(&body, Some(tag)))
 }
 
 impl Api {
-    pub(crate) fn new(store: Arc<dyn Store>, replica: ReplicaId) -> Self {
+    pub(crate) fn new(store: Arc<dyn Store>) -> Self {
         Self {
             store,
-            replica,
+            last: std::sync::Mutex::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             writers: std::sync::Mutex::default(),
             meters: std::sync::Mutex::default(),
@@ -335,6 +352,11 @@ impl Api {
 
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         Arc::clone(&self.store)
+    }
+
+    fn last(&self) -> std::sync::MutexGuard<'_, BTreeMap<MarkId, Dot>> {
+        // Nothing panics between two writes.
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a change of so many bytes, if they may still write.
@@ -370,16 +392,16 @@ impl Api {
     /// Does something with the store, which blocks.
     async fn read<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&dyn Store, ReplicaId) -> Result<R, Problem> + Send + 'static,
+        work: impl FnOnce(&dyn Store) -> Result<R, Problem> + Send + 'static,
     ) -> Result<R, Problem> {
         let turn = timeout(TURN_TIME_MAX, Arc::clone(&self.readers).acquire_owned()).await;
         let turn: OwnedSemaphorePermit = turn
             .map_err(|_| Problem::Busy)?
             .expect("nobody closes the readers");
-        let (store, replica) = (Arc::clone(&self.store), self.replica);
+        let store = self.store();
         let done = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            work(&*store, replica)
+            work(&*store)
         });
         done.await.map_err(|_| Problem::Busy)?
     }
@@ -405,16 +427,12 @@ fn document(name: &str) -> Result<DocumentName, Problem> {
 }
 
 /// The document as it is stored; none if it is unknown.
-fn open(
-    store: &dyn Store,
-    name: &DocumentName,
-    replica: ReplicaId,
-) -> Result<Option<Doc>, Problem> {
+fn open(store: &dyn Store, name: &DocumentName) -> Result<Option<Doc>, Problem> {
     let deltas = store.load(name)?;
     if deltas.is_empty() {
         return Ok(None);
     }
-    let mut doc = blank(replica);
+    let mut doc = blank(NOBODY);
     for delta in deltas {
         backup::merge(&mut doc, &delta).map_err(Problem::Damaged)?;
     }
@@ -425,8 +443,8 @@ fn digest(digest: u64) -> String {
     format!("{digest:016x}")
 }
 
-fn tag(doc: &Doc) -> HeaderValue {
-    let tag = format!("\"{}\"", digest(doc.version().digest()));
+fn tag(version: &VersionVector) -> HeaderValue {
+    let tag = format!("\"{}\"", digest(version.digest()));
     HeaderValue::from_str(&tag).expect("digits and quotes")
 }
 

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_crdt::ReplicaId;
 use driftwood_sync::{Input, LinkKind, Node, NodeId, RelayId, Role, Token};
 use quinn::Endpoint;
 use tokio::net::TcpListener;
@@ -210,7 +209,7 @@ impl Server {
             committer,
             keys,
             metrics,
-            api: Arc::new(Api::new(store, ReplicaId::new(random()))),
+            api: Arc::new(Api::new(store)),
             webhook,
             exporter,
             #[cfg(unix)]

@@ -33,7 +33,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
 pub(crate) use self::checkpoint::blank;
@@ -52,11 +52,17 @@ pub use self::sled::SledStore;
 /// for a moment gets a few small deltas and not the whole state.
 pub const TAIL_RECORDS: u64 = 64;
 
+/// Fewer are left where they have more bytes than this: everybody new would be sent each value that a large one has had.
+const TAIL_BYTES: usize = 256 << 10;
+
 /// A log of more records than this since its last checkpoint may be due for the next.
 pub const CHECKPOINT_RECORDS: u64 = 1024;
 
 /// So may a log of more bytes than this.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
+
+/// One of few records only with more than this: what is pasted gets no shorter, and is better sent in the pieces that it came in.
+const CHECKPOINT_BYTES_OF_FEW: u64 = 4 << 20;
 
 /// A log of more records than this is due in any case: to load it takes a merge for each.
 const CHECKPOINT_RECORDS_MAX: u64 = 16 << 10;
@@ -68,10 +74,23 @@ const RECORD_OVERHEAD_BYTES: u64 = 64;
 /// that is. A large state is written anew only after it has grown by a quarter: otherwise a long
 /// document under slow typing would be written again and again.
 fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
-    let long =
-        records > CHECKPOINT_RECORDS || (bytes > CHECKPOINT_BYTES && records > 2 * TAIL_RECORDS);
+    let long = records > CHECKPOINT_RECORDS
+        || (bytes > CHECKPOINT_BYTES && records > 2 * TAIL_RECORDS)
+        || (bytes > CHECKPOINT_BYTES_OF_FEW && records > 1);
     let grown = bytes + records * RECORD_OVERHEAD_BYTES > checkpoint_bytes / 4;
     (long && grown) || records > CHECKPOINT_RECORDS_MAX
+}
+
+/// How many of the newest records a checkpoint leaves, given the bytes of each, the oldest first.
+fn tail(bytes: impl DoubleEndedIterator<Item = usize>) -> usize {
+    let mut sum = 0;
+    let newest = bytes.rev().take(TAIL_RECORDS as usize);
+    newest
+        .take_while(|bytes| {
+            sum += bytes;
+            sum <= TAIL_BYTES
+        })
+        .count()
 }
 
 /// How to open a store on disk.
@@ -315,10 +334,24 @@ pub trait Store: Send + Sync {
         self.load_since(document, &VersionVector::new())
     }
 
+    /// The whole document, merged, to be read. Takes time and memory for all of it.
+    ///
+    /// # Errors
+    /// [`StoreError::Corrupt`] when the document is damaged, or its log cannot be merged: a delta is taken for where it starts, and
+    /// may hang on what the copy from which the log began had dropped.
+    fn merged(&self, document: &DocumentName) -> Result<Doc, StoreError> {
+        let deltas = self.load(document)?;
+        let merged = checkpoint::document(deltas.iter().map(|delta| &**delta));
+        merged.map_err(|reason| StoreError::Corrupt {
+            document: document.clone(),
+            reason,
+        })
+    }
+
     /// The documents whose logs are long enough for a [checkpoint](Store::checkpoint).
     fn due(&self) -> Vec<DocumentName>;
 
-    /// Merges all but the newest [`TAIL_RECORDS`] of a document's log into one state and keeps that
+    /// Merges all but the newest [`TAIL_RECORDS`], or fewer large ones, of a document's log into one state and keeps that
     /// in their place. Takes time and memory for the whole document; reads and appends go on
     /// meanwhile.
     ///

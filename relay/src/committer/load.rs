@@ -4,13 +4,13 @@ use std::sync::{mpsc as blocking, Arc};
 use std::thread;
 use std::time::Duration;
 
-use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, MarkId};
 
 use super::groups::Groups;
 use super::recent::Recent;
 use super::{failed, Done, Results, Task};
-use crate::store::{blank, Store, StoreError};
+use crate::store::{Store, StoreError};
 
 /// As much is read for one load; the node asks again for what follows, when the link can take it.
 const LOAD_BYTES: usize = 128 << 10;
@@ -117,13 +117,6 @@ pub(super) fn with_anchors(
     since: &VersionVector,
     anchors: &[Dot],
 ) -> Result<Vec<Arc<[u8]>>, StoreError> {
-    // An id that nothing is written under.
-    let mut doc = blank(ReplicaId::new(0));
-    for bytes in store.load(document)? {
-        if doc.merge_quietly(&bytes).is_err() {
-            // What a later delta cannot be merged onto is of no use to the peer either.
-            break;
-        }
-    }
+    let doc = store.merged(document)?;
     Ok(vec![doc.delta_with_anchors(since, anchors).encode().into()])
 }

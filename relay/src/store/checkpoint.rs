@@ -18,8 +18,10 @@ pub(crate) fn blank(replica: ReplicaId) -> Doc {
     doc
 }
 
-/// Merges deltas that follow each other without a gap into the one state they lead to.
-pub(super) fn merge<'a>(deltas: impl IntoIterator<Item = &'a [u8]>) -> Result<Piece, &'static str> {
+/// Merges deltas that follow each other without a gap.
+pub(super) fn document<'a>(
+    deltas: impl IntoIterator<Item = &'a [u8]>,
+) -> Result<Doc, &'static str> {
     // The document is only read, so this id never names a change.
     let mut doc = blank(ReplicaId::new(0));
     for bytes in deltas {
@@ -28,6 +30,12 @@ pub(super) fn merge<'a>(deltas: impl IntoIterator<Item = &'a [u8]>) -> Result<Pi
             _ => "a delta in the log does not follow those before it",
         })?;
     }
+    Ok(doc)
+}
+
+/// The same, into the one state they lead to.
+pub(super) fn merge<'a>(deltas: impl IntoIterator<Item = &'a [u8]>) -> Result<Piece, &'static str> {
+    let doc = document(deltas)?;
     Ok(Piece {
         to: doc.version().clone(),
         bytes: doc.encode_whole().into(),

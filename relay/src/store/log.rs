@@ -29,7 +29,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use driftwood_crdt::{Delta as Change, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta as Change, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
 use self::contents::Contents;
@@ -417,6 +417,18 @@ impl Store for LogStore {
         let _reading = read(&entry.gate);
         let contents = self.contents_beyond(&entry, version)?;
         Ok(Missing::of(version, bytes_max, contents.pieces))
+    }
+
+    fn merged(&self, document: &DocumentName) -> Result<Doc, StoreError> {
+        let Some(entry) = self.entry(document) else {
+            return Ok(Doc::new(ReplicaId::new(0)));
+        };
+        let contents = {
+            let _reading = read(&entry.gate);
+            self.contents(&entry)?
+        };
+        let deltas = contents.pieces.iter().map(|piece| &*piece.bytes);
+        super::checkpoint::document(deltas).map_err(|reason| self.damaged(&entry, reason))
     }
 
     fn due(&self) -> Vec<DocumentName> {

@@ -8,7 +8,7 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
 use super::checkpoint::{self, Piece};
-use super::{is_due, lock, Missing, Owner, Store, StoreError, Stored, TAIL_RECORDS};
+use super::{is_due, lock, tail, Missing, Owner, Store, StoreError, Stored};
 
 /// Keeps everything in memory; [`flush`](Store::flush) has nothing to do.
 #[derive(Default)]
@@ -163,7 +163,7 @@ impl Store for MemoryStore {
         let Some(log) = logs.get_mut(document) else {
             return Ok(());
         };
-        let old = log.records.len().saturating_sub(TAIL_RECORDS as usize);
+        let old = log.records.len() - tail(log.records.iter().map(|piece| piece.bytes.len()));
         if old == 0 {
             return Ok(());
         }

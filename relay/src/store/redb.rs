@@ -22,8 +22,7 @@ use self::tables::{Head, Merged, Tables};
 use super::checkpoint::{self, Piece};
 use super::mark::{self, Hold, Kind};
 use super::{
-    check_whole, is_due, lock, Missing, Owner, Store, StoreError, StoreOptions, Stored,
-    TAIL_RECORDS,
+    check_whole, is_due, lock, tail, Missing, Owner, Store, StoreError, StoreOptions, Stored,
 };
 
 /// The database's file.
@@ -469,17 +468,18 @@ impl Store for RedbStore {
             return Ok(());
         };
         self.flush()?;
-        let (old, upto, written) = {
+        let (old, written) = {
             let state = lock(&entry.state);
             state.check(document)?;
-            let upto = state.head.last.saturating_sub(TAIL_RECORDS);
-            (state.head.state, upto.min(state.written()), state.written())
+            (state.head.state, state.written())
         };
+        let mut pieces = (self.tables().pieces(entry.number, written)?)
+            .map_err(|reason| self.damaged(&entry, reason))?;
+        let deltas = pieces.iter().skip(usize::from(old > 0));
+        let upto = written.saturating_sub(tail(deltas.map(|piece| piece.bytes.len())) as u64);
         if upto <= old {
             return Ok(());
         }
-        let mut pieces = (self.tables().pieces(entry.number, written)?)
-            .map_err(|reason| self.damaged(&entry, reason))?;
         let count = usize::from(old > 0) + (upto - old) as usize;
         pieces.truncate(count);
         let deltas = &pieces[usize::from(old > 0)..];

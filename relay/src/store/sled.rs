@@ -25,7 +25,7 @@ use self::folder::{engine_error, Folder};
 use self::log::Log;
 use super::checkpoint;
 use super::record::{seal, unseal, Place};
-use super::{lock, Missing, Owner, Store, StoreError, StoreOptions, Stored, TAIL_RECORDS};
+use super::{lock, tail, Missing, Owner, Store, StoreError, StoreOptions, Stored};
 
 /// After this many records the next head is written.
 const HEAD_RECORDS: u64 = 64;
@@ -337,23 +337,27 @@ impl Store for SledStore {
         let Some(entry) = self.entry(document) else {
             return Ok(());
         };
-        let (old, upto) = {
+        let (old, last) = {
             let state = lock(&entry.state);
             state.check(document)?;
-            (state.checkpoint, state.last.saturating_sub(TAIL_RECORDS))
+            (state.checkpoint, state.last)
         };
-        if upto <= old {
-            return Ok(());
-        }
         let mut merged: Vec<Vec<u8>> = Vec::new();
-        let mut merged_bytes = 0;
-        for record in self.log.read(entry.number, old, upto) {
+        let mut bytes = Vec::new();
+        for record in self.log.read(entry.number, old, last) {
             let record = record?.map_err(|reason| self.damaged(document, &entry, reason))?;
             if !record.place.checkpoint {
-                merged_bytes += record.delta().len() as u64;
+                bytes.push(record.delta().len());
             }
             merged.push(record.delta().to_vec());
         }
+        let left = tail(bytes.iter().copied());
+        let upto = last - left as u64;
+        if upto <= old {
+            return Ok(());
+        }
+        merged.truncate(merged.len() - left);
+        let merged_bytes = bytes.iter().rev().skip(left).sum::<usize>() as u64;
         let whole = checkpoint::merge(merged.iter().map(Vec::as_slice))
             .map_err(|reason| self.damaged(document, &entry, reason))?;
         drop(merged);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use driftwood_relay::config::{Config, Rates};
 use driftwood_relay::store::{MemoryStore, Store};
+use driftwood_sync::MarkId;
 use serde_json::{json, Value};
 
 use crate::login::Office;
@@ -147,6 +148,30 @@ async fn what_is_posted_is_stored_told_and_read_back() {
         "first. Boots, ! by Ann"
     );
 
+    relay.stop().await.expect("a clean end");
+}
+
+#[tokio::test]
+async fn what_is_written_after_a_purge_has_other_names_than_what_was_before() {
+    let store = Arc::new(MemoryStore::new());
+    let relay = Relay::start(store.clone()).await;
+    let version = || store.version(&name("trip")).expect("read").expect("there");
+    for text in ["old", "er"] {
+        assert_eq!(post(&relay, "trip", &[], insert(text)).await.status, 200);
+    }
+    let before = version();
+    assert_eq!(
+        before.len(),
+        1,
+        "one id serves for as long as nothing is gone"
+    );
+    store
+        .purge(&[MarkId::of(&name("trip"))].into())
+        .expect("purged");
+    assert_eq!(post(&relay, "trip", &[], insert("new")).await.status, 200);
+    assert!(version()
+        .iter()
+        .all(|(replica, _)| before.get(replica) == 0));
     relay.stop().await.expect("a clean end");
 }
 

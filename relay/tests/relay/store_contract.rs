@@ -283,6 +283,54 @@ fn many_bytes_call_for_a_checkpoint_as_well() {
 }
 
 #[test]
+fn of_a_large_value_not_all_that_it_was_is_kept() {
+    on_each(|store| {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        // The second time not even the last record is left as it is.
+        for (count, len) in [(80, 100_000), (20, 400_000)] {
+            for number in 0..count {
+                let mut edit = doc.edit(0);
+                edit.map("m").set("k", noise(number, len)).expect("fits");
+                append(store, "trip", &edit.commit());
+            }
+            assert_eq!(store.due(), [name("trip")]);
+            store.checkpoint(&name("trip")).expect("made");
+            assert!(store.due().is_empty());
+            let loaded = store.load(&name("trip")).expect("loaded");
+            assert!(loaded.iter().map(|delta| delta.len()).sum::<usize>() < 500_000);
+            assert_eq!(replay(store, "trip").canonical(), doc.canonical());
+        }
+    });
+}
+
+#[test]
+fn a_log_that_cannot_be_merged_is_said_to_be_damaged() {
+    let [mut ada, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
+    let write = |doc: &mut Doc, at| {
+        let mut edit = doc.edit(0);
+        edit.map("m").text("t").insert(at, "ab").expect("inside");
+        edit.commit()
+    };
+    ben.merge(&write(&mut ada, 0)).expect("follows");
+    ada.edit(0).map("m").erase("t").expect("it is there");
+    // The store never had what he wrote in.
+    let log = [ada.whole(), write(&mut ben, 2)];
+    on_each(|store| {
+        append(store, "trip", &log[0]);
+        let merged = store.merged(&name("trip")).expect("whole");
+        assert_eq!(merged.version(), ada.version());
+        append(store, "trip", &log[1]);
+        let merged = store.merged(&name("trip"));
+        assert!(matches!(merged, Err(StoreError::Corrupt { .. })));
+        if store.begins_anew() {
+            append(store, "trip", &ben.whole());
+            let merged = store.merged(&name("trip")).expect("whole");
+            assert_eq!(merged.canonical(), ben.canonical());
+        }
+    });
+}
+
+#[test]
 fn readers_and_a_writer_go_on_during_checkpoints() {
     on_each(|store| {
         let mut author = Author::new(1);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
-use super::super::{checkpoint, Store as _, StoreError, TAIL_RECORDS};
+use super::super::{checkpoint, tail, Store as _, StoreError};
 use super::frame::{Base, Owned, Record, What};
 use super::index::{head_key, mark_key, owner_key, Meta, Table};
 use super::segments::{steps, Step};
@@ -49,10 +49,15 @@ impl LogStore {
             let _reading = read(&entry.gate);
             self.contents(entry)?
         };
-        let Some(count) = contents.pieces.len().checked_sub(TAIL_RECORDS as usize) else {
-            return Ok(());
-        };
+        let deltas = contents.pieces[usize::from(contents.merged)..].iter();
+        let bytes = deltas.map(|piece| piece.bytes.len());
+        let count = contents.pieces.len() - tail(bytes.clone());
         if count <= usize::from(contents.merged) {
+            // It was due by an estimate, and would be so with every append.
+            let mut state = lock(&entry.state);
+            if state.head.last == contents.at {
+                state.head.bytes = bytes.sum::<usize>() as u64;
+            }
             return Ok(());
         }
         let (older, newer) = contents.pieces.split_at(count);
