@@ -106,10 +106,14 @@ fn save(
     if edits.is_empty() {
         return Ok(());
     }
+    let before = doc.version().clone();
     let mut edit = doc.edit(now_ms());
     write(&mut edit.text(BODY), edits)?;
     let delta = edit.commit();
     let mut store = workspace.store()?;
+    if !store.version(name)?.includes(&before) {
+        bail!("`{name}` was deleted from this device meanwhile");
+    }
     store.append_commit(name, &delta)?;
     store.finish()
 }

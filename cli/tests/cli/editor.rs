@@ -48,6 +48,22 @@ fn what_others_write_meanwhile_survives_beside_it() {
 }
 
 #[test]
+fn an_edit_of_a_note_that_was_forgotten_meanwhile_stays_a_draft() {
+    let device = Device::new();
+    device.run(&["new", "trip", "--text", "Boots"]);
+    let output = edit(
+        &device,
+        "\"$DRIFTWOOD\" --data \"$FOLDER\" forget trip --unsynced || exit 1\necho 'Boots, map' > \"$1\"\n",
+    );
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    assert!(errors.contains("was deleted from this device"), "{errors}");
+    assert_eq!(drafts(&device).len(), 1);
+    let shown = device.fails(1, &["show", "trip"]);
+    assert!(!shown.contains("damaged"), "{shown}");
+}
+
+#[test]
 fn an_edit_writes_only_what_changed() {
     let device = Device::new();
     let text = "a line that stays as it is\n".repeat(200);
