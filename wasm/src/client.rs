@@ -23,7 +23,7 @@ use crate::tabs::Tabs;
 use crate::telling::Event;
 
 /// The BroadcastChannel of every Driftwood tab of an origin.
-const CHANNEL: &str = "driftwood";
+pub(crate) const CHANNEL: &str = "driftwood";
 
 thread_local! {
     static CLIENTS: RefCell<Table<Setup, Rc<Client>>> = const { RefCell::new(Table::new()) };
@@ -124,6 +124,8 @@ impl Client {
         let mut config = Config::new(Role::Client, NodeId(host::random_u64()));
         config.token = setup.token.as_ref().map(|token| token.clone().into_bytes());
         config.agent = String::from(concat!("driftwood-sync/", env!("CARGO_PKG_VERSION")));
+        // Only sibling tabs open documents here, and they are the same app.
+        config.limits.documents = usize::MAX;
         Rc::new_cyclic(|me: &Weak<Self>| {
             let (ticker, writer, reader) = (me.clone(), me.clone(), me.clone());
             Self {

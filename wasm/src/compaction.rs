@@ -3,13 +3,14 @@
 //! Compaction writes a snapshot and deletes only the records that the snapshot contains, in one
 //! transaction. It may happen at any time in any tab: what another tab writes meanwhile stays, and
 //! records overlap harmlessly. The lock only saves work.
+//!
+//! It follows every erasure too, for older records have what was erased.
 
 use std::rc::Rc;
 
-use driftwood_crdt::VersionVector;
-use driftwood_sync::Level;
+use driftwood_crdt::{Delta, VersionVector};
 
-use crate::document::Document;
+use crate::document::{Document, Stored};
 use crate::host;
 use crate::loading::About;
 use crate::locks::{try_lock, Answer};
@@ -26,6 +27,8 @@ const BYTES_MAX: usize = 128 << 10;
 const DELAY_MS: f64 = 2_000.0;
 /// But where many write there may be none for hours: with more records than this it does not wait.
 const RECORDS_PATIENT_MAX: usize = 4_096;
+/// A compaction that is for an erasure and came to nothing is tried again after this.
+const AGAIN_MS: f64 = 300_000.0;
 
 impl Document {
     /// Queues a record.
@@ -37,14 +40,17 @@ impl Document {
         let bytes = record::encode(kind, payload);
         let mut stored = self.stored.borrow_mut();
         stored.records.insert(key.clone(), bytes.len());
-        if !std::mem::replace(&mut stored.listed, true) {
-            self.acks_due.set(true);
-        }
+        let is_listed = stored.listed;
         store.put(Key::Record(self.name.clone(), key), bytes);
         store.mark(&self.name, to);
         drop(stored);
+        let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
+        if may_erase && Delta::decode(payload).is_ok_and(|delta| delta.erases()) {
+            self.note_erasure();
+        }
         // The first record brings the document into the list, in the same transaction.
-        if self.saved.borrow().local.is_empty() {
+        if !is_listed {
+            self.acks_due.set(true);
             self.put_acks();
         }
     }
@@ -52,21 +58,29 @@ impl Document {
     /// Queues what relays have acknowledged, if that is due.
     pub(crate) fn put_acks(&self) {
         if let Some(store) = self.client.store().filter(|_| self.acks_due.replace(false)) {
-            let about = About::encode(&self.saved.borrow().acks, self.salt.get());
-            store.put(Key::Document(self.name.clone()), about);
+            store.put(Key::Document(self.name.clone()), self.about());
+            if !std::mem::replace(&mut self.stored.borrow_mut().listed, true) {
+                store.begin(&self.name);
+            }
         }
     }
 
-    /// Queues a snapshot of the whole document, and gives its key.
-    pub(crate) fn write_snapshot(&self) {
+    fn about(&self) -> Vec<u8> {
+        About::encode(&self.saved.borrow().acks, self.salt.get())
+    }
+
+    /// The whole document and its version, unless it is empty.
+    fn snapshot(&self) -> Option<(Vec<u8>, VersionVector)> {
         self.commit();
-        let (snapshot, version) = {
-            let doc = self.doc.borrow();
-            (doc.save(), doc.version().clone())
-        };
-        if !version.is_empty() {
-            self.acks_due.set(true);
-            self.put_acks();
+        let doc = self.doc.borrow();
+        (!doc.version().is_empty()).then(|| (doc.save(), doc.version().clone()))
+    }
+
+    /// Queues all of the document, for a store that may have lost it.
+    pub(crate) fn put_whole(&self) {
+        let snapshot = self.snapshot();
+        self.stored.borrow_mut().listed = false;
+        if let Some((snapshot, version)) = snapshot {
             self.put(Kind::Snapshot, &VersionVector::new(), &version, &snapshot);
         }
     }
@@ -77,9 +91,17 @@ impl Document {
         self.schedule_compaction();
     }
 
+    /// Has the records made one soon, whatever is written meanwhile: they may have what was erased.
+    pub(crate) fn note_erasure(&self) {
+        if !std::mem::replace(&mut self.stored.borrow_mut().has_erased, true) {
+            self.compaction.set(DELAY_MS);
+        }
+    }
+
     /// Has the records made one soon, if they are too many.
     pub(crate) fn schedule_compaction(&self) {
-        if self.persistent.get() && !self.compacting.get() && self.is_scattered() {
+        let is_due = self.compacting.get() || self.stored.borrow().has_erased;
+        if self.persistent.get() && !is_due && self.is_scattered() {
             let is_late = self.stored.borrow().records.len() > RECORDS_PATIENT_MAX;
             self.compaction.set(if is_late { 0.0 } else { DELAY_MS });
         }
@@ -97,9 +119,10 @@ impl Document {
         };
         let snapshot = size(true);
         let records_max = (snapshot / BYTES_PER_RECORD).clamp(RECORDS_MAX, RECORDS_PATIENT_MAX);
-        stored.records.len() > records_max
+        let are_many = stored.records.len() > records_max
             || size(false) > snapshot.max(BYTES_MAX)
-            || (stored.repaired && !stored.damaged.is_empty())
+            || (stored.repaired && !stored.damaged.is_empty());
+        are_many && stored.records.len() > 2 * stored.refused_at
     }
 
     /// Makes the records one, if no other tab is at it.
@@ -112,49 +135,99 @@ impl Document {
             let mut name = String::from("dw-compact:");
             name.push_str(document.name.as_str());
             let lock = try_lock(&name).await;
-            if !matches!(lock, Answer::Busy) {
+            // The other tab may not know of the erasure yet.
+            let is_due = !matches!(lock, Answer::Busy) || document.stored.borrow().has_erased;
+            if is_due && document.client.has_open(&document) {
                 document.replace_records().await;
             }
             drop(lock);
             document.compacting.set(false);
+            let stored = document.stored.borrow();
+            if stored.has_erased && document.client.has_open(&document) {
+                let is_full = stored.refused_at > 0;
+                document
+                    .compaction
+                    .set(if is_full { AGAIN_MS } else { DELAY_MS });
+            }
         });
     }
 
-    async fn replace_records(&self) {
-        let Some(store) = self
-            .client
-            .store()
-            .filter(|store| store.failure().is_none())
-        else {
+    /// Writes a snapshot in place of the records that are in it. That takes room for both at first; without it they stay.
+    pub(crate) async fn replace_records(&self) {
+        let store = self.client.store();
+        let Some(store) = store.filter(|store| store.failure().is_none()) else {
             return;
         };
-        self.commit();
-        let mut old = std::mem::take(&mut self.stored.borrow_mut().records);
-        self.write_snapshot();
-        self.put_journal();
-        {
+        // Records of other tabs may have what was erased, or hang on it.
+        let has_erased = self.stored.borrow().has_erased;
+        if has_erased && !self.client.take_stored(self).await {
             let mut stored = self.stored.borrow_mut();
-            // Nothing had changed since the last snapshot: it has the same key.
-            old.retain(|key, _| !stored.records.contains(key));
-            let version = self.saved.borrow().queued.clone();
-            let repaired = stored.repaired;
-            stored.damaged.retain(|key| {
-                let covered =
-                    record::last_of(key).is_some_and(|(replica, seq)| version.get(replica) >= seq);
-                if repaired && covered {
-                    old.insert(key.clone(), 0);
-                }
-                !(repaired && covered)
-            });
+            stored.refused_at = stored.records.len();
+            return;
         }
-        for (key, _) in old {
-            store.delete(Key::Record(self.name.clone(), key));
+        let Some((snapshot, version)) = self.snapshot() else {
+            return;
+        };
+        self.put_journal();
+        let key: Rc<str> =
+            record::key(Kind::Snapshot, &VersionVector::new(), &version, &snapshot).into();
+        let bytes = record::encode(Kind::Snapshot, &snapshot);
+        drop(snapshot);
+        let before = self
+            .stored
+            .borrow_mut()
+            .replace(key.clone(), bytes.len(), &version);
+        let mut records = vec![
+            (Key::Document(self.name.clone()), Some(self.about())),
+            (Key::Record(self.name.clone(), key.clone()), Some(bytes)),
+        ];
+        for old in before
+            .records
+            .iter()
+            .map(|(old, _)| old)
+            .chain(&before.damaged)
+        {
+            // Where nothing has changed since the last snapshot, this has the same key.
+            if *old != key {
+                records.push((Key::Record(self.name.clone(), old.clone()), None));
+            }
         }
-        let version = self.saved.borrow().queued.clone();
-        store.commit();
-        // The lock is held until it is done, lest another tab does it all again.
-        while !self.is_version_saved(Level::Local, &version) && store.failure().is_none() {
-            self.client.store_has_news().await;
+        if store.rearrange(records).await.is_err() {
+            self.stored.borrow_mut().take_back(&key, before);
         }
+    }
+}
+
+impl Stored {
+    /// Notes that there is only a snapshot of this size and version; gives what goes for it.
+    fn replace(&mut self, snapshot: Rc<str>, size: usize, version: &VersionVector) -> Self {
+        let mut gone = Self {
+            records: std::mem::take(&mut self.records),
+            has_erased: std::mem::take(&mut self.has_erased),
+            ..Self::default()
+        };
+        self.records.insert(snapshot, size);
+        self.refused_at = 0;
+        for key in std::mem::take(&mut self.damaged) {
+            let covered =
+                record::last_of(&key).is_some_and(|(replica, seq)| version.get(replica) >= seq);
+            if self.repaired && covered {
+                gone.damaged.push(key);
+            } else {
+                self.damaged.push(key);
+            }
+        }
+        gone
+    }
+
+    /// Nothing came of [`Self::replace`].
+    fn take_back(&mut self, snapshot: &Rc<str>, gone: Self) {
+        self.records.remove(snapshot);
+        for (key, size) in gone.records {
+            self.records.insert(key, size);
+        }
+        self.damaged.extend(gone.damaged);
+        self.has_erased |= gone.has_erased;
+        self.refused_at = self.records.len();
     }
 }

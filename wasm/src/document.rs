@@ -6,7 +6,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Doc, Edit, Journal, Kind, NodeEdit, Path, ReplicaId, VersionVector};
+use driftwood_crdt::{
+    Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId, VersionVector,
+};
 use driftwood_sync::{DocumentName, Level};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
@@ -53,6 +55,10 @@ pub(crate) struct Stored {
     pub(crate) repaired: bool,
     /// Whether the document is in the list of documents.
     pub(crate) listed: bool,
+    /// Whether something was erased that records may still have.
+    pub(crate) has_erased: bool,
+    /// How many records there were when they could not be made one; 0 unless that was so the last time.
+    pub(crate) refused_at: usize,
 }
 
 /// How far a document is saved.
@@ -130,13 +136,14 @@ impl Document {
             doc,
             merged,
             damaged,
+            ..
         } = loaded;
         let version = doc.version().clone();
         let stored = Stored {
             records: merged,
             damaged,
-            repaired: false,
             listed: acks.is_some(),
+            ..Stored::default()
         };
         let private_id = client.leased(salt) != Some(doc.replica());
         let local = if persistent {
@@ -423,14 +430,21 @@ impl Document {
     pub(crate) fn absorb(&self, loaded: Loaded) -> bool {
         self.commit();
         let since = self.doc.borrow().version().clone();
-        let news = loaded.doc.delta_since(&since);
-        if self.merge(&news).is_err() {
+        let mut merged = self.merge(&loaded.doc.delta_since(&since));
+        if let Err(MergeError::MissingAnchors { anchors }) = &merged {
+            merged = self.merge(&loaded.doc.delta_with_anchors(&since, anchors));
+        }
+        if merged.is_err() {
             return false;
+        }
+        if loaded.has_erased {
+            self.note_erasure();
         }
         let mut saved = self.saved.borrow_mut();
         saved.queued.merge(loaded.doc.version());
         saved.local.merge(loaded.doc.version());
         let mut stored = self.stored.borrow_mut();
+        stored.listed |= !loaded.merged.is_empty();
         for (key, size) in loaded.merged {
             stored.records.insert(key, size);
         }

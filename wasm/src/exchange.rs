@@ -22,6 +22,8 @@ pub(crate) struct Load {
     link: LinkId,
     since: VersionVector,
     anchors: Vec<Dot>,
+    /// The answer, which waits for this version to be durable.
+    answer: Option<(VersionVector, Vec<Arc<[u8]>>)>,
 }
 
 /// How long acknowledgements of relays wait to be stored together.
@@ -49,6 +51,9 @@ impl Client {
             }
         }
         self.pumping.set(false);
+        if let Some(tabs) = &*self.tabs.borrow() {
+            tabs.flush();
+        }
         if let Some(store) = self.store() {
             if self.suspended.get() && store.failure().is_none() {
                 // The page may write while it goes, and there may be no later for it. Where the disk is full that was tried.
@@ -104,6 +109,9 @@ impl Client {
             document: document.clone(),
             delta,
         });
+        if self.suspended.get() {
+            self.leave_to_siblings(document);
+        }
     }
 
     /// Whether nobody would read the bytes of a local change: there is no store for the document, and no link.
@@ -143,6 +151,7 @@ impl Client {
                     link,
                     since,
                     anchors,
+                    answer: None,
                 });
                 self.answer_loads();
             }
@@ -192,7 +201,7 @@ impl Client {
         }
     }
 
-    fn document(&self, name: &DocumentName) -> Option<Rc<Document>> {
+    pub(crate) fn document(&self, name: &DocumentName) -> Option<Rc<Document>> {
         self.documents.borrow().get(name).cloned()
     }
 
@@ -246,44 +255,53 @@ impl Client {
         let Some(document) = self.document(name) else {
             return;
         };
-        document.saved.borrow_mut().local.merge(version);
+        let mut version = version.clone();
+        {
+            let doc = document.doc.borrow();
+            if !doc.version().includes(&version) {
+                // It was closed when this could not be stored, and opened again without it.
+                let held =
+                    |(replica, seq): (_, u64)| (replica, seq.min(doc.version().get(replica)));
+                version = version.iter().map(held).collect();
+                Self::read_again(document.clone());
+            }
+        }
+        document.saved.borrow_mut().local.merge(&version);
         document.tell(Event::Status);
         self.input(Input::Flushed {
             document: name.clone(),
-            version: version.clone(),
+            version,
         });
         self.answer_loads();
         document.schedule_compaction();
     }
 
     /// Answers those who asked for what they lack, where all of it is durable. Nothing else may leave:
-    /// should this page end now, another would give the same names to other changes.
+    /// should this page end now, another would give the same names to other changes. An answer is made when it is asked
+    /// for, since with somebody writing on and on there is no moment at which the whole document is durable.
     fn answer_loads(&self) {
         let loads = self.loads.take();
-        for load in loads {
-            let Some(document) = self.document(&load.document) else {
+        for mut load in loads {
+            let is_linked = self.links.borrow().contains(&load.link);
+            let Some(document) = self.document(&load.document).filter(|_| is_linked) else {
                 continue;
             };
             document.commit();
-            if !self.sends_unstored(&document) && document.unsaved(Level::Local) > 0 {
+            let (version, deltas) = load.answer.take().unwrap_or_else(|| {
+                let doc = document.doc.borrow();
+                let missing = doc.delta_with_anchors(&load.since, &load.anchors);
+                let deltas = (!missing.is_empty()).then(|| missing.encode().into());
+                (doc.version().clone(), deltas.into_iter().collect())
+            });
+            if !self.sends_unstored(&document) && !document.is_version_saved(Level::Local, &version)
+            {
+                load.answer = Some((version, deltas));
                 self.loads.borrow_mut().push(load);
                 continue;
             }
-            let Load {
-                document: name,
-                link,
-                since,
-                anchors,
-            } = load;
-            let missing = document.doc.borrow().delta_with_anchors(&since, &anchors);
-            let deltas = if missing.is_empty() {
-                Vec::new()
-            } else {
-                vec![missing.encode().into()]
-            };
             self.input(Input::Loaded {
-                link,
-                document: name,
+                link: load.link,
+                document: load.document,
                 deltas,
             });
         }

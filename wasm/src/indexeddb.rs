@@ -25,6 +25,8 @@ const STORE: &str = "records";
 const OPEN_MS: f64 = 4_000.0;
 /// A read is given up when nothing was done for so long. Where much is read at once it may wait longer than that.
 const READ_MS: f64 = 20_000.0;
+/// In so many parts such a time is waited for: while the page is busy it hears no answer, and that uses up only one of them.
+const TURNS: u32 = 4;
 
 #[wasm_bindgen]
 extern "C" {
@@ -162,7 +164,7 @@ impl Database {
         failure(error)
     }
 
-    /// Queues all the operations in one transaction, which looks then whether records of these keys are there.
+    /// Queues all the operations in one transaction, which looks first whether records of these keys are there.
     ///
     /// # Errors
     /// `STORAGE_FULL`, `STORAGE_FAILED`; nothing is written then.
@@ -172,6 +174,10 @@ impl Database {
         sought: &[JsValue],
     ) -> Result<Queued, Failure> {
         let (transaction, store) = self.begin()?;
+        let sought = sought
+            .iter()
+            .flat_map(|key| store.get_all_keys_with_key(key))
+            .collect();
         for (key, value) in operations {
             let request = match value {
                 Some(value) => store.put_with_key(value, key),
@@ -182,10 +188,6 @@ impl Database {
                 return Err(failure(&error));
             }
         }
-        let sought = sought
-            .iter()
-            .flat_map(|key| store.get_all_keys_with_key(key))
-            .collect();
         // Else it is committed when the page has heard of each request, and aborted if the page goes before that. Where
         // there is no `commit` it is so still. (By way of the import that is there: one more is 1 KB to load.)
         let commit: Function = host::member(&transaction, "commit").unchecked_into();
@@ -334,15 +336,21 @@ pub(crate) async fn while_busy(
 
 /// Waits for a promise, but not for ever: then the error is null.
 async fn within(ms: f64, promise: &Promise) -> Result<JsValue, JsValue> {
-    let mut timer = None;
-    let over = Promise::new(&mut |_, reject| {
-        let clock = Timer::new(move || {
-            let _ = reject.call1(&JsValue::UNDEFINED, &JsValue::NULL);
+    for _ in 0..TURNS {
+        let mut timer = None;
+        let over = Promise::new(&mut |_, reject| {
+            let clock = Timer::new(move || {
+                let _ = reject.call1(&JsValue::UNDEFINED, &JsValue::NULL);
+            });
+            clock.set(ms / f64::from(TURNS));
+            timer = Some(clock);
         });
-        clock.set(ms);
-        timer = Some(clock);
-    });
-    JsFuture::from(Promise::race(&Array::of2(&over, promise))).await
+        match JsFuture::from(Promise::race(&Array::of2(&over, promise))).await {
+            Err(error) if error.is_null() => {}
+            result => return result,
+        }
+    }
+    Err(JsValue::NULL)
 }
 
 fn failure(error: &JsValue) -> Failure {

@@ -1,6 +1,6 @@
 //! The links to relays and sibling tabs, as the node numbers them.
 
-use driftwood_sync::{ErrorCode, Input, LinkId, LinkInfo, LinkKind};
+use driftwood_sync::{DocumentName, ErrorCode, Input, LinkId, LinkInfo, LinkKind};
 
 use crate::client::{Client, Far};
 use crate::{inbox, socket, tabs};
@@ -121,6 +121,12 @@ impl Client {
                 self.drop_links(&|other| *other == far);
             }
             tabs::Event::Message(tab, bytes) => self.arrived(Far::Tab(tab), Some(bytes)),
+            tabs::Event::Stored(name) => {
+                let name = DocumentName::new(&name).ok();
+                if let Some(document) = name.and_then(|name| self.document(&name)) {
+                    Self::read_again(document);
+                }
+            }
         }
     }
 

@@ -72,6 +72,8 @@ pub(crate) struct Loaded {
     pub(crate) merged: Table<Rc<str>, usize>,
     /// Records that are damaged, or wait for one that is.
     pub(crate) damaged: Vec<Rc<str>>,
+    /// Whether one of them erases what others may have.
+    pub(crate) has_erased: bool,
 }
 
 /// Builds a document from its records, in whatever order they are.
@@ -148,10 +150,17 @@ pub(crate) fn load(replica: ReplicaId, records: &Records) -> Result<Loaded, Fail
             .map(|(_, _, index)| deltas[index].0.clone()),
     );
     doc.keep_skeletons(false);
+    // Of two snapshots one may be from before an erasure.
+    let snapshots = records
+        .iter()
+        .filter(|(key, _)| key.starts_with(record::SNAPSHOT));
+    let has_erased = doc.has_erasures() && snapshots.count() > 1
+        || deltas.iter().any(|(_, _, delta)| delta.erases());
     Ok(Loaded {
         doc,
         merged,
         damaged,
+        has_erased,
     })
 }
 

@@ -10,10 +10,11 @@ use wasm_bindgen_futures::JsFuture;
 use crate::client::Client;
 use crate::document::Document;
 use crate::error::Failure;
+use crate::host;
 use crate::identity::Left;
-use crate::loading::{self, About};
+use crate::loading::{self, About, Records};
 use crate::replica_pool::Lease;
-use crate::store::News;
+use crate::store::{News, Store};
 use crate::telling::{Event, Face};
 
 impl Client {
@@ -26,7 +27,7 @@ impl Client {
         let mut trouble = self.storeless.borrow().clone();
         let mut found = None;
         if let Some(store) = self.store() {
-            match store.read(&name).await {
+            match self.read(&store, &name).await {
                 Ok(read) => found = Some(read),
                 Err(failure) => trouble = Some(failure),
             }
@@ -43,6 +44,7 @@ impl Client {
         if damaged > 0 || left.is_none() {
             loaded = loading::load(own, &records)?;
         }
+        let has_erased = loaded.has_erased;
         let document = Document::new(name.clone(), self.clone(), loaded, about, persistent, face);
         if self.documents.borrow().contains(&name) {
             return Err(Failure::argument("the document is open"));
@@ -58,8 +60,60 @@ impl Client {
         if damaged > 0 {
             document.tell(Event::Storage(corrupt(damaged)));
         }
+        if has_erased {
+            document.note_erasure();
+        }
         document.schedule_compaction();
         Ok(document)
+    }
+
+    /// As [`Store::read`]; a connection that was lost is made again, once.
+    async fn read(
+        &self,
+        store: &Rc<Store>,
+        name: &DocumentName,
+    ) -> Result<(Option<Vec<u8>>, Records), Failure> {
+        let mut failures = None;
+        loop {
+            let read = store.read(name).await;
+            if read.is_ok() || failures.is_some() || store.database().is_some() {
+                return read;
+            }
+            let failures = *failures.insert(store.try_again());
+            while store.database().is_none() && store.failure_since(failures).is_none() {
+                store.reopen();
+                self.store_has_news().await;
+            }
+        }
+    }
+
+    /// Has a document that is open take in what is stored of it, where that is more than it has and nobody else will tell.
+    pub(crate) fn read_again(document: Rc<Document>) {
+        host::spawn(async move { _ = document.client.take_stored(&document).await });
+    }
+
+    /// The same; whether it did.
+    pub(crate) async fn take_stored(&self, document: &Document) -> bool {
+        let Some(store) = self.store().filter(|_| document.persistent.get()) else {
+            return false;
+        };
+        let read = store.read(&document.name).await;
+        let Ok(loaded) = read.and_then(|(_, records)| loading::load(document.replica(), &records))
+        else {
+            return false;
+        };
+        let version = loaded.doc.version().clone();
+        let is_taken = self.has_open(document) && document.absorb(loaded);
+        if is_taken {
+            self.flushed(&document.name, &version);
+        }
+        is_taken
+    }
+
+    /// Whether a document was not closed.
+    pub(crate) fn has_open(&self, document: &Document) -> bool {
+        self.document(&document.name)
+            .is_some_and(|open| std::ptr::eq(&raw const *open, document))
     }
 
     /// Tells the node how far a document is and who writes it.
@@ -80,18 +134,16 @@ impl Client {
     /// Stores what is left of a document and lets go of it.
     pub(crate) async fn close(self: &Rc<Self>, document: &Rc<Document>) -> Result<(), Failure> {
         document.commit();
-        document.put_journal();
+        let store = self.store().filter(|_| document.persistent.get());
         let mut result = Ok(());
-        // What failed before is tried again first: there may be room by now.
-        let failures = self.store().map_or(0, |store| store.try_again());
-        while document.persistent.get() && self.is_storing(document) {
-            if let Some(failure) = self.store().and_then(|store| store.failure_since(failures)) {
-                result = Err(failure);
-                break;
-            }
-            self.store_has_news().await;
+        if let Some(store) = &store {
+            result = self.finish_storing(store, document).await;
         }
         self.put_acks();
+        if let Some(store) = store.filter(|store| store.failure().is_none()) {
+            // What came from others meanwhile: who opens it next reads behind this.
+            store.commit_now();
+        }
         document.leave();
         document.compaction.cancel();
         self.input(Input::Shut {
@@ -102,10 +154,27 @@ impl Client {
         result
     }
 
-    fn is_storing(&self, document: &Document) -> bool {
-        let has_journal = document.journal.borrow().is_some();
-        let is_busy = || self.store().is_some_and(|store| !store.is_idle());
-        document.unsaved(Level::Local) > 0 || has_journal && is_busy()
+    /// Waits until a document is stored as it is now: others may go on writing for ever.
+    async fn finish_storing(&self, store: &Rc<Store>, document: &Document) -> Result<(), Failure> {
+        document.put_journal();
+        let version = document.doc.borrow().version().clone();
+        let journal = document
+            .journal
+            .borrow()
+            .as_ref()
+            .map_or(0, |_| store.queued());
+        // What failed before is tried again first: there may be room by now.
+        let failures = store.try_again();
+        while !(document.is_version_saved(Level::Local, &version) && store.has_written(journal)) {
+            if let Some(failure) = store.failure_since(failures) {
+                return Err(failure);
+            }
+            self.store_has_news().await;
+        }
+        if document.stored.borrow().has_erased {
+            document.replace_records().await;
+        }
+        Ok(())
     }
 
     /// Stores what relays have acknowledged.
@@ -146,12 +215,13 @@ impl Client {
                 self.tell_all(&|| Event::Storage(recovered.clone()));
             }
             News::Emptied => {
-                let documents = self.all_documents();
-                for document in documents
-                    .iter()
-                    .filter(|document| document.persistent.get())
-                {
-                    document.write_snapshot();
+                let mut documents = self.all_documents();
+                documents.retain(|document| document.persistent.get());
+                for document in &documents {
+                    document.put_whole();
+                }
+                // This begins a transaction, in which no change may be without what it follows.
+                for document in &documents {
                     document.put_journal();
                 }
             }

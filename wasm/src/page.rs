@@ -7,12 +7,15 @@
 
 use std::rc::Rc;
 
-use crate::client::{Client, Far};
+use driftwood_sync::{DocumentName, Level};
+
+use crate::client::{Client, Far, CHANNEL};
 use crate::host::{self, Listener};
 use crate::identity::salted;
 use crate::loading::{self, About};
 use crate::replica_pool;
 use crate::socket::Socket;
+use crate::tabs;
 
 impl Client {
     /// Listens to what happens to the page.
@@ -56,11 +59,24 @@ impl Client {
         }
         self.suspended.set(true);
         self.hang_up();
+        for document in self.all_documents() {
+            self.leave_to_siblings(&document.name);
+        }
         if let Some(tabs) = self.tabs.take() {
             tabs.leave();
         }
         self.drop_links(&|far| matches!(far, Far::Tab(_)));
         self.settle_suspension();
+    }
+
+    /// Has the other tabs read what is on its way to the store of a document: this one will not be there to send it.
+    pub(crate) fn leave_to_siblings(&self, name: &DocumentName) {
+        let document = self
+            .document(name)
+            .filter(|document| document.persistent.get());
+        if document.is_some_and(|document| document.unsaved(Level::Local) > 0) {
+            tabs::tell_stored(CHANNEL, name.as_str());
+        }
     }
 
     /// Lets go of the id once everything written under it is stored.

@@ -68,26 +68,48 @@ pub(crate) enum News {
 struct Batch {
     /// The last word on each record; the order among different ones does not matter, since a
     /// transaction is all or nothing.
-    operations: Table<Key, Option<Rc<[u8]>>>,
+    records: Table<Key, Rc<[u8]>>,
     /// What is durable when this batch is, and all before it.
     marks: Table<DocumentName, VersionVector>,
+    /// The documents of which this has all. What it has of others is worth nothing where the rest is gone.
+    whole: Table<DocumentName, ()>,
+    /// How many records had been queued when it began.
+    count: u64,
 }
 
 impl Batch {
     fn is_empty(&self) -> bool {
-        self.operations.is_empty() && self.marks.is_empty()
+        self.records.is_empty() && self.marks.is_empty()
     }
 
     /// Puts an earlier batch under this one.
     fn put_before(&mut self, earlier: Batch) {
-        for (key, operation) in earlier.operations {
-            self.operations.or_insert_with(key, || operation);
+        for (key, bytes) in earlier.records {
+            self.records.or_insert_with(key, || bytes);
+        }
+        for (name, ()) in earlier.whole {
+            self.whole.insert(name, ());
         }
         for (name, version) in earlier.marks {
             self.marks
                 .or_insert_with(name, VersionVector::new)
                 .merge(&version);
         }
+    }
+
+    /// The records that must be there before this is written: a document is in the list for as long as it is stored.
+    fn sought(&self) -> Vec<JsValue> {
+        let listed = self.records.iter().filter_map(|(key, _)| match key {
+            Key::Document(name) => Some(name),
+            _ => None,
+        });
+        let mut sought = Vec::new();
+        for name in listed.chain(self.marks.iter().map(|(name, _)| name)) {
+            if !self.whole.contains(name) {
+                sought.push(Key::Document(name.clone()).to_js());
+            }
+        }
+        sought
     }
 }
 
@@ -96,11 +118,14 @@ pub(crate) struct Store {
     name: String,
     database: RefCell<Option<Rc<Database>>>,
     next: RefCell<Batch>,
+    /// How many records were ever queued, and how many of the first of them are durable.
+    queued: Cell<u64>,
+    written: Cell<u64>,
     /// Transactions that run now.
     running: Cell<u32>,
     /// Why a write failed that has not been made up for.
     trouble: RefCell<Option<Failure>>,
-    /// How many writes have failed. A transaction that began before the last failure holds less than
+    /// How many writes have failed, or were in vain. A transaction that began before the last failure holds less than
     /// its marks say, even when it completes.
     failures: Cell<u32>,
     delay_ms: Cell<f64>,
@@ -117,6 +142,8 @@ impl Store {
                 name: name.to_owned(),
                 database: RefCell::new(Some(Rc::new(database))),
                 next: RefCell::default(),
+                queued: Cell::new(0),
+                written: Cell::new(0),
                 running: Cell::new(0),
                 trouble: RefCell::default(),
                 failures: Cell::new(0),
@@ -142,15 +169,41 @@ impl Store {
 
     /// Queues a record. [`Self::commit`] sends it off.
     pub(crate) fn put(&self, key: Key, bytes: Vec<u8>) {
-        self.next
-            .borrow_mut()
-            .operations
-            .insert(key, Some(bytes.into()));
+        self.next.borrow_mut().records.insert(key, bytes.into());
+        self.queued.set(self.queued.get() + 1);
     }
 
-    /// Queues the removal of a record.
-    pub(crate) fn delete(&self, key: Key) {
-        self.next.borrow_mut().operations.insert(key, None);
+    /// Says that what is queued of a document needs nothing that was stored before.
+    pub(crate) fn begin(&self, document: &DocumentName) {
+        self.next.borrow_mut().whole.insert(document.clone(), ());
+    }
+
+    /// How many records were queued so far: for [`Self::has_written`].
+    pub(crate) fn queued(&self) -> u64 {
+        self.queued.get()
+    }
+
+    /// Whether so many of the first records are durable.
+    pub(crate) fn has_written(&self, count: u64) -> bool {
+        self.written.get() >= count
+    }
+
+    /// Writes and deletes records in a transaction of their own, behind all that is queued. It is for what can be done without:
+    /// it is not tried again, and its failure holds up nothing else.
+    ///
+    /// # Errors
+    /// As [`Database::write`].
+    pub(crate) async fn rearrange(
+        self: &Rc<Self>,
+        records: Vec<(Key, Option<Vec<u8>>)>,
+    ) -> Result<(), Failure> {
+        self.commit_now();
+        let operations = records.into_iter();
+        let operations = operations.map(|(key, bytes)| operation(&key, bytes.as_deref()));
+        let queued = self
+            .connection()?
+            .write(&operations.collect::<Vec<_>>(), &[])?;
+        queued.complete().await.map(drop)
     }
 
     /// Says what will be durable when all that is queued is.
@@ -206,29 +259,22 @@ impl Store {
     }
 
     fn start(self: &Rc<Self>) {
-        if self.next.borrow().is_empty() {
+        // What failed may have been to connect, with nothing to write.
+        if self.next.borrow().is_empty() && self.trouble.borrow().is_none() {
             return;
         }
         let Some(database) = self.database() else {
             self.reopen();
             return;
         };
-        let batch = self.next.take();
-        let operations: Vec<Operation> = batch
-            .operations
-            .iter()
-            .map(|(key, bytes)| {
-                let value = bytes
-                    .as_ref()
-                    .map(|bytes| Uint8Array::from(&**bytes).into());
-                (key.to_js(), value)
-            })
+        let mut batch = self.next.take();
+        batch.count = self.queued.get();
+        let records = batch.records.iter();
+        let operations: Vec<_> = records
+            .map(|(key, bytes)| operation(key, Some(bytes)))
             .collect();
         let failures = self.failures.get();
-        // What is written says what is new. It is worth nothing where the rest is gone, and that it is in the list with it.
-        let listed = batch.marks.iter().map(|(name, _)| name.clone());
-        let sought: Vec<_> = listed.map(|name| Key::Document(name).to_js()).collect();
-        match database.write(&operations, &sought) {
+        match database.write(&operations, &batch.sought()) {
             Ok(queued) => {
                 self.running.set(self.running.get() + 1);
                 let store = self.clone();
@@ -249,9 +295,11 @@ impl Store {
                     self.delay_ms.set(RETRY_MS_MIN);
                     (self.tell)(News::Recovered);
                 }
+                self.written.set(batch.count);
                 (self.tell)(if is_whole {
                     News::Flushed(batch.marks)
                 } else {
+                    self.failures.set(failures + 1);
                     News::Emptied
                 });
             }
@@ -261,6 +309,10 @@ impl Store {
                     ..Batch::default()
                 };
                 self.next.borrow_mut().put_before(marks);
+                if self.trouble.borrow().is_some() {
+                    // The last try may have come to nothing, as this was still running.
+                    self.retry.set(self.delay_ms.get());
+                }
             }
             Err(failure) => {
                 self.next.borrow_mut().put_before(batch);
@@ -280,7 +332,7 @@ impl Store {
     }
 
     /// Gets a new connection, then has everything written again: the database may be another one.
-    fn reopen(self: &Rc<Self>) {
+    pub(crate) fn reopen(self: &Rc<Self>) {
         if self.running.get() > 0 {
             // Transactions of the old connection still run; what follows them comes back here.
             return;
@@ -363,6 +415,13 @@ pub(crate) async fn destroy(database: &Database, document: &DocumentName) -> Res
 pub(crate) async fn list(database: &Database) -> Result<Vec<JsValue>, Failure> {
     let keys = database.keys(&prefix(&[DOCUMENTS])?).await?;
     Ok(keys.iter().map(|key| Array::from(key).get(1)).collect())
+}
+
+fn operation(key: &Key, bytes: Option<&[u8]>) -> Operation {
+    (
+        key.to_js(),
+        bytes.map(|bytes| Uint8Array::from(bytes).into()),
+    )
 }
 
 fn exactly(key: &Key) -> Result<IdbKeyRange, Failure> {

@@ -1,10 +1,13 @@
 //! Sibling tabs, by `BroadcastChannel`.
 //!
-//! A message is an array `[version, kind, from, to, bytes]`; `to` is a tab, or null for all. A tab
+//! A message is an array `[version, kind, from, to, content]`; `to` is a tab, or null for all. A tab
 //! announces itself with `HELLO`; whoever hears it makes a link and answers `WELCOME`, on which the
 //! other side makes its own. A tab that fell silent is sent a `HELLO` of its own, so that both start
 //! afresh when it can hear. `BYE` ends a link. `DATA` without a link comes from somebody who has not heard
 //! our last `HELLO` yet, and belongs to the link before it: another `HELLO` would end the one that begins.
+//!
+//! Every tab is woken for every message, so one `DATA` has all that there is to say to any of them: `[tab, bytes, tab, bytes, …]`.
+//! `STORED` needs no link: a page that goes names a document of which it has stored more than it sent.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,11 +19,12 @@ use web_sys::{BroadcastChannel, MessageEvent};
 use crate::host::{self, Listener};
 use crate::table::Table;
 
-const VERSION: f64 = 1.0;
+const VERSION: f64 = 2.0;
 const HELLO: f64 = 0.0;
 const WELCOME: f64 = 1.0;
 const DATA: f64 = 2.0;
 const BYE: f64 = 3.0;
+const STORED: f64 = 4.0;
 
 /// What happens between tabs.
 pub(crate) enum Event {
@@ -30,6 +34,8 @@ pub(crate) enum Event {
     Left(String),
     /// One message came.
     Message(String, Vec<u8>),
+    /// The store has more of this document than anybody will send.
+    Stored(String),
 }
 
 /// The siblings of this tab.
@@ -37,6 +43,8 @@ pub(crate) struct Tabs {
     channel: BroadcastChannel,
     me: String,
     linked: RefCell<Table<String, ()>>,
+    /// The content of the next `DATA`.
+    unsent: RefCell<Option<Array>>,
     tell: Box<dyn Fn(Event)>,
     listener: RefCell<Option<Listener>>,
 }
@@ -58,6 +66,7 @@ impl Tabs {
             channel,
             me,
             linked: RefCell::default(),
+            unsent: RefCell::default(),
             tell: Box::new(tell),
             listener: RefCell::default(),
         });
@@ -68,39 +77,42 @@ impl Tabs {
             }
         });
         *tabs.listener.borrow_mut() = Some(listener);
-        tabs.post(HELLO, None, None);
+        tabs.post(HELLO, None);
         Some(tabs)
     }
 
-    /// Sends one message to a tab.
+    /// Sends one message to a tab, with the next [`Self::flush`].
     pub(crate) fn send(&self, to: &str, frame: &[u8]) {
-        self.post(DATA, Some(to), Some(frame));
+        let mut unsent = self.unsent.borrow_mut();
+        let unsent = unsent.get_or_insert_with(Array::new);
+        unsent.push(&to.into());
+        unsent.push(&Uint8Array::from(frame));
+    }
+
+    /// Lets out what is to be sent.
+    pub(crate) fn flush(&self) {
+        if let Some(unsent) = self.unsent.take() {
+            post(&self.channel, DATA, &self.me, None, &unsent);
+        }
     }
 
     /// Gives up a link that fell silent. Should the tab have been frozen only, it answers when it
     /// wakes up.
     pub(crate) fn drop_link(&self, tab: &str) {
         self.linked.borrow_mut().remove(&tab.to_owned());
-        self.post(HELLO, Some(tab), None);
+        self.post(HELLO, Some(tab));
     }
 
     /// Says goodbye to all.
     pub(crate) fn leave(&self) {
         self.listener.borrow_mut().take();
-        self.post(BYE, None, None);
+        self.post(BYE, None);
         self.channel.close();
     }
 
-    fn post(&self, kind: f64, to: Option<&str>, bytes: Option<&[u8]>) {
-        let message = Array::of5(
-            &VERSION.into(),
-            &kind.into(),
-            &self.me.as_str().into(),
-            &to.map_or(JsValue::NULL, JsValue::from_str),
-            &bytes.map_or(JsValue::NULL, |bytes| Uint8Array::from(bytes).into()),
-        );
-        // It fails only when the channel is closed: then nobody listens.
-        let _ = self.channel.post_message(&message);
+    fn post(&self, kind: f64, to: Option<&str>) {
+        self.flush();
+        post(&self.channel, kind, &self.me, to, &JsValue::NULL);
     }
 
     fn receive(&self, data: &JsValue) {
@@ -125,16 +137,26 @@ impl Tabs {
                     events.push(Event::Left(from.clone()));
                 }
                 // It must know of the link before our first message on it arrives.
-                self.post(WELCOME, Some(&from), None);
+                self.post(WELCOME, Some(&from));
                 events.push(Event::Joined(from));
             } else if kind == WELCOME {
                 if linked.insert(from.clone(), ()) {
                     events.push(Event::Joined(from));
                 }
             } else if kind == DATA && linked.contains(&from) {
-                if let Some(bytes) = message.get(4).dyn_ref::<Uint8Array>() {
-                    events.push(Event::Message(from, bytes.to_vec()));
+                let content: Array = message.get(4).dyn_into().unwrap_or_default();
+                for at in (0..content.length()).step_by(2) {
+                    let is_mine = content.get(at).as_string().as_ref() == Some(&self.me);
+                    if let Some(bytes) = content
+                        .get(at + 1)
+                        .dyn_ref::<Uint8Array>()
+                        .filter(|_| is_mine)
+                    {
+                        events.push(Event::Message(from.clone(), bytes.to_vec()));
+                    }
                 }
+            } else if kind == STORED {
+                events.extend(message.get(4).as_string().map(Event::Stored));
             } else if kind == BYE && linked.remove(&from).is_some() {
                 events.push(Event::Left(from));
             }
@@ -143,4 +165,19 @@ impl Tabs {
             (self.tell)(event);
         }
     }
+}
+
+/// Tells all tabs that the store has more of a document than they will be sent. It leaves no channel open.
+pub(crate) fn tell_stored(channel: &str, document: &str) {
+    if let Ok(channel) = BroadcastChannel::new(channel) {
+        post(&channel, STORED, "", None, &document.into());
+        channel.close();
+    }
+}
+
+fn post(channel: &BroadcastChannel, kind: f64, from: &str, to: Option<&str>, content: &JsValue) {
+    let to = to.map_or(JsValue::NULL, JsValue::from_str);
+    let message = Array::of5(&VERSION.into(), &kind.into(), &from.into(), &to, content);
+    // It fails only when the channel is closed: then nobody listens.
+    let _ = channel.post_message(&message);
 }

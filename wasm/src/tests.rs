@@ -11,6 +11,7 @@ mod reclaiming;
 mod replica_pool;
 mod rich;
 mod tabs;
+mod trouble;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -172,4 +173,27 @@ async fn records(name: &str) -> Vec<String> {
     keys.iter()
         .filter_map(|key| js_sys::Array::from(key).get(2).as_string())
         .collect()
+}
+
+/// While it lives, nothing more can be stored.
+struct FullDisk {
+    stores: JsValue,
+    right: JsValue,
+}
+
+impl FullDisk {
+    fn new() -> Self {
+        let stores = Reflect::get(&host::global("IDBObjectStore"), &"prototype".into());
+        let stores = stores.expect("it is there");
+        let right = Reflect::get(&stores, &"put".into()).expect("it is there");
+        let full = "throw new DOMException('no room', 'QuotaExceededError')";
+        Reflect::set(&stores, &"put".into(), &Function::new_no_args(full)).expect("it can be set");
+        Self { stores, right }
+    }
+}
+
+impl Drop for FullDisk {
+    fn drop(&mut self) {
+        Reflect::set(&self.stores, &"put".into(), &self.right).expect("it can be set");
+    }
 }

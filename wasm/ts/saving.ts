@@ -6,7 +6,13 @@ import type { Level, Write } from "./types.js";
 
 const LEVELS = ["local", "relay", "replicated"] as const satisfies readonly Level[];
 
+/** The marks of one replica id differ by less than this; `src/document.rs` has the same number. */
+const MARK_SEQ = 2 ** 42;
+
 interface Waiting {
+  /** Those of a line are saved in the order of their places. */
+  readonly line: string;
+  readonly place: number;
   readonly isSaved: () => boolean;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
@@ -15,6 +21,8 @@ interface Waiting {
 /** Who waits for what to be saved. */
 export class Saving {
   #waiting = new Set<Waiting>();
+  /** How many versions were waited for: each includes those before it. */
+  #versions = 0;
 
   constructor(private readonly session: Session) {}
 
@@ -25,19 +33,25 @@ export class Saving {
 
   /** Waits until a local change is saved. */
   change(mark: Mark, level: Level): Promise<void> {
-    return this.#wait(level, (n) => this.session.raw.isSaved(n, mark));
+    return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => this.session.raw.isSaved(n, mark));
   }
 
   /** Waits until the document is saved as far as it is now. */
   version(version: Uint8Array, level: Level): Promise<void> {
-    return this.#wait(level, (n) => this.session.raw.isVersionSaved(n, version));
+    return this.#wait(level, -1, this.#versions++, (n) => this.session.raw.isVersionSaved(n, version));
   }
 
   /** Something was saved: resolves those who waited for it. */
   look(): void {
-    for (const waiting of [...this.#waiting]) {
+    // Away from the relays there may be one for every keystroke of a day: the module is not asked about each.
+    const unsaved = new Map<string, number>();
+    for (const waiting of this.#waiting) {
+      if (waiting.place >= (unsaved.get(waiting.line) ?? Infinity)) continue;
       try {
-        if (!waiting.isSaved()) continue;
+        if (!waiting.isSaved()) {
+          unsaved.set(waiting.line, waiting.place);
+          continue;
+        }
         waiting.resolve();
       } catch (error) {
         waiting.reject(error);
@@ -52,7 +66,7 @@ export class Saving {
     this.#waiting.clear();
   }
 
-  async #wait(level: Level, isSaved: (level: number) => boolean): Promise<void> {
+  async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
     const number = checkedName(level, LEVELS, "a level");
     const ask = () => this.session.ask(() => isSaved(number));
     if (ask()) return;
@@ -65,7 +79,7 @@ export class Saving {
     }
     if (this.session.closed) throw new DriftwoodError("CLOSED", "the document was closed before it was saved");
     await new Promise<void>((resolve, reject) => {
-      this.#waiting.add({ isSaved: ask, resolve, reject });
+      this.#waiting.add({ line: level + writer, place, isSaved: ask, resolve, reject });
     });
   }
 }

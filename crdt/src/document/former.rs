@@ -7,8 +7,8 @@ use crate::container::Body;
 use crate::{Dot, DotRun, DotSet, Interval, Replicated, Sequence, VersionVector};
 
 impl Doc {
-    /// Whether anything was ever erased.
-    pub(crate) fn has_erasures(&self) -> bool {
+    /// Whether anything was ever erased, here or elsewhere; O(1). If not, no delta of it [erases](crate::Delta::erases).
+    pub fn has_erasures(&self) -> bool {
         self.inner.store().has_erasures()
     }
 

@@ -100,29 +100,6 @@ async fn an_edit_that_does_not_wait_gets_an_id_of_its_own() {
     close(&again).await;
 }
 
-/// While it lives, nothing more can be stored.
-struct FullDisk {
-    stores: JsValue,
-    right: JsValue,
-}
-
-impl FullDisk {
-    fn new() -> Self {
-        let stores = Reflect::get(&host::global("IDBObjectStore"), &"prototype".into());
-        let stores = stores.expect("it is there");
-        let right = Reflect::get(&stores, &"put".into()).expect("it is there");
-        let full = "throw new DOMException('no room', 'QuotaExceededError')";
-        Reflect::set(&stores, &"put".into(), &Function::new_no_args(full)).expect("it can be set");
-        Self { stores, right }
-    }
-}
-
-impl Drop for FullDisk {
-    fn drop(&mut self) {
-        Reflect::set(&self.stores, &"put".into(), &self.right).expect("it can be set");
-    }
-}
-
 #[wasm_bindgen_test]
 async fn a_page_that_goes_while_the_disk_is_full_says_so_and_no_more_and_stores_when_it_returns() {
     let (name, heard) = (unique("doc"), Heard::default());

@@ -72,6 +72,34 @@ async fn a_late_sibling_gets_what_is_only_in_memory_elsewhere() {
 }
 
 #[wasm_bindgen_test]
+async fn what_a_page_writes_as_it_goes_reaches_its_sibling() {
+    let [here, there] = two_tabs(&unique("doc")).await;
+    write(&here, "before ");
+    here.client.suspend();
+    until("it arrives", || body(&there) == "before ").await;
+    write(&here, "after ");
+    until("it arrives", || body(&there) == "after before ").await;
+    close(&here).await;
+    close(&there).await;
+}
+
+#[wasm_bindgen_test]
+async fn siblings_share_more_documents_than_a_relay_would_take() {
+    let (name, heard) = (unique("doc"), Heard::default());
+    let mut many = Vec::new();
+    for number in 0..300 {
+        let opened = open(&format!("{name}-{number}"), in_memory(&[]), &heard).await;
+        many.push(opened.expect("it opens"));
+    }
+    write(&many[299], "last");
+    let last = open_plain(&format!("{name}-299")).await;
+    until("it arrives", || body(&last) == "last").await;
+    for document in many.iter().chain([&last]) {
+        close(document).await;
+    }
+}
+
+#[wasm_bindgen_test]
 async fn presence_comes_and_goes() {
     use driftwood_sync::Input;
     let name = unique("doc");
@@ -113,9 +141,9 @@ async fn what_an_earlier_link_still_says_does_not_begin_another() {
     });
     // It was busy, and has heard neither that the other went nor that it is back.
     for kind in [2.0, 1.0] {
-        let bytes = Uint8Array::new_with_length(1).into();
         let (from, to) = ("busy".into(), "back again".into());
-        let message = Array::of5(&1.0.into(), &kind.into(), &from, &to, &bytes);
+        let content = Array::of2(&to, &Uint8Array::new_with_length(1));
+        let message = Array::of5(&2.0.into(), &kind.into(), &from, &to, &content);
         sibling.post_message(&message).expect("it is open");
     }
     until("the link", || joined.get() == 1).await;

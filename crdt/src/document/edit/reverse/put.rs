@@ -220,7 +220,9 @@ struct Moves {
 impl Moves {
     fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Names) -> Self {
         let mut known = made.clone();
-        beside.iter().for_each(|&dot| known.insert(names.now(dot)));
+        for &dot in beside {
+            known.insert(names.now(dot));
+        }
         Self { known, of_gone }
     }
 
