@@ -49,7 +49,7 @@ impl Node {
         }
         self.learn(link, key, to);
         if !self.may_write(link, key) {
-            return self.reject(link, key, ErrorCode::Forbidden, 0);
+            return self.of_reader(link, key, to);
         }
         let limits = &self.config.limits;
         let replicas_max = limits.replicas;

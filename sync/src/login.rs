@@ -9,10 +9,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 
 use crate::config::RELAY;
-use crate::document::Key;
+use crate::document::{Key, Party};
 use crate::link::Link;
 use crate::message::Message;
 use crate::node::Node;
@@ -200,7 +200,8 @@ impl Node {
                 self.forged(link, &name, channel);
                 return false;
             }
-            if !forged.is_empty() {
+            let is_mutual = |(replica, seq)| self.waits_for(link, key, Dot::new(replica, seq));
+            if !forged.iter().all(is_mutual) {
                 self.withhold(link, key, forged);
                 return false;
             }
@@ -218,6 +219,37 @@ impl Node {
         true
     }
 
+    /// Whether the author of a change is here, says that they made it, and cannot hand it in because of something that whoever is on
+    /// this link has not. Then each would wait for the other for ever: a delta cannot be taken in part.
+    fn waits_for(&self, link: LinkId, key: Key, change: Dot) -> bool {
+        let Some(document) = self.documents.get(key) else {
+            return false;
+        };
+        let is_of = |link: LinkId, replica| {
+            let rights = self.links.get(&link).and_then(|it| it.rights.as_ref());
+            rights.is_some_and(|it| document.authors.get(&replica) == Some(&it.principal))
+        };
+        let waits = |party: &Party| {
+            let mut awaited = party.withheld.iter().flat_map(|others| others.iter());
+            awaited.any(|(replica, _)| is_of(link, replica))
+        };
+        document.parties.iter().any(|(&author, party)| {
+            let has_it = party.theirs.is_some() && !party.lacks(change.replica, change.seq);
+            waits(party) && has_it && is_of(author, change.replica) && self.may_write(author, key)
+        })
+    }
+
+    /// Somebody who may only read brings a delta. As a rule it is what a sibling or another relay gave them, and here already.
+    pub(crate) fn of_reader(&mut self, link: LinkId, key: Key, to: &VersionVector) {
+        let Some(document) = self.documents.get(key) else {
+            return;
+        };
+        let news: VersionVector = to.beyond(&document.version).collect();
+        if !news.is_empty() {
+            self.withhold(link, key, news);
+        }
+    }
+
     /// They bring what others wrote, as they got it by ways of their own, or as somebody else used their device before. It is
     /// theirs to hand in: what hangs on it is asked for when they have.
     fn withhold(&mut self, link: LinkId, key: Key, others: VersionVector) {
@@ -228,14 +260,15 @@ impl Node {
         self.reject(link, key, ErrorCode::Forbidden, 0);
     }
 
-    /// Asks for what was withheld and need not be any more.
+    /// Asks for what was withheld and may not have to be any more: all has come of one of those it waited for.
     pub(crate) fn ask_withheld(&mut self, key: Key) {
         let Some(document) = self.documents.get_mut(key).filter(|_| RELAY) else {
             return;
         };
         let version = &document.version;
         for (&link, party) in &mut document.parties {
-            let held = party.withheld.take_if(|others| version.includes(others));
+            let has_come = |(replica, seq)| version.get(replica) >= seq;
+            let held = party.withheld.take_if(|others| others.iter().any(has_come));
             if held.is_some() {
                 let gap = Message::Gap {
                     channel: key,

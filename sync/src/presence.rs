@@ -8,6 +8,7 @@
 use driftwood_crdt::ordered::BTreeMap;
 use std::sync::Arc;
 
+use crate::config::RELAY;
 use crate::document::Key;
 use crate::message::Message;
 use crate::node::Node;
@@ -34,8 +35,21 @@ struct Other {
     count: u64,
     expires: Time,
     via: LinkId,
+    /// Another link on which the same came, and on which it will be said when they leave.
+    also: Option<LinkId>,
     /// Whether this is another tab, at the other end of `via`: it is here for as long as that link is, whatever a relay says.
     is_tab: bool,
+}
+
+impl Other {
+    /// They are not here by this link any more; whether they are by another.
+    fn outlives(&mut self, link: LinkId) -> bool {
+        self.also.take_if(|also| *also == link);
+        if self.via == link {
+            self.via = self.also.take().unwrap_or(link);
+        }
+        self.via != link
+    }
 }
 
 impl Presences {
@@ -52,6 +66,26 @@ impl Presences {
         let here = self.others.values().filter(|other| other.state.is_some());
         let first = self.announced?;
         Some(here.fold(first, |at, _| at + limits.presence_pause))
+    }
+
+    /// Takes in an announcement that says no more than on which paths somebody is here; whether it was one. Between relays only
+    /// the first path counts: in a ring each would think that the other still has them.
+    fn take_path(&mut self, peer: PeerId, news: &Other, is_mesh: bool) -> bool {
+        let is_same = |known: &&mut Other| known.count == news.count && known.state.is_some();
+        let Some(known) = self.others.get_mut(&peer).filter(is_same) else {
+            return false;
+        };
+        if known.is_tab || news.is_tab {
+            known.also = None;
+            return false;
+        }
+        if news.state.is_none() {
+            return known.outlives(news.via);
+        }
+        if news.via != known.via && !is_mesh {
+            known.also = Some(news.via);
+        }
+        true
     }
 
     /// Takes an announcement over if it is news.
@@ -149,6 +183,9 @@ impl Node {
             let max = limits.presence_bytes as u64;
             return self.reject(link, key, ErrorCode::LimitPresence, max);
         }
+        if !relayed && self.is_another(link, key, peer) {
+            return;
+        }
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
@@ -158,12 +195,33 @@ impl Node {
             count,
             expires,
             via: link,
+            also: None,
             is_tab: session.kind == crate::LinkKind::Tab,
         };
-        if document.open && document.presences.take(peer, news, limits) {
+        let presences = &mut document.presences;
+        let is_news = document.open && !presences.take_path(peer, &news, session.is_mesh());
+        if is_news && presences.take(peer, news, limits) {
             self.pass_on(key, peer, count, state, Some(link));
         }
         self.arm_document(key);
+    }
+
+    /// Whether somebody else is logged in here under this number: everybody says their own, and sees those of others.
+    fn is_another(&self, link: LinkId, key: Key, peer: PeerId) -> bool {
+        let principal = |link| {
+            let session = self.links.get(&link).filter(|it| RELAY && !it.is_mesh())?;
+            Some(&session.rights.as_ref()?.principal)
+        };
+        let known = self
+            .documents
+            .get(key)
+            .and_then(|it| it.presences.others.get(&peer));
+        let links = known
+            .into_iter()
+            .flat_map(|known| known.also.into_iter().chain([known.via]));
+        links
+            .filter_map(principal)
+            .any(|other| Some(other) != principal(link))
     }
 
     /// What they do not see yet, when a document was opened on both sides.
@@ -213,11 +271,11 @@ impl Node {
 
     /// A link went down or shut the document: so did all who came by it.
     pub(crate) fn presence_lost(&mut self, link: LinkId, key: Key) {
-        self.drop_presences(key, |other| other.via == link);
+        self.drop_presences(key, |other| !other.outlives(link));
         self.arm_document(key);
     }
 
-    fn drop_presences(&mut self, key: Key, gone: impl Fn(&Other) -> bool) {
+    fn drop_presences(&mut self, key: Key, gone: impl Fn(&mut Other) -> bool) {
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
@@ -287,7 +345,9 @@ impl Node {
                 continue;
             };
             let may = session.pushes() && !session.is_busy_with(key);
-            if Some(link) != via && party.takes_part() && may {
+            // Who may not write is here all the same.
+            let is_open = party.introduced && party.their_channel.is_some();
+            if Some(link) != via && is_open && may {
                 self.outbox.send_frame(link, Some(key), Arc::clone(&frame));
             }
         }

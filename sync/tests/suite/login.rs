@@ -360,10 +360,95 @@ fn what_hangs_on_what_others_have_not_handed_in_waits_for_them() {
     assert!(!is_stored(&outputs) && relay.is_up(BOB));
 
     let outputs = relay.delta(ADA, both);
-    let to_bob = |output: &&Output| matches!(output, Output::Send { link, .. } if *link == BOB);
-    let told: Vec<Output> = outputs.iter().filter(to_bob).cloned().collect();
-    assert!(matches!(sent(&told)[..], [Message::Gap { .. }]), "{told:?}");
+    assert!(matches!(sent_to(BOB, &outputs)[..], [Message::Gap { .. }]));
     assert!(is_stored(&relay.delta(BOB, all)));
+}
+
+/// They were together on a relay that is gone.
+#[test]
+fn two_do_not_wait_for_each_other() {
+    const EVE: LinkId = LinkId(3);
+    let mut relay = Guarded::new();
+    let write = |doc: &mut Doc| {
+        let mut edit = doc.edit(1_000);
+        edit.text("body").insert(0, "x").unwrap();
+        edit.commit().encode()
+    };
+    let [mut ada, mut bob] = [5, 6].map(|id| Doc::new(ReplicaId::new(id)));
+    for (link, who, own) in [(ADA, "ada", 5), (BOB, "bob", 6), (EVE, "eve", 7)] {
+        relay.join(link, rights(who, Right::Write));
+        relay.open(link, "notes/a", Some(own));
+    }
+    relay.delta(ADA, write(&mut ada));
+    relay.delta(BOB, write(&mut bob));
+    let all = |doc: &Doc| doc.delta_since(&VersionVector::new()).encode();
+    write(&mut ada);
+    write(&mut bob);
+    let adas = all(&ada);
+    ada.merge_quietly(&all(&bob)).unwrap();
+    bob.merge_quietly(&adas).unwrap();
+    let mut more = ada.clone();
+    write(&mut more);
+    assert!(!is_stored(&relay.delta(ADA, all(&ada))));
+    assert!(
+        !is_stored(&relay.delta(EVE, adas)),
+        "she does not wait for Eve"
+    );
+    assert!(
+        !is_stored(&relay.delta(BOB, all(&more))),
+        "nor has she written so much"
+    );
+    let outputs = relay.delta(BOB, all(&bob));
+    assert!(is_stored(&outputs) && told(&outputs).is_empty());
+    assert!(matches!(sent_to(ADA, &outputs)[..], [Message::Gap { .. }]));
+}
+
+fn sent_to(to: LinkId, outputs: &[Output]) -> Vec<Message> {
+    let is_to = |output: &&Output| matches!(output, Output::Send { link, .. } if *link == to);
+    sent(&outputs.iter().filter(is_to).cloned().collect::<Vec<_>>())
+}
+
+#[test]
+fn a_reader_may_hand_on_what_a_sibling_gave_them() {
+    let mut relay = Guarded::new();
+    relay.join(ADA, rights("ada", Right::Read));
+    relay.join(BOB, rights("bob", Right::Write));
+    relay.open(ADA, "notes/a", Some(5));
+    relay.open(BOB, "notes/a", Some(6));
+    let (first, both) = two_changes(6);
+    relay.delta(BOB, first.clone());
+    assert_eq!(told(&relay.delta(ADA, first)), []);
+    // Where she is quicker than he, she is refused only until it has come.
+    assert!(!is_stored(&relay.delta(ADA, both.clone())));
+    let outputs = relay.delta(BOB, both);
+    assert!(matches!(sent_to(ADA, &outputs)[..], [Message::Gap { .. }]));
+}
+
+#[test]
+fn nobody_is_present_under_the_number_of_another() {
+    const EVE: LinkId = LinkId(3);
+    let mut relay = Guarded::new();
+    relay.join(ADA, rights("ada", Right::Read));
+    relay.join(BOB, rights("bob", Right::Read));
+    relay.connect(EVE, LinkKind::Down);
+    relay.say(EVE, &hello(Role::Client, 10 + ADA.0, Some("sesame")));
+    relay.input(Input::Admitted {
+        link: EVE,
+        rights: rights("eve", Right::Read),
+    });
+    for link in [ADA, BOB, EVE] {
+        relay.open(link, "notes/a", None);
+    }
+    for (link, count, is_told) in [(ADA, 1, true), (EVE, 1 << 50, false), (ADA, 2, true)] {
+        let presence = Message::Presence {
+            channel: 4,
+            peer: NodeId(10 + ADA.0),
+            count,
+            state: Some([1].into()),
+        };
+        let outputs = relay.say(link, &presence);
+        assert_eq!(sent_to(BOB, &outputs).len(), usize::from(is_told));
+    }
 }
 
 #[test]

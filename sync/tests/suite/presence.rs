@@ -237,6 +237,32 @@ fn a_mesh_link_that_breaks_does_not_take_away_who_is_still_reachable() {
 }
 
 #[test]
+fn who_is_on_two_relays_stays_when_one_goes_and_leaves_with_both() {
+    for seed in 0..16 {
+        let mut world = World::new(seed);
+        let relays = [world.relay(), world.relay()];
+        world.route(relays[0], relays[1], (LinkKind::Mesh, LinkKind::Down));
+        let [anna, ben] = [(); 2].map(|()| world.client(&relays, "notes"));
+        world.connect_all();
+        world.settle();
+        announce(&mut world, anna, "anna");
+        world.settle();
+        if seed % 2 == 0 {
+            world.crash(relays[0]);
+            world.settle();
+            assert_eq!(seen(&world, ben), ["anna"], "{seed}");
+        }
+        for relay in relays {
+            if let Some(link) = world.link_between(anna, relay) {
+                world.cut(link);
+                world.settle();
+            }
+        }
+        assert!(seen(&world, ben).is_empty(), "{seed}");
+    }
+}
+
+#[test]
 fn nobody_speaks_for_somebody_else() {
     let (mut world, [a, _], [anna, ben]) = four();
     let link = world.link_between(anna, a).unwrap();
