@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use driftwood_crdt::{Changes, Delta, Doc, Dot, MergeError, ReplicaId, VersionVector};
-use driftwood_relay::driver::{Host, Notice, Refusal};
+use driftwood_relay::driver::{Client, Host, Notice, Refusal};
 use driftwood_relay::store::StoreError;
-use driftwood_sync::{DocumentName, ErrorCode, LinkId};
+use driftwood_sync::{DocumentName, ErrorCode, Input, LinkId};
 
 use crate::workspace::{OpenStore, Saved, Workspace};
 
@@ -141,21 +141,23 @@ impl Session {
         Ok(delta.encode().into())
     }
 
-    /// Merges what other commands have stored since; gives the new version if there was anything.
-    pub(crate) fn catch_up(&mut self, name: &DocumentName) -> Result<Option<VersionVector>> {
-        self.doc(name)?;
+    /// Merges what other commands have stored since of the documents that were read; gives how far each is stored.
+    fn catch_up(&mut self) -> Result<Vec<(DocumentName, VersionVector)>> {
         let store = self.workspace.store()?;
-        let held = self.documents.entry(name.clone()).or_default();
-        let doc = held.doc.as_mut().expect("it was loaded above");
-        let news = catch_up(name, doc, &store)?;
-        held.stored.merge(&store.version(name)?);
-        let version = doc.version().clone();
-        Ok(news.map(|news| {
-            if let Some(all) = &mut self.news {
-                all.push(news);
+        let mut versions = Vec::new();
+        for (name, held) in &mut self.documents {
+            let Some(doc) = &mut held.doc else { continue };
+            let stored = store.version(name)?;
+            if !doc.version().includes(&stored) {
+                let news = catch_up(name, doc, &store)?;
+                if let Some(all) = &mut self.news {
+                    all.extend(news);
+                }
             }
-            version
-        }))
+            held.stored.merge(&stored);
+            versions.push((name.clone(), stored));
+        }
+        Ok(versions)
     }
 
     /// What came in since the last time, once all of it is stored: whoever is told of a change finds it with
@@ -220,6 +222,22 @@ impl Session {
         self.trouble = Some(error);
         code.unwrap_or(ErrorCode::StorageFull)
     }
+}
+
+/// Takes in what other commands on this device have written, and so sends it on. The session may have met it before, when it
+/// stored something itself: what counts is what the protocol knows.
+pub(crate) fn send_on(client: &mut Client<Session>, own: Option<ReplicaId>) -> Result<()> {
+    for (document, version) in client.host_mut().catch_up()? {
+        let known = client.node().version(&document);
+        if known.is_some_and(|known| !known.includes(&version)) {
+            client.handle(Input::Open {
+                document,
+                version,
+                own,
+            });
+        }
+    }
+    Ok(())
 }
 
 /// The store, which is opened if it is not.

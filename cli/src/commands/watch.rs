@@ -12,7 +12,7 @@ use crate::access::Access;
 use crate::describe;
 use crate::output::{complain, stdout, tell};
 use crate::problem::{explain, is_final};
-use crate::session::Session;
+use crate::session::{send_on, Session};
 use crate::workspace::Workspace;
 
 /// How often to look for what other commands on this device have written.
@@ -62,7 +62,7 @@ pub(super) async fn run(
             () = client.step() => {}
             _ = look.tick() => {
                 // Another command may have the store for long, or the disk be full for a while.
-                let looked = look_here(workspace, name, &mut client, &mut seen);
+                let looked = look_here(workspace, &mut client, &mut seen);
                 let now = looked.err().map(|error| format!("{error:#}"));
                 if let Some(now) = now.as_ref().filter(|now| trouble.as_ref() != Some(*now)) {
                     complain(format_args!("{now}; trying again"));
@@ -137,7 +137,6 @@ pub(super) async fn interrupted() {
 /// Takes in what other commands on this device have written, and so sends it on.
 fn look_here(
     workspace: &Workspace,
-    name: &DocumentName,
     client: &mut Client<Session>,
     seen: &mut Option<SystemTime>,
 ) -> Result<()> {
@@ -145,13 +144,7 @@ fn look_here(
     if now == *seen {
         return Ok(());
     }
-    if let Some(version) = client.host_mut().catch_up(name)? {
-        client.handle(Input::Open {
-            document: name.clone(),
-            version,
-            own: None,
-        });
-    }
+    send_on(client, None)?;
     *seen = now;
     Ok(())
 }

@@ -227,6 +227,31 @@ fn two_write_one_note_through_a_relay() {
 }
 
 #[test]
+fn what_is_written_in_a_note_that_was_shown_before_is_sent_on() {
+    let relay = Relay::start();
+    let (here, there) = (Device::new(), Device::new());
+    here.run(&["new", "trip", "--text", "Boots"]);
+    here.run(&["sync", "--relay", &relay.url()]);
+    let Some(mut screen) = Screen::start(&here, &["tui", "trip"]) else {
+        return;
+    };
+    screen.shows("Boots");
+    screen.press(ESCAPE);
+    screen.shows("Enter write");
+    screen.press("n");
+    screen.shows("Title of the new note:");
+    screen.press("Books\r");
+    screen.shows("nothing is written here yet");
+    here.write("trip", "Boots and socks");
+    until("it has arrived", || {
+        there.run(&["sync", "--relay", &relay.url()]);
+        there.body("trip") == "Boots and socks"
+    });
+    screen.press(QUIT);
+    screen.ends();
+}
+
+#[test]
 fn to_dos_and_tags_are_those_of_the_other_commands() {
     let device = Device::new();
     device.run(&["new", "trip", "--title", "Trip"]);

@@ -15,7 +15,7 @@ use crate::access::Access;
 use crate::commands::{commit, now_ms};
 use crate::note;
 use crate::problem::{explain, is_final};
-use crate::session::Session;
+use crate::session::{send_on, Session};
 use crate::tui::{
     action, after_escape, letter, Action, Identity, Model, OpenNote, SavedWhere, Wish,
 };
@@ -256,17 +256,10 @@ impl Desk {
         if now == self.seen {
             return false;
         }
-        let open = self.model.open.as_ref().map(|open| open.name.clone());
-        for name in open.into_iter().chain([note::notebook()]) {
-            match self.client.host_mut().catch_up(&name) {
-                Ok(None) => {}
-                Ok(Some(version)) => self.tell_open(&name, version),
-                Err(error) => {
-                    // It is looked at again.
-                    self.model.said = Some(format!("{error:#}"));
-                    return true;
-                }
-            }
+        if let Err(error) = send_on(&mut self.client, Some(self.lease.replica())) {
+            // It is looked at again.
+            self.model.said = Some(format!("{error:#}"));
+            return true;
         }
         self.seen = now;
         true
