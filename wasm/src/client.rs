@@ -216,7 +216,7 @@ impl Client {
     }
 
     /// Another token from now on, for all documents of this client: it is shown on the links that are up, and a
-    /// relay that refused the old one is dialled at once. Who opens a document with it later shares this client.
+    /// relay that refused the old one is dialled at once, the first time. Who opens a document with it later shares this client.
     pub(crate) fn set_token(self: &Rc<Self>, token: String) {
         if self.setup.borrow().token.as_ref() == Some(&token) {
             // Who answers every refusal with the same token shall not make it a storm.
@@ -226,7 +226,7 @@ impl Client {
         self.input(Input::Token {
             token: Token(bytes),
         });
-        self.sockets.borrow().iter().for_each(Socket::hurry);
+        self.sockets.borrow().iter().for_each(Socket::retry);
         self.setup.borrow_mut().token = Some(token);
         let setup = self.setup.borrow().clone();
         CLIENTS.with(|clients| {

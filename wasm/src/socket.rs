@@ -52,6 +52,8 @@ pub(crate) struct Socket {
     url: String,
     connection: RefCell<Option<Connection>>,
     backoff: RefCell<Backoff>,
+    /// Whether a new token was tried at once, and no connection has held since.
+    retried: Cell<bool>,
     /// Whether it should be connected.
     wanted: Cell<bool>,
     /// Whether an attempt failed, or the connection was lost, since it was first wanted.
@@ -71,6 +73,7 @@ impl Socket {
                 url: url.to_owned(),
                 connection: RefCell::new(None),
                 backoff: RefCell::new(Backoff::new(host::random_u64())),
+                retried: Cell::new(false),
                 wanted: Cell::new(false),
                 failed: Cell::new(false),
                 dial: Timer::new(move || {
@@ -121,6 +124,13 @@ impl Socket {
         if self.wanted.get() && self.connection.borrow().is_none() {
             self.backoff.borrow_mut().reset();
             self.dial_now();
+        }
+    }
+
+    /// The same for a new token, once: where all are refused, an app that fetches one each time would make it a storm.
+    pub(crate) fn retry(self: &Rc<Self>) {
+        if self.connection.borrow().is_none() && !self.retried.replace(true) {
+            self.hurry();
         }
     }
 
@@ -267,6 +277,7 @@ impl Socket {
             return;
         };
         if connection.open && host::now_ms().saturating_sub(connection.since) >= HELD_MS {
+            self.retried.set(false);
             self.backoff.borrow_mut().reset();
         }
         let said = reason.is_some_and(|(code, reason)| {

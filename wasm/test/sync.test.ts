@@ -340,6 +340,28 @@ describe("errors", () => {
     vi.unstubAllGlobals();
   });
 
+  test("that are each answered with a new token make no storm", async () => {
+    let dialled = 0;
+    class Refusing extends EventTarget {
+      constructor() {
+        super();
+        dialled += 1;
+        queueMicrotask(() => this.dispatchEvent(new Event("close")));
+      }
+      close() {}
+    }
+    vi.stubGlobal("WebSocket", Refusing);
+    const doc = await open(name(), { relay: "ws://127.0.0.1:9", storage: "memory", token: "first" });
+    const before = dialled;
+    for (let i = 0; i < 20; i++) {
+      await Promise.resolve();
+      doc.setToken(`next ${i}`);
+    }
+    expect(dialled - before).toBe(1);
+    await doc.close();
+    vi.unstubAllGlobals();
+  });
+
   test("of a socket have a listener also after it was given up: without one `ws` ends the process", async () => {
     const listeners: number[] = [];
     class Dialling extends EventTarget {
