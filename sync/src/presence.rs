@@ -255,6 +255,11 @@ impl Node {
                 },
             );
         }
+        // Else the newest word of us would be known by this path alone, and we would go with it.
+        if let Some(own) = presences.own.clone() {
+            let count = presences.count;
+            self.spread(key, self.config.node, count, Some(own), Some(link));
+        }
     }
 
     /// Renews ours, and drops those that were not renewed.

@@ -250,14 +250,14 @@ fn who_has_forgotten_two_things_gets_both_at_once() {
     };
     for key in ["x", "y"] {
         edit(&mut world, anna, &|e| {
-            e.map("m").text(key).insert(0, "old").unwrap()
+            e.map("m").text(key).insert(0, "old").unwrap();
         });
     }
     world.cut(world.link_between(anna, relay).unwrap());
     for key in ["x", "y"] {
         edit(&mut world, anna, &|e| _ = e.map("m").erase(key).unwrap());
         edit(&mut world, ben, &|e| {
-            e.map("m").text(key).insert(3, "new").unwrap()
+            e.map("m").text(key).insert(3, "new").unwrap();
         });
     }
     world.connect_all();

@@ -243,9 +243,8 @@ fn who_is_on_two_relays_stays_when_one_goes_and_leaves_with_both() {
         let relays = [world.relay(), world.relay()];
         world.route(relays[0], relays[1], (LinkKind::Mesh, LinkKind::Down));
         let [anna, ben] = [(); 2].map(|()| world.client(&relays, "notes"));
-        world.connect_all();
-        world.settle();
         announce(&mut world, anna, "anna");
+        world.connect_all();
         world.settle();
         if seed % 2 == 0 {
             world.crash(relays[0]);
