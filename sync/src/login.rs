@@ -203,6 +203,7 @@ impl Node {
             let is_mutual = |(replica, seq)| self.waits_for(link, key, Dot::new(replica, seq));
             if !forged.iter().all(is_mutual) {
                 self.withhold(link, key, forged);
+                self.ask_awaited(link, key);
                 return false;
             }
         }
@@ -234,9 +235,42 @@ impl Node {
             awaited.any(|(replica, _)| is_of(link, replica))
         };
         document.parties.iter().any(|(&author, party)| {
-            let has_it = party.theirs.is_some() && !party.lacks(change.replica, change.seq);
-            waits(party) && has_it && is_of(author, change.replica) && self.may_write(author, key)
+            let has_it = || party.theirs.is_some() && !party.lacks(change.replica, change.seq);
+            is_of(author, change.replica) && self.may_write(author, key) && has_it() && waits(party)
         })
+    }
+
+    /// Somebody has begun to wait. Asks one whose delta would be taken now, as all whom it waits for wait for it.
+    fn ask_awaited(&mut self, waiting: LinkId, key: Key) {
+        let Some(document) = self.documents.get(key) else {
+            return;
+        };
+        let is_awaited = |link, others: &VersionVector| {
+            let is_mutual = |(replica, seq)| self.waits_for(link, key, Dot::new(replica, seq));
+            link != waiting && self.may_write(link, key) && others.iter().all(is_mutual)
+        };
+        let mut parties = document.parties.iter();
+        let found = parties.find(|&(&link, party)| {
+            party
+                .withheld
+                .as_ref()
+                .is_some_and(|others| is_awaited(link, others))
+        });
+        let Some((&link, _)) = found else {
+            return;
+        };
+        let version = document.version.clone();
+        let document = self.documents.get_mut(key);
+        if let Some(party) = document.and_then(|document| document.parties.get_mut(&link)) {
+            party.withheld = None;
+        }
+        self.outbox.send(
+            link,
+            &Message::Gap {
+                channel: key,
+                version,
+            },
+        );
     }
 
     /// Somebody who may only read brings a delta. As a rule it is what a sibling or another relay gave them, and here already.
@@ -244,7 +278,8 @@ impl Node {
         let Some(document) = self.documents.get(key) else {
             return;
         };
-        let news: VersionVector = to.beyond(&document.version).collect();
+        // One is enough to wait for, and is looked at with every change.
+        let news: VersionVector = to.beyond(&document.version).take(1).collect();
         if !news.is_empty() {
             self.withhold(link, key, news);
         }

@@ -364,9 +364,18 @@ fn what_hangs_on_what_others_have_not_handed_in_waits_for_them() {
     assert!(is_stored(&relay.delta(BOB, all)));
 }
 
-/// They were together on a relay that is gone.
 #[test]
 fn two_do_not_wait_for_each_other() {
+    each_holds_the_others(false);
+}
+
+#[test]
+fn who_is_waited_for_brings_no_more_than_the_other_says() {
+    each_holds_the_others(true);
+}
+
+/// They were together on a relay that is gone.
+fn each_holds_the_others(is_forged: bool) {
     const EVE: LinkId = LinkId(3);
     let mut relay = Guarded::new();
     let write = |doc: &mut Doc| {
@@ -394,13 +403,42 @@ fn two_do_not_wait_for_each_other() {
         !is_stored(&relay.delta(EVE, adas)),
         "she does not wait for Eve"
     );
-    assert!(
-        !is_stored(&relay.delta(BOB, all(&more))),
-        "nor has she written so much"
-    );
+    if is_forged {
+        assert!(
+            !is_stored(&relay.delta(BOB, all(&more))),
+            "she has not written so much"
+        );
+        return;
+    }
     let outputs = relay.delta(BOB, all(&bob));
     assert!(is_stored(&outputs) && told(&outputs).is_empty());
     assert!(matches!(sent_to(ADA, &outputs)[..], [Message::Gap { .. }]));
+}
+
+#[test]
+fn who_was_first_to_wait_is_asked_when_it_is_waited_for() {
+    let mut relay = Guarded::new();
+    let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
+    let mut states = Vec::new();
+    for (id, doc) in (1..).zip(&mut docs) {
+        relay.join(LinkId(id), rights(&id.to_string(), Right::Write));
+        relay.open(LinkId(id), "notes/a", Some(id));
+        let (first, both) = two_changes(id);
+        relay.delta(LinkId(id), first);
+        doc.merge_quietly(&both).unwrap();
+        states.push(both);
+    }
+    // She has only his; he has that of a third too.
+    let mut outputs = Vec::new();
+    for ((id, doc), count) in (1..).zip(&mut docs).zip([2, 3]) {
+        for delta in &states[..count] {
+            doc.merge_quietly(delta).unwrap();
+        }
+        outputs = relay.delta(LinkId(id), doc.whole().encode());
+        assert!(!is_stored(&outputs));
+    }
+    assert!(matches!(sent_to(ADA, &outputs)[..], [Message::Gap { .. }]));
+    assert!(is_stored(&relay.delta(ADA, docs[0].whole().encode())));
 }
 
 fn sent_to(to: LinkId, outputs: &[Output]) -> Vec<Message> {
@@ -756,6 +794,16 @@ fn a_document_that_no_relay_takes_is_refused() {
     assert!(!is_refused_after(ADA, opened), "one takes it");
     assert!(!is_refused_after(BOB, refusal.clone()), "and still does");
     assert!(is_refused_after(ADA, refusal));
+    // Where it was opened, one is present all the same.
+    let state = Some([1].into());
+    let outputs: Vec<Output> = client
+        .handle(now, Input::Presence { document, state })
+        .collect();
+    assert!(matches!(
+        sent_to(ADA, &outputs)[..],
+        [Message::Presence { .. }]
+    ));
+    assert_eq!(sent_to(BOB, &outputs), []);
 }
 
 #[test]

@@ -72,16 +72,19 @@ fn a_move_to_which_another_had_lost() {
         let mut nodes = Vec::new();
         for i in 0..3 {
             a.edit(|e| {
-                e.list("l").push(i as i64).unwrap();
+                e.list("l").push(i.to_string()).unwrap();
                 nodes.push(e.tree("t").create(None, i).unwrap());
             });
         }
         exchange(&mut a, &mut b);
         a.now = b.now + 10_000;
         for (copy, to) in [(&mut a, 2), (&mut b, 1)] {
-            copy.edit(|e| match is_tree {
-                true => e.tree("t").move_to(nodes[0], None, to).unwrap(),
-                false => e.list("l").move_to(0, to).unwrap(),
+            copy.edit(|e| {
+                if is_tree {
+                    e.tree("t").move_to(nodes[0], None, to).unwrap();
+                } else {
+                    e.list("l").move_to(0, to).unwrap();
+                }
             });
         }
         let [won, lost] = [&a, &b].map(|copy| copy.doc.to_value());
