@@ -141,23 +141,28 @@ impl Session {
         Ok(delta.encode().into())
     }
 
-    /// Merges what other commands have stored since of the documents that were read; gives how far each is stored.
-    fn catch_up(&mut self) -> Result<Vec<(DocumentName, VersionVector)>> {
+    /// Takes in what other commands have stored since; gives how far each document is stored, or why it cannot be read.
+    fn catch_up(&mut self) -> Result<Vec<(DocumentName, Result<VersionVector>)>> {
         let store = self.workspace.store()?;
-        let mut versions = Vec::new();
-        for (name, held) in &mut self.documents {
-            let Some(doc) = &mut held.doc else { continue };
+        let mut take_in = |name, held: &mut Held| {
             let stored = store.version(name)?;
-            if !doc.version().includes(&stored) {
+            if let Some(doc) = held
+                .doc
+                .as_mut()
+                .filter(|doc| !doc.version().includes(&stored))
+            {
                 let news = catch_up(name, doc, &store)?;
                 if let Some(all) = &mut self.news {
                     all.extend(news);
                 }
             }
             held.stored.merge(&stored);
-            versions.push((name.clone(), stored));
-        }
-        Ok(versions)
+            Ok(stored)
+        };
+        let all = self.documents.iter_mut();
+        Ok(all
+            .map(|(name, held)| (name.clone(), take_in(name, held)))
+            .collect())
     }
 
     /// What came in since the last time, once all of it is stored: whoever is told of a change finds it with
@@ -227,17 +232,22 @@ impl Session {
 /// Takes in what other commands on this device have written, and so sends it on. The session may have met it before, when it
 /// stored something itself: what counts is what the protocol knows.
 pub(crate) fn send_on(client: &mut Client<Session>, own: Option<ReplicaId>) -> Result<()> {
+    let mut result = Ok(());
     for (document, version) in client.host_mut().catch_up()? {
         let known = client.node().version(&document);
-        if known.is_some_and(|known| !known.includes(&version)) {
-            client.handle(Input::Open {
-                document,
-                version,
-                own,
-            });
+        match version {
+            Ok(version) if known.is_some_and(|known| !known.includes(&version)) => {
+                client.handle(Input::Open {
+                    document,
+                    version,
+                    own,
+                });
+            }
+            // One that cannot be read holds up no other.
+            version => result = result.and(version.map(drop)),
         }
     }
-    Ok(())
+    result
 }
 
 /// The store, which is opened if it is not.
