@@ -57,9 +57,6 @@ const PAGE: usize = 1_000;
 /// And at most.
 const PAGE_MAX: usize = 10_000;
 
-/// The id of a document that is only read.
-const NOBODY: ReplicaId = ReplicaId::new(0);
-
 type Answer = Response<Body>;
 
 /// What all requests share.
@@ -310,7 +307,7 @@ async fn make(
             {
                 return Err(Problem::Changed);
             }
-            let mut doc = doc.unwrap_or_else(|| blank(NOBODY));
+            let mut doc = doc.unwrap_or_else(blank);
             // Others may have what the store has not any more.
             let before = before.filter(|&last| doc.version().contains(last));
             let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
@@ -432,7 +429,7 @@ fn open(store: &dyn Store, name: &DocumentName) -> Result<Option<Doc>, Problem> 
     if deltas.is_empty() {
         return Ok(None);
     }
-    let mut doc = blank(NOBODY);
+    let mut doc = blank();
     for delta in deltas {
         backup::merge(&mut doc, &delta).map_err(Problem::Damaged)?;
     }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{bail, ensure, Context as _};
 use driftwood_crdt::codec::{Reader as Fields, Writer as Body};
-use driftwood_crdt::{Delta, Doc, ReplicaId};
+use driftwood_crdt::{Delta, Doc};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
 use crate::store::{blank, Store, StoreError};
@@ -162,7 +162,7 @@ pub(crate) fn verify(input: impl Read) -> anyhow::Result<Summary> {
             return Ok(());
         };
         if open.as_ref().is_none_or(|(last, _)| last != name) {
-            open = Some((name.clone(), reader()));
+            open = Some((name.clone(), blank()));
         }
         let (_, doc) = open.as_mut().expect("it was just made");
         merge(doc, bytes).with_context(|| format!("`{name}`"))
@@ -261,7 +261,7 @@ pub(crate) fn verify_store(
         ensure!(!stop.load(Ordering::Relaxed), "the relay is ending");
         let found = match store.load(&stored.name) {
             Ok(deltas) => {
-                let mut doc = reader();
+                let mut doc = blank();
                 let merged = deltas.iter().try_for_each(|delta| merge(&mut doc, delta));
                 summary.deltas += deltas.len() as u64;
                 merged.and_then(|()| {
@@ -282,11 +282,6 @@ pub(crate) fn verify_store(
     Ok(summary)
 }
 
-/// A document that is only read: nothing is ever written under this id.
-fn reader() -> Doc {
-    blank(ReplicaId::new(0))
-}
-
 pub(crate) fn merge(doc: &mut Doc, bytes: &[u8]) -> anyhow::Result<()> {
     let delta = Delta::decode(bytes).context("a delta does not decode")?;
     doc.merge(&delta)
@@ -298,6 +293,7 @@ pub(crate) fn merge(doc: &mut Doc, bytes: &[u8]) -> anyhow::Result<()> {
 mod tests {
     use super::*;
     use crate::store::MemoryStore;
+    use driftwood_crdt::ReplicaId;
 
     fn store() -> MemoryStore {
         let store = MemoryStore::new();

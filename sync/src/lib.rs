@@ -85,6 +85,7 @@
 
 mod ack;
 mod assembly;
+mod authors;
 mod backoff;
 mod config;
 mod conflict;

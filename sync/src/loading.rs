@@ -208,11 +208,15 @@ impl Node {
         };
         if party.may_report(self.now, self.config.limits.gap_time) {
             party.gap = Some(self.now);
-            let gap = Message::Gap {
-                channel: key,
-                version: document.version.clone(),
-            };
-            self.outbox.send(link, &gap);
+            self.send_gap(link, key);
+        }
+    }
+
+    /// Tells a peer where to send from.
+    pub(crate) fn send_gap(&mut self, link: LinkId, key: Key) {
+        if let Some(document) = self.documents.get(key) {
+            let (channel, version) = (key, document.version.clone());
+            self.outbox.send(link, &Message::Gap { channel, version });
         }
     }
 

@@ -188,11 +188,7 @@ impl Node {
             return;
         };
         if document.parties.contains_key(&link) && self.links.contains_key(&link) {
-            let gap = Message::Gap {
-                channel: key,
-                version: document.version.clone(),
-            };
-            self.outbox.send(link, &gap);
+            self.send_gap(link, key);
         }
     }
 

@@ -38,18 +38,18 @@ impl Document {
         };
         let key: Rc<str> = record::key(kind, from, to, payload).into();
         let bytes = record::encode(kind, payload);
-        let mut stored = self.stored.borrow_mut();
-        stored.records.insert(key.clone(), bytes.len());
-        let is_listed = stored.listed;
+        self.stored
+            .borrow_mut()
+            .records
+            .insert(key.clone(), bytes.len());
         store.put(Key::Record(self.name.clone(), key), bytes);
         store.mark(&self.name, to);
-        drop(stored);
         let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
         if may_erase && Delta::decode(payload).is_ok_and(|delta| delta.erases()) {
             self.note_erasure();
         }
         // The first record brings the document into the list, in the same transaction.
-        if !is_listed {
+        if !self.stored.borrow().listed {
             self.acks_due.set(true);
             self.put_acks();
         }
@@ -60,7 +60,7 @@ impl Document {
         if let Some(store) = self.client.store().filter(|_| self.acks_due.replace(false)) {
             store.put(Key::Document(self.name.clone()), self.about());
             if !std::mem::replace(&mut self.stored.borrow_mut().listed, true) {
-                store.begin(&self.name);
+                store.note_whole(&self.name);
             }
         }
     }
@@ -100,8 +100,8 @@ impl Document {
 
     /// Has the records made one soon, if they are too many.
     pub(crate) fn schedule_compaction(&self) {
-        let is_due = self.compacting.get() || self.stored.borrow().has_erased;
-        if self.persistent.get() && !is_due && self.is_scattered() {
+        let is_seen_to = self.compacting.get() || self.stored.borrow().has_erased;
+        if self.persistent.get() && !is_seen_to && self.is_scattered() {
             let is_late = self.stored.borrow().records.len() > RECORDS_PATIENT_MAX;
             self.compaction.set(if is_late { 0.0 } else { DELAY_MS });
         }
@@ -173,7 +173,7 @@ impl Document {
             record::key(Kind::Snapshot, &VersionVector::new(), &version, &snapshot).into();
         let bytes = record::encode(Kind::Snapshot, &snapshot);
         drop(snapshot);
-        let before = self
+        let gone = self
             .stored
             .borrow_mut()
             .replace(key.clone(), bytes.len(), &version);
@@ -181,19 +181,15 @@ impl Document {
             (Key::Document(self.name.clone()), Some(self.about())),
             (Key::Record(self.name.clone(), key.clone()), Some(bytes)),
         ];
-        for old in before
-            .records
-            .iter()
-            .map(|(old, _)| old)
-            .chain(&before.damaged)
-        {
+        let whole = gone.records.iter().map(|(old, _)| old);
+        for old in whole.chain(&gone.damaged) {
             // Where nothing has changed since the last snapshot, this has the same key.
             if *old != key {
                 records.push((Key::Record(self.name.clone(), old.clone()), None));
             }
         }
         if store.rearrange(records).await.is_err() {
-            self.stored.borrow_mut().take_back(&key, before);
+            self.stored.borrow_mut().take_back(&key, gone);
         }
     }
 }

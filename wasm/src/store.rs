@@ -174,7 +174,7 @@ impl Store {
     }
 
     /// Says that what is queued of a document needs nothing that was stored before.
-    pub(crate) fn begin(&self, document: &DocumentName) {
+    pub(crate) fn note_whole(&self, document: &DocumentName) {
         self.next.borrow_mut().whole.insert(document.clone(), ());
     }
 

@@ -162,7 +162,7 @@ fn what_somebody_wrote_where_others_erased_reaches_everybody() {
     };
 
     let log = [made, erased, typed].map(|delta| delta.encode());
-    let mut merged = blank(ReplicaId::new(0));
+    let mut merged = blank();
     for bytes in &log {
         merged.merge_quietly(bytes).expect("follows");
     }
@@ -170,7 +170,7 @@ fn what_somebody_wrote_where_others_erased_reaches_everybody() {
     let name = DocumentName::new("n").expect("a name");
     for log in [&log[..], &checkpoint] {
         let store = MemoryStore::default();
-        let mut newcomer = blank(ReplicaId::new(3));
+        let mut newcomer = blank();
         for bytes in log {
             newcomer.merge_quietly(bytes).expect("follows");
             let to = newcomer.version();

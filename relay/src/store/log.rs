@@ -421,7 +421,7 @@ impl Store for LogStore {
 
     fn merged(&self, document: &DocumentName) -> Result<Doc, StoreError> {
         let Some(entry) = self.entry(document) else {
-            return Ok(Doc::new(ReplicaId::new(0)));
+            return Ok(super::blank());
         };
         let contents = {
             let _reading = read(&entry.gate);

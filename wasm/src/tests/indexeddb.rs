@@ -145,7 +145,7 @@ async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
 
 fn put(store: &Rc<Store>, document: &DocumentName, seq: u64) {
     store.put(Key::Document(document.clone()), vec![1]);
-    store.begin(document);
+    store.note_whole(document);
     store.put(
         Key::Record(document.clone(), seq.to_string().into()),
         vec![1, 2, 3],
