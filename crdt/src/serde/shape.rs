@@ -27,6 +27,28 @@ impl Shape {
         value.serialize(build::Builder::default())
     }
 
+    /// What is in a document, for [`Self::is`]. A tree is its plain value, and a counter beyond `i64` like nothing.
+    pub(crate) fn found(item: ItemRef<'_>) -> Self {
+        match item {
+            ItemRef::Container(node, Kind::Map) => {
+                let fields = node.as_map().items().into_iter();
+                let field = |(key, item): (&str, _)| (key.to_owned(), Self::found(item));
+                Self::Map(fields.map(field).collect())
+            }
+            ItemRef::Container(node, Kind::List) => {
+                Self::List(node.as_list().items().map(Self::found).collect())
+            }
+            ItemRef::Container(node, Kind::Text) => Self::Text(node.as_text().to_string()),
+            ItemRef::Container(node, Kind::Set) => {
+                Self::Set(node.as_set().iter().cloned().collect())
+            }
+            ItemRef::Container(node, Kind::Counter) => {
+                i64::try_from(node.as_counter().value()).map_or(Self::Absent, Self::Counter)
+            }
+            _ => Self::Plain(item.to_value()),
+        }
+    }
+
     /// What makes a container of this kind empty.
     pub(crate) fn empty(kind: Kind) -> Self {
         match kind {
@@ -88,6 +110,12 @@ impl Shape {
                 let mut pairs = items.iter().zip(values);
                 items.len() == values.len() && pairs.all(|(item, value)| item.is_value(value))
             }
+            // So they are in JSON.
+            (Self::List(items), Value::Bytes(bytes)) => {
+                let mut pairs = items.iter().zip(bytes.iter());
+                items.len() == bytes.len()
+                    && pairs.all(|(item, &byte)| item.is_value(&Value::Int(byte.into())))
+            }
             (Self::Map(fields), Value::Map(values)) => {
                 let mut pairs = fields.iter().zip(values);
                 fields.len() == values.len()
@@ -99,40 +127,30 @@ impl Shape {
         }
     }
 
-    /// Whether nothing would be written.
-    pub(crate) fn is(&self, found: ItemRef<'_>) -> bool {
+    /// Whether nothing would be written where this was [found](Self::found). Takes no longer than the smaller of both.
+    pub(crate) fn is(&self, found: &Self) -> bool {
         match (self, found) {
-            (shape, ItemRef::Int(int)) => shape.is_value(&Value::Int(int)),
-            (shape, ItemRef::Value(value)) => shape.is_value(value),
-            (Self::Map(fields), ItemRef::Container(node, Kind::Map)) => {
-                let found = node.as_map().items();
-                let mut pairs = fields.iter().zip(&found);
+            (shape, Self::Plain(value)) => shape.is_value(value),
+            (Self::Map(fields), Self::Map(found)) => {
+                let mut pairs = fields.iter().zip(found);
                 fields.len() == found.len()
-                    && pairs.all(|((name, field), (key, found))| name == key && field.is(*found))
+                    && pairs.all(|((name, field), (key, found))| name == key && field.is(found))
             }
-            (Self::List(items), ItemRef::Container(node, Kind::List)) => {
-                let list = node.as_list();
-                list.len() == items.len()
-                    && items
-                        .iter()
-                        .zip(list.items())
-                        .all(|(item, found)| item.is(found))
+            (Self::List(items), Self::List(found)) => {
+                let mut pairs = items.iter().zip(found);
+                items.len() == found.len() && pairs.all(|(item, found)| item.is(found))
             }
-            (
-                Self::Text(text) | Self::Plain(Value::String(text)),
-                ItemRef::Container(node, Kind::Text),
-            ) => node.as_text().to_string() == *text,
-            (Self::Set(values), ItemRef::Container(node, Kind::Set)) => {
-                node.as_set().iter().eq(values.iter())
+            (Self::Text(text) | Self::Plain(Value::String(text)), Self::Text(found)) => {
+                text == found
             }
-            (Self::List(items), ItemRef::Container(node, Kind::Set)) => {
+            (Self::Set(values), Self::Set(found)) => values == found,
+            (Self::List(items), Self::Set(found)) if items.len() == found.len() => {
                 let values: BTreeSet<Value> = items.iter().cloned().map(Self::into_value).collect();
-                node.as_set().iter().eq(values.iter())
+                values == *found
             }
-            (
-                Self::Counter(sum) | Self::Plain(Value::Int(sum)),
-                ItemRef::Container(node, Kind::Counter),
-            ) => node.as_counter().value() == i128::from(*sum),
+            (Self::Counter(sum) | Self::Plain(Value::Int(sum)), Self::Counter(found)) => {
+                sum == found
+            }
             _ => false,
         }
     }

@@ -675,3 +675,29 @@ fn values_and_names_in_json() {
     assert_eq!(serde_json::from_str::<(Dot, Stamp)>(&json).unwrap(), names);
     assert!(serde_json::from_str::<Stamp>("[281474976710656,0]").is_err());
 }
+
+#[test]
+fn trees_and_bytes_stay_what_they_are() {
+    let mut a = doc(1);
+    let mut edit = a.edit(0);
+    let mut map = edit.map("m");
+    map.set("bytes", Value::Bytes(vec![1, 255])).unwrap();
+    map.tree("outline").create(None, 0).unwrap();
+    map.list("all").insert_child(0, Kind::Tree).unwrap();
+    let mut all = map.list("all");
+    let mut inner = driftwood_crdt::TreeEdit::from(all.child(0, Kind::Tree).unwrap());
+    inner.create(None, 0).unwrap();
+    let _ = edit.commit();
+
+    let node = serde_json::json!([{ "data": {} }]);
+    let same = serde_json::json!({ "bytes": [1, 255], "outline": node, "all": [node] });
+    let mut edit = a.edit(1);
+    edit.map("m").assign(&same).unwrap();
+    for place in ["/outline", "/all/0"] {
+        let mut other = same.clone();
+        *other.pointer_mut(place).unwrap() = serde_json::json!([]);
+        let refused = edit.map("m").assign(&other).unwrap_err();
+        assert!(refused.to_string().contains("this is a tree"), "{refused}");
+    }
+    assert!(edit.commit().is_empty());
+}

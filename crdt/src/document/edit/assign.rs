@@ -22,7 +22,8 @@ impl NodeEdit<'_> {
     /// # Errors
     /// [`AssignError::Unsupported`] for a value that a container of this kind cannot hold,
     /// [`AssignError::Refused`] when it is beyond a limit or the container is gone. Nothing was
-    /// changed then, unless it was a counter's sum or a set's value that went too far.
+    /// changed then, unless it was a counter's sum or a set's value that went too far, or a list that is not what
+    /// the tree in its place reads as.
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         let mut shape = Shape::of(value)?;
         if shape == Shape::Absent {
@@ -114,6 +115,9 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
             return assign(map.child(key, kind), shape);
         }
         Some(ItemRef::Value(value)) if shape.is_value(value) => return Ok(()),
+        Some(tree @ ItemRef::Container(_, Kind::Tree)) if shape.fits(Kind::List) => {
+            return keep_tree(tree, &shape);
+        }
         found => found.is_some(),
     };
     let Some(kind) = shape.kind() else {
@@ -127,10 +131,23 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
     assign(map.child(key, kind), shape)
 }
 
+/// A list would take the place of a tree, and lose which node is which.
+fn keep_tree(tree: ItemRef<'_>, list: &Shape) -> Result<(), AssignError> {
+    let advice =
+        "this is a tree, which cannot be assigned to; leave it as it is, or delete it first";
+    let is_same = list.is(&Shape::found(tree));
+    is_same
+        .then_some(())
+        .ok_or_else(|| AssignError::custom(advice))
+}
+
 fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignError> {
     let old: Vec<_> = list.0.found().as_list().items().collect();
     let lens = (old.len(), items.len());
-    let mut kept = common(lens, |at, item| items[item].is(old[at]));
+    // Each may be compared with thousands.
+    let found: Vec<Shape> = old.iter().copied().map(Shape::found).collect();
+    let mut kept = common(lens, |at, item| items[item].is(&found[at]));
+    drop(found);
     kept.push(lens);
     // An element that was deleted and of which only the content survived would be gone without it.
     let now = list.0.found().as_list();
@@ -173,6 +190,10 @@ fn assign_element(
 ) -> Result<(), AssignError> {
     if let Some(kind) = kind.filter(|&kind| item.fits(kind)) {
         return assign(list.child(index, kind)?, item);
+    }
+    let there = list.0.found().as_list().item(index);
+    if let Some(tree) = there.filter(|_| kind == Some(Kind::Tree) && item.fits(Kind::List)) {
+        return keep_tree(tree, &item);
     }
     // The new element comes first, while the old one is alive to hang on.
     insert(list, index, item)?;
