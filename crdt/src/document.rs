@@ -187,6 +187,13 @@ impl Doc {
         self.inner.delta_since(since)
     }
 
+    /// Whether this copy can tell one at `since` what went meanwhile. If not, [`Self::delta_since`] is the whole state: some
+    /// thousand removals are remembered, and of those before a document was loaded what [`Self::save_for`] has kept.
+    /// O(replicas).
+    pub fn remembers_removals_since(&self, since: &VersionVector) -> bool {
+        self.inner.removals().reaches(since)
+    }
+
     /// As [`Self::delta_since`], with all that the elements `anchors` hang on: the answer to
     /// [`MergeError::MissingAnchors`]. The copy that asked can merge it.
     pub fn delta_with_anchors(&self, since: &VersionVector, anchors: &[Dot]) -> Delta {

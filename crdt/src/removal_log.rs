@@ -137,6 +137,14 @@ const COUNT_MAX: u64 = 256;
 const FORMER_MAX: usize = 1_024;
 
 impl RemovalLog {
+    /// One that knows nothing of the changes up to a version.
+    pub(crate) fn after(floor: VersionVector) -> Self {
+        Self {
+            floor,
+            ..Self::default()
+        }
+    }
+
     /// Whether nothing that was removed is remembered.
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
@@ -372,10 +380,15 @@ impl RemovalLog {
         }
     }
 
+    /// Whether [`Self::since`] has an answer.
+    pub(crate) fn reaches(&self, since: &VersionVector) -> bool {
+        since.includes(&self.floor) && !self.gaps.have(since)
+    }
+
     /// All that was there at `since` and was removed by the changes after it, or `None` where the log does
     /// not reach back so far; O(replicas + result). Of what came and went since then some is in it.
     pub(crate) fn since(&self, since: &VersionVector, now: &VersionVector) -> Option<Removals> {
-        if !since.includes(&self.floor) || self.gaps.have(since) {
+        if !self.reaches(since) {
             return None;
         }
         let mut removals = Removals::new();

@@ -240,6 +240,15 @@ impl<S: DotStore> Replicated<S> {
         self.removals.since(since, &self.version)
     }
 
+    /// Remembers no other removals than those of a [head](Self::head_since); `false` if that does not lead to this version.
+    pub(crate) fn recall(&mut self, head: &Delta<S::Items>) -> bool {
+        let mut end = head.from.clone();
+        end.merge(&head.to);
+        self.removals = RemovalLog::after(head.from.clone());
+        self.note_removals(head, Some(&head.from));
+        end == self.version
+    }
+
     /// What a copy at `since` lacks of this one.
     ///
     /// O(replicas + result) while the removals since then are remembered; else the whole state, from
@@ -405,12 +414,18 @@ impl<S: DotStore> Replicated<S> {
                 self.late.advance(replica, seq);
             }
         }
-        self.removals.extend(&delta.removals, &self.version);
+        self.note_removals(delta, None);
+        self.version.merge(&delta.to);
+    }
+
+    /// Notes what a delta says was removed after `seen`, or after this copy's version.
+    fn note_removals(&mut self, delta: &Delta<S::Items>, seen: Option<&VersionVector>) {
+        let seen = seen.unwrap_or(&self.version);
+        self.removals.extend(&delta.removals, seen);
         self.trim();
         if !delta.complete {
             self.removals.leave_gap(delta.interval());
         }
-        self.version.merge(&delta.to);
     }
 
     /// Notes a stamp of this replica, if there is one.

@@ -45,7 +45,7 @@ impl Document {
         store.put(Key::Record(self.name.clone(), key), bytes);
         store.mark(&self.name, to);
         let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
-        if may_erase && Delta::decode(payload).is_ok_and(|delta| delta.erases()) {
+        if may_erase && Delta::is_erasing(payload) {
             self.note_erasure();
         }
         // The first record brings the document into the list, in the same transaction.
@@ -69,11 +69,12 @@ impl Document {
         About::encode(&self.saved.borrow().acks, self.salt.get())
     }
 
-    /// The whole document and its version, unless it is empty.
+    /// The whole document and its version, unless it is empty. What was written offline can be sent by itself from it.
     fn snapshot(&self) -> Option<(Vec<u8>, VersionVector)> {
         self.commit();
         let doc = self.doc.borrow();
-        (!doc.version().is_empty()).then(|| (doc.save(), doc.version().clone()))
+        let save = || doc.save_for(&self.saved.borrow().acks.relay);
+        (!doc.version().is_empty()).then(|| (save(), doc.version().clone()))
     }
 
     /// Queues all of the document, for a store that may have lost it.

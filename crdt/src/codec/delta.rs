@@ -89,6 +89,16 @@ impl Delta {
         !self.items.erasures.is_empty()
     }
 
+    /// What [`Self::erases`] says, of bytes that were decoded when they came. O(1) unless they are compressed.
+    pub fn is_erasing(mut bytes: &[u8]) -> bool {
+        if is_paged(bytes) {
+            bytes = snapshot::beside_pages(&mut Reader::new(bytes)).unwrap_or_default();
+        }
+        let plain = packed::unpack(bytes).unwrap_or_default();
+        let first = plain.as_ref().map_or(bytes, |(plain, _)| plain).first();
+        first.is_some_and(|&flags| is_full(flags) && flags & ERASED != 0)
+    }
+
     /// The greatest stamp among what the delta brings.
     pub fn max_stamp(&self) -> Option<Stamp> {
         <crate::document::Tree as crate::DotStore>::max_stamp(&self.items, None)
@@ -328,8 +338,13 @@ struct Header {
     to: VersionVector,
 }
 
+/// Whether this is the first byte of a delta that is written in full.
+fn is_full(flags: u8) -> bool {
+    matches!(flags & !(COMPLETE | TIMED | ERASED), FULL | WIDE)
+}
+
 fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError> {
-    if !matches!(flags & !(COMPLETE | TIMED | ERASED), FULL | WIDE) {
+    if !is_full(flags) {
         return Err(input.error("unknown format"));
     }
     let base = if flags & TIMED == 0 {

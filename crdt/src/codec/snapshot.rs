@@ -13,8 +13,10 @@ use crate::document::{Key, Place};
 use crate::sequence::content::Chars;
 use crate::{limits, Delta, DotRun, Kind, LoadError, ReplicaId, Stamp, VersionVector};
 
-/// The format that this version writes, and the newest it reads.
+/// The format of a document that is its state and no more.
 const FORMAT: u8 = 1;
+/// The newest one: what was removed after some version stands before the state.
+const FORMAT_REMOVALS: u8 = 2;
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
 /// The first byte of a delta from nothing that has pages.
@@ -51,12 +53,16 @@ impl Apart {
 /// The same before it is read, whose elements it has, by number.
 type Listed<'a> = (u32, Vec<u64>, &'a [u8]);
 
-/// Magic, format, checksum of what follows, and the delta, which `write` appends.
-pub(crate) fn save(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    let mut saved = MAGIC.to_vec();
-    saved.push(FORMAT);
-    saved.extend_from_slice(&[0; 4]);
+/// Magic, format, checksum of what follows, a delta of nothing but removals if there is one, and the delta that `write` appends.
+pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut saved = Writer::after(MAGIC.to_vec());
+    saved.byte(removals.map_or(FORMAT, |_| FORMAT_REMOVALS));
+    saved.raw(&[0; 4]);
     let start = saved.len();
+    if let Some(removals) = removals {
+        saved.bytes(&removals.encode());
+    }
+    let mut saved = saved.into_vec();
     write(&mut saved);
     let checksum = crc32(&[&saved[start..]]);
     saved[start - 4..start].copy_from_slice(&checksum.to_le_bytes());
@@ -124,27 +130,35 @@ pub(super) fn beside_pages<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], Decod
     Ok(input.rest())
 }
 
-/// The delta of a saved document, and the pages beside it.
-pub(crate) fn load(saved: &[u8]) -> Result<Parts, LoadError> {
+/// The delta of a saved document with the pages beside it, and that of its removals.
+pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Option<Delta>), LoadError> {
     let rest = saved.strip_prefix(MAGIC).ok_or(LoadError::NotADocument)?;
     let (&format, rest) = rest.split_first().ok_or(LoadError::Damaged)?;
-    if format > FORMAT {
+    if format > FORMAT_REMOVALS {
         return Err(LoadError::FormatTooNew {
             found: format,
-            newest: FORMAT,
+            newest: FORMAT_REMOVALS,
         });
     }
-    if format != FORMAT {
+    if format < FORMAT {
         return Err(LoadError::Damaged);
     }
     let (checksum, rest) = rest.split_at_checked(4).ok_or(LoadError::Damaged)?;
     if crc32(&[rest]).to_le_bytes() != checksum {
         return Err(LoadError::Damaged);
     }
-    if !is_paged(rest) {
-        return Ok((Delta::decode(rest)?, Vec::new()));
+    let mut input = Reader::new(rest);
+    let mut removals = None;
+    if format == FORMAT_REMOVALS {
+        removals = Some(read_beside(input.bytes()?, &[])?);
     }
-    Ok(read_parts(&mut Reader::new(rest), READS_ALL)?)
+    let rest = input.rest();
+    let parts = if is_paged(rest) {
+        read_parts(&mut Reader::new(rest), READS_ALL)?
+    } else {
+        (Delta::decode(rest)?, Vec::new())
+    };
+    Ok((parts, removals))
 }
 
 fn list_pages<'a>(input: &mut Reader<'a>) -> Result<Vec<Listed<'a>>, DecodeError> {

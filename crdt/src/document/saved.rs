@@ -12,7 +12,34 @@ impl Doc {
     /// containers are many also these, are not looked at again if they have not changed since the last time: what was written
     /// of them then is remembered.
     pub fn save(&self) -> Vec<u8> {
-        codec::save(|out| self.encode_all(self.whole_head(), true, out))
+        self.save_for(&VersionVector::new())
+    }
+
+    /// As [`Self::save`], for a copy that has yet to bring one at `behind` up to date: a server that it could not reach, say. What
+    /// was removed since then is saved too, in a few bytes for each run. Else who loads it cannot tell what the other still has,
+    /// and [`Self::delta_since`] is the whole state.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// let (mut doc, mut server) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+    /// doc.edit(0).text("body").insert(0, &"A long story. ".repeat(50))?;
+    /// server.merge(&doc.edit(0).commit())?;
+    /// doc.edit(0).text("body").replace(2..6, "short")?; // offline
+    ///
+    /// let doc = Doc::load(ReplicaId::new(3), &doc.save_for(server.version()))?;
+    /// let delta = doc.encode_since(server.version());
+    /// assert!(delta.len() < 50);
+    /// server.merge_quietly(&delta)?;
+    /// assert_eq!(server.canonical(), doc.canonical());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn save_for(&self, behind: &VersionVector) -> Vec<u8> {
+        let head = (!behind.is_empty()).then(|| self.inner.head_since(behind));
+        // Without a start it says nothing: they lack nothing, or all is sent to them anyway.
+        let removals = head.as_ref().filter(|head| !head.from.is_empty());
+        codec::save(removals, |out| {
+            self.encode_all(self.whole_head(), true, out);
+        })
     }
 
     /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
@@ -27,7 +54,7 @@ impl Doc {
         tree.encode_anew(head, any, out);
     }
 
-    /// Loads what [`Self::save`] gave, and checks all of it. A large text without marks then takes no more than its
+    /// Loads what [`Self::save`] or [`Self::save_for`] gave, and checks all of it. A large text without marks then takes no more than its
     /// characters and the bytes that it came in, until it is edited, merged into, or asked for a cursor.
     ///
     /// Pass the id that the copy had only if `saved` has every change that was ever sent under it. After a restored backup, or a
@@ -56,7 +83,12 @@ impl Doc {
     /// # Errors
     /// When the bytes were damaged, are something else, or come from a newer version.
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
-        Ok(Self::of_parts(replica, codec::load(saved)?, Noted::silent())?.0)
+        let (parts, removals) = codec::load(saved)?;
+        let (mut doc, _) = Self::of_parts(replica, parts, Noted::silent())?;
+        match removals {
+            Some(head) if !doc.inner.recall(&head) => Err(LoadError::Damaged),
+            _ => Ok(doc),
+        }
     }
 
     /// The document that a delta from nothing makes, with what stands apart in it; and what came.

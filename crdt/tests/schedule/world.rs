@@ -330,11 +330,23 @@ impl World {
         };
         let old = self.name(who);
         self.tell(|| format!("{old:?} is saved and loaded as r{id:x}"));
+        // For the next one, or for itself, who lacks nothing; or for one of whom only a part is known.
+        let (count, lot) = (self.peers.len(), self.peers[who].doc.version().digest());
+        let behind = self.peers[(who + usize::from(lot % 4 > 0)) % count]
+            .doc
+            .version();
+        let behind = behind.iter().skip(usize::from(lot % 4 == 1)).collect();
         let peer = &mut self.peers[who];
         if let Some(undo) = &mut peer.undo {
             *undo = Undo::new(ReplicaId::new(id));
         }
-        let loaded = Doc::load(ReplicaId::new(id), &peer.doc.save()).expect("an own save");
+        let saved = peer.doc.save_for(&behind);
+        let loaded = Doc::load(ReplicaId::new(id), &saved).expect("an own save");
+        assert_eq!(
+            loaded.delta_since(&behind).from(),
+            peer.doc.delta_since(&behind).from(),
+            "has to send more than before"
+        );
         assert!(
             loaded.canonical() == peer.doc.canonical(),
             "saved, loaded, and changed"

@@ -231,7 +231,7 @@ fn every_flipped_byte_of_a_save_is_noticed() {
         Doc::load(ReplicaId::new(2), &newer),
         Err(LoadError::FormatTooNew {
             found: 9,
-            newest: 1
+            newest: 2
         })
     ));
     assert_eq!(

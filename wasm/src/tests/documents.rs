@@ -75,6 +75,25 @@ async fn records_become_one_and_hold_the_same() {
 }
 
 #[wasm_bindgen_test]
+async fn what_no_relay_has_can_be_sent_by_itself_after_a_reload() {
+    let name = unique("doc");
+    let document = open_plain(&name).await;
+    write(&document, &"What the relay has. ".repeat(40));
+    let acked = document.doc.borrow().version().clone();
+    document.saved.borrow_mut().acks.relay = acked.clone();
+    write(&document, "Offline.");
+    stored(&document).await;
+    document.replace_records().await;
+    assert_eq!(records(&name).await.len(), 1);
+    close(&document).await;
+
+    let again = open_plain(&name).await;
+    let bytes = again.doc.borrow().encode_since(&acked).len();
+    assert!(bytes < 50, "{bytes} bytes");
+    close(&again).await;
+}
+
+#[wasm_bindgen_test]
 async fn many_records_become_one_also_while_somebody_writes() {
     let document = open_plain(&unique("doc")).await;
     // As if they had been written.
