@@ -7,6 +7,7 @@
 mod change;
 mod problem;
 mod tags;
+mod unsent;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,6 +28,7 @@ use tokio::time::timeout;
 use self::change::Changes;
 use self::problem::Problem;
 use self::tags::{Compare, Tags};
+use self::unsent::Unsent;
 use crate::backup;
 use crate::clock;
 use crate::connection::Commit;
@@ -44,6 +46,9 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Documents that are put together at a time: each may take much memory.
 const READERS_MAX: usize = 2;
+
+/// Documents that were put together and not fetched yet take so much; one that is larger goes by itself.
+const UNSENT_BYTES_MAX: usize = 256 << 20;
 
 /// Who waits longer for a turn is told to come again.
 const TURN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -65,6 +70,7 @@ pub(crate) struct Api {
     /// The last change that was made here, of each document.
     last: std::sync::Mutex<BTreeMap<MarkId, Dot>>,
     readers: Arc<Semaphore>,
+    unsent: Unsent,
     /// The changes of a document are made one after the other: each needs to know what the one before took. Here
     /// are those that are written to.
     writers: std::sync::Mutex<BTreeMap<DocumentName, Weak<Mutex<()>>>>,
@@ -190,7 +196,7 @@ async fn read(
         }
         let api = Arc::clone(&front.api);
         let known = Tags::read(&headers, &header::IF_NONE_MATCH);
-        let document = name.clone();
+        let (document, unsent) = (name.clone(), api.unsent.clone());
         let read = api.read(move |store| {
             let version = store
                 .version(&document)?
@@ -203,7 +209,9 @@ async fn read(
                 return Ok(answer);
             }
             let doc = open(store, &document)?.ok_or(Problem::Unknown)?;
-            Ok(say(&from_value(&doc.to_value()), Some(tag(doc.version()))))
+            let body = unsent.hold(format!("{}\n", from_value(&doc.to_value())));
+            let body = body.ok_or(Problem::Busy)?;
+            Ok(in_json(body.into(), Some(tag(doc.version()))))
         });
         match read.await {
             Err(Problem::Unknown) => {
@@ -297,7 +305,10 @@ async fn make(
     let document = name.clone();
     let id = MarkId::of(&name);
     let before = api.last().get(&id).copied();
-    let (delta, last, tag) = api
+    // Clients and other relays do not wait for their turn.
+    let is_exact = seen.as_ref().is_some_and(|seen| !seen.are_all())
+        || known.as_ref().is_some_and(Tags::are_all);
+    let (delta, last, only_at, tag) = api
         .read(move |store| {
             let doc = open(store, &document)?;
             let now = doc.as_ref().map(Doc::version).map(tag);
@@ -308,13 +319,14 @@ async fn make(
                 return Err(Problem::Changed);
             }
             let mut doc = doc.unwrap_or_else(blank);
+            let only_at = is_exact.then(|| doc.version().clone());
             // Others may have what the store has not any more.
             let before = before.filter(|&last| doc.version().contains(last));
             let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
             let _nothing = doc.set_replica(replica);
             let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
             let last = Dot::new(replica, doc.version().get(replica));
-            Ok((delta, last, tag(doc.version())))
+            Ok((delta, last, only_at, tag(doc.version())))
         })
         .await?;
     if !delta.is_empty() {
@@ -324,13 +336,18 @@ async fn make(
             document: name,
             delta: delta.encode().into(),
             last,
+            only_at,
         };
-        let stored = front.links.commit(commit).await.ok_or(Problem::Busy)?;
-        stored.map_err(|code| match code {
-            ErrorCode::Purged => Problem::Gone,
-            code => Problem::NotStored(code),
-        })?;
-        api.last().insert(id, last);
+        match front.links.commit(commit).await.ok_or(Problem::Busy)? {
+            Ok(()) => api.last().insert(id, last),
+            Err(ErrorCode::Gap) => {
+                // Nobody has heard of it.
+                api.last().extend(before.map(|before| (id, before)));
+                return Err(Problem::Changed);
+            }
+            Err(ErrorCode::Purged) => return Err(Problem::Gone),
+            Err(code) => return Err(Problem::NotStored(code)),
+        };
     }
     let body = json!({ "changed": !delta.is_empty() });
     Ok(say(&body, Some(tag)))
@@ -342,6 +359,7 @@ impl Api {
             store,
             last: std::sync::Mutex::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
+            unsent: Unsent::new(UNSENT_BYTES_MAX),
             writers: std::sync::Mutex::default(),
             meters: std::sync::Mutex::default(),
         }
@@ -446,7 +464,11 @@ fn tag(version: &VersionVector) -> HeaderValue {
 }
 
 fn say(body: &serde_json::Value, tag: Option<HeaderValue>) -> Answer {
-    let mut answer = Response::new(Body::from(format!("{body}\n")));
+    in_json(format!("{body}\n").into(), tag)
+}
+
+fn in_json(body: Body, tag: Option<HeaderValue>) -> Answer {
+    let mut answer = Response::new(body);
     let headers = answer.headers_mut();
     let kind = HeaderValue::from_static("application/json");
     headers.insert(header::CONTENT_TYPE, kind);

@@ -45,7 +45,8 @@ pub(crate) enum TokenError {
 /// The keys that a relay believes, and where they came from.
 pub(crate) struct Keys {
     paths: Vec<PathBuf>,
-    from_files: RwLock<Vec<Key>>,
+    /// Those of each file.
+    from_files: RwLock<Vec<Vec<Key>>>,
     published: Option<KeySet>,
     /// For whom tokens are that say so.
     audience: Option<String>,
@@ -56,7 +57,8 @@ impl Keys {
     /// means that nobody has to log in.
     pub(crate) fn read(paths: &[PathBuf], url: Option<&str>) -> Result<Option<Self>, KeyError> {
         crypto::install();
-        let keys = read_all(paths)?;
+        let keys = paths.iter().map(|path| key::read(path));
+        let keys: Vec<Vec<Key>> = keys.collect::<Result<_, _>>()?;
         let set = url.map(|url| {
             let what = "is not an address such as https://login.example/jwks.json";
             let url = Url::parse(url).ok_or_else(|| KeyError::new(Path::new(url), what));
@@ -84,21 +86,23 @@ impl Keys {
         }
     }
 
-    /// Reads the files again; the keys of one that is gone open nothing any more. Nothing changes if one of them
-    /// cannot be used. Who is in already stays, until their token expires.
+    /// Reads the files again; the keys of one that is gone open nothing any more. Those of one that
+    /// cannot be used stay. Who is in already stays, until their token expires.
     pub(crate) fn reload(&self) {
-        let mut there = self.paths.clone();
-        there.retain(|path| !matches!(path.try_exists(), Ok(false)));
-        match read_all(&there) {
-            Ok(new) => {
-                tracing::info!(keys = new.len(), "the keys were read anew");
-                *self
-                    .from_files
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner) = new;
+        let read = |path: &PathBuf| match path.try_exists() {
+            Ok(false) => Ok(Vec::new()),
+            _ => key::read(path),
+        };
+        let all: Vec<_> = self.paths.iter().map(read).collect();
+        let mut files = (self.from_files.write()).unwrap_or_else(PoisonError::into_inner);
+        for (keys, new) in files.iter_mut().zip(all) {
+            match new {
+                Ok(new) => *keys = new,
+                Err(error) => tracing::warn!(%error, "the old keys stay"),
             }
-            Err(error) => tracing::warn!(%error, "the old keys stay"),
         }
+        drop(files);
+        tracing::info!(keys = self.len(), "the keys were read anew");
     }
 
     /// What to look at for changes.
@@ -111,16 +115,19 @@ impl Keys {
         &self,
     ) -> Result<usize, Box<dyn std::error::Error + Send + Sync>> {
         match &self.published {
-            Some(set) => Ok(set.fetch().await?.len()),
+            Some(set) => match set.fetch().await?.len() {
+                0 => Err(set::NO_KEY.into()),
+                count => Ok(count),
+            },
             None => Ok(0),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.keys().len()
+        self.keys().iter().map(Vec::len).sum()
     }
 
-    fn keys(&self) -> RwLockReadGuard<'_, Vec<Key>> {
+    fn keys(&self) -> RwLockReadGuard<'_, Vec<Vec<Key>>> {
         self.from_files
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -133,6 +140,7 @@ impl Keys {
         let fetched = set.map(KeySet::keys);
         let all = keys
             .iter()
+            .flatten()
             .chain(fetched.iter().flat_map(|keys| keys.iter()));
         let key = chosen(all, &header).inspect_err(|_| {
             if let Some(set) = set {
@@ -169,14 +177,6 @@ fn chosen<'a>(
         None => keys.next().filter(|_| keys.next().is_none()),
     };
     found.ok_or(TokenError::Unknown)
-}
-
-fn read_all(paths: &[PathBuf]) -> Result<Vec<Key>, KeyError> {
-    let mut keys = Vec::new();
-    for path in paths {
-        keys.extend(key::read(path)?);
-    }
-    Ok(keys)
 }
 
 /// The first key of a file that has what it takes to sign.

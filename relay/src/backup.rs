@@ -25,9 +25,6 @@ const DELTA: u8 = 0;
 const END: u8 = 1;
 const MARK: u8 = 2;
 
-/// The longest body: a delta as long as it may be, and its name.
-const BODY_BYTES_MAX: u32 = 80 << 20;
-
 /// As many bytes are restored before a sync.
 const FLUSH_BYTES: usize = 16 << 20;
 
@@ -86,7 +83,9 @@ pub(crate) fn write(
 }
 
 fn frame(out: &mut dyn Write, body: &[u8]) -> std::io::Result<()> {
-    out.write_all(&(body.len() as u32).to_le_bytes())?;
+    // A state may be larger than any delta that is sent.
+    let length = u32::try_from(body.len()).map_err(std::io::Error::other)?;
+    out.write_all(&length.to_le_bytes())?;
     out.write_all(&crc32fast::hash(body).to_le_bytes())?;
     out.write_all(body)
 }
@@ -142,7 +141,6 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
     input.read_exact(&mut head).context("it is cut off")?;
     let [a, b, c, d, crc @ ..] = head;
     let length = u32::from_le_bytes([a, b, c, d]);
-    ensure!(length <= BODY_BYTES_MAX, "it is damaged: a length is wrong");
     let mut body = Vec::new();
     // Allocates for what is there and not for what is announced.
     let read = input.take(u64::from(length)).read_to_end(&mut body)?;

@@ -260,8 +260,8 @@ struct Settings {
     )]
     otlp_endpoint: Option<String>,
 
-    /// Listen beyond this machine although nobody has to log in: whoever reaches the port may read and
-    /// change everything
+    /// Listen beyond this machine although nobody has to log in: whoever reaches the port may list, read,
+    /// change and purge everything
     #[arg(
         global = true,
         long,

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::Dot;
+use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Input, Limits, LinkId, LinkKind};
 use tokio::sync::{mpsc, oneshot, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -69,6 +69,8 @@ pub(crate) struct Commit {
     pub(crate) delta: Arc<[u8]>,
     /// The last dot that it takes.
     pub(crate) last: Dot,
+    /// It is refused, with [`ErrorCode::Gap`], if the document has come further than this.
+    pub(crate) only_at: Option<VersionVector>,
 }
 
 /// The connections' side of a node: numbers links and carries their events.

@@ -5,9 +5,11 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::uri::Uri;
 use axum::http::{header, HeaderValue, Request, Response};
+use base64::prelude::{Engine as _, BASE64_STANDARD};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -86,19 +88,47 @@ impl Url {
         let path = self.uri.path_and_query().map_or("/", |it| it.as_str());
         *request.uri_mut() = path.parse()?;
         let authority = self.uri.authority().map_or("", |it| it.as_str());
-        // Who is named before an @ is nobody's business but the server's, which gets a header for that.
-        let host = authority.rsplit('@').next().unwrap_or_default();
-        let host = HeaderValue::from_str(host)?;
-        request.headers_mut().insert(header::HOST, host);
+        let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let headers = request.headers_mut();
+        headers.insert(header::HOST, HeaderValue::from_str(host)?);
+        if !user.is_empty() {
+            headers.entry(header::AUTHORIZATION).or_insert(basic(user)?);
+        }
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         Ok(sender.send_request(request).await?)
     }
 }
 
+/// `user:password` of an address as its header (RFC 7617).
+fn basic(user: &str) -> Result<HeaderValue, Failure> {
+    let mut both: Vec<u8> = percent_decode_str(user).collect();
+    if !user.contains(':') {
+        both.push(b':');
+    }
+    Ok(format!("Basic {}", BASE64_STANDARD.encode(both)).parse()?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::AsyncReadExt as _;
+
+    #[tokio::test]
+    async fn who_is_named_in_an_address_is_told_to_the_server() {
+        let url = Url::parse("http://Aladdin:open%20sesame@example.org/").expect("an address");
+        let (here, mut there) = tokio::io::duplex(1_000);
+        let mut head = Vec::new();
+        let read = async move {
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(there.read_u8().await.expect("a head"));
+            }
+            String::from_utf8(head).expect("text")
+        };
+        let (_, head) = tokio::join!(url.send_on(here, Request::new(Body::empty())), read);
+        let wanted = "host: example.org\r\nauthorization: Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==\r\n";
+        assert!(head.contains(wanted), "{head}");
+    }
 
     #[test]
     fn only_the_web_is_asked() {

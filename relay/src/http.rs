@@ -1,6 +1,7 @@
 //! The HTTP side of the port: `/healthz`, and `/sync`, which turns into a WebSocket.
 
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -37,6 +38,10 @@ use crate::traces::{Course, What, Within};
 /// How long the head of a request may take, and a TLS handshake before it. What comes after an upgrade has the protocol's own
 /// deadline.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A connection that has not become a WebSocket is used for so long, and then has as long again for its last answer: who does
+/// not read that keeps it in memory.
+const USE_TIME: Duration = Duration::from_secs(120);
 
 /// The longest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -123,12 +128,19 @@ impl Front {
             .max_buf_size(HEAD_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
             .with_upgrades();
-        tokio::select! {
-            served = connection => {
-                if let Err(error) = served {
-                    tracing::debug!(%error, "http connection failed");
-                }
+        let served = async {
+            let mut connection = pin!(connection);
+            let mut served = timeout(USE_TIME, connection.as_mut()).await;
+            if served.is_err() {
+                connection.as_mut().graceful_shutdown();
+                served = timeout(USE_TIME, connection).await;
             }
+            if let Ok(Err(error)) = served {
+                tracing::debug!(%error, "http connection failed");
+            }
+        };
+        tokio::select! {
+            () = served => {}
             _ = ending.wait_for(|ending| *ending) => {}
         }
     }

@@ -241,12 +241,18 @@ impl Hub {
             document,
             delta,
             last,
+            only_at,
         } = commit;
         if self.node.is_purged(&document) {
             let _ = answer.send(Err(ErrorCode::Purged));
             return;
         }
-        if self.node.version(&document).is_none() {
+        let now = self.node.version(&document);
+        if only_at.zip(now).is_some_and(|(at, now)| !at.includes(now)) {
+            let _ = answer.send(Err(ErrorCode::Gap));
+            return;
+        }
+        if now.is_none() {
             self.handle(Input::Open {
                 document: document.clone(),
                 version: VersionVector::new(),

@@ -1,9 +1,9 @@
 //! Where deltas live: an append-only log per document, behind one trait.
 //!
 //! A store keeps the very bytes that came in, in the order in which they were accepted, and beside
-//! them the version each document has reached. It never looks into a delta, except to make a
+//! them the version each document has reached. It merges no delta, except to make a
 //! *checkpoint*: then the older part of a log is merged into one state, and that state takes the
-//! place of the records it was made of.
+//! place of the records it was made of. Who has most of them is given a few deltas that stand for the rest.
 //!
 //! The rules every implementation keeps, and `tests/relay/store_contract.rs` checks on each:
 //!
@@ -14,6 +14,7 @@
 //! 3. A failed append leaves no trace.
 //! 4. A damaged record refuses its own document and no other; where the store begins it anew, until the next append.
 
+mod bridges;
 mod checkpoint;
 mod error;
 mod log;
@@ -36,15 +37,16 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
+use self::bridges::Bridged;
 pub(crate) use self::checkpoint::blank;
-use self::checkpoint::{is_due, tail, Piece};
+use self::checkpoint::{calls_for_one, is_due, tail, Piece};
 pub use self::checkpoint::{CHECKPOINT_RECORDS, TAIL_RECORDS};
 pub use self::error::StoreError;
 pub use self::log::LogStore;
 #[cfg(unix)]
 pub(crate) use self::mark::MARK;
+pub(crate) use self::mark::{fill, pass_relay_id, relay_id, sync_folder};
 pub use self::mark::{make_folder, Kind};
-pub(crate) use self::mark::{relay_id, sync_folder};
 pub use self::memory::MemoryStore;
 pub use self::redb::RedbStore;
 pub use self::sled::SledStore;
@@ -256,7 +258,7 @@ pub trait Store: Send + Sync {
     }
 
     /// The first records that someone who holds `version` lacks, in append order: at least one if
-    /// any is missing, and no further ones once they make up `bytes_max`. Ask again with what these
+    /// any is missing, and no further ones once they make up `bytes_max`; what stands for a checkpoint counts as one. Ask again with what these
     /// lead to for those that follow. Costs a read of the log since its checkpoint. An unknown
     /// document has none.
     ///
@@ -304,11 +306,11 @@ pub trait Store: Send + Sync {
         })
     }
 
-    /// The documents whose logs are long enough for a [checkpoint](Store::checkpoint).
+    /// The documents whose logs are long enough for a [checkpoint](Store::checkpoint), or may have what was erased since the last.
     fn due(&self) -> Vec<DocumentName>;
 
     /// Merges all but the newest [`TAIL_RECORDS`], or fewer large ones, of a document's log into one state and keeps that
-    /// in their place. Takes time and memory for the whole document; reads and appends go on
+    /// in their place; nothing is left as it was that came before an erasure. Takes time and memory for the whole document; reads and appends go on
     /// meanwhile.
     ///
     /// # Errors
@@ -388,11 +390,23 @@ impl<'a> Missing<'a> {
     }
 
     /// Takes the next record of the log.
-    fn take(&mut self, to: &VersionVector, delta: impl Into<Arc<[u8]>>) {
-        if !self.held.includes(to) {
-            let delta = delta.into();
-            self.bytes_left = self.bytes_left.saturating_sub(delta.len());
-            self.deltas.push(delta);
+    fn take(&mut self, to: &VersionVector, record: impl AsRef<[u8]> + Into<Arc<[u8]>>) {
+        if self.held.includes(to) {
+            return;
         }
+        let bridged = Bridged::read(record.as_ref());
+        if bridged.delta.len() == record.as_ref().len() {
+            return self.push(record.into());
+        }
+        let deltas = bridged.from(self.held);
+        // All at once: to ask for the rest would read the state again.
+        for delta in deltas.unwrap_or_else(|| vec![bridged.delta]) {
+            self.push(delta.into());
+        }
+    }
+
+    fn push(&mut self, delta: Arc<[u8]>) {
+        self.bytes_left = self.bytes_left.saturating_sub(delta.len());
+        self.deltas.push(delta);
     }
 }

@@ -6,6 +6,7 @@
 //! documents with their versions says then what is new.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -53,13 +54,18 @@ impl Changed {
         }
     }
 
-    /// The next names to be told.
-    fn take(&self) -> Vec<(DocumentName, Became)> {
+    /// The next names to be told: from the last one on, and round, so that none waits for others that change all the time.
+    fn take(&self, last: Option<&DocumentName>) -> Vec<(DocumentName, Became)> {
         let mut names = self.names();
-        let rest = names.keys().nth(BATCH_MAX).cloned();
-        let rest = rest.map(|first| names.split_off(&first));
-        let batch = std::mem::replace(&mut *names, rest.unwrap_or_default());
-        batch.into_iter().collect()
+        let after = names.range::<DocumentName, _>((last.map_or(Unbounded, Excluded), Unbounded));
+        let round = after.chain(names.iter()).take(BATCH_MAX.min(names.len()));
+        let batch: Vec<_> = round
+            .map(|(name, &became)| (name.clone(), became))
+            .collect();
+        for (name, _) in &batch {
+            names.remove(name);
+        }
+        batch
     }
 
     fn names(&self) -> MutexGuard<'_, BTreeMap<DocumentName, Became>> {
@@ -110,12 +116,14 @@ impl Webhook {
         loop {
             changed.news.notified().await;
             sleep(WINDOW).await;
+            let mut last = None;
             loop {
-                let batch = changed.take();
+                let mut batch = changed.take(last.as_ref());
                 if batch.is_empty() {
                     break;
                 }
                 self.deliver(&batch, metrics).await;
+                last = batch.pop().map(|(name, _)| name);
             }
         }
     }
@@ -195,7 +203,19 @@ mod tests {
             let name = DocumentName::new(&format!("{number:04}")).expect("a name");
             changed.note(&name, Became::New);
         }
-        let batches: Vec<usize> = (0..4).map(|_| changed.take().len()).collect();
+        let batches: Vec<usize> = (0..4).map(|_| changed.take(None).len()).collect();
         assert_eq!(batches, [1_000, 1_000, 500, 0]);
+    }
+
+    #[test]
+    fn no_name_waits_for_those_that_change_again_and_again() {
+        let changed = Changed::default();
+        let name = |number: usize| DocumentName::new(&format!("{number:04}")).expect("a name");
+        let note = |count| (0..count).for_each(|number| changed.note(&name(number), Became::New));
+        note(1_001);
+        let first = changed.take(None);
+        note(1_000);
+        let second = changed.take(first.last().map(|(name, _)| name));
+        assert_eq!([&second[0].0, &second[1].0], [&name(1_000), &name(0)]);
     }
 }

@@ -1,7 +1,7 @@
 //! What a request changes: operations in JSON, on containers that are named by the way to them.
 
 use driftwood_crdt::serde::AssignError;
-use driftwood_crdt::{Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path};
+use driftwood_crdt::{limits, Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -89,6 +89,9 @@ impl TryFrom<Vec<Step>> for At {
     type Error = &'static str;
 
     fn try_from(steps: Vec<Step>) -> Result<Self, Self::Error> {
+        if steps.len() > limits::DEPTH_MAX {
+            return Err("`at` has more steps than containers may be deep");
+        }
         let mut steps = steps.into_iter();
         match steps.next() {
             Some(Step::Key(root)) => Ok(Self {

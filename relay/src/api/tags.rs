@@ -26,6 +26,11 @@ impl Tags {
         (!values.is_empty()).then_some(Self(tags))
     }
 
+    /// Whether any version is meant.
+    pub(super) fn are_all(&self) -> bool {
+        self.0.iter().any(|named| named == "*")
+    }
+
     /// Whether the version with this tag is among them; `None` stands for a document that is not there.
     pub(super) fn name(&self, tag: Option<&HeaderValue>, compare: Compare) -> bool {
         let Some(tag) = tag else {

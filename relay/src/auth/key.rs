@@ -121,11 +121,7 @@ pub(super) fn public_set(text: &[u8]) -> Result<Vec<Key>, &'static str> {
         let jwk = serde_json::from_value(key).ok()?;
         matches!(jwk, Jwk::Pair { .. }).then_some(jwk)
     });
-    let keys: Vec<Key> = jwks.filter_map(|jwk| jwk.key().ok()).collect();
-    if keys.is_empty() {
-        return Err("it has no Ed25519 key (`kty` OKP, `crv` Ed25519)");
-    }
-    Ok(keys)
+    Ok(jwks.filter_map(|jwk| jwk.key().ok()).collect())
 }
 
 /// Makes a key and puts it into a new file that only its owner can read.

@@ -17,6 +17,9 @@ const EVERY: Duration = Duration::from_secs(5 * 60);
 /// And when a token names a key that is not known, but not more often than this: anybody can do that.
 const PAUSE: Duration = Duration::from_secs(10);
 
+/// What is wrong with a set of which nothing is taken. The keys that it had before are withdrawn all the same.
+pub(super) const NO_KEY: &str = "it has no Ed25519 key (`kty` OKP, `crv` Ed25519)";
+
 const BYTES_MAX: usize = 1 << 20;
 const TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -51,6 +54,9 @@ impl KeySet {
             match self.fetch().await {
                 Ok(new) => {
                     tracing::debug!(keys = new.len(), "the key set was read");
+                    if new.is_empty() {
+                        tracing::warn!("the key set is of no use: {NO_KEY}");
+                    }
                     *self.keys.write().unwrap_or_else(PoisonError::into_inner) = new;
                 }
                 Err(error) => {

@@ -95,6 +95,19 @@ fn keys_that_are_gone_open_nothing_and_without_any_nobody_is_let_in() {
 }
 
 #[test]
+fn a_broken_file_keeps_no_other_key_alive() {
+    let ring = Ring::new();
+    let paths = ["a", "b"].map(|name| ring.key(KeyKind::Eddsa, name));
+    let tokens = [0, 1].map(|at| sign(&paths[at], &claims(good())).expect("signed"));
+    let keys = keys(&paths);
+    ring.file("a", "{");
+    std::fs::remove_file(&paths[1]).expect("deleted");
+    keys.reload();
+    let are_good = tokens.map(|token| keys.verify(token.as_bytes(), NOW).is_ok());
+    assert_eq!(are_good, [true, false]);
+}
+
+#[test]
 fn the_key_id_chooses_and_a_strangers_key_is_unknown() {
     let ring = Ring::new();
     let paths = [
@@ -391,13 +404,11 @@ fn of_a_published_set_only_public_keys_of_our_kind_are_taken() {
     let set = format!("{{\"keys\":[{rsa},{secret},{public}]}}");
     let keys = super::key::public_set(set.as_bytes()).expect("one is of use");
     assert_eq!(keys.len(), 1);
-    for (text, wanted) in [
-        (format!("{{\"keys\":[{rsa},{secret}]}}"), "no Ed25519 key"),
-        ("<html>sesame</html>".into(), "no JSON Web Key Set"),
-    ] {
-        let error = super::key::public_set(text.as_bytes()).err();
-        assert!(error.is_some_and(|error| error.contains(wanted)), "{text}");
-    }
+    // That is an answer too: the last key was withdrawn.
+    let none = super::key::public_set(format!("{{\"keys\":[{rsa},{secret}]}}").as_bytes());
+    assert!(none.is_ok_and(|keys| keys.is_empty()));
+    let error = super::key::public_set(b"<html>sesame</html>").err();
+    assert_eq!(error, Some("it is no JSON Web Key Set"));
     let error = Keys::read(&[], Some("login.example"))
         .err()
         .expect("no address");

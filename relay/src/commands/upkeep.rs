@@ -95,7 +95,7 @@ pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyh
             data.display()
         );
     }
-    let summary = backup::restore(input, &*store)?;
+    let summary = store::fill(data, || backup::restore(input, &*store))?;
     say(out, &told(&summary))?;
     Ok(true)
 }
@@ -125,8 +125,11 @@ pub(super) fn migrate(
         "{} has documents; choose a new folder (--to)",
         to.display()
     );
-    let summary = backup::copy(&*old, &*new, |name, why| {
-        say(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
+    let summary = store::fill(to, || {
+        store::pass_relay_id(from, to)?;
+        backup::copy(&*old, &*new, |name, why| {
+            say(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
+        })
     })?;
     say(out, &told(&summary))?;
     Ok(summary.left_out == 0)
@@ -158,6 +161,12 @@ fn answer(config: &Config, request: Request, out: &mut dyn Write) -> anyhow::Res
         data.display()
     );
     let _owner = AsOwner::of(data)?;
+    // As where a disk was not mounted: a backup of nothing would pass for one.
+    ensure!(
+        !matches!(request, Request::Backup) || store::kind_of(data)?.is_some(),
+        "there is no store in {}; name its folder with --data",
+        data.display()
+    );
     let store = store::open(data, config.store)?;
     admin::carry_out(request, &*store, out, &AtomicBool::new(false))
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::DocumentName;
 
 /// What is kept of all documents holds so many bytes at most, with what keeping costs.
@@ -32,7 +32,7 @@ struct Tail {
 }
 
 impl Recent {
-    /// Keeps a delta that was appended to what was `held`.
+    /// Keeps a delta that was appended to what was `held`. Of one that erases it keeps nothing, nor of those before it.
     pub(super) fn note(
         &self,
         document: &DocumentName,
@@ -40,7 +40,11 @@ impl Recent {
         delta: &Arc<[u8]>,
         to: &VersionVector,
     ) {
+        let erases = Delta::is_erasing(delta);
         let mut tails = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if erases {
+            return tails.drop_all_of(document);
+        }
         let tail = tails.of.entry(document.clone()).or_insert_with(|| Tail {
             base: held,
             deltas: VecDeque::new(),
@@ -82,6 +86,14 @@ impl Recent {
 }
 
 impl Tails {
+    fn drop_all_of(&mut self, document: &DocumentName) {
+        if let Some(tail) = self.of.remove(document) {
+            let bytes = tail.deltas.iter().map(|(_, delta)| delta.len() + COST);
+            self.bytes -= bytes.sum::<usize>();
+            self.order.retain(|other| other != document);
+        }
+    }
+
     fn drop_oldest(&mut self) {
         let document = self.order.pop_front().expect("bytes are of deltas");
         let tail = self.of.get_mut(&document).expect("it has deltas");

@@ -1,11 +1,12 @@
 //! The threads that make checkpoints, and get rid of what was purged.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as blocking;
 use std::sync::mpsc::RecvTimeoutError;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use driftwood_sync::MarkId;
+use driftwood_sync::{DocumentName, ErrorCode, MarkId};
 
 use super::{Done, Results};
 use crate::store::{Store, StoreError};
@@ -13,24 +14,71 @@ use crate::store::{Store, StoreError};
 /// A purge that found no room is tried again after this.
 const SCRUB_AGAIN: Duration = Duration::from_secs(10);
 
+/// After a checkpoint a document has none for so many times as long as that took: each erasure calls for one.
+const REST: u32 = 20;
+
+/// But no longer than this, as it may have had to wait.
+const REST_MAX: Duration = Duration::from_secs(30);
+
+/// And after one that failed no shorter than this.
+const REST_FAILED: Duration = Duration::from_secs(1);
+
 pub(super) fn checkpoint(store: &dyn Store, woken: &blocking::Receiver<()>, stopping: &AtomicBool) {
-    while let Ok(()) = woken.recv() {
-        for document in store.due() {
+    let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
+    // The log is whole without a checkpoint, but may have what was erased.
+    let mut failed: BTreeSet<DocumentName> = BTreeSet::new();
+    let mut next = (!store.due().is_empty()).then(Instant::now);
+    while wait(woken, next) {
+        let now = Instant::now();
+        rests.retain(|_, until| *until > now);
+        let mut due = failed.clone();
+        due.extend(store.due());
+        next = None;
+        for document in due {
             if stopping.load(Ordering::Relaxed) {
                 return;
             }
-            match store.checkpoint(&document) {
-                Ok(()) => tracing::debug!(document = document.as_str(), "made a checkpoint"),
-                // The log is whole without it; the next append asks again.
-                Err(error) => {
-                    tracing::warn!(document = document.as_str(), %error, "made no checkpoint");
+            if !rests.contains_key(&document) {
+                let rest = make(store, &document, &mut failed);
+                rests.insert(document.clone(), Instant::now() + rest);
+                if !failed.contains(&document) {
+                    continue;
                 }
             }
+            next = next.into_iter().chain([rests[&document]]).min();
         }
         if let Err(error) = store.tidy() {
             tracing::warn!(%error, "the store was not tidied up");
         }
     }
+}
+
+/// Makes a checkpoint, or notes that it is to be tried again; gives how long the document rests.
+fn make(store: &dyn Store, name: &DocumentName, failed: &mut BTreeSet<DocumentName>) -> Duration {
+    let begun = Instant::now();
+    let made = store.checkpoint(name);
+    let rest = (begun.elapsed() * REST).min(REST_MAX);
+    let (document, had_failed) = (name.as_str(), failed.remove(name));
+    let Err(error) = made else {
+        tracing::debug!(document, "made a checkpoint");
+        return rest;
+    };
+    if !had_failed {
+        tracing::warn!(document, %error, "made no checkpoint");
+    }
+    if error.code() == Some(ErrorCode::StorageFull) {
+        failed.insert(name.clone());
+    }
+    rest.max(REST_FAILED)
+}
+
+/// Waits to be woken, or for a moment; `false` when nobody is left to wake.
+fn wait(woken: &blocking::Receiver<()>, until: Option<Instant>) -> bool {
+    let Some(until) = until else {
+        return woken.recv().is_ok();
+    };
+    let time = until.saturating_duration_since(Instant::now());
+    woken.recv_timeout(time) != Err(RecvTimeoutError::Disconnected)
 }
 
 /// Gets rid of what was purged.

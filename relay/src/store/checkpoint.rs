@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Doc, ImportError, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, Doc, ImportError, ReplicaId, VersionVector};
+
+use super::bridges::{Bridged, Builder};
 
 /// The newest records of a log that a checkpoint leaves as they are, so that someone who was away
 /// for a moment gets a few small deltas and not the whole state.
@@ -37,19 +39,25 @@ pub(super) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
     (long && grown) || records > CHECKPOINT_RECORDS_MAX
 }
 
-/// How many of the newest records a checkpoint leaves, given the bytes of each, the oldest first.
-pub(super) fn tail(bytes: impl DoubleEndedIterator<Item = usize>) -> usize {
+/// Whether the record at this place of a log, counted from 1, makes it due however short it is: those before it may have
+/// what it erases.
+pub(super) fn calls_for_one(at: u64, delta: &[u8]) -> bool {
+    at > 1 && Delta::is_erasing(delta)
+}
+
+/// How many of the newest of these deltas, the oldest first, a checkpoint leaves. None that erases, or is older than such.
+pub(super) fn tail<'a>(deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usize {
     let mut sum = 0;
-    let newest = bytes.rev().take(TAIL_RECORDS as usize);
+    let newest = deltas.rev().take(TAIL_RECORDS as usize);
     newest
-        .take_while(|bytes| {
-            sum += bytes;
-            sum <= TAIL_BYTES
+        .take_while(|delta| {
+            sum += delta.len();
+            sum <= TAIL_BYTES && !Delta::is_erasing(delta)
         })
         .count()
 }
 
-/// A delta as the store keeps it: its bytes, and the version they lead to.
+/// A delta or a checkpoint as the store keeps it: its bytes, and the version they lead to.
 #[derive(Debug, Clone)]
 pub(super) struct Piece {
     pub(super) to: VersionVector,
@@ -64,25 +72,33 @@ pub(crate) fn blank() -> Doc {
     doc
 }
 
-/// Merges deltas that follow each other without a gap.
-pub(super) fn document<'a>(
-    deltas: impl IntoIterator<Item = &'a [u8]>,
+/// Merges records that follow each other without a gap.
+pub(super) fn document<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Doc, &'static str> {
+    replay(log, |_, _| {})
+}
+
+/// The same, into a checkpoint: the one state they lead to, and bridges to it.
+pub(super) fn merge<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Piece, &'static str> {
+    let mut bridges = Builder::default();
+    let doc = replay(log, |doc, record| bridges.note(doc, record))?;
+    Ok(Piece {
+        to: doc.version().clone(),
+        bytes: bridges.finish(&doc).into(),
+    })
+}
+
+fn replay<'a>(
+    log: impl IntoIterator<Item = &'a [u8]>,
+    mut after_each: impl FnMut(&Doc, &Bridged<'_>),
 ) -> Result<Doc, &'static str> {
     let mut doc = blank();
-    for bytes in deltas {
-        doc.merge_quietly(bytes).map_err(|error| match error {
+    for record in log.into_iter().map(Bridged::read) {
+        let merged = doc.merge_quietly(record.delta);
+        merged.map_err(|error| match error {
             ImportError::Decode(_) => "a delta in the log does not decode",
             _ => "a delta in the log does not follow those before it",
         })?;
+        after_each(&doc, &record);
     }
     Ok(doc)
-}
-
-/// The same, into the one state they lead to.
-pub(super) fn merge<'a>(deltas: impl IntoIterator<Item = &'a [u8]>) -> Result<Piece, &'static str> {
-    let doc = document(deltas)?;
-    Ok(Piece {
-        to: doc.version().clone(),
-        bytes: doc.encode_whole().into(),
-    })
 }

@@ -56,6 +56,15 @@ pub enum StoreError {
         /// The folder.
         path: PathBuf,
     },
+    /// A restore or a migration into the folder did not come to its end.
+    #[error(
+        "{} has only a part of what `restore` or `migrate` was to put there; delete the folder and do that again",
+        .path.display()
+    )]
+    Unfinished {
+        /// The folder.
+        path: PathBuf,
+    },
     /// The operating system does not let the folder be opened.
     #[error(
         "{} cannot be used: {error}; see that it is a folder which belongs to who runs this, or choose another",

@@ -41,6 +41,7 @@ use self::index::{SledTable, Table};
 use self::recover::{recover, Indexed};
 use self::segments::{Log, Sizes};
 use self::upkeep::Index;
+use super::bridges::Bridged;
 use super::checkpoint::Piece;
 use super::mark::{self, Hold, Kind, INDEX};
 use super::{lock, Missing, Owner, Store, StoreError, StoreOptions, Stored};
@@ -181,9 +182,10 @@ impl LogStore {
         }
         for Piece { to, bytes } in contents.pieces {
             let held = lock(&current.state).head.version.clone();
-            let follows = Change::span(&bytes).is_ok_and(|(from, _)| held.includes(&from));
+            let delta = Bridged::read(&bytes).delta;
+            let follows = Change::span(delta).is_ok_and(|(from, _)| held.includes(&from));
             if follows && !held.includes(&to) {
-                self.append(&entry.name, &bytes, &to)?;
+                self.append(&entry.name, delta, &to)?;
             }
         }
         Ok(())
@@ -441,9 +443,13 @@ impl Store for LogStore {
         let Some(entry) = self.entry(document) else {
             return Ok(());
         };
+        self.hold
+            .as_ref()
+            .map_or(Ok(()), |hold| hold.renew(Kind::Log))?;
         self.merge(&entry)?;
         // What came meanwhile has asked for another one, on top of what is merged now.
-        if !lock(&entry.state).head.is_due() {
+        let state = lock(&entry.state);
+        if !state.head.is_due() {
             lock(&self.due).remove(document);
         }
         Ok(())

@@ -20,6 +20,9 @@ const MARK_TEXT: &str = "driftwood-store ";
 /// The file that says that the folder is in use.
 const LOCK: &str = "LOCK";
 
+/// The file that says that not all is in the folder yet that is being put there.
+const UNFINISHED: &str = "UNFINISHED";
+
 /// The file with the number of the relay whose folder it is.
 const RELAY: &str = "relay-id";
 
@@ -27,7 +30,7 @@ const RELAY: &str = "relay-id";
 pub(super) const INDEX: &str = "index";
 
 /// The newest format that this program knows.
-pub(super) const NEWEST: u8 = 3;
+pub(super) const NEWEST: u8 = 5;
 
 /// How a data folder keeps its documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
@@ -45,11 +48,12 @@ pub enum Kind {
 impl Kind {
     const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
 
-    fn format(self) -> u8 {
+    /// The format that is written, and the one of before checkpoints had bridges.
+    fn formats(self) -> [u8; 2] {
         match self {
-            Self::Sled => 1,
-            Self::Log => 2,
-            Self::Redb => 3,
+            Self::Sled => [1, 1],
+            Self::Log => [4, 2],
+            Self::Redb => [5, 3],
         }
     }
 
@@ -76,7 +80,7 @@ pub(super) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
             let found = mark.trim().strip_prefix(MARK_TEXT.trim());
             let found = found.map(str::trim).ok_or_else(foreign)?;
             let mut kinds = Kind::ALL.into_iter();
-            let kind = kinds.find(|kind| found == kind.format().to_string());
+            let kind = kinds.find(|kind| kind.formats().iter().any(|it| found == it.to_string()));
             let too_new = || StoreError::FormatTooNew {
                 path: path.to_owned(),
                 found: found.to_owned(),
@@ -107,6 +111,9 @@ pub(super) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
 /// Sees that the folder is of this kind, or makes it so if it is missing or empty.
 pub(super) fn make_or_check(path: &Path, kind: Kind) -> Result<(), StoreError> {
     match kind_of(path)? {
+        Some(_) if path.join(UNFINISHED).exists() => Err(StoreError::Unfinished {
+            path: path.to_owned(),
+        }),
         Some(found) if found == kind => Ok(()),
         Some(found) => Err(StoreError::OtherKind {
             path: path.to_owned(),
@@ -115,6 +122,19 @@ pub(super) fn make_or_check(path: &Path, kind: Kind) -> Result<(), StoreError> {
         }),
         None => make(path, kind),
     }
+}
+
+/// Fills the store in a folder, which whoever calls has open. Unless that comes to its end, nobody opens it again.
+pub(crate) fn fill<T, E: From<std::io::Error>>(
+    path: &Path,
+    fill: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    File::create(path.join(UNFINISHED))?;
+    sync_folder(path)?;
+    let filled = fill()?;
+    fs::remove_file(path.join(UNFINISHED))?;
+    sync_folder(path)?;
+    Ok(filled)
 }
 
 /// Whether a folder is one that the index's engine makes.
@@ -141,9 +161,17 @@ fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
     if left_over.exists() {
         fs::remove_dir_all(left_over)?;
     }
+    write_mark(path, kind)
+}
+
+fn mark_of(kind: Kind) -> String {
+    format!("{MARK_TEXT}{}\n", kind.formats()[0])
+}
+
+fn write_mark(path: &Path, kind: Kind) -> Result<(), StoreError> {
     let new = path.join(MARK_NEW);
     let mut file = File::create(&new)?;
-    writeln!(file, "{MARK_TEXT}{}", kind.format())?;
+    file.write_all(mark_of(kind).as_bytes())?;
     file.sync_all()?;
     fs::rename(&new, path.join(MARK))?;
     Ok(sync_folder(path)?)
@@ -151,20 +179,31 @@ fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
 
 /// Which relay's the folder is: a number that is drawn once. Whoever calls has the folder open.
 pub(crate) fn relay_id(path: &Path) -> std::io::Result<RelayId> {
-    let file = path.join(RELAY);
-    if let Ok(text) = fs::read_to_string(&file) {
-        if let Ok(id) = u64::from_str_radix(text.trim(), 16) {
-            return Ok(RelayId(id));
-        }
+    if let Some(relay) = read_relay_id(path) {
+        return Ok(relay);
     }
     let relay = RelayId(getrandom::u64().map_err(std::io::Error::other)?);
+    write_relay_id(path, relay)?;
+    Ok(relay)
+}
+
+/// Makes a folder that of the relay whose another one was: others wait for that to do their purges.
+pub(crate) fn pass_relay_id(from: &Path, to: &Path) -> std::io::Result<()> {
+    read_relay_id(from).map_or(Ok(()), |relay| write_relay_id(to, relay))
+}
+
+fn read_relay_id(path: &Path) -> Option<RelayId> {
+    let text = fs::read_to_string(path.join(RELAY)).ok()?;
+    u64::from_str_radix(text.trim(), 16).ok().map(RelayId)
+}
+
+fn write_relay_id(path: &Path, relay: RelayId) -> std::io::Result<()> {
     let new = path.join("relay-id.new");
     let mut made = File::create(&new)?;
     writeln!(made, "{relay}")?;
     made.sync_all()?;
-    fs::rename(&new, &file)?;
-    sync_folder(path)?;
-    Ok(relay)
+    fs::rename(&new, path.join(RELAY))?;
+    sync_folder(path)
 }
 
 /// Makes names that were added to a folder durable.
@@ -185,6 +224,14 @@ pub(super) struct Hold {
 }
 
 impl Hold {
+    /// Keeps earlier programs out, before a checkpoint is written that they would take for damage.
+    pub(super) fn renew(&self, kind: Kind) -> Result<(), StoreError> {
+        if fs::read_to_string(self.folder.join(MARK))? == mark_of(kind) {
+            return Ok(());
+        }
+        write_mark(&self.folder, kind)
+    }
+
     /// Whether the folder is still there: who deletes it under a process does not stop that from writing
     /// to the files that it has open. Takes a few microseconds.
     pub(super) fn check(&self) -> Result<(), StoreError> {
@@ -245,4 +292,21 @@ pub(super) fn lock(path: &Path, wait: Duration) -> Result<Hold, StoreError> {
         tells: !is_deleted(&file),
         file,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_that_was_not_filled_to_its_end_is_refused() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let path = folder.path();
+        make_or_check(path, Kind::Log).expect("made");
+        fill(path, || Ok::<_, StoreError>(())).expect("filled");
+        make_or_check(path, Kind::Log).expect("it is whole");
+        fill(path, || Err::<(), _>(StoreError::Full)).expect_err("no room");
+        let refused = make_or_check(path, Kind::Log);
+        assert!(matches!(refused, Err(StoreError::Unfinished { .. })));
+    }
 }

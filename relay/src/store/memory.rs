@@ -8,7 +8,7 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
 use super::checkpoint::{self, Piece};
-use super::{is_due, lock, tail, Missing, Owner, Store, StoreError, Stored};
+use super::{calls_for_one, is_due, lock, tail, Missing, Owner, Store, StoreError, Stored};
 
 /// Keeps everything in memory; [`flush`](Store::flush) has nothing to do.
 #[derive(Default)]
@@ -24,6 +24,8 @@ struct Log {
     checkpoint: Option<Piece>,
     records: Vec<Piece>,
     bytes: u64,
+    /// Whether one of the records erases.
+    erases: bool,
 }
 
 impl MemoryStore {
@@ -82,6 +84,8 @@ impl Store for MemoryStore {
             to: to.clone(),
             bytes: delta.into(),
         });
+        let at = log.records.len() + usize::from(log.checkpoint.is_some());
+        log.erases |= calls_for_one(at as u64, delta);
         Ok(())
     }
 
@@ -145,7 +149,7 @@ impl Store for MemoryStore {
     fn due(&self) -> Vec<DocumentName> {
         let due = |log: &Log| {
             let checkpoint_bytes = log.checkpoint.as_ref().map_or(0, |piece| piece.bytes.len());
-            is_due(log.records.len() as u64, log.bytes, checkpoint_bytes as u64)
+            log.erases || is_due(log.records.len() as u64, log.bytes, checkpoint_bytes as u64)
         };
         self.logs()
             .iter()
@@ -163,7 +167,7 @@ impl Store for MemoryStore {
         let Some(log) = logs.get_mut(document) else {
             return Ok(());
         };
-        let old = log.records.len() - tail(log.records.iter().map(|piece| piece.bytes.len()));
+        let old = log.records.len() - tail(log.records.iter().map(|piece| &*piece.bytes));
         if old == 0 {
             return Ok(());
         }
@@ -171,6 +175,7 @@ impl Store for MemoryStore {
         log.checkpoint =
             Some(checkpoint::merge(merged.map(|piece| piece.bytes.as_ref())).map_err(corrupt)?);
         log.records.drain(..old);
+        log.erases = false;
         log.bytes = log
             .records
             .iter()

@@ -22,7 +22,8 @@ use self::tables::{Head, Merged, Tables};
 use super::checkpoint::{self, Piece};
 use super::mark::{self, Hold, Kind};
 use super::{
-    check_whole, is_due, lock, tail, Missing, Owner, Store, StoreError, StoreOptions, Stored,
+    calls_for_one, check_whole, is_due, lock, tail, Missing, Owner, Store, StoreError,
+    StoreOptions, Stored,
 };
 
 /// The database's file.
@@ -97,9 +98,10 @@ impl State {
             state,
             bytes,
             state_bytes,
+            erasing,
             ..
         } = self.head;
-        is_due(last - state, bytes, state_bytes)
+        erasing > state || is_due(last - state, bytes, state_bytes)
     }
 }
 
@@ -337,6 +339,9 @@ impl Store for RedbStore {
         state.head.last += 1;
         state.head.bytes += delta.len() as u64;
         state.head.version.merge(to);
+        if calls_for_one(state.head.last, delta) {
+            state.head.erasing = state.head.last;
+        }
         state.waiting.push(Piece {
             to: to.clone(),
             bytes: delta.into(),
@@ -476,7 +481,7 @@ impl Store for RedbStore {
         let mut pieces = (self.tables().pieces(entry.number, written)?)
             .map_err(|reason| self.damaged(&entry, reason))?;
         let deltas = pieces.iter().skip(usize::from(old > 0));
-        let upto = written.saturating_sub(tail(deltas.map(|piece| piece.bytes.len())) as u64);
+        let upto = written.saturating_sub(tail(deltas.map(|piece| &*piece.bytes)) as u64);
         if upto <= old {
             return Ok(());
         }
@@ -490,6 +495,9 @@ impl Store for RedbStore {
 
         // Another checkpoint of it may have come first.
         let _alone = lock(&self.writing);
+        self.hold
+            .as_ref()
+            .map_or(Ok(()), |hold| hold.renew(Kind::Redb))?;
         {
             let mut now = lock(&entry.state);
             if now.head.state != old {

@@ -25,7 +25,7 @@ use self::folder::{engine_error, Folder};
 use self::log::Log;
 use super::checkpoint;
 use super::record::{seal, unseal, Place};
-use super::{lock, tail, Missing, Owner, Store, StoreError, StoreOptions, Stored};
+use super::{calls_for_one, lock, tail, Missing, Owner, Store, StoreError, StoreOptions, Stored};
 
 /// After this many records the next head is written.
 const HEAD_RECORDS: u64 = 64;
@@ -266,7 +266,7 @@ impl Store for SledStore {
         if state.last - state.head >= HEAD_RECORDS {
             self.write_head(entry.number, &mut state)?;
         }
-        if state.is_due() {
+        if state.is_due() || calls_for_one(state.last, delta) {
             lock(&self.due).insert(document.clone());
         }
         Ok(())
@@ -343,21 +343,18 @@ impl Store for SledStore {
             (state.checkpoint, state.last)
         };
         let mut merged: Vec<Vec<u8>> = Vec::new();
-        let mut bytes = Vec::new();
         for record in self.log.read(entry.number, old, last) {
             let record = record?.map_err(|reason| self.damaged(document, &entry, reason))?;
-            if !record.place.checkpoint {
-                bytes.push(record.delta().len());
-            }
             merged.push(record.delta().to_vec());
         }
-        let left = tail(bytes.iter().copied());
+        let first = usize::from(old > 0);
+        let left = tail(merged.iter().skip(first).map(Vec::as_slice));
         let upto = last - left as u64;
         if upto <= old {
             return Ok(());
         }
         merged.truncate(merged.len() - left);
-        let merged_bytes = bytes.iter().rev().skip(left).sum::<usize>() as u64;
+        let merged_bytes = merged.iter().skip(first).map(Vec::len).sum::<usize>() as u64;
         let whole = checkpoint::merge(merged.iter().map(Vec::as_slice))
             .map_err(|reason| self.damaged(document, &entry, reason))?;
         drop(merged);

@@ -624,3 +624,56 @@ async fn a_token_says_what_may_be_done() {
     assert_eq!(names, [&json!("notes/trip")]);
     relay.stop().await.expect("a clean end");
 }
+
+#[tokio::test]
+async fn a_way_without_end_is_refused() {
+    let relay = Relay::start(Arc::new(MemoryStore::new())).await;
+    let at = |steps| json!([{ "op": "count", "at": vec!["a"; steps], "by": 1 }]);
+    assert_eq!(post(&relay, "trip", &[], at(100_000)).await.status, 400);
+    assert_eq!(post(&relay, "trip", &[], at(64)).await.status, 200);
+    relay.stop().await.expect("a clean end");
+}
+
+#[tokio::test]
+async fn a_number_comes_back_as_it_was() {
+    let relay = Relay::start(Arc::new(MemoryStore::new())).await;
+    let number = 945.270_695_553_922_3;
+    let set = json!([{ "op": "set", "at": ["m"], "key": "k", "value": number }]);
+    assert_eq!(post(&relay, "trip", &[], set).await.status, 200);
+    let read = get(&relay, "trip", &[]).await;
+    assert_eq!(read.body, json!({ "m": { "k": number } }));
+    relay.stop().await.expect("a clean end");
+}
+
+#[tokio::test]
+async fn a_client_that_was_first_counts_also_before_its_change_is_stored() {
+    let store = Arc::new(Staged::default());
+    let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
+    let [mut ann, mut bob] = [1, 2].map(|replica| Guest::at(relay.address, replica, "trip"));
+    ann.write("trip", "a");
+    until("both are there", [&mut ann, &mut bob], |[ann, bob]| {
+        ann.saved("trip", driftwood_sync::Level::Relay) && bob.body("trip") == "a"
+    })
+    .await;
+    let flushes = store.flushes.load(Ordering::Relaxed);
+    store.hold_flushes();
+    for body in ["ab", "abc"] {
+        ann.write("trip", &body[body.len() - 1..]);
+        until("Bob sees it", [&mut ann, &mut bob], |[_, bob]| {
+            bob.body("trip") == body
+        })
+        .await;
+        soon("the store is held up", async {
+            while store.flushes.load(Ordering::Relaxed) == flushes {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+    }
+    let read = get(&relay, "trip", &[]).await;
+    let seen = format!("If-Match: {}", read.tag);
+    let posted = post(&relay, "trip", &[&seen], insert("x")).await;
+    store.release_flushes();
+    assert_eq!((&read.body["body"], posted.status), (&json!("ab"), 412));
+    relay.stop().await.expect("a clean end");
+}

@@ -231,6 +231,9 @@ fn a_backup_that_fails_leaves_no_file() {
     let error = command(&folder.path().join("nowhere"), &["backup", path]);
     let error = error.expect_err("there is nothing to back up");
     assert!(error.contains("there is no data folder"), "{error}");
+    let empty = TempDir::new().expect("temporary folder");
+    let error = command(empty.path(), &["backup", path]).expect_err("nor here");
+    assert!(error.contains("there is no store"), "{error}");
     let left = std::fs::read_dir(folder.path()).expect("a folder");
     assert_eq!(left.count(), 0);
 }
@@ -288,6 +291,7 @@ fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
     let (documents, owners) = (store.documents(), store.owners());
     drop(store);
 
+    std::fs::write(old.join("relay-id"), "00000000000000a7\n").expect("written");
     // As a relay that finds the old folder says.
     let said = command(&old, &["inspect"]).expect_err("it is the old kind");
     assert!(said.contains("driftwood-relay migrate --from"), "{said}");
@@ -296,6 +300,8 @@ fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
         let args = ["migrate", "--from", from, "--to", into, "--store", kind];
         let (good, said) = command(&old, &args).expect("it works");
         assert!(good && said.contains("2 documents"), "{said}");
+        let number = std::fs::read_to_string(to.join("relay-id")).expect("it has one");
+        assert_eq!(number, "00000000000000a7\n");
         let again = command(&old, &args).expect_err("it has documents");
         assert!(again.contains("choose a new folder"), "{again}");
         let same = ["migrate", "--from", from, "--to", &format!("{from}/.")];

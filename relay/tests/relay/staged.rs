@@ -13,6 +13,8 @@ pub(crate) struct Staged {
     inner: MemoryStore,
     /// Appends are refused for want of room.
     pub(crate) full: AtomicBool,
+    /// So is the next checkpoint.
+    pub(crate) full_once: AtomicBool,
     /// Flushes fail.
     pub(crate) broken: AtomicBool,
     /// This document is damaged.
@@ -143,6 +145,9 @@ impl Store for Staged {
     }
 
     fn checkpoint(&self, document: &DocumentName) -> Result<(), StoreError> {
+        if self.full_once.swap(false, Ordering::Relaxed) {
+            return Err(StoreError::Full);
+        }
         self.inner.checkpoint(document)
     }
 }

@@ -30,7 +30,7 @@ pub(crate) const ON_DISK: [(&str, Open); 3] = [
 ];
 
 /// Runs a check on an empty store of each kind.
-fn on_each(check: impl Fn(&dyn Store)) {
+pub(crate) fn on_each(check: impl Fn(&dyn Store)) {
     check(&MemoryStore::new());
     for (kind, open) in ON_DISK {
         println!("{kind}");

@@ -43,6 +43,23 @@ fn a_newer_format_is_not_opened_and_not_changed() {
 }
 
 #[test]
+fn a_folder_keeps_its_earlier_format_until_it_has_a_checkpoint() {
+    for ((_, open), formats) in ON_DISK.into_iter().zip([[2, 4], [3, 5]]) {
+        let [old, new] = formats.map(|format| format!("driftwood-store {format}\n"));
+        let folder = TempDir::new().expect("temporary folder");
+        let mark = folder.path().join("FORMAT");
+        drop(open(folder.path(), &StoreOptions::default()).expect("a store"));
+        fs::write(&mark, &old).expect("written");
+        let store = open(folder.path(), &StoreOptions::default()).expect("a store");
+        let mut author = Author::new(1);
+        (0..100).for_each(|_| append(&*store, "trip", &author.write("x")));
+        assert_eq!(fs::read_to_string(&mark).expect("read"), old);
+        store.checkpoint(&name("trip")).expect("made");
+        assert_eq!(fs::read_to_string(&mark).expect("read"), new);
+    }
+}
+
+#[test]
 fn a_folder_of_someone_else_is_refused_and_left_alone() {
     for (_, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");

@@ -268,6 +268,12 @@ impl Guest {
         self.client.host().authors[&name(document)].doc.version()
     }
 
+    /// All that was written here or came, as it did.
+    pub(crate) fn log(&self, document: &str) -> Vec<Arc<[u8]>> {
+        let log = self.client.host().logs[&name(document)].iter();
+        log.map(|(_, delta)| Arc::clone(delta)).collect()
+    }
+
     /// Whether everything written here is saved at a level. Relays acknowledge to each what it
     /// sent.
     pub(crate) fn saved(&self, document: &str, level: Level) -> bool {

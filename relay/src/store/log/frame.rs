@@ -16,7 +16,7 @@
 //!
 //! A document's records are numbered from 1 by `at`. A *base* holds all of them up to its own `at` in
 //! one record, so it is there as a whole or not at all; `merged` says that the first of its deltas is
-//! a state that a checkpoint made. "How far the log was synced" tells at the start whether bytes that
+//! a checkpoint (`store/bridges.rs`). "How far the log was synced" tells at the start whether bytes that
 //! cannot be read were ever safe.
 
 use driftwood_crdt::codec::{Reader, Writer};

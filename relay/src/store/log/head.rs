@@ -6,7 +6,7 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, VersionVector};
 use driftwood_sync::DocumentName;
 
-use super::super::is_due;
+use super::super::{calls_for_one, is_due};
 use super::frame::{Base, Delta, Marked};
 
 /// Where the log of a document stands.
@@ -26,6 +26,8 @@ pub(super) struct Head {
     pub(super) base_deltas: u64,
     /// The bytes of all deltas that are not merged.
     pub(super) bytes: u64,
+    /// The newest record that erases, unless it is merged; else 0.
+    pub(super) erasing: u64,
     /// It could not be read; the next start tries again.
     pub(super) damaged: bool,
 }
@@ -37,6 +39,9 @@ impl Head {
         self.last_place = place;
         self.bytes += delta.piece.bytes.len() as u64;
         self.version.merge(&delta.piece.to);
+        if calls_for_one(delta.at, &delta.piece.bytes) {
+            self.erasing = delta.at;
+        }
     }
 
     /// A new base takes over. What came behind it is estimated.
@@ -58,6 +63,12 @@ impl Head {
         for piece in &base.pieces {
             self.version.merge(&piece.to);
         }
+        if self.erasing <= base.at {
+            // After a start this is all that tells of records which were moved.
+            let newest_first = (1..=base.at).rev().zip(deltas.iter().rev());
+            let mut erasing = newest_first.filter(|(at, piece)| calls_for_one(*at, &piece.bytes));
+            self.erasing = erasing.next().map_or(0, |(at, _)| at);
+        }
     }
 
     /// The records that a checkpoint would merge or keep one by one.
@@ -66,7 +77,7 @@ impl Head {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        is_due(self.deltas(), self.bytes, self.state_bytes)
+        self.erasing > 0 || is_due(self.deltas(), self.bytes, self.state_bytes)
     }
 
     /// For the index.
@@ -86,6 +97,9 @@ impl Head {
         }
         out.byte(u8::from(self.damaged));
         self.version.write(&mut out);
+        if self.erasing > 0 {
+            out.varint(self.erasing);
+        }
         out.into_vec()
     }
 
@@ -106,6 +120,9 @@ impl Head {
         }
         head.damaged = input.byte()? != 0;
         head.version = VersionVector::read(&mut input)?;
+        if input.remaining() > 0 {
+            head.erasing = input.varint()?;
+        }
         input.finish()?;
         Ok((name, head))
     }

@@ -50,13 +50,13 @@ impl LogStore {
             self.contents(entry)?
         };
         let deltas = contents.pieces[usize::from(contents.merged)..].iter();
-        let bytes = deltas.map(|piece| piece.bytes.len());
-        let count = contents.pieces.len() - tail(bytes.clone());
+        let deltas = deltas.map(|piece| &*piece.bytes);
+        let count = contents.pieces.len() - tail(deltas.clone());
         if count <= usize::from(contents.merged) {
             // It was due by an estimate, and would be so with every append.
             let mut state = lock(&entry.state);
             if state.head.last == contents.at {
-                state.head.bytes = bytes.sum::<usize>() as u64;
+                state.head.bytes = deltas.map(<[u8]>::len).sum::<usize>() as u64;
             }
             return Ok(());
         }

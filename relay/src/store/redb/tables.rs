@@ -39,6 +39,8 @@ pub(super) struct Head {
     pub(super) state_bytes: u64,
     /// Of the records behind it.
     pub(super) bytes: u64,
+    /// The newest record that erases; 0 without one.
+    pub(super) erasing: u64,
 }
 
 /// A checkpoint, and what it replaces.
@@ -55,6 +57,9 @@ impl Head {
             out.varint(number);
         }
         self.version.write(&mut out);
+        if self.erasing > self.state {
+            out.varint(self.erasing);
+        }
         out.into_vec()
     }
 
@@ -66,6 +71,10 @@ impl Head {
             state_bytes: input.varint()?,
             bytes: input.varint()?,
             version: VersionVector::read(&mut input)?,
+            erasing: match input.remaining() {
+                0 => 0,
+                _ => input.varint()?,
+            },
         };
         input.finish()?;
         Ok(head)

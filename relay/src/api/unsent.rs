@@ -1,0 +1,59 @@
+//! A bound on the answers that wait in memory for those who asked and do not read.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// So many bytes of an answer take no room, so that small ones always get through.
+const SMALL: usize = 64 << 10;
+
+/// The room that is left for them.
+#[derive(Clone)]
+pub(super) struct Unsent {
+    room: Arc<Semaphore>,
+    bytes_max: usize,
+}
+
+/// An answer, which gives its room back when it goes.
+struct Held {
+    text: String,
+    _room: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+impl Unsent {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let room = Arc::new(Semaphore::new(bytes_max));
+        Self { room, bytes_max }
+    }
+
+    /// The bytes of an answer, if there is room for it. One that is larger than all of that takes all.
+    pub(super) fn hold(&self, text: String) -> Option<Bytes> {
+        let bytes = u32::try_from(text.len().saturating_sub(SMALL).min(self.bytes_max)).ok()?;
+        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
+        Some(Bytes::from_owner(Held { text, _room: room }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_comes_back_with_the_last_piece_of_an_answer() {
+        let unsent = Unsent::new(10);
+        let hold = |len| unsent.hold("x".repeat(SMALL + len));
+        let end = hold(8).expect("there is room").slice(7..);
+        assert!(hold(3).is_none() && hold(2).is_some());
+        drop(end);
+        let all = hold(99).expect("it goes by itself");
+        assert!(hold(1).is_none() && hold(0).is_some());
+        assert_eq!(all.len(), SMALL + 99);
+    }
+}
