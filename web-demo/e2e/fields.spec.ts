@@ -106,3 +106,34 @@ async function typeAt(field: Locator, end: "Home" | "End", text: string): Promis
   await field.press(end);
   await field.pressSequentially(text, { delay: KEY_MS });
 }
+
+test("Backspace that is held down stops where the field is empty", async ({ openNotes }) => {
+  const notes = await openNotes();
+  await notes.newNote("Kept");
+  for (const text of ["milk", "tea"]) await notes.addTodo(text);
+  await notes.addTag("home");
+  const hold = async (field: Locator): Promise<void> => {
+    await field.press("End");
+    for (let repeat = 0; repeat < 12; repeat += 1) await notes.page.keyboard.down("Backspace");
+    await notes.page.keyboard.up("Backspace");
+  };
+  await hold(notes.todos.getByRole("textbox", { name: "Edit tea" }));
+  const tag = notes.tags.getByRole("textbox", { name: "Add a tag" });
+  await tag.pressSequentially("xy");
+  await hold(tag);
+  await expect.poll(() => notes.content()).toMatchObject({ tags: ["home"], todos: [{ text: "milk" }] });
+});
+
+test("a value that passes itself off as a to-do is left out", async ({ openNotes, relay, request }) => {
+  const notes = await openNotes({ relay });
+  await notes.newNote("Kept");
+  const changes = [
+    { op: "list", at: ["todos"], index: 0, insert: [{ kind: "map", setOf: 0 }] },
+    { op: "add", at: ["tags"], value: "came" },
+  ];
+  const note = new URL(notes.page.url()).hash.slice(1);
+  await expect(await request.post(`http://127.0.0.1:${relay.port}/api/documents/${note}`, { data: { changes } })).toBeOK();
+  await expect(notes.tags.getByText("came")).toBeVisible();
+  await notes.addTodo("milk");
+  await expect.poll(() => notes.content()).toMatchObject({ todos: [{ text: "milk" }] });
+});

@@ -84,8 +84,10 @@ function readTodos(list: DocList): readonly TodoEntry[] {
   return entries;
 }
 
+/** A plain value may say that it is one too, but has no methods. */
 function isMap(item: unknown): item is DocMap {
-  return typeof item === "object" && item !== null && "kind" in item && item.kind === "map" && "setOf" in item;
+  const { kind, toJSON } = (item ?? {}) as Partial<DocMap>;
+  return kind === "map" && typeof toJSON === "function";
 }
 
 export function addTodo(doc: Doc, text: string): void {

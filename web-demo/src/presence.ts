@@ -17,6 +17,9 @@ export function notebookPresence(self: Identity, note: string | null): object {
   return { ...self, note };
 }
 
+/** Half of a character would be no link. */
+const isName = (note: unknown): note is string => typeof note === "string" && !/\p{Surrogate}/u.test(note);
+
 /** Those in the notebook, in a steady order. */
 export function visitorsOf(others: ReadonlyMap<string, unknown>): Visitor[] {
   const visitors: Visitor[] = [];
@@ -24,7 +27,7 @@ export function visitorsOf(others: ReadonlyMap<string, unknown>): Visitor[] {
     const identity = readIdentity(state);
     if (!identity) continue;
     const { note } = state as { note?: unknown };
-    visitors.push({ ...identity, peer, note: typeof note === "string" ? note : null });
+    visitors.push({ ...identity, peer, note: isName(note) ? note : null });
   }
   return visitors.sort((a, b) => a.name.localeCompare(b.name) || (a.peer < b.peer ? -1 : 1));
 }

@@ -49,7 +49,7 @@ export function TagList({ doc }: { doc: Doc }) {
             if (event.nativeEvent.isComposing) return;
             const last = tags.at(-1);
             if (event.key === "Enter" || event.key === ",") add();
-            else if (event.key === "Backspace" && draft === "" && last !== undefined) set.delete(last);
+            else if (event.key === "Backspace" && !event.repeat && draft === "" && last !== undefined) set.delete(last);
             else return;
             event.preventDefault();
           }}

@@ -37,7 +37,8 @@ export const TodoItem = memo(function TodoItem({ doc, todo }: { doc: Doc; todo: 
             event.currentTarget.blur();
           } else if (event.key === "Backspace" && event.currentTarget.value === "") {
             event.preventDefault();
-            remove();
+            // Held down it would go on through the whole list.
+            if (!event.repeat) remove();
           }
         }}
       />
