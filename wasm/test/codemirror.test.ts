@@ -158,6 +158,14 @@ test("keys in an editor whose document was closed are no error", async () => {
   expect(one.view.state.selection.main.head).toBe(2);
 });
 
+test("who is told of a refusal finds the shared text in the editor, and may write there", async () => {
+  const one: Editor = await editor("ebb", { onRefused: () => type(one, shown(one).length, " and") });
+  type(one, 3, "\ud83d");
+  await Promise.resolve();
+  type(one, 7, " flow");
+  expect(one.text.toString()).toBe("ebb and flow");
+});
+
 test("others see where one is also after the extensions were made anew", async () => {
   const all = new Compartment();
   const doc = await open(`text-${count++}`);

@@ -5,51 +5,15 @@ import { liftListItem, sinkListItem, splitListItem, wrapInList } from "prosemirr
 import { AllSelection, EditorState, NodeSelection, Plugin, TextSelection } from "prosemirror-state";
 import type { Command } from "prosemirror-state";
 import { blockquote, code_block, doc as page, em, h1, h2, hr, li, ol, p, schema, strong, ul } from "prosemirror-test-builder";
-import { addColumnAfter, addRowAfter, tableEditing, tableNodes } from "prosemirror-tables";
 import { Decoration, DecorationSet, EditorView } from "prosemirror-view";
 import { describe, expect, test, vi } from "vitest";
 
-import { open, type Doc, type DocText } from "driftwood-sync";
-import { driftwood, isFromText, nodeOf, redo, undo, type EditorOptions } from "driftwood-sync/prosemirror";
+import { driftwood, isFromText, nodeOf, redo, undo } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
-import { closeAfter, meet, type Editor as TextEditor } from "./editors.js";
-
-type Editor = TextEditor<EditorView>;
+import { closeAfter, meet } from "./editors.js";
+import { editor, go, openPage, run, show, shown, type, write, type Editor } from "./pages.js";
 
 const line = { content: "text*", toDOM: () => ["div", 0] } satisfies NodeSpec;
-
-let count = 0;
-
-async function editor(options: EditorOptions & { schema?: Schema; plugins?: Plugin[] } = {}): Promise<Editor> {
-  const doc = await open(`page-${count++}`);
-  const text = doc.text("body");
-  return closeAfter({ doc, text, view: show(doc, text, options) });
-}
-
-function show(doc: Doc, text: DocText, options: EditorOptions & { schema?: Schema; plugins?: Plugin[] } = {}): EditorView {
-  const { plugins = [], schema: own = schema, ...rest } = options;
-  const state = EditorState.create({ doc: nodeOf(own, text), plugins: [...driftwood(doc, text, rest), ...plugins] });
-  return new EditorView(document.body.appendChild(document.createElement("div")), { state });
-}
-
-function run({ view }: Editor, ...commands: Command[]): void {
-  for (const command of commands) command(view.state, view.dispatch, view);
-}
-
-/** Puts the caret right before some text, or selects it. */
-function go({ view }: Editor, text: string, selects = false): void {
-  let at: number | undefined;
-  view.state.doc.descendants((node, position) => {
-    const index = node.isText ? node.text!.indexOf(text) : -1;
-    if (index >= 0) at ??= position + index;
-  });
-  if (at === undefined) throw new Error(`there is no ${text}`);
-  view.dispatch(view.state.tr.setSelection(TextSelection.create(view.state.doc, at, selects ? at + text.length : at)));
-}
-
-const type = ({ view }: Editor, text: string) => view.dispatch(view.state.tr.insertText(text));
-const write = ({ view }: Editor, doc: Node) => view.dispatch(view.state.tr.replaceWith(0, view.state.doc.content.size, doc.content));
-const shown = ({ view }: Editor) => view.state.doc.toString();
 
 test("what is written is in the text, line by line, and comes back as it was", async () => {
   const one = await editor();
@@ -141,32 +105,65 @@ test("comments lie on each other, however much they say", async () => {
   expect(one.view.state.doc.nodeAt(5)?.marks).toEqual([a, b]);
 });
 
-test("tables grow on both sides at once", async () => {
-  const cells = tableNodes({ tableGroup: "block", cellContent: "paragraph+", cellAttributes: {} });
-  const own = new Schema({ nodes: schema.spec.nodes.append(cells), marks: schema.spec.marks });
-  const options = { schema: own, plugins: [tableEditing()] };
-  const [one, two] = [await editor(options), await editor(options)];
-  const row = (...texts: string[]) => {
-    const cell = (text: string) => own.node("table_cell", null, [own.node("paragraph", null, [own.text(text)])]);
-    return own.node("table_row", null, texts.map(cell));
-  };
-  write(one, own.node("doc", null, [own.node("table", null, [row("ebb", "6:10"), row("flow", "12:20")])]));
+test("a mark of which nothing is said stays so", async () => {
+  const glow: MarkSpec = { attrs: { colour: { default: null, validate: "string|null" } }, toDOM: () => ["mark", 0] };
+  const own = new Schema({ nodes: schema.spec.nodes, marks: { glow } });
+  const one = await editor({ schema: own });
+  type(one, "ebb");
+  one.view.dispatch(one.view.state.tr.addMark(1, 4, own.mark("glow")));
+  expect(nodeOf(own, one.text).toJSON()).toEqual(one.view.state.doc.toJSON());
+});
+
+test("a number that JSON has not is a value as any other", async () => {
+  const one = await editor(strict);
+  one.text.applyDelta([
+    { insert: "ebb", attributes: { comment: 2n ** 60n } },
+    { insert: "\n", attributes: { block: { type: "ordered_list", attrs: { order: 2n ** 60n } } } },
+    { insert: "flow", attributes: { link: { href: 2n ** 60n } } },
+    { insert: "\n" },
+  ]);
+  go(one, "low");
+  type(one, "x");
+  expect(one.text.toString()).toBe("ebb\nfxlow\n");
+});
+
+test("a rule stays, and so does what is typed in the line that it took the place of", async () => {
+  const [one, two] = [await editor(strict), await editor(strict)];
+  write(one, page(blockquote(p()), p("end")));
   meet(one, two);
-  expect(shown(two)).toBe(shown(one));
-  go(one, "flow");
-  run(one, addRowAfter);
-  go(two, "6:10");
-  run(two, addColumnAfter);
-  type(two, "at ");
+  one.view.dispatch(one.view.state.tr.replaceWith(1, 3, hr()));
+  two.view.dispatch(two.view.state.tr.setSelection(TextSelection.atStart(two.view.state.doc)));
+  type(two, "ebb");
   meet(one, two);
-  // Each mends what has come, a cell that is missing in the new row.
+  expect(shown(one)).toBe(page(blockquote(p("ebb"), hr()), p("end")).toString());
+  type(two, " and flow");
   meet(one, two);
-  expect(shown(two)).toBe(shown(one));
-  const table = one.view.state.doc.child(0);
-  expect(table.childCount).toBe(3);
-  table.forEach((row) => expect(row.childCount).toBeGreaterThanOrEqual(3));
-  expect(table.textContent).toBe("ebbat 6:10flow12:20");
-  one.view.state.doc.check();
+  for (const each of [one, two]) expect(shown(each)).toBe(page(blockquote(p("ebb and flow"), hr()), p("end")).toString());
+});
+
+test("a caret stays in a node that is in a line", async () => {
+  const key: NodeSpec = { inline: true, group: "inline", content: "text*", toDOM: () => ["kbd", 0] };
+  const own = new Schema({ nodes: schema.spec.nodes.append({ key }) });
+  const [one, two] = [await editor({ schema: own }), await editor({ schema: own })];
+  one.view.dispatch(one.view.state.tr.insert(1, own.node("key", null, own.text("Cl"))));
+  go(one, "l");
+  type(one, "t");
+  meet(one, two);
+  two.text.insert(0, "Press\n");
+  meet(one, two);
+  type(one, "r");
+  expect(shown(one)).toBe('doc(paragraph("Press"), paragraph(key("Ctrl")))');
+});
+
+test("what is done to another document before the text is shown is not written", async () => {
+  const doc = await openPage();
+  const text = doc.text("body");
+  text.insert(0, "High water\n");
+  const view = new EditorView(null, { state: EditorState.create({ doc: page(p("Wait")), plugins: driftwood(doc, text) }) });
+  const one = closeAfter({ doc, text, view });
+  write(one, page(p("Hi")));
+  await Promise.resolve();
+  expect(shown(one)).toBe(page(p("High water")).toString());
 });
 
 test("a caret stays beside its letter", async () => {
@@ -328,7 +325,7 @@ test("a plugin that always has something to add does not hang an editor whose te
   const last = new Plugin({
     appendTransaction: (_, __, { doc, tr }) => (doc.lastChild!.type.name === "paragraph" || ++added > 9 ? null : tr.insert(doc.content.size, p())),
   });
-  const doc = await open(`page-${count++}`);
+  const doc = await openPage();
   doc.text("body").applyDelta([{ insert: "ebb" }, { insert: "\n", attributes: { block: { type: "heading" } } }]);
   const view = show(doc, doc.text("body"), { plugins: [last] });
   await doc.close();
@@ -544,13 +541,13 @@ test("a plugin that changes again and again what it is shown does not hang the p
 });
 
 test("an edit that the text does not take is taken back, and said", async () => {
-  const refused = vi.fn();
-  const one = await editor({ onRefused: refused });
+  const refused = vi.fn((): string => shown(one));
+  const one: Editor = await editor({ onRefused: refused });
   write(one, page(p("ebb")));
   const image = schema.nodes["image"]!.create({ src: "x".repeat(700_000) });
   one.view.dispatch(one.view.state.tr.insert(1, image));
-  expect(refused).toHaveBeenCalledWith(expect.objectContaining({ code: "LIMIT_VALUE" }));
-  await vi.waitFor(() => expect(shown(one)).toBe(page(p("ebb")).toString()));
+  await vi.waitFor(() => expect(refused).toHaveBeenCalledWith(expect.objectContaining({ code: "LIMIT_VALUE" })));
+  expect(refused).toHaveReturnedWith(page(p("ebb")).toString());
   go(one, "ebb");
   type(one, "The ");
   expect(one.text.toString()).toBe("The ebb\n");

@@ -5,6 +5,7 @@ import type { Plugin } from "prosemirror-state";
 import type { EditorOptions } from "./editors/options.js";
 import { binding } from "./prosemirror/binding.js";
 import { sharedCursors } from "./prosemirror/cursors.js";
+import { mending } from "./prosemirror/mending.js";
 import { read } from "./prosemirror/read.js";
 import { sharedUndo } from "./prosemirror/undo.js";
 import type { Doc, DocText } from "./types.js";
@@ -30,6 +31,7 @@ export function driftwood(doc: Doc<any, any>, text: DocText, options: EditorOpti
     // Before the binding, so that a step is told to begin before it is written.
     ...(undo === false ? [] : [sharedUndo(doc, text, undo === true ? undefined : undo)]),
     binding(doc, text, onRefused),
+    mending(text),
     ...(cursors ? [sharedCursors(doc, text)] : []),
   ];
 }

@@ -104,7 +104,7 @@ class Binding {
       this.doc.transact(write, { undo: isUndone(transaction) });
     } catch (error) {
       this.restoreSoon();
-      this.refused?.(error);
+      queueMicrotask(() => this.refused?.(error));
     } finally {
       this.writing = false;
     }

@@ -29,8 +29,8 @@ export function remoteCursors(): Extension {
 }
 
 const looks = EditorView.baseTheme({
-  ".cm-remote-selection": { background: "color-mix(in srgb, var(--person) 26%, transparent)" },
-  ".cm-remote-caret": { position: "absolute", width: "2px", marginLeft: "-1px", background: "var(--person)" },
+  ".cm-remote-selection": { backgroundColor: "color-mix(in srgb, var(--person) 26%, transparent)" },
+  ".cm-remote-caret": { position: "absolute", width: "2px", marginLeft: "-1px", backgroundColor: "var(--person)" },
   ".cm-remote-caret::before": {
     position: "absolute",
     top: "-3px",
@@ -38,7 +38,7 @@ const looks = EditorView.baseTheme({
     width: "6px",
     height: "6px",
     borderRadius: "50%",
-    background: "var(--person)",
+    backgroundColor: "var(--person)",
     content: "''",
   },
   ".cm-remote-name": {
@@ -48,7 +48,7 @@ const looks = EditorView.baseTheme({
     left: 0,
     padding: "1px 7px",
     borderRadius: "6px 6px 6px 0",
-    background: "var(--person)",
+    backgroundColor: "var(--person)",
     color: "#ffffff",
     font: "600 11.5px/1.5 system-ui, sans-serif",
     whiteSpace: "nowrap",

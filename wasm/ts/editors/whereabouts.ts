@@ -30,6 +30,8 @@ export class Whereabouts {
   private readonly stops: readonly Unsubscribe[];
   private timer: ReturnType<typeof setTimeout> | undefined;
   private entered = false;
+  /** Where the text was when it was last told of: in a list it moves. */
+  private told: unknown;
 
   /** `where` gives the ends of the selection, as offsets in the text; `show` is to look at {@link cursorsIn}, soon. */
   constructor(
@@ -59,14 +61,14 @@ export class Whereabouts {
     for (const stop of this.stops) stop();
     clearTimeout(this.timer);
     const { cursor } = (this.doc.presence.self ?? {}) as { cursor?: { in?: unknown } };
-    if (last.get(this.text) === this && isIn(cursor?.in, this.text)) this.say(null);
+    if (last.get(this.text) === this && isSame(cursor?.in, this.told)) this.say(null);
   }
 
   private tell(): void {
     this.timer = undefined;
     last.set(this.text, this);
     const { anchor, head } = this.where();
-    this.say({ in: this.text.path(), anchor: this.text.cursor(anchor), head: this.text.cursor(head) });
+    this.say({ in: (this.told = this.text.path()) as Value, anchor: this.text.cursor(anchor), head: this.text.cursor(head) });
   }
 
   private say(cursor: Value): void {
@@ -86,7 +88,7 @@ export function cursorsIn(doc: Doc<any, any>, text: DocText): RemoteCursor[] {
     try {
       const { in: path, anchor, head } = cursor as { in?: unknown; anchor: string; head: string };
       // The terminal editor does not say it: it knows of one text.
-      if (path !== undefined && !isIn(path, text)) continue;
+      if (path !== undefined && !isSame(path, text.path())) continue;
       cursors.push({
         peer,
         name: typeof name === "string" ? [...name].slice(0, NAME_LENGTH_MAX).join("") : NOBODY.name,
@@ -101,6 +103,7 @@ export function cursorsIn(doc: Doc<any, any>, text: DocText): RemoteCursor[] {
   return cursors;
 }
 
-const isIn = (path: unknown, text: DocText): boolean => JSON.stringify(path) === JSON.stringify(text.path());
+const isSame = (path: unknown, other: unknown): boolean => JSON.stringify(path) === JSON.stringify(other);
 
+/** With `var()` in it anything passes, a `url()` too: so it is put only where nothing but a colour is taken. */
 const isColour = (colour: unknown): colour is string => typeof colour === "string" && CSS.supports("color", colour);

@@ -12,7 +12,7 @@ import type { StepMap } from "prosemirror-transform";
 import type { EditorView } from "prosemirror-view";
 
 import { covering, type Replaced } from "../covering.js";
-import type { DeltaInsert, DeltaOp, Doc, DocText, Range, TextChange, TextPatch } from "../types.js";
+import type { DeltaOp, Doc, DocText, Range, TextChange, TextPatch } from "../types.js";
 import { Behind } from "./behind.js";
 import { changedLines } from "./changed.js";
 import { difference, unlike } from "./difference.js";
@@ -21,7 +21,8 @@ import { lineAt, offsetAt, positionAt, widthOf } from "./places.js";
 import { leavesOf, read, readLine } from "./read.js";
 import type { Reading } from "./read.js";
 import { showIn, showLineIn } from "./show.js";
-import { childrenOf, lineOn, linesOf, piecesOf } from "./write.js";
+import { FILLING, nameTables } from "./tables.js";
+import { BLOCK, FILLER, childrenOf, isSame, lineOn, linesOf, piecesOf } from "./write.js";
 import type { Line } from "./write.js";
 
 /** The transactions of this editor that changed something since its view was last updated. */
@@ -72,9 +73,9 @@ export function isFromText(transaction: Transaction): boolean {
   return transaction.getMeta(key) === true;
 }
 
-/** The offset in the text of a position in an editor. */
-export function offsetIn(view: EditorView, position: number): number {
-  return bindings.get(view)?.offsetAt(position) ?? 0;
+/** The offset in the text of a position in an editor, or in the document that it is about to show. */
+export function offsetIn(view: EditorView, position: number, doc = view.state.doc): number {
+  return bindings.get(view)?.offsetAt(position, doc) ?? 0;
 }
 
 /** The position in an editor of an offset in the text. */
@@ -96,7 +97,7 @@ class Binding implements PluginView {
   private length: number;
   /** The document that shows what the text says. */
   private shown: Node;
-  /** Where lines are in it that the text has not: an offset for each, in a text that had them. */
+  /** Where lines end in it whose end the text has not: an offset for each, in a text that had them. */
   private gaps: readonly number[] = [];
   private isEnded = true;
   /** Says where things are in the text as long as what others wrote waits for a character that is being composed. */
@@ -115,18 +116,24 @@ class Binding implements PluginView {
     this.length = text.length;
     const reading = read(view.state.schema, text.toDelta());
     if (reading.doc.content.eq(this.shown.content)) this.take(reading);
-    else this.showSoon();
+    else {
+      // What is done to another document until then has no place in the text.
+      this.shown = reading.doc;
+      this.showSoon();
+    }
   }
 
-  offsetAt(position: number): number {
-    const offset = offsetAt(this.view.state.doc, position);
+  offsetAt(position: number, doc = this.view.state.doc): number {
+    const offset = offsetAt(doc, position);
     const said = offset - this.gaps.filter((gap) => gap < offset).length;
     return this.behind?.offsetAt(said) ?? said;
   }
 
   positionAt(offset: number, doc = this.view.state.doc): number {
     const said = this.behind?.shownAt(offset) ?? offset;
-    return positionAt(doc, this.gaps.reduce((at, gap) => (gap <= at ? at + 1 : at), said));
+    const at = this.gaps.reduce((at, gap) => (gap <= at ? at + 1 : at), said);
+    // In a rule nobody can be; they are in what was typed before it.
+    return positionAt(doc, this.gaps.includes(at - 1) && lineAt(doc, at).leaf.isLeaf ? at - 1 : at);
   }
 
   update(view: EditorView): void {
@@ -155,21 +162,20 @@ class Binding implements PluginView {
       return;
     }
     this.writing = 0;
-    const steps: Written[] = [];
+    let steps: Written[] = [];
     try {
       this.doc.transact(() => {
         this.complete();
         for (const transaction of own) {
-          const { docs, doc, mapping } = transaction;
-          const write = () => docs.forEach((before, i) => steps.push(this.writeStep(before, docs[i + 1] ?? doc, mapping.maps[i]!)));
-          this.doc.transact(write, { undo: isUndone(transaction) });
+          this.doc.transact(() => (steps = steps.concat(this.writeSteps(transaction))), { undo: isUndone(transaction) });
         }
       });
       this.shown = own.at(-1)!.doc;
       this.length = this.text.length;
       if (steps.some(({ mayDiffer }) => mayDiffer)) this.showSoon(covering(steps));
     } catch (error) {
-      this.refused?.(error);
+      if (!this.showing) this.showSoon();
+      queueMicrotask(() => this.refused?.(error));
     } finally {
       this.writing = undefined;
     }
@@ -181,10 +187,9 @@ class Binding implements PluginView {
     const [old, now] = [linesOf(childrenOf(this.shown)), linesOf(childrenOf(doc))];
     let offset = 0;
     const isKept = ({ leaf, end }: Line, i: number): boolean => {
-      const start = offset;
       offset += widthOf(leaf);
       const { leaf: other, end: otherEnd } = now[i]!;
-      return leaf.content.eq(other.content) && (this.gaps.includes(start) || isSame(end, otherEnd));
+      return leaf.content.eq(other.content) && (this.gaps.includes(offset - 1) || isSame(end, otherEnd));
     };
     return old.length === now.length && old.every(isKept);
   }
@@ -194,17 +199,28 @@ class Binding implements PluginView {
     if (!this.isEnded) this.text.applyDelta([{ retain: this.text.length }, { insert: "\n" }]);
     if (this.gaps.length > 0) {
       let offset = 0;
-      const ops = linesOf(childrenOf(this.shown)).flatMap<DeltaOp>((line) => {
-        const [start, width] = [offset, widthOf(line.leaf)];
+      const ops = linesOf(childrenOf(this.shown)).flatMap<DeltaOp>(({ leaf, end }) => {
+        const [start, width] = [offset, widthOf(leaf)];
         offset += width;
-        return this.gaps.includes(start) ? piecesOf(line) : [{ retain: width }];
+        if (this.gaps.includes(offset - 1)) return [{ retain: width - 1 }, end];
+        // What began with a rule begins with what was typed before it now.
+        const block = leaf.isLeaf && this.gaps.includes(start - 1) && end.attributes?.[BLOCK];
+        return [block ? { retain: 1, attributes: { [BLOCK]: block } } : { retain: width }];
       });
       this.text.applyDelta(ops);
     }
     [this.isEnded, this.gaps] = [true, []];
   }
 
-  private writeStep(before: Node, after: Node, map: StepMap): Written {
+  private writeSteps(transaction: Transaction): Written[] {
+    const { docs, doc, mapping } = transaction;
+    const fills = Boolean(transaction.getMeta(FILLING));
+    const steps = docs.map((before, i) => this.writeStep(before, docs[i + 1] ?? doc, mapping.maps[i]!, fills));
+    if (!this.behind && steps.some(({ mayDiffer }) => mayDiffer)) nameTables(this.text, transaction, covering(steps));
+    return steps;
+  }
+
+  private writeStep(before: Node, after: Node, map: StepMap, fills: boolean): Written {
     const { old, now, ...place } = changedLines(before, after);
     const [first, endOld, endNow] = unlike(old, now, (x, y) => x.leaf === y.leaf && isSame(x.end, y.end));
     const offset = place.offset + widthOfAll(old.slice(0, first));
@@ -213,7 +229,8 @@ class Binding implements PluginView {
     map.forEach((position) => (from = Math.min(from, position)));
     if (from < Infinity) from = offsetAt(before, from) - offset;
     const ops = difference(gone.flatMap(piecesOf), come.flatMap(piecesOf), from);
-    const all = [{ retain: offset }, ...ops];
+    const filling = (op: DeltaOp): DeltaOp => (op.insert === undefined ? op : { ...op, attributes: { ...op.attributes, [FILLER]: true } });
+    const all = [{ retain: offset }, ...(fills ? ops.map(filling) : ops)];
     if (ops.length > 0) this.text.applyDelta(this.behind?.carry(all) ?? all);
     const mayDiffer = gone.length !== come.length || gone.some(({ end }, i) => !isSame(end, come[i]!.end));
     return { at: offset, deleted: widthOfAll(gone), inserted: { length: widthOfAll(come) }, mayDiffer };
@@ -338,6 +355,8 @@ class Binding implements PluginView {
   private select(transaction: Transaction, selection: Selection, [anchor, head]: readonly number[]): void {
     const { doc, mapping } = transaction;
     if (selection instanceof TextSelection) {
+      // A node in a line is one character of the text: who is in it stays where the editor has put them.
+      if (selection.$anchor.parent.isInline || selection.$head.parent.isInline) return;
       transaction.setSelection(TextSelection.between(doc.resolve(anchor!), doc.resolve(head!)));
     } else if (selection instanceof NodeSelection) {
       const at = selection.node.isInline ? anchor! : mapping.map(selection.from);
@@ -351,8 +370,8 @@ class Binding implements PluginView {
     const gaps: number[] = [];
     let offset = 0;
     for (const leaf of missing.size > 0 ? leavesOf(doc) : []) {
-      if (missing.has(leaf)) gaps.push(offset);
       offset += widthOf(leaf);
+      if (missing.has(leaf)) gaps.push(offset - 1);
     }
     this.gaps = gaps;
   }
@@ -365,8 +384,6 @@ function isUndone(transaction: Transaction): boolean {
 }
 
 const widthOfAll = (lines: readonly Line[]): number => lines.reduce((sum, { leaf }) => sum + widthOf(leaf), 0);
-
-const isSame = (a: DeltaInsert, b: DeltaInsert): boolean => JSON.stringify(a) === JSON.stringify(b);
 
 /** Where an offset is after some changes. Whoever types at a caret leaves it behind: it stays before the new text. */
 function carry(offset: number, patches: readonly TextPatch[]): number {

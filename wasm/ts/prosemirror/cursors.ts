@@ -85,7 +85,7 @@ function drawCaret({ name, colour }: RemoteCursor): HTMLElement {
   caret.className = "driftwood-caret";
   Object.assign(caret.style, { position: "relative", pointerEvents: "none" });
   const line = caret.appendChild(document.createElement("span"));
-  Object.assign(line.style, { position: "absolute", left: "-1px", top: "0", width: "2px", height: "1.2em", background: colour });
+  Object.assign(line.style, { position: "absolute", left: "-1px", top: "0", width: "2px", height: "1.2em", backgroundColor: colour });
   const label = caret.appendChild(document.createElement("span"));
   label.className = "driftwood-name";
   label.textContent = name;
@@ -96,7 +96,7 @@ function drawCaret({ name, colour }: RemoteCursor): HTMLElement {
     zIndex: "2",
     padding: "1px 7px",
     borderRadius: "6px 6px 6px 0",
-    background: colour,
+    backgroundColor: colour,
     color: "#ffffff",
     font: "600 11.5px/1.5 system-ui, sans-serif",
     whiteSpace: "nowrap",

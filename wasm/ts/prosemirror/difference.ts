@@ -1,5 +1,6 @@
 /** What leads from some pieces of a text to others. */
 import type { Attributes, DeltaInsert, DeltaOp, Value } from "../types.js";
+import { isSame, keyOf } from "./write.js";
 
 /** A piece, character by character. */
 interface Unit {
@@ -46,8 +47,8 @@ const isIdle = ({ retain, attributes }: DeltaOp) => retain !== undefined && attr
 function unitsOf(pieces: readonly DeltaInsert[]): Unit[] {
   return pieces.flatMap((piece) => {
     const { insert, attributes } = piece;
-    const look = attributes ? JSON.stringify(attributes) : "";
-    if (typeof insert !== "string") return [{ what: JSON.stringify(insert), width: 1, look, piece }];
+    const look = attributes ? keyOf(attributes) : "";
+    if (typeof insert !== "string") return [{ what: keyOf(insert), width: 1, look, piece }];
     return Array.from(insert, (what) => ({ what, width: what.length, look, piece }));
   });
 }
@@ -69,7 +70,7 @@ function change(old: Attributes = {}, now: Attributes = {}): Attributes {
   const changed: Record<string, Value> = {};
   for (const name of Object.keys(old)) if (now[name] === undefined) changed[name] = null;
   for (const [name, value] of Object.entries(now)) {
-    if (JSON.stringify(old[name]) !== JSON.stringify(value)) changed[name] = value;
+    if (!isSame(old[name], value)) changed[name] = value;
   }
   return changed;
 }

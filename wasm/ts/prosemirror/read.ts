@@ -8,13 +8,13 @@ import { Fragment, Mark, Node } from "prosemirror-model";
 import type { ContentMatch, NodeType, Schema } from "prosemirror-model";
 
 import type { Attributes, DeltaInsert, Value } from "../types.js";
-import { BLOCK, VERBATIM, childrenOf, isLeaf, plainType } from "./write.js";
+import { BLOCK, OWN_MARKS, TABLE, VERBATIM, childrenOf, isLeaf, isNamed, isSame, keyOf, plainType } from "./write.js";
 import type { Around, Block, Line } from "./write.js";
 
 /** What a text shows. */
 export interface Reading {
   readonly doc: Node;
-  /** The lines that the schema wants and the text has not. */
+  /** The lines whose end the text has not: those that the schema wants, and what was typed before the end of a line that takes no text. */
   readonly missing: ReadonlySet<Node>;
   /** Whether the last line ends in "\n". */
   readonly isEnded: boolean;
@@ -38,7 +38,7 @@ export function readBlocks(schema: Schema, delta: readonly DeltaInsert[], around
 /** A line again, with what the text has in it now, its end included; none if it is another kind of line than it was. */
 export function readLine(line: Line, delta: readonly DeltaInsert[]): Node | undefined {
   const { insert, attributes } = delta.at(-1)!;
-  if (JSON.stringify(attributes?.[BLOCK]) !== JSON.stringify(line.end.attributes?.[BLOCK])) return undefined;
+  if (!isSame(attributes?.[BLOCK], line.end.attributes?.[BLOCK])) return undefined;
   const last = { insert: (insert as string).slice(0, -1), ...(attributes && { attributes }) };
   return new Reader(line.leaf.type.schema).again(line.leaf, [...delta.slice(0, -1), last]);
 }
@@ -56,6 +56,8 @@ interface Container {
   /** Without its content; none if the schema has no such node. */
   readonly node: Node | undefined;
   readonly children: Node[];
+  /** Which table or row it is, if a line in it has said so. */
+  id: string | undefined;
 }
 
 class Reader {
@@ -69,7 +71,7 @@ class Reader {
   constructor(private readonly schema: Schema) {
     this.plain = plainType(schema);
     const { topNodeType } = schema;
-    this.top = { name: topNodeType.name, node: topNodeType.create(), children: [] };
+    this.top = { name: topNodeType.name, node: topNodeType.create(), children: [], id: undefined };
   }
 
   read(delta: readonly DeltaInsert[]): Reading {
@@ -99,14 +101,14 @@ class Reader {
       const parts = attributes[VERBATIM] ? [insert] : insert.split("\n");
       parts.forEach((part, i) => {
         if (i > 0) {
-          this.end(line, attributes[BLOCK]);
+          this.end(line, attributes);
           line = [];
         }
         if (part !== "") line.push(this.schema.text(part, marks));
       });
     }
     const isEnded = line.length === 0;
-    if (!isEnded) this.end(line, undefined);
+    if (!isEnded) this.end(line, {});
     return isEnded;
   }
 
@@ -120,19 +122,35 @@ class Reader {
   }
 
   /** A line is over: puts it where it says it belongs. */
-  private end(content: readonly Node[], said: Value | undefined): void {
+  private end(content: readonly Node[], { [BLOCK]: said, [TABLE]: names }: Attributes): void {
     // It comes from outside.
     const { type, attrs, at, ...block } = (isObject(said) ? said : {}) as Block;
     const around = Array.isArray(block.in) ? (block.in as unknown[]).filter(isAround).slice(0, DEPTH_MAX) : [];
-    const most = Math.min(typeof at === "number" ? at : 0, around.length, this.open.length);
+    const ids = this.idsOf(around, names);
+    let most = Math.min(typeof at === "number" ? at : 0, around.length, this.open.length);
+    for (const [depth, id] of ids.entries()) {
+      const known = this.open[depth]?.id;
+      if (id === undefined || known === undefined) continue;
+      most = id === known ? Math.max(most, depth + 1) : Math.min(most, depth);
+      if (id !== known) break;
+    }
     let shared = 0;
     while (shared < most && this.goesOn(this.open[shared]!, around[shared]!)) shared += 1;
     this.close(shared);
     for (const [name, attrs] of around.slice(shared)) {
       const node = this.bare(name, attrs);
-      this.open.push({ name, node: node && !node.isLeaf && !node.inlineContent ? node : undefined, children: [] });
+      this.open.push({ name, node: node && !node.isLeaf && !node.inlineContent ? node : undefined, children: [], id: undefined });
     }
-    (this.open.at(-1) ?? this.top).children.push(this.line(type, attrs, content));
+    ids.forEach((id, depth) => (this.open[depth]!.id ??= id));
+    (this.open.at(-1) ?? this.top).children.push(...this.line(type, attrs, content));
+  }
+
+  /** For each node around a line its name, if it is a table or a row; nothing where the names do not fit. */
+  private idsOf(around: readonly Around[], names: Value | undefined): (string | undefined)[] {
+    if (!Array.isArray(names) || !names.every((name) => typeof name === "string")) return [];
+    let count = 0;
+    const ids = around.map(([type]) => (isNamed(this.schema.nodes[type]) ? (names[count++] as string) : undefined));
+    return count === names.length ? ids : [];
   }
 
   /** Whether a node goes on; one of another type too, if it takes the same: somebody may have made it another kind of list. */
@@ -150,19 +168,22 @@ class Reader {
     }
   }
 
-  /** A line by itself. */
-  private line(name: string | undefined, attrs: Attributes | undefined, content: readonly Node[]): Node {
+  /** A line by itself; two where somebody typed in what another made a picture or a rule. */
+  private line(name: string | undefined, attrs: Attributes | undefined, content: readonly Node[]): Node[] {
     const bare = name === undefined && attrs === undefined ? undefined : this.bare(name ?? this.plain.name, attrs);
     const wanted = bare ?? this.plain.create();
     if (wanted.inlineContent || content.length > 0) {
       const inside = this.inside(wanted.type, content);
-      if (wanted.type.validContent(inside)) return wanted.copy(inside);
-      return this.plain.create(null, this.inside(this.plain, content));
+      if (wanted.type.validContent(inside)) return [wanted.copy(inside)];
+      const plain = this.plain.create(null, this.inside(this.plain, content));
+      if (!wanted.isLeaf) return [plain];
+      this.missing.add(plain);
+      return [plain, wanted];
     }
     const filled = wanted.type.createAndFill(wanted.attrs) ?? this.plain.create();
     // The line is the first of what it needs.
     for (const leaf of leavesOf(filled).slice(1)) this.missing.add(leaf);
-    return filled;
+    return [filled];
   }
 
   /** What is in a line, as a type takes it. */
@@ -202,6 +223,7 @@ class Reader {
       const { defaultType } = match;
       const another = defaultType?.isTextblock && child.inlineContent ? defaultType : undefined;
       const changed = another?.create(null, this.inside(another, childrenOf(child)));
+      if (changed && this.missing.has(child)) this.missing.add(changed);
       // A plain line is whatever is wanted there: a title, where there must be one.
       if (child.type === this.plain && !match.matchType(child.type) && put(changed)) return;
       if (put(child) || put(this.wrap(child, match))) return;
@@ -242,8 +264,10 @@ class Reader {
     }
     if (!node.inlineContent) return node;
     const content = this.inside(node.type, childrenOf(line));
-    if (this.missing.delete(node)) return node.copy(content);
-    return node.copy(node.content.append(Fragment.from(this.schema.text("\n"))).append(content));
+    const between = this.missing.delete(node) ? Fragment.empty : Fragment.from(this.schema.text("\n"));
+    const joined = node.copy(node.content.append(between).append(content));
+    if (this.missing.has(line)) this.missing.add(joined);
+    return joined;
   }
 
   private embed(embed: { readonly [key: string]: Value }): Node {
@@ -264,8 +288,8 @@ class Reader {
   }
 
   private mark(name: string, value: Value): Mark | undefined {
-    if (name === BLOCK || name === VERBATIM) return undefined;
-    const key = JSON.stringify([name, value]);
+    if (OWN_MARKS.includes(name)) return undefined;
+    const key = keyOf([name, value]);
     if (!this.marks.has(key)) this.marks.set(key, this.makeMark(name.split(":", 1)[0]!, value));
     return this.marks.get(key);
   }

@@ -14,6 +14,12 @@ import type { Attributes, DeltaInsert, Value } from "../types.js";
 export const BLOCK = "block";
 /** The mark of text in which a "\n" does not end the line: code. */
 export const VERBATIM = "verbatim";
+/** The mark of a line's end that has the names of the tables and rows around it, from the outside in. By its name it does not grow. */
+export const TABLE = "block:table";
+/** That of a cell which was added as its row was short. */
+export const FILLER = "block:filler";
+/** Those that are no marks of a schema. */
+export const OWN_MARKS: readonly string[] = [BLOCK, VERBATIM, TABLE, FILLER];
 
 /** Names of marks are not longer in a text, but for that of their type. */
 const NAME_MAX = 300;
@@ -84,6 +90,20 @@ export function isLeaf(node: Node): boolean {
   return node.inlineContent || node.childCount === 0;
 }
 
+/** Whether nodes of a type have names. */
+export const isNamed = (type: NodeType | undefined): boolean => ["table", "row"].includes(type?.spec["tableRole"] as string);
+
+/** A string that is the same for equal values. Those of a text may have a `bigint`, which JSON has not. */
+export function keyOf(value: unknown): string {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    return JSON.stringify(value, (_, part: unknown) => (typeof part === "bigint" ? `${part}n` : part));
+  }
+}
+
+export const isSame = (a: unknown, b: unknown): boolean => keyOf(a) === keyOf(b);
+
 /** What a line is that says nothing of itself. */
 export function plainType(schema: Schema): NodeType {
   const type = schema.nodes["paragraph"] ?? Object.values(schema.nodes).find(({ isTextblock }) => isTextblock);
@@ -105,7 +125,15 @@ export function piecesOf({ leaf, end }: Line): DeltaInsert[] {
 
 function embedOf(node: Node): { [key: string]: Value } {
   const { marks: _, ...embed } = node.toJSON() as { [key: string]: Value };
-  return embed;
+  return asValue(embed) as typeof embed;
+}
+
+/** Editors leave `undefined` in what they say, which texts do not take: BlockNote for the widths of cells that were merged. */
+function asValue(value: unknown): Value {
+  if (Array.isArray(value)) return Array.from(value, asValue);
+  if (value?.constructor !== Object) return (value ?? null) as Value;
+  const said = Object.entries(value).filter(([, part]) => part !== undefined);
+  return Object.fromEntries(said.map(([name, part]) => [name, asValue(part)]));
 }
 
 function endOf(leaf: Node, around: readonly Around[], at: number): DeltaInsert {
@@ -133,12 +161,13 @@ function nameOf(mark: Mark): [name: string, value: Value] {
   const attrs = attrsOf(mark);
   const [first] = Object.keys(type.spec.attrs ?? {});
   const only = attrs && Object.keys(attrs).length === 1 ? attrs[first!] : undefined;
-  const value = attrs === undefined ? true : typeof only === "object" || only === undefined ? attrs : only;
+  // `true` would be taken for the first attribute.
+  const value = attrs === undefined ? first === undefined || {} : typeof only === "object" || only === undefined ? attrs : only;
   if (!type.excludes(type)) {
-    const said = JSON.stringify(attrs ?? {});
+    const said = keyOf(attrs ?? {});
     return [`${type.name}:${said.length > NAME_MAX ? digest(said) : said}`, value];
   }
-  return [type.name === BLOCK || type.name === VERBATIM ? `${type.name}:` : type.name, value];
+  return [OWN_MARKS.includes(type.name) ? `${type.name}:` : type.name, value];
 }
 
 /** A number for some text, with which no other is likely to lie on the same letters. */
@@ -153,5 +182,5 @@ function attrsOf({ type, attrs }: Node | Mark): Attributes | undefined {
   const said = Object.entries(attrs as Attributes).filter(
     ([name, value]) => value !== undefined && (value !== null || type.spec.attrs?.[name]?.default !== null),
   );
-  return said.length > 0 ? Object.fromEntries(said.sort()) : undefined;
+  return said.length > 0 ? (asValue(Object.fromEntries(said.sort())) as Attributes) : undefined;
 }
