@@ -39,7 +39,11 @@ impl Url {
             _ => return None,
         };
         let host = uri.host().filter(|host| !host.is_empty())?.to_owned();
-        let port = uri.port_u16().unwrap_or(port);
+        // One that is no port would be taken for none.
+        let (_, behind) = uri.authority()?.as_str().rsplit_once(&host)?;
+        let port = behind
+            .strip_prefix(':')
+            .map_or(Some(port), |it| it.parse().ok())?;
         Some(Self { uri, host, port })
     }
 
@@ -140,7 +144,14 @@ mod tests {
             let url = Url::parse(text).expect(text);
             assert_eq!((url.host.as_str(), url.port), (host, port));
         }
-        for text in ["", "example.org", "ftp://example.org", "https://", "/hook"] {
+        for text in [
+            "",
+            "example.org",
+            "ftp://example.org",
+            "https://",
+            "/hook",
+            "http://a:99999",
+        ] {
             assert!(Url::parse(text).is_none(), "{text}");
         }
     }
