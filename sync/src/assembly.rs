@@ -2,12 +2,15 @@
 //!
 //! What is announced is not reserved: only bytes that came take room. What a broken link left behind
 //! is kept for a while, so that the next link goes on where it stopped, and given up first when room
-//! is short.
+//! is short. A link brings one delta of a document at a time.
 
 use driftwood_crdt::ordered::BTreeMap;
 
 use crate::document::Key;
 use crate::{DocumentName, Limits, LinkId, Time};
+
+/// So many deltas are put together at most: each part has all of them looked at.
+const PARTIALS_MAX: usize = 2_048;
 
 /// Which delta it is: the document, a hash of all its bytes, and how many there are.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,17 +53,20 @@ struct Partial {
 }
 
 impl Assembly {
-    /// Takes in a part. The caller has made sure that it lies within the total.
+    /// Takes in a part. The caller has made sure that it lies within the total. A relay has its share whatever others hold.
     pub(crate) fn take(
         &mut self,
         subject: &Subject,
-        link: LinkId,
+        (link, is_mesh): (LinkId, bool),
         (offset, bytes): (u64, &[u8]),
         now: Time,
         limits: &Limits,
     ) -> Step {
         if offset > 0 && !self.partials.contains_key(subject) {
             return Step::Stray;
+        }
+        if offset == 0 {
+            self.orphan(link, &subject.document);
         }
         let fresh = || Partial {
             bytes: Vec::new(),
@@ -81,7 +87,7 @@ impl Assembly {
         partial.bytes.extend_from_slice(&bytes[known..]);
         let held = partial.bytes.len() as u64;
         if held < subject.total {
-            if self.make_room(subject, link, limits) {
+            if self.make_room(subject, (link, is_mesh), limits) {
                 return Step::Continue { held };
             }
             self.partials.remove(subject);
@@ -96,15 +102,24 @@ impl Assembly {
     }
 
     /// Whether everything fits, after giving up what broken links left if need be.
-    fn make_room(&mut self, subject: &Subject, link: LinkId, limits: &Limits) -> bool {
+    fn make_room(
+        &mut self,
+        subject: &Subject,
+        (link, is_mesh): (LinkId, bool),
+        limits: &Limits,
+    ) -> bool {
         if self.bytes(|partial| partial.link == Some(link)) > limits.delta_bytes {
             return false;
         }
-        if self.bytes(|_| true) > limits.assembly_bytes {
+        if !self.fits(limits) {
             self.partials
                 .retain(|known, partial| known == subject || partial.link.is_some());
         }
-        self.bytes(|_| true) <= limits.assembly_bytes
+        is_mesh || self.fits(limits)
+    }
+
+    fn fits(&self, limits: &Limits) -> bool {
+        self.partials.len() <= PARTIALS_MAX && self.bytes(|_| true) <= limits.assembly_bytes
     }
 
     fn bytes(&self, counts: impl Fn(&Partial) -> bool) -> usize {
@@ -127,6 +142,10 @@ impl Assembly {
     /// A link no longer brings anything for this document. True if it did.
     pub(crate) fn lose(&mut self, link: LinkId, document: &DocumentName, key: Key) -> bool {
         self.waiting.retain(|&waiting| waiting != (link, key));
+        self.orphan(link, document)
+    }
+
+    fn orphan(&mut self, link: LinkId, document: &DocumentName) -> bool {
         let mut lost = false;
         for (subject, partial) in &mut self.partials {
             if partial.link == Some(link) && subject.document == *document {
@@ -143,22 +162,23 @@ impl Assembly {
             .retain(|subject, _| subject.document != *document);
     }
 
-    /// Gives up what nobody has gone on with for too long.
-    pub(crate) fn expire(&mut self, now: Time, limits: &Limits) {
-        let old = |partial: &Partial| now >= partial.touched + limits.assembly_time;
-        self.partials
-            .retain(|_, partial| partial.link.is_some() || !old(partial));
+    /// Gives up what nobody has gone on with for too long; gives the links that were bringing it, and for which document.
+    pub(crate) fn expire(&mut self, now: Time, limits: &Limits) -> Vec<(LinkId, DocumentName)> {
+        let mut stalled = Vec::new();
+        self.partials.retain(|subject, partial| {
+            let is_old = now >= partial.touched + limits.assembly_time;
+            if let Some(link) = partial.link.filter(|_| is_old) {
+                stalled.push((link, subject.document.clone()));
+            }
+            !is_old
+        });
+        stalled
     }
 
     /// When to look again for what nobody goes on with.
     pub(crate) fn deadline(&self, limits: &Limits) -> Option<Time> {
-        let orphans = self
-            .partials
-            .values()
-            .filter(|partial| partial.link.is_none());
-        orphans
-            .map(|partial| partial.touched + limits.assembly_time)
-            .min()
+        let touched = self.partials.values().map(|partial| partial.touched);
+        Some(touched.min()? + limits.assembly_time)
     }
 
     /// How much of the largest delta for a document has come, and how much there is.
@@ -203,7 +223,7 @@ mod tests {
         let bytes: Vec<u8> = (0..100).collect();
         let mut take = |from: usize, to: usize| {
             let part = (from as u64, &bytes[from..to]);
-            assembly.take(&subject(&bytes), LinkId(1), part, NOW, &limits)
+            assembly.take(&subject(&bytes), (LinkId(1), false), part, NOW, &limits)
         };
         assert_eq!(take(10, 20), Step::Stray);
         assert_eq!(take(0, 40), Step::Continue { held: 40 });
@@ -222,7 +242,7 @@ mod tests {
         let take = |assembly: &mut Assembly, link: u64, count: usize| {
             assembly.take(
                 &subject(&bytes),
-                LinkId(link),
+                (LinkId(link), false),
                 (0, &bytes[..count]),
                 NOW,
                 &limits,
@@ -256,18 +276,32 @@ mod tests {
             let bytes = [seed; 100];
             assembly.take(
                 &subject(&bytes),
-                LinkId(link),
+                (LinkId(link), false),
                 (0, &bytes[..count]),
                 NOW,
                 &limits,
             )
         };
         assert_eq!(take(&mut assembly, 1, 1, 90), Step::Continue { held: 90 });
+        let mut of_another = |link, count| {
+            let document = DocumentName::new("b").expect("a short name");
+            let subject = Subject {
+                document,
+                ..subject(&[2; 100])
+            };
+            assembly.take(&subject, link, (0, &[2; 100][..count]), NOW, &limits)
+        };
         assert_eq!(
-            take(&mut assembly, 2, 1, 20),
+            of_another((LinkId(1), false), 20),
             Step::Wait,
             "the link has its share"
         );
+        assert_eq!(
+            of_another((LinkId(9), true), 99),
+            Step::Continue { held: 99 },
+            "so has a relay"
+        );
+        assembly.forget(&DocumentName::new("b").expect("a short name"));
         assert_eq!(
             take(&mut assembly, 3, 2, 80),
             Step::Wait,
@@ -283,13 +317,29 @@ mod tests {
     }
 
     #[test]
+    fn what_is_begun_and_not_gone_on_with_does_not_add_up() {
+        let (mut assembly, limits) = (Assembly::default(), Limits::default());
+        for hash in 0..PARTIALS_MAX as u64 + 9 {
+            let subject = Subject {
+                hash,
+                ..subject(&[7; 2])
+            };
+            let step = assembly.take(&subject, (LinkId(1), false), (0, &[7]), NOW, &limits);
+            assert_eq!(step, Step::Continue { held: 1 });
+        }
+        assert!(assembly.partials.len() < 10);
+        let stalled = assembly.expire(NOW + limits.assembly_time, &limits);
+        assert_eq!((stalled.len(), assembly.partials.len()), (1, 0));
+    }
+
+    #[test]
     fn bytes_that_are_not_what_was_announced_are_damaged() {
         let (mut assembly, limits) = (Assembly::default(), Limits::default());
         let wrong = Subject {
             hash: 1,
             ..subject(&[7; 10])
         };
-        let step = assembly.take(&wrong, LinkId(1), (0, &[7; 10]), NOW, &limits);
+        let step = assembly.take(&wrong, (LinkId(1), false), (0, &[7; 10]), NOW, &limits);
         assert_eq!(step, Step::Damaged);
     }
 }

@@ -89,6 +89,7 @@ mod authors;
 mod backoff;
 mod config;
 mod conflict;
+mod deserted;
 mod document;
 mod error;
 mod exchange;

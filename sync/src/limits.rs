@@ -47,7 +47,7 @@ pub struct Limits {
     pub delta_bytes: usize,
     /// What all links together may have in parts here. 256 MiB.
     pub assembly_bytes: usize,
-    /// How long the parts that a broken link left are kept. 5 min.
+    /// How long parts are kept that nobody goes on with. 5 min.
     pub assembly_time: Duration,
     /// What a shell lets wait on a link before it says `Congested`. 256 KiB.
     pub backlog_bytes: usize,

@@ -49,6 +49,10 @@ pub(crate) struct Link {
     pub(crate) transfers: BTreeSet<Key>,
     /// Loads under way.
     pub(crate) loads: usize,
+    /// How many of them are for documents that were shut since.
+    pub(crate) abandoned: usize,
+    /// How often they have opened a document since the link is congested.
+    pub(crate) opened_unread: usize,
     /// With another relay; few links have one.
     pub(crate) exchange: Option<Box<Exchange>>,
     pub(crate) bucket: Bucket,
@@ -80,6 +84,8 @@ impl Link {
             queue: BTreeSet::new(),
             transfers: BTreeSet::new(),
             loads: 0,
+            abandoned: 0,
+            opened_unread: 0,
             exchange: None,
             bucket: Bucket::new(now, limits.messages),
             early: None,

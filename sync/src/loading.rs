@@ -79,6 +79,15 @@ impl Node {
 
     /// The answer to a load. Each delta is looked at again, since both sides may have moved on.
     pub(crate) fn loaded(&mut self, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
+        // It may be of use all the same: the answer before it was taken for that to who opened anew.
+        let made_room = RELAY && self.was_abandoned(link, name);
+        self.send_loaded(link, name, deltas);
+        if made_room {
+            self.pump(link);
+        }
+    }
+
+    fn send_loaded(&mut self, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
         let Some(key) = self.documents.key(name) else {
             return;
         };
@@ -149,6 +158,25 @@ impl Node {
         }
         self.pump(link);
         self.answer_since(link);
+    }
+
+    /// Whether a load has ended that nobody waits for any more.
+    fn was_abandoned(&mut self, link: LinkId, name: &DocumentName) -> bool {
+        let party = self
+            .documents
+            .by_name(name)
+            .and_then(|it| it.parties.get(&link));
+        let is_awaited = party.is_some_and(|party| party.loading.is_some());
+        let Some(session) = self
+            .links
+            .get_mut(&link)
+            .filter(|it| it.abandoned > 0 && !is_awaited)
+        else {
+            return false;
+        };
+        session.abandoned -= 1;
+        session.loads -= 1;
+        true
     }
 
     pub(crate) fn on_gap(&mut self, link: LinkId, channel: Channel, version: VersionVector) {

@@ -108,7 +108,8 @@ impl Node {
     pub(crate) fn show(&mut self, token: &Token) {
         self.config.token = Some(token.0.clone());
         let up = self.links.iter();
-        let up = up.filter(|(_, session)| session.dialled && session.is_ready());
+        let up =
+            up.filter(|(_, session)| (session.dialled || session.is_mesh()) && session.is_ready());
         let up: Vec<(LinkId, LinkKind)> = up.map(|(&link, session)| (link, session.kind)).collect();
         for (link, kind) in up {
             let token = token.clone();

@@ -62,6 +62,13 @@ impl Node {
         let Some(session) = self.links.get_mut(&link) else {
             return;
         };
+        // Each is answered, with versions that may be long. Nobody has so many to open who reads what comes.
+        if RELAY && session.kind == LinkKind::Down && session.congested.is_some() {
+            session.opened_unread += 1;
+            if session.opened_unread > 2 * limits.documents {
+                return self.fail(link, ErrorCode::RateLimited, 0);
+            }
+        }
         let known = self.documents.key(name);
         let opened = known
             .and_then(|key| self.documents.get(key))
@@ -299,8 +306,17 @@ impl Node {
             return;
         };
         if let Some(party) = document.parties.remove(&link) {
-            if let Some(session) = self.links.get_mut(&link) {
-                session.loads -= usize::from(party.loading.is_some());
+            match self
+                .links
+                .get_mut(&link)
+                .filter(|_| party.loading.is_some())
+            {
+                // It counts until it is answered: else who opens and shuts could have any number under way.
+                Some(session) if RELAY && self.config.role() == Role::Relay => {
+                    session.abandoned += 1;
+                }
+                Some(session) => session.loads -= 1,
+                None => {}
             }
         }
         if document.parties.is_empty() {
@@ -310,6 +326,7 @@ impl Node {
             self.timers.set(Alarm::Document(key), None);
             self.documents.remove(key);
         }
+        self.arm_if_deserted(key);
     }
 
     /// Our number of the document that the peer calls `channel`. An unknown one is nothing bad: it

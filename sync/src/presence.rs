@@ -224,8 +224,9 @@ impl Node {
             .any(|other| Some(other) != principal(link))
     }
 
-    /// What they do not see yet, when a document was opened on both sides.
+    /// What they do not see yet, when a document was opened on both sides. Who is busy sees the others when they renew.
     pub(crate) fn send_presences(&mut self, link: LinkId, key: Key) {
+        let is_busy = RELAY && self.links.get(&link).is_some_and(|it| it.is_busy_with(key));
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
@@ -242,7 +243,7 @@ impl Node {
             .filter(|(_, other)| other.via != link);
         let others =
             others.filter_map(|(&peer, other)| Some((peer, other.count, other.state.as_ref()?)));
-        let relay = self.config.role() == Role::Relay;
+        let relay = self.config.role() == Role::Relay && !is_busy;
         for (peer, count, state) in own.chain(others.filter(|_| relay)) {
             let state = Some(Arc::clone(state));
             self.outbox.send(

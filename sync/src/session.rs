@@ -241,6 +241,7 @@ impl Node {
     pub(crate) fn drained(&mut self, link: LinkId) {
         if let Some(session) = self.links.get_mut(&link) {
             session.congested = None;
+            session.opened_unread = 0;
             self.resume(link);
         }
     }

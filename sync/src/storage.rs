@@ -165,10 +165,13 @@ impl Node {
         let due = document.failed_until.take_if(|until| self.now >= *until);
         if RELAY && due.is_some() {
             self.ask_again(key);
+            // Those relays with which it was not open yet.
+            self.introduce_to_mesh(key);
         }
         self.renew_presences(key);
         self.tell_news(key);
         self.arm_document(key);
+        self.shut_if_deserted(key);
     }
 
     pub(crate) fn arm_document(&mut self, key: Key) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use driftwood_crdt::VersionVector;
 
 use crate::assembly::{hash, Step, Subject};
+use crate::config::RELAY;
 use crate::document::Key;
 use crate::gossip::Came;
 use crate::message::{Message, Part};
@@ -150,9 +151,10 @@ impl Node {
             hash: part.hash,
             total: part.total,
         };
+        let from = (link, RELAY && self.mesh.contains(&link));
         match self
             .assembly
-            .take(&subject, link, (part.offset, &part.bytes), self.now, limits)
+            .take(&subject, from, (part.offset, &part.bytes), self.now, limits)
         {
             Step::Continue { held } => {
                 let want = Message::Want {
@@ -202,7 +204,15 @@ impl Node {
     }
 
     pub(crate) fn assembly_alarm(&mut self) {
-        self.assembly.expire(self.now, &self.config.limits);
+        let stalled = self.assembly.expire(self.now, &self.config.limits);
+        if !stalled.is_empty() {
+            self.ask_waiting();
+        }
+        for (link, document) in stalled {
+            if let Some(key) = self.documents.key(&document) {
+                self.ask_from_here(link, key);
+            }
+        }
         self.arm_assembly();
     }
 

@@ -825,3 +825,20 @@ fn tokens_are_shown_by_no_debug() {
     );
     assert!(!shown.contains("sesame") && !shown.contains("115, 101"));
 }
+
+#[test]
+fn a_relay_that_was_dialled_shows_its_new_token_too() {
+    let mut relay = Guarded::with(|config| config.token = Some(b"old".to_vec()));
+    relay.connect(ADA, LinkKind::Down);
+    relay.say(ADA, &hello(Role::Relay, 9, Some("sesame")));
+    let rights = Rights {
+        relay: true,
+        ..rights("other", Right::Admin)
+    };
+    relay.input(Input::Admitted { link: ADA, rights });
+    let token = Token(b"new".to_vec());
+    let shown = relay.input(Input::Token {
+        token: token.clone(),
+    });
+    assert_eq!(sent(&shown), [Message::Login { token }]);
+}

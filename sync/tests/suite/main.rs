@@ -3,6 +3,7 @@
 
 mod convergence;
 mod flows;
+mod greed;
 mod host;
 mod login;
 mod lone;

@@ -475,3 +475,31 @@ fn acknowledgements_and_presence_cross_a_line_of_three() {
     world.run(Duration::from_secs(36));
     assert!(world.hosts[ben].present.is_empty(), "it has expired");
 }
+
+#[test]
+fn what_a_relay_has_lost_comes_back_from_one_that_is_linked() {
+    let mut world = World::new(1);
+    let (a, b) = (world.relay(), world.relay());
+    link(&mut world, a, b);
+    let anna = world.client(&[b], "notes");
+    world.connect_all();
+    world.type_text(anna, "notes", "hello");
+    world.settle();
+    // On the new link it is not open.
+    world.cut(world.link_between(a, b).unwrap());
+    world.connect_all();
+    world.settle();
+    let document = name("notes");
+    world.hosts[a].disk.remove(&document);
+    world.input(
+        a,
+        Input::Lost {
+            document: document.clone(),
+        },
+    );
+    world.run(Duration::from_secs(12));
+    assert_eq!(
+        world.hosts[a].durable(&document),
+        world.hosts[b].durable(&document)
+    );
+}

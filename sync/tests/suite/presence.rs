@@ -305,3 +305,32 @@ fn tabs_see_each_other_whatever_becomes_of_the_relay() {
         world.settle();
     }
 }
+
+#[test]
+fn relays_forget_an_empty_document_that_everybody_has_left() {
+    for at_once in [false, true] {
+        let (mut world, relays, [anna, ben]) = four();
+        let shut = |world: &mut World, host: usize| {
+            let effects = world.hosts[host].shut(world.now, &name("notes"));
+            world.apply(host, effects);
+        };
+        shut(&mut world, ben);
+        announce(&mut world, anna, "anna");
+        if !at_once {
+            world.run(Duration::from_secs(100));
+        }
+        shut(&mut world, anna);
+        world.run(Duration::from_secs(100));
+        assert_eq!(
+            relays.map(|relay| world.hosts[relay].node.document_count()),
+            [0, 0]
+        );
+
+        for client in [anna, ben] {
+            world.open(client, "notes");
+        }
+        announce(&mut world, anna, "again");
+        world.settle();
+        assert_eq!(seen(&world, ben), ["again"]);
+    }
+}

@@ -127,6 +127,11 @@ fn loads_of_documents_that_are_shut_meanwhile_leave_room_for_others() {
     for _ in 0..40 {
         assert_eq!(loads(&relay.open(1, "a")), 1);
         relay.say(&Message::Shut { channel: 1 });
+        relay.input(Input::Loaded {
+            link: LINK,
+            document: name("a"),
+            deltas: Vec::new(),
+        });
     }
 }
 

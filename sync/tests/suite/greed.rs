@@ -1,0 +1,84 @@
+//! Who asks for much by saying little.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
+
+use crate::lone::{a_delta, hello_of, sent, Relay, LINK};
+use crate::world::name;
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+#[test]
+fn who_does_not_read_is_not_answered_for_ever() {
+    let mut relay = Relay::greeted();
+    relay.open(1, "notes");
+    let (channel, peer, count, state) = (1, NodeId(2), 1, Some(Arc::from(&b"here"[..])));
+    relay.say(&Message::Presence {
+        channel,
+        peer,
+        count,
+        state,
+    });
+
+    let (link, kind) = (LinkId(2), LinkKind::Down);
+    relay.input(Input::Connected { link, kind });
+    let say = |relay: &mut Relay, message: &Message| {
+        let bytes = message.encode().to_vec();
+        sent(&relay.input(Input::Received { link, bytes }))
+    };
+    say(&mut relay, &hello_of(Role::Client, NodeId(3)));
+    let open = Message::Open {
+        channel,
+        document: name("notes"),
+        version: VersionVector::new(),
+        own: None,
+    };
+    let is_presence = |message: &Message| matches!(message, Message::Presence { .. });
+    assert!(say(&mut relay, &open).iter().any(is_presence));
+    relay.input(Input::Congested { link });
+    for _ in 0..512 {
+        assert_eq!(say(&mut relay, &open), []);
+    }
+    say(&mut relay, &open);
+    assert_eq!(relay.node.links().count(), 1);
+}
+
+#[test]
+fn to_shut_a_document_makes_no_room_for_another_load() {
+    let mut relay = Relay::greeted();
+    let (document, own) = (name("notes"), None);
+    let (_, version) = Delta::span(&a_delta()).unwrap();
+    relay.input(Input::Open {
+        document,
+        version,
+        own,
+    });
+    let loads = |outputs: Vec<Output>| {
+        outputs
+            .iter()
+            .filter(|it| matches!(it, Output::Load { .. }))
+            .count()
+    };
+    let mut asked = 0;
+    for channel in 1..100 {
+        asked += loads(relay.open(channel, "notes"));
+        relay.say(&Message::Shut { channel });
+    }
+    assert_eq!(asked, 16);
+    assert_eq!(loads(relay.open(100, "notes")), 0);
+    let mut answer = |deltas| {
+        let (link, document) = (LINK, name("notes"));
+        relay.input(Input::Loaded {
+            link,
+            document,
+            deltas,
+        })
+    };
+    assert_eq!(loads(answer(Vec::new())), 1);
+    // Which of them is for the last one nobody knows.
+    (1..16).for_each(|_| drop(answer(Vec::new())));
+    let last = sent(&answer(vec![a_delta().into()]));
+    assert!(matches!(last[..], [Message::Delta { .. }]), "{last:?}");
+}
