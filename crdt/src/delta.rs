@@ -18,9 +18,12 @@ pub struct Delta<I = Items> {
     pub(crate) complete: bool,
 }
 
-/// So many runs are said that came and went in one delta. They weigh little, and whoever stands in between can be
-/// told of them.
-const PASSING_MAX: usize = 4;
+/// So many runs are said that came and went in one delta, at least and at most. They weigh little, and whoever stands in between can be
+/// told of them, who else is sent the whole state.
+const PASSING: (u64, u64) = (4, 128);
+
+/// Between those it is one for so many changes that the document has seen.
+const CHANGES_PER_PASSING: u64 = 128;
 
 impl<I> Delta<I> {
     /// The delta that says nothing.
@@ -40,8 +43,8 @@ impl<I> Delta<I> {
     }
 
     /// Leaves out what came and went inside, unless it is little. Of who comes back after a long time it would
-    /// be most of what is sent.
-    pub(crate) fn leave_out_passing(&mut self) {
+    /// be most of what is sent. `all` is the version of the document.
+    pub(crate) fn leave_out_passing(&mut self, all: &VersionVector) {
         let Self { from, to, .. } = self;
         // What is older than the delta comes first in a run.
         let older = |run: &DotRun| {
@@ -53,7 +56,10 @@ impl<I> Delta<I> {
         };
         let runs = self.removals.values().flat_map(|removal| &removal.runs);
         let passing = runs.filter(|run| older(run) < run.len);
-        if self.complete && passing.take(PASSING_MAX + 1).count() <= PASSING_MAX {
+        let (least, most) = PASSING;
+        let count = passing.take(most as usize + 1).count() as u64;
+        let worth = || all.ahead_of(&VersionVector::new()) / CHANGES_PER_PASSING;
+        if self.complete && (count <= least || count <= worth().min(most)) {
             return;
         }
         self.complete = false;

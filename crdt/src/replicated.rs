@@ -200,7 +200,7 @@ impl<S: DotStore> Replicated<S> {
             removals: self.removals.between(own, before, last),
             complete: true,
         };
-        head.leave_out_passing();
+        head.leave_out_passing(&self.version);
         head
     }
 
@@ -291,7 +291,7 @@ impl<S: DotStore> Replicated<S> {
             complete: removals.is_some() && self.removals.has_all_since(since),
             removals: removals.unwrap_or_default(),
         };
-        head.leave_out_passing();
+        head.leave_out_passing(&self.version);
         head
     }
 

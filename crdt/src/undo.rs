@@ -18,7 +18,8 @@
 pub(crate) mod names;
 pub(crate) mod write;
 
-use crate::{Changes, Cursor, Delta, Doc, DotSet, Path, VersionVector};
+use crate::ordered::BTreeMap;
+use crate::{Changes, Cursor, Delta, Doc, Dot, DotSet, Path, VersionVector};
 use names::Names;
 use write::Write;
 
@@ -64,6 +65,23 @@ struct Step {
 }
 
 impl Step {
+    /// Adds a write. One that only sets a key again takes the place of the one before: else what is dragged would be kept, and
+    /// taken back, frame by frame.
+    fn add(&mut self, write: Write, setters: &mut BTreeMap<Dot, usize>) {
+        let Some(dot) = write.set() else {
+            return self.writes.push(write);
+        };
+        let earlier = write.replaced().and_then(|old| {
+            let index = setters.remove(&old)?;
+            (self.writes.get(index)?.set() == Some(old)).then_some(index)
+        });
+        setters.insert(dot, earlier.unwrap_or(self.writes.len()));
+        match earlier {
+            Some(index) => self.writes[index].parts[0].made = [dot].into_iter().collect(),
+            None => self.writes.push(write),
+        }
+    }
+
     /// Forgets what was erased.
     fn forget(&mut self, erased: &DotSet) {
         if !erased.is_empty() {
@@ -110,6 +128,8 @@ pub struct UndoManager {
     erased_by: VersionVector,
     /// When the last change was, while others may join it.
     open: Option<u64>,
+    /// Which write of the last step has set a key to this dot.
+    setters: BTreeMap<Dot, usize>,
 }
 
 impl UndoManager {
@@ -249,12 +269,17 @@ impl UndoManager {
         self.redo.clear();
         let near = |last: u64| now_ms.saturating_sub(last) < self.options.group_ms;
         let grouped = self.open.replace(now_ms).is_some_and(near);
-        match self.undo.last_mut().filter(|_| grouped) {
-            Some(step) => step.writes.append(&mut writes),
-            None => self.undo.push(Step {
-                writes,
+        if !grouped || self.undo.is_empty() {
+            self.setters.clear();
+            self.undo.push(Step {
+                writes: Vec::with_capacity(writes.len()),
                 data: self.data.clone(),
-            }),
+            });
+        }
+        if let Some(step) = self.undo.last_mut() {
+            for write in writes {
+                step.add(write, &mut self.setters);
+            }
         }
         self.drop_oldest();
         self.tidy();
@@ -362,6 +387,26 @@ mod tests {
         let undone = (0..100).take_while(|_| undo.undo(&mut doc, 1_000).is_some());
         assert_eq!(undone.count(), 10);
         assert!(!undo.can_undo());
+    }
+
+    #[test]
+    fn of_a_drag_the_first_frame_and_the_last_are_kept() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut undo = UndoManager::default();
+        doc.edit(0).map("shape").set("x", -1).expect("a short key");
+        let before = doc.to_value();
+        for frame in 0..600u32 {
+            let mut edit = doc.edit_recorded(16 * u64::from(frame), &mut undo);
+            for key in ["x", "y"] {
+                edit.map("shape").set(key, frame).expect("a short key");
+            }
+        }
+        let after = doc.to_value();
+        assert_eq!(undo.undo[0].writes.len(), 2);
+        assert!(undo.undo(&mut doc, 10_000).is_some());
+        assert_eq!(doc.to_value(), before);
+        assert!(undo.redo(&mut doc, 10_001).is_some());
+        assert_eq!(doc.to_value(), after);
     }
 
     /// Else each undo would go through all that was removed lately, and through all steps.

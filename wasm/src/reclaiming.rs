@@ -23,8 +23,22 @@ impl Document {
             // Nothing goes before it was of no use for a week: an hour more is better than a walk while a page
             // opens its documents.
             self.reclaim_at.set(now_ms.saturating_add(EVERY_MS));
-        } else if now_ms >= due && (!self.persistent.get() || self.client.is_only_tab()) {
-            self.reclaim_at.set(now_ms.saturating_add(EVERY_MS));
+        } else if now_ms >= due {
+            self.reclaim_if_alone();
+        }
+    }
+
+    /// The same before the first compaction: few pages are open for an hour, and what was found is kept in the snapshot.
+    pub(crate) fn reclaim_once(&self) {
+        if !self.has_reclaimed.get() {
+            self.reclaim_if_alone();
+        }
+    }
+
+    fn reclaim_if_alone(&self) {
+        if !self.persistent.get() || self.client.is_only_tab() {
+            self.reclaim_at.set(host::now_ms().saturating_add(EVERY_MS));
+            self.has_reclaimed.set(true);
             self.reclaim(GRACE_MS);
         }
     }

@@ -30,6 +30,8 @@ pub(super) struct Departed {
     by_container: BTreeSet<(ContainerId, Dot)>,
     /// Oldest first.
     order: VecDeque<Dot>,
+    /// The last to have gone of those that were forgotten.
+    pub(super) forgotten: Option<Dot>,
 }
 
 /// How many are remembered, as many as deletions are.
@@ -51,6 +53,7 @@ impl Departed {
             return None;
         }
         let oldest = self.order.pop_front()?;
+        self.forgotten = Some(oldest);
         let (container, _) = self.dots.remove(&oldest)?;
         self.by_container.remove(&(container, oldest));
         Some(container)
@@ -75,7 +78,10 @@ impl Departed {
     /// Forgets all: what was erased must not be found anywhere. Adds the containers that it was in to `loose`.
     pub(super) fn clear(&mut self, loose: &mut Vec<ContainerId>) {
         loose.extend(self.by_container.iter().map(|&(container, _)| container));
-        *self = Self::default();
+        *self = Self {
+            forgotten: self.order.back().copied().or(self.forgotten),
+            ..Self::default()
+        };
     }
 
     /// What the dots of a run stood for, and in which container.

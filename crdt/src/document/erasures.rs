@@ -88,13 +88,17 @@ impl DotStore for Erasures {
     }
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
-        let before = self.records.len();
-        if before == 0 {
+        // Nobody who is honest removes one.
+        let has_one = |run: DotRun| {
+            self.records
+                .range(run.start..)
+                .next()
+                .is_some_and(|(&by, _)| run.contains(by))
+        };
+        if self.records.is_empty() || !dots.runs().any(has_one) {
             return;
         }
         self.records.retain(|by, _| !dots.contains(*by));
-        if self.records.len() < before {
-            self.dots = self.records.values().flatten().copied().collect();
-        }
+        self.dots = self.records.values().flatten().copied().collect();
     }
 }

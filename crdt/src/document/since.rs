@@ -21,7 +21,7 @@ pub use difference::Difference;
 /// and overwritten since, or inserted and deleted, is not in it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangesSince {
-    /// Whether all deletions are in it. They are remembered for a while only, and not saved.
+    /// Whether all deletions are in it. They are remembered for a while only, not saved, and names not beyond an erasure.
     pub complete: bool,
     /// The containers in which something happened, in the order of their paths.
     pub containers: Vec<(Path, Vec<Difference>)>,
@@ -75,8 +75,14 @@ impl Doc {
             .map(|(id, differences)| (tree.path(id), differences))
             .collect();
         ordered::sort_by(&mut containers, |(a, _), (b, _)| a.cmp(b));
+        let is_forgotten =
+            |run: &DotRun| tree.departed.forgotten.is_some_and(|dot| run.contains(dot));
+        let mut gone = removals
+            .iter()
+            .flatten()
+            .flat_map(|(_, removal)| &removal.runs);
         ChangesSince {
-            complete: removals.is_some(),
+            complete: removals.is_some() && !gone.any(is_forgotten),
             containers,
         }
     }

@@ -45,6 +45,30 @@ impl Write {
         plain(self.parts.iter().flat_map(|part| part.lost.dots()))
     }
 
+    /// The dot of what it put at a key of a map, if it did nothing elsewhere.
+    pub(crate) fn set(&self) -> Option<Dot> {
+        let [Part { at, made, .. }] = &self.parts[..] else {
+            return None;
+        };
+        let is_set = at.kind() == Kind::Map && made.len() == 1;
+        made.dots().next().filter(|_| is_set)
+    }
+
+    /// The dot of the value at a key that it removed, if that is all.
+    pub(crate) fn replaced(&self) -> Option<Dot> {
+        let Lost::Map(entries) = &self.parts.first()?.lost else {
+            return None;
+        };
+        match entries[..] {
+            [LostEntry {
+                dot,
+                what: Slot::Value(_),
+                ..
+            }] => Some(dot),
+            _ => None,
+        }
+    }
+
     /// Forgets what was erased.
     pub(crate) fn forget(&mut self, erased: &DotSet) {
         for part in &mut self.parts {

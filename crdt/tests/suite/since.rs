@@ -386,3 +386,43 @@ fn the_last_key_of_an_element_is_gone_like_any_other() {
     assert_eq!(loaded.canonical(), ann.canonical());
     assert_eq!(loaded.save(), ann.save());
 }
+
+#[test]
+fn some_backspaces_do_not_make_a_third_copy_send_all() {
+    let [mut ann, mut ben, mut cem] = [ANN, BEN, ReplicaId::new(3)].map(Doc::new);
+    write(&mut ann, 0, |e| {
+        e.text("t").insert(0, &"word ".repeat(2_000)).unwrap();
+    });
+    sync(&ann, &mut cem);
+    write(&mut ann, 0, |e| e.text("t").insert(0, "x").unwrap());
+    sync(&ann, &mut ben);
+    write(&mut ann, 0, |e| {
+        e.text("t").insert(0, &"y".repeat(40)).unwrap();
+    });
+    for at in (0..40).rev() {
+        write(&mut ann, 0, |e| e.text("t").delete(at..at + 1).unwrap());
+    }
+    sync(&ann, &mut cem);
+    assert_eq!(cem.delta_since(ben.version()).from(), ben.version());
+}
+
+#[test]
+fn where_names_of_what_went_are_forgotten_that_is_said() {
+    for (count, erases) in [(5_000, false), (2, true)] {
+        let mut ann = Doc::new(ANN);
+        let keys = || (0..count).map(|number| format!("{number:04}"));
+        write(&mut ann, 0, |e| {
+            keys().for_each(|key| e.map("m").set(&key, 1).unwrap());
+        });
+        write(&mut ann, 0, |e| e.map("m").set("secret", 1).unwrap());
+        let before = ann.version().clone();
+        write(&mut ann, 1, |e| {
+            keys().for_each(|key| assert!(e.map("m").delete(&key).unwrap()));
+        });
+        write(&mut ann, 1, |e| {
+            assert!(!erases || e.map("m").erase("secret").unwrap());
+        });
+        assert!(!ann.changes_since(&before).complete);
+        assert!(ann.changes_since(ann.version()).complete);
+    }
+}
