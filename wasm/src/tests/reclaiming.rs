@@ -105,7 +105,7 @@ async fn the_week_goes_on_while_a_document_is_closed() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     edit(&document, |text| {
-        text.insert(0, "gone").expect("at the start")
+        text.insert(0, "gone").expect("at the start");
     });
     edit(&document, |text| text.delete(0..4).expect("it is there"));
     document.compact();
