@@ -23,7 +23,6 @@ mod snapshot;
 mod step;
 mod value;
 mod varint;
-mod waiting;
 
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) use batch::{is_alone, Batch, BatchWriter, Listing, Part};
@@ -31,7 +30,7 @@ pub(crate) use delta::{Full, STROKE};
 pub(crate) use map_page::write as write_map_page;
 pub(crate) use page::{build as build_page, write as write_page};
 pub(crate) use snapshot::{is_paged, load, read_paged, save, write_pages};
-pub(crate) use snapshot::{Apart, Notes, Paged, READS_ALL};
+pub(crate) use snapshot::{Apart, Paged, READS_ALL};
 pub use step::Signature;
 pub(crate) use step::{Decoded, Keystroke, Made, Removed, Step, Thing};
 pub use varint::{DecodeError, Reader, Writer};

@@ -9,7 +9,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use crate::document::Key;
 use crate::{DocumentName, Limits, LinkId, Time};
 
-/// So many deltas are put together at most: each part has all of them looked at.
+/// Beyond so many deltas none is put together of which less than a whole part has come: each part has all of them looked at.
 const PARTIALS_MAX: usize = 2_048;
 
 /// Which delta it is: the document, a hash of all its bytes, and how many there are.
@@ -65,7 +65,12 @@ impl Assembly {
         if offset > 0 && !self.partials.contains_key(subject) {
             return Step::Stray;
         }
-        if offset == 0 {
+        if offset == 0
+            && self
+                .partials
+                .get(subject)
+                .is_none_or(|it| it.link != Some(link))
+        {
             self.orphan(link, &subject.document);
         }
         let fresh = || Partial {
@@ -77,14 +82,16 @@ impl Assembly {
         if partial.link.is_some_and(|other| other != link) {
             return Step::Wait;
         }
-        partial.link = Some(link);
-        partial.touched = now;
+        let was_orphan = partial.link.replace(link).is_none();
         let held = partial.bytes.len() as u64;
         if offset > held {
             return Step::Stray;
         }
         let known = (held - offset).min(bytes.len() as u64) as usize;
         partial.bytes.extend_from_slice(&bytes[known..]);
+        if known < bytes.len() || was_orphan {
+            partial.touched = now;
+        }
         let held = partial.bytes.len() as u64;
         if held < subject.total {
             if self.make_room(subject, (link, is_mesh), limits) {
@@ -111,15 +118,18 @@ impl Assembly {
         if self.bytes(|partial| partial.link == Some(link)) > limits.delta_bytes {
             return false;
         }
-        if !self.fits(limits) {
+        if !self.fits(subject, limits) {
             self.partials
                 .retain(|known, partial| known == subject || partial.link.is_some());
         }
-        is_mesh || self.fits(limits)
+        is_mesh || self.fits(subject, limits)
     }
 
-    fn fits(&self, limits: &Limits) -> bool {
-        self.partials.len() <= PARTIALS_MAX && self.bytes(|_| true) <= limits.assembly_bytes
+    fn fits(&self, subject: &Subject, limits: &Limits) -> bool {
+        let is_large = |partial: &Partial| partial.bytes.len() >= limits.part_bytes;
+        let is_counted = !self.partials.get(subject).is_some_and(is_large);
+        !(is_counted && self.partials.len() > PARTIALS_MAX)
+            && self.bytes(|_| true) <= limits.assembly_bytes
     }
 
     fn bytes(&self, counts: impl Fn(&Partial) -> bool) -> usize {

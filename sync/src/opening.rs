@@ -62,13 +62,6 @@ impl Node {
         let Some(session) = self.links.get_mut(&link) else {
             return;
         };
-        // Each is answered, with versions that may be long. Nobody has so many to open who reads what comes.
-        if RELAY && session.kind == LinkKind::Down && session.congested.is_some() {
-            session.opened_unread += 1;
-            if session.opened_unread > 2 * limits.documents {
-                return self.fail(link, ErrorCode::RateLimited, 0);
-            }
-        }
         let known = self.documents.key(name);
         let opened = known
             .and_then(|key| self.documents.get(key))
@@ -103,6 +96,13 @@ impl Node {
         let Some(session) = self.links.get_mut(&link) else {
             return;
         };
+        // Each is answered, with versions that may be long. Nobody has so many to open who reads what comes.
+        if RELAY && session.kind == LinkKind::Down && session.congested.is_some() {
+            session.opened_unread += 1;
+            if session.opened_unread > 2 * self.config.limits.documents {
+                return self.fail(link, ErrorCode::RateLimited, 0);
+            }
+        }
         let key = known.unwrap_or_else(|| self.documents.add(name.clone()));
         let document = self.documents.get_mut(key).expect("just found or made");
         document.open |= self.config.role() == Role::Relay;

@@ -139,8 +139,6 @@ impl Document {
             // The other tab may not know of the erasure yet.
             let is_due = !matches!(lock, Answer::Busy) || document.stored.borrow().has_erased;
             if is_due && document.client.has_open(&document) {
-                document.commit();
-                document.reclaim_once();
                 document.replace_records().await;
             }
             drop(lock);

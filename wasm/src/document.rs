@@ -110,7 +110,6 @@ pub(crate) struct Document {
     seeding: Cell<bool>,
     /// When to look for what can be let go of; see [`crate::reclaiming`].
     pub(crate) reclaim_at: Cell<u64>,
-    pub(crate) has_reclaimed: Cell<bool>,
     /// Whether acknowledgements of relays came that are not stored.
     pub(crate) acks_due: Cell<bool>,
     /// See [`crate::compaction`].
@@ -181,7 +180,6 @@ impl Document {
             journal: RefCell::default(),
             seeding: Cell::new(false),
             reclaim_at: Cell::new(0),
-            has_reclaimed: Cell::new(false),
             acks_due: Cell::new(false),
             compaction: Timer::new({
                 let weak = weak.clone();

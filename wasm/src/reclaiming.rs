@@ -3,6 +3,10 @@
 //! A page that is stored does so only while no other tab has its documents: what another tab writes is
 //! read from the store by itself, and must not hang on what a snapshot of ours has no longer. Peers who
 //! were away are asked for it when they return.
+//!
+//! The week is counted in memory, so only a page that stays open for so long lets go of anything. Before it may be counted across
+//! loads, records must be safe from it: one of a tab that was frozen, or one that hangs on what another record brings back, is
+//! taken for damaged when its snapshot lacks that.
 
 use crate::client::{Client, Far};
 use crate::document::Document;
@@ -23,22 +27,8 @@ impl Document {
             // Nothing goes before it was of no use for a week: an hour more is better than a walk while a page
             // opens its documents.
             self.reclaim_at.set(now_ms.saturating_add(EVERY_MS));
-        } else if now_ms >= due {
-            self.reclaim_if_alone();
-        }
-    }
-
-    /// The same before the first compaction: few pages are open for an hour, and what was found is kept in the snapshot.
-    pub(crate) fn reclaim_once(&self) {
-        if !self.has_reclaimed.get() {
-            self.reclaim_if_alone();
-        }
-    }
-
-    fn reclaim_if_alone(&self) {
-        if !self.persistent.get() || self.client.is_only_tab() {
-            self.reclaim_at.set(host::now_ms().saturating_add(EVERY_MS));
-            self.has_reclaimed.set(true);
+        } else if now_ms >= due && (!self.persistent.get() || self.client.is_only_tab()) {
+            self.reclaim_at.set(now_ms.saturating_add(EVERY_MS));
             self.reclaim(GRACE_MS);
         }
     }

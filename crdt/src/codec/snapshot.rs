@@ -5,18 +5,18 @@ use std::sync::Arc;
 use super::delta::read_beside;
 use super::packed::{self, FREE};
 use super::varint::{DecodeError, Reader, Writer};
-use super::{map_page, page, waiting};
+use super::{map_page, page};
 use crate::checksum::crc32;
 use crate::container::cell::Cells;
 use crate::container::{BodyItems, Page, PAGE_MIN};
 use crate::document::{Key, Place};
 use crate::sequence::content::Chars;
-use crate::{limits, Delta, DotRun, DotSet, Kind, LoadError, ReplicaId, Stamp, VersionVector};
+use crate::{limits, Delta, DotRun, Kind, LoadError, ReplicaId, Stamp, VersionVector};
 
 /// The format of a document that is its state and no more.
 const FORMAT: u8 = 1;
-/// The newest one: [`Notes`] stand before the state.
-const FORMAT_NOTES: u8 = 2;
+/// The newest one: what was removed after some version stands before the state.
+const FORMAT_REMOVALS: u8 = 2;
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
 /// The first byte of a delta from nothing that has pages.
@@ -53,29 +53,14 @@ impl Apart {
 /// The same before it is read, whose elements it has, by number.
 type Listed<'a> = (u32, Vec<u64>, &'a [u8]);
 
-/// What a copy knows besides its state, and would else forget when it is loaded.
-#[derive(Default)]
-pub(crate) struct Notes {
-    /// A delta of nothing but what was removed after some version.
-    pub(crate) removals: Option<Delta>,
-    /// Since when which deleted elements have been of no use.
-    pub(crate) waiting: Vec<(u64, DotSet)>,
-}
-
-/// Magic, format, checksum of what follows, the two parts of [`Notes`] if there is any, and the delta that `write` appends.
-pub(crate) fn save(
-    removals: Option<&Delta>,
-    waiting: &[(u64, DotSet)],
-    write: impl FnOnce(&mut Vec<u8>),
-) -> Vec<u8> {
-    let has_notes = removals.is_some() || !waiting.is_empty();
+/// Magic, format, checksum of what follows, a delta of nothing but removals if there is one, and the delta that `write` appends.
+pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut saved = Writer::after(MAGIC.to_vec());
-    saved.byte(if has_notes { FORMAT_NOTES } else { FORMAT });
+    saved.byte(removals.map_or(FORMAT, |_| FORMAT_REMOVALS));
     saved.raw(&[0; 4]);
     let start = saved.len();
-    if has_notes {
-        saved.bytes(&removals.map(Delta::encode).unwrap_or_default());
-        waiting::write(&mut saved, waiting);
+    if let Some(removals) = removals {
+        saved.bytes(&removals.encode());
     }
     let mut saved = saved.into_vec();
     write(&mut saved);
@@ -145,14 +130,14 @@ pub(super) fn beside_pages<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], Decod
     Ok(input.rest())
 }
 
-/// The delta of a saved document with the pages beside it, and its notes.
-pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Notes), LoadError> {
+/// The delta of a saved document with the pages beside it, and that of its removals.
+pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Option<Delta>), LoadError> {
     let rest = saved.strip_prefix(MAGIC).ok_or(LoadError::NotADocument)?;
     let (&format, rest) = rest.split_first().ok_or(LoadError::Damaged)?;
-    if format > FORMAT_NOTES {
+    if format > FORMAT_REMOVALS {
         return Err(LoadError::FormatTooNew {
             found: format,
-            newest: FORMAT_NOTES,
+            newest: FORMAT_REMOVALS,
         });
     }
     if format < FORMAT {
@@ -163,13 +148,9 @@ pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Notes), LoadError> {
         return Err(LoadError::Damaged);
     }
     let mut input = Reader::new(rest);
-    let mut notes = Notes::default();
-    if format == FORMAT_NOTES {
-        let removals = input.bytes()?;
-        if !removals.is_empty() {
-            notes.removals = Some(read_beside(removals, &[])?);
-        }
-        notes.waiting = waiting::read(&mut input)?;
+    let mut removals = None;
+    if format == FORMAT_REMOVALS {
+        removals = Some(read_beside(input.bytes()?, &[])?);
     }
     let rest = input.rest();
     let parts = if is_paged(rest) {
@@ -177,7 +158,7 @@ pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Notes), LoadError> {
     } else {
         (Delta::decode(rest)?, Vec::new())
     };
-    Ok((parts, notes))
+    Ok((parts, removals))
 }
 
 fn list_pages<'a>(input: &mut Reader<'a>) -> Result<Vec<Listed<'a>>, DecodeError> {

@@ -11,7 +11,7 @@ use crate::{Cursor, DotSet};
 /// The unneeded elements that were found by earlier calls, and when, oldest first.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Waiting {
-    pub(super) since_ms: Vec<(u64, DotSet)>,
+    since_ms: Vec<(u64, DotSet)>,
 }
 
 impl Waiting {
@@ -51,8 +51,7 @@ impl Doc {
     /// [`MergeError::MissingAnchors`](crate::MergeError::MissingAnchors), and
     /// [`Self::delta_with_anchors`] of its sender makes one that can be merged. The longer the grace,
     /// the rarer that is; a week is a good one. Call it now and then, once a day say: how long
-    /// something has been unneeded is counted from the first call that found it so, which is [saved](Self::save) with the
-    /// document, in about three bytes for each run.
+    /// something has been unneeded is counted from the first call that found it so, and anew in a copy that was loaded.
     ///
     /// O(document).
     pub fn reclaim(&mut self, now_ms: u64, grace_ms: u64, held: &[Cursor]) -> u64 {

@@ -3,7 +3,7 @@
 
 use super::tree::Noted;
 use super::Doc;
-use crate::codec::{self, Notes, Paged};
+use crate::codec::{self, Paged};
 use crate::container::Changes;
 use crate::{Delta, ImportError, LoadError, MergeError, ReplicaId, VersionVector};
 
@@ -37,7 +37,7 @@ impl Doc {
         let head = (!behind.is_empty()).then(|| self.inner.head_since(behind));
         // Without a start it says nothing: they lack nothing, or all is sent to them anyway.
         let removals = head.as_ref().filter(|head| !head.from.is_empty());
-        codec::save(removals, &self.waiting.since_ms, |out| {
+        codec::save(removals, |out| {
             self.encode_all(self.whole_head(), true, out);
         })
     }
@@ -83,9 +83,8 @@ impl Doc {
     /// # Errors
     /// When the bytes were damaged, are something else, or come from a newer version.
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
-        let (parts, Notes { removals, waiting }) = codec::load(saved)?;
+        let (parts, removals) = codec::load(saved)?;
         let (mut doc, _) = Self::of_parts(replica, parts, Noted::silent())?;
-        doc.waiting.since_ms = waiting;
         match removals {
             Some(head) if !doc.inner.recall(&head) => Err(LoadError::Damaged),
             _ => Ok(doc),

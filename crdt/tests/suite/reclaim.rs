@@ -253,25 +253,3 @@ fn what_was_typed_in_an_erased_block_comes_at_the_second_try() {
     there.merge(&delta).expect("it has all that it hangs on");
     assert_eq!(there.list("page").len(), 1);
 }
-
-#[test]
-fn a_grace_goes_on_in_what_was_saved() {
-    let (mut a, mut b) = (doc(1), doc(2));
-    write(&mut a, 0, |e| e.text("t").insert(0, "ab").unwrap());
-    write(&mut b, 0, |e| e.text("u").insert(0, "cde").unwrap());
-    write(&mut a, 0, |e| e.text("v").insert(0, "stays").unwrap());
-    write(&mut a, 0, |e| e.text("w").insert(0, "f").unwrap());
-    sync(&b, &mut a);
-    for (now, names) in [(0, &["t", "u", "w"][..]), (5, &["v"])] {
-        for name in names {
-            let len = a.text(name).len();
-            write(&mut a, now, |e| e.text(name).delete(0..len).unwrap());
-        }
-        assert_eq!(a.reclaim(now, 7, &[]), 0);
-        a = Doc::load(a.replica(), &a.save()).unwrap();
-    }
-    assert_eq!(
-        [6, 7, 11, 12].map(|now| a.reclaim(now, 7, &[])),
-        [0, 6, 0, 5]
-    );
-}

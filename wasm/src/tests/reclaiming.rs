@@ -99,21 +99,3 @@ async fn nobody_walks_over_a_document_that_was_just_opened() {
     );
     close(&document).await;
 }
-
-#[wasm_bindgen_test]
-async fn the_week_goes_on_while_a_document_is_closed() {
-    let name = unique("doc");
-    let document = open_plain(&name).await;
-    edit(&document, |text| {
-        text.insert(0, "gone").expect("at the start");
-    });
-    edit(&document, |text| text.delete(0..4).expect("it is there"));
-    document.compact();
-    until("it is compacted", || !document.compacting.get()).await;
-    let found = host::now_ms();
-    close(&document).await;
-
-    let again = open_plain(&name).await;
-    assert_eq!(again.doc.borrow_mut().reclaim(found + 1_000, 1_000, &[]), 4);
-    close(&again).await;
-}
