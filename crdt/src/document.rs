@@ -60,6 +60,8 @@ pub(crate) use tree::Tree;
 pub struct Doc {
     inner: Replicated<Tree>,
     waiting: reclaim::Waiting,
+    /// Up to here removals came from a saved document, without the names of what they removed.
+    recalled: VersionVector,
 }
 
 impl Doc {
@@ -68,6 +70,7 @@ impl Doc {
         Self {
             inner: Replicated::new(replica),
             waiting: reclaim::Waiting::default(),
+            recalled: VersionVector::new(),
         }
     }
 

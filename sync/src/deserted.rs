@@ -1,6 +1,6 @@
 //! Documents that relays opened to each other for a presence, and in which nobody ever wrote.
 //!
-//! Relays shut nothing else, so each of these would be kept for as long as their link is up.
+//! Else relays shut only what is purged, and each of these would be kept for as long as their link is up.
 
 use crate::config::RELAY;
 use crate::document::Key;

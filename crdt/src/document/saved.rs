@@ -85,10 +85,13 @@ impl Doc {
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
         let (parts, removals) = codec::load(saved)?;
         let (mut doc, _) = Self::of_parts(replica, parts, Noted::silent())?;
-        match removals {
-            Some(head) if !doc.inner.recall(&head) => Err(LoadError::Damaged),
-            _ => Ok(doc),
+        if let Some(head) = removals {
+            if !doc.inner.recall(&head) {
+                return Err(LoadError::Damaged);
+            }
+            doc.recalled = head.to;
         }
+        Ok(doc)
     }
 
     /// The document that a delta from nothing makes, with what stands apart in it; and what came.

@@ -21,7 +21,8 @@ pub use difference::Difference;
 /// and overwritten since, or inserted and deleted, is not in it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangesSince {
-    /// Whether all deletions are in it. They are remembered for a while only, not saved, and names not beyond an erasure.
+    /// Whether all deletions are in it. They are remembered for a while only, and not saved; an erasure forgets the names of
+    /// what went before it.
     pub complete: bool,
     /// The containers in which something happened, in the order of their paths.
     pub containers: Vec<(Path, Vec<Difference>)>,
@@ -82,7 +83,9 @@ impl Doc {
             .flatten()
             .flat_map(|(_, removal)| &removal.runs);
         ChangesSince {
-            complete: removals.is_some() && !gone.any(is_forgotten),
+            complete: removals.is_some()
+                && since.includes(&self.recalled)
+                && !gone.any(is_forgotten),
             containers,
         }
     }

@@ -426,3 +426,15 @@ fn where_names_of_what_went_are_forgotten_that_is_said() {
         assert!(ann.changes_since(ann.version()).complete);
     }
 }
+
+#[test]
+fn removals_that_were_saved_have_no_names() {
+    let mut ann = Doc::new(ANN);
+    write(&mut ann, 0, |e| e.map("m").set("k", 1).unwrap());
+    let before = ann.version().clone();
+    write(&mut ann, 1, |e| assert!(e.map("m").delete("k").unwrap()));
+    let loaded = Doc::load(BEN, &ann.save_for(&before)).unwrap();
+    assert!(loaded.remembers_removals_since(&before));
+    assert!(!loaded.changes_since(&before).complete);
+    assert!(loaded.changes_since(loaded.version()).complete);
+}
