@@ -73,6 +73,11 @@ impl Hub {
         }
     }
 
+    /// Notes that other relays are dialled: what none of them has is late from now on, also if they never answer.
+    pub(crate) fn expect_relays(&mut self) {
+        self.unreplicated.expect_relays();
+    }
+
     /// Serves until the store cannot go on, and says why. Cancelling it loses nothing that was
     /// taken.
     pub(crate) async fn run(
@@ -275,14 +280,10 @@ impl Hub {
     }
 
     /// How it goes. O(links), and what other relays lack.
-    pub(crate) fn report(&mut self) -> Report {
+    pub(crate) fn report(&self) -> Report {
         let links = self.node.links();
         let (relays, clients): (Vec<_>, Vec<_>) =
             links.partition(|link| link.kind == LinkKind::Mesh);
-        if relays.is_empty() {
-            // Alone, a relay is not behind.
-            self.unreplicated.clear();
-        }
         let (backlog_bytes, congested) = self.links.backlog();
         Report {
             documents: self.node.document_count(),

@@ -252,13 +252,18 @@ fn whole(number: usize) -> i64 {
 /// Changes that are safe here and, as far as is known, on no other relay.
 #[derive(Default)]
 pub(crate) struct Unreplicated {
-    /// Another relay has ever said that it has something. Nothing is gathered for nobody.
+    /// Another relay is dialled, or has ever said that it has something. Nothing is gathered for nobody.
     meshed: bool,
     documents: BTreeMap<DocumentName, (Instant, VersionVector)>,
 }
 
 impl Unreplicated {
-    /// Whether another relay has ever said that it has something.
+    /// There should be other relays.
+    pub(crate) fn expect_relays(&mut self) {
+        self.meshed = true;
+    }
+
+    /// Whether there are other relays, or should be.
     pub(crate) fn is_meshed(&self) -> bool {
         self.meshed
     }
@@ -304,11 +309,6 @@ impl Unreplicated {
     pub(crate) fn forget(&mut self, ids: &[MarkId]) {
         self.documents
             .retain(|document, _| !ids.contains(&MarkId::of(document)));
-    }
-
-    /// Nobody is there who could have them.
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
     }
 
     /// How long the oldest of them has been waiting. O(documents that wait).

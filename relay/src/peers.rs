@@ -198,18 +198,13 @@ impl Route {
         &mut self,
         config: WebSocketConfig,
     ) -> Result<Line, Box<dyn Error + Send + Sync>> {
-        let mut trouble = None;
         if self.quic_at.is_some_and(|at| Instant::now() >= at) {
-            match self.dial_quic().await {
-                Ok(dialled) => return Ok(Line::Quic(dialled)),
-                Err(reason) => trouble = Some(reason),
+            if let Ok(dialled) = self.dial_quic().await {
+                return Ok(Line::Quic(dialled));
             }
         }
+        // QUIC is put off only if it fails beside this too: the other side may have come just now.
         let socket = self.address.dial(self.trust.as_ref(), config).await?;
-        // Somebody is there: it is only QUIC that does not get through.
-        if let Some(reason) = trouble {
-            self.put_off(&reason);
-        }
         Ok(Line::Socket(Box::new(socket)))
     }
 

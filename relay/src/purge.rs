@@ -72,6 +72,8 @@ impl Purge {
             let place = links.address(link.link);
             let place = place.map_or("linked".to_owned(), |address| format!("linked, {address}"));
             match link.relay {
+                // It runs on a copy of this folder, of which the mark says nothing.
+                Some(relay) if relay == own => {}
                 Some(relay) => drop(places.insert(relay, place)),
                 None => strangers.push(place),
             }

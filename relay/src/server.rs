@@ -253,6 +253,9 @@ impl Server {
             changed.clone(),
             dialled.clone(),
         );
+        if !self.peers.is_empty() {
+            hub.expect_relays();
+        }
         let (mut events, mut done) = (self.events, self.done);
 
         let store = self.api.store();

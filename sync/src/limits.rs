@@ -37,7 +37,7 @@ pub struct Limits {
     pub message_bytes: usize,
     /// The longest message before the hello is through. 16 KiB.
     pub hello_bytes: usize,
-    /// The longest delta that is sent as one message; longer ones go in parts. 256 KiB.
+    /// The longest delta that is sent as one message; longer ones go in parts. 64 KiB, as a part.
     pub chunk_bytes: usize,
     /// The longest part of a delta. 64 KiB, so that even a slow link shows signs of life.
     pub part_bytes: usize,
@@ -110,7 +110,7 @@ impl Default for Limits {
         Self {
             message_bytes: 1 << 20,
             hello_bytes: 16 << 10,
-            chunk_bytes: 256 << 10,
+            chunk_bytes: 64 << 10,
             part_bytes: 64 << 10,
             window_bytes: 512 << 10,
             delta_bytes: 64 << 20,

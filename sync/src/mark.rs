@@ -5,7 +5,8 @@
 //! nothing else.
 //!
 //! A mark counts: odd is purged, even is lifted again. The higher count wins, and of the same count all
-//! that relays said of it is put together; so marks that meet become the same in any order.
+//! that relays said of it is put together; so marks that meet become the same in any order. A count keeps up with
+//! the clock, so that of two words that did not know of each other the later one is higher.
 
 use std::fmt;
 
@@ -80,6 +81,12 @@ pub struct Mark {
 }
 
 impl Mark {
+    /// The count of a word that is said now, and turns round one with this count; 0 stands for none.
+    pub fn count_after(count: u64, now: Time) -> u64 {
+        let next = count + 1;
+        next.max(2 * now.as_millis() + next % 2)
+    }
+
     /// Whether the document is not to be there.
     pub fn is_purged(&self) -> bool {
         self.count % 2 == 1

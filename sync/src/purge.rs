@@ -7,6 +7,9 @@
 //! News of marks goes to all other relays at once. Who missed some finds out by a digest of all marks,
 //! which relays tell each other when they meet and whenever they ask what changed; where it differs, all
 //! are told. There are few.
+//!
+//! A relay that hears of a purge and its lifting at once keeps the document: it may have what was written since. It offers
+//! that to the others, as does whoever was refused by one that was still getting rid of the old.
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
@@ -60,7 +63,7 @@ impl Node {
     }
 
     /// A mark that was stored, at the start. What was not carried out is.
-    pub(crate) fn restore_mark(&mut self, mark: Mark) {
+    pub(crate) fn restore_mark(&mut self, mut mark: Mark) {
         if !RELAY {
             return;
         }
@@ -70,6 +73,10 @@ impl Node {
             self.known.removing.insert(mark.id);
             let ids = vec![mark.id];
             self.outbox.push(Output::Purge { ids });
+        } else if open {
+            // What is here of one that is lifted may be new.
+            mark.note(own, true);
+            self.outbox.push(Output::Mark { mark: mark.clone() });
         }
         self.known.put(mark);
     }
@@ -86,7 +93,7 @@ impl Node {
         }
         let mark = Mark {
             id,
-            count: count + 1,
+            count: Mark::count_after(count, self.now),
             time: self.now,
             by: self.config.relay(),
             relays: BTreeMap::new(),
@@ -118,7 +125,7 @@ impl Node {
         let mut news = Vec::new();
         // What is known here beyond what they told.
         let mut answer = Vec::new();
-        let mut to_remove = BTreeSet::new();
+        let (mut to_remove, mut lifted) = (BTreeSet::new(), BTreeSet::new());
         for mark in marks {
             let old = self.known.marks.get(&mark.id);
             let mut now = old.cloned().unwrap_or_else(|| mark.clone());
@@ -126,13 +133,15 @@ impl Node {
                 continue;
             }
             if old.is_none_or(|old| old.count < now.count) {
-                // There is nothing to do for one that is lifted.
-                now.note(own, !now.is_purged());
+                // There is nothing to do for one that is lifted, once the old is gone.
+                let is_busy = now.is_purged() || self.known.removing.contains(&now.id);
+                now.note(own, !is_busy);
                 for &relay in &self.known.met {
                     now.note(relay, false);
                 }
                 to_remove.extend(now.is_purged().then_some(now.id));
             }
+            lifted.extend((!now.is_purged()).then_some(now.id));
             self.outbox.push(Output::Mark { mark: now.clone() });
             self.known.put(now.clone());
             answer.extend((now != mark).then(|| now.clone()));
@@ -149,16 +158,26 @@ impl Node {
                 self.tell_marks(link, &news);
             }
         }
+        for name in self.held_of(&lifted) {
+            if let Some(key) = self.documents.key(&name) {
+                self.list_again(key);
+                self.introduce_to_mesh(key);
+            }
+        }
+    }
+
+    /// Which of these documents are here. O(documents), unless none is asked for.
+    fn held_of(&self, ids: &BTreeSet<MarkId>) -> Vec<DocumentName> {
+        let all = self.documents.all().take_while(|_| !ids.is_empty());
+        let meant = all.filter(|document| ids.contains(&MarkId::of(&document.name)));
+        meant.map(|document| document.name.clone()).collect()
     }
 
     /// Forgets documents, and has the store forget them. O(documents).
     fn expel(&mut self, ids: &BTreeSet<MarkId>) {
         self.known.removing.extend(ids.iter().copied());
         self.frames = Frames::default();
-        let all = self.documents.all();
-        let meant = all.filter(|document| ids.contains(&MarkId::of(&document.name)));
-        let names: Vec<DocumentName> = meant.map(|document| document.name.clone()).collect();
-        for name in names {
+        for name in self.held_of(ids) {
             if let Some(key) = self.documents.key(&name) {
                 self.forget(&name, key);
             }

@@ -85,13 +85,14 @@ fn at_rest(
     let id = MarkId::of(name);
     let known = store.marks()?.into_iter().find(|mark| mark.id == id);
     let count = known.as_ref().map_or(0, |mark| mark.count);
+    let time = crate::now();
     let mut mark = match known {
         Some(mark) if mark.is_purged() != lift => mark,
         None if lift => bail!("`{name}` was not purged"),
         known => Mark {
             id,
-            count: count + 1,
-            time: crate::now(),
+            count: Mark::count_after(count, time),
+            time,
             by: own,
             // Who had to do with it before has to again.
             relays: known.map_or_else(Default::default, |mark| {

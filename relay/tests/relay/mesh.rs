@@ -9,6 +9,8 @@ use driftwood_relay::store::MemoryStore;
 use driftwood_sync::Level;
 use tokio::sync::watch;
 
+use crate::loopback::http;
+use crate::operation::{get, metric};
 use crate::proxy::Proxy;
 use crate::support::{copy_folder, soon, until, Guest, Program, Relay};
 
@@ -208,6 +210,26 @@ async fn relays_that_dial_each_other_and_a_third_in_a_ring_converge() {
     for relay in relays {
         relay.stop().await.expect("a clean end");
     }
+}
+
+#[tokio::test]
+async fn the_lag_goes_on_while_no_other_relay_is_reached() {
+    let (target, targets) = watch::channel(None);
+    let proxy = Proxy::start(targets).await;
+    let near = relay(&[&proxy]).await;
+    let lag = async || {
+        let text = http(near.address, &get("/metrics")).await;
+        metric(&text, "driftwood_gossip_lag_seconds")
+    };
+    let mut ann = Guest::at(near.address, 1, "trip");
+    ann.write("trip", "alone");
+    until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
+    let (first, second) = (lag().await, lag().await);
+    assert!(0.0 < first && first <= second, "{first} {second}");
+    let far = relay(&[]).await;
+    target.send_replace(Some(far.address));
+    until("replicated", [&mut ann], |[ann]| replicated(ann)).await;
+    assert!(lag().await <= 0.0);
 }
 
 #[tokio::test]

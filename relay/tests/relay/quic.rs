@@ -1,6 +1,7 @@
 //! Relays and clients over QUIC.
 
 use std::collections::BTreeMap;
+use std::future::Future;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -213,19 +214,24 @@ async fn a_new_certificate_is_taken_without_a_restart() {
     relay.stop().await.expect("a clean end");
 }
 
-/// Passes packets on between those who send to one port and another one.
-async fn hop(at: SocketAddr, to: SocketAddr) -> JoinHandle<()> {
+/// Passes packets on between those who send to one port and another one, but for those of the first so many.
+async fn hop(at: SocketAddr, to: SocketAddr, unheard: usize) -> JoinHandle<()> {
     let near = UdpSocket::bind(at).await.expect("the port is free");
     let far = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     far.connect(to).await.expect("an address");
     tokio::spawn(async move {
-        let mut last = None;
+        let (mut last, mut first) = (None, Vec::new());
         let (mut up, mut down) = ([0; 2048], [0; 2048]);
         loop {
             tokio::select! {
                 Ok((len, from)) = near.recv_from(&mut up) => {
-                    last = Some(from);
-                    let _ = far.send(&up[..len]).await;
+                    if first.len() < unheard && !first.contains(&from) {
+                        first.push(from);
+                    }
+                    if !first.contains(&from) {
+                        last = Some(from);
+                        let _ = far.send(&up[..len]).await;
+                    }
                 }
                 Ok(len) = far.recv(&mut down) => {
                     if let Some(to) = last {
@@ -237,9 +243,8 @@ async fn hop(at: SocketAddr, to: SocketAddr) -> JoinHandle<()> {
     })
 }
 
-#[tokio::test]
-async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
-    let authority = Authority::new();
+/// A relay whose QUIC is at another port than its TCP: both addresses, and what ends it.
+async fn apart(authority: &Authority) -> (SocketAddr, SocketAddr, impl Future<Output = ()>) {
     let config = Config {
         quic: Some("127.0.0.1:0".into()),
         ..authority.config()
@@ -252,6 +257,32 @@ async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
     let serving = tokio::spawn(server.serve(async {
         let _ = stopped.await;
     }));
+    let end = async {
+        drop(stop);
+        let served = soon("the relay ends", serving).await;
+        served.expect("no panic").expect("a clean end");
+    };
+    (address, quic, end)
+}
+
+#[tokio::test]
+async fn a_relay_that_comes_while_quic_waits_for_it_is_not_a_websocket_for_long() {
+    let authority = Authority::new();
+    let (address, quic, end) = apart(&authority).await;
+    let hop = hop(address, quic, 1).await;
+    let mut ann = guest(&authority, 1, address);
+    until("it goes over to QUIC", [&mut ann], |[ann]| {
+        over(ann) == [Transport::WebSocket, Transport::Quic]
+    })
+    .await;
+    hop.abort();
+    end.await;
+}
+
+#[tokio::test]
+async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
+    let authority = Authority::new();
+    let (address, quic, end) = apart(&authority).await;
     // Nobody answers at the port that the address names.
     let mut ann = Guest::new(1);
     ann.open("trip");
@@ -261,7 +292,7 @@ async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     assert_eq!(over(&ann), [Transport::WebSocket]);
 
-    let hop = hop(address, quic).await;
+    let hop = hop(address, quic, 0).await;
     until("it goes over to QUIC", [&mut ann], |[ann]| {
         over(ann) == [Transport::WebSocket, Transport::Quic]
     })
@@ -270,11 +301,7 @@ async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     assert_eq!(ann.problems(), []);
     hop.abort();
-    drop(stop);
-    soon("the relay ends", serving)
-        .await
-        .expect("no panic")
-        .expect("a clean end");
+    end.await;
 }
 
 #[tokio::test]
@@ -382,8 +409,8 @@ async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
     let relay = relay(&authority.config()).await;
     let mut ann = guest(&authority, 1, relay.address);
     ann.open("small");
-    for piece in 0..40 {
-        ann.write("trip", &noise(piece, 100 << 10));
+    for piece in 0..80 {
+        ann.write("trip", &noise(piece, 50 << 10));
     }
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     let mut slow = Stranger::greeted(&authority.ca(), relay.address).await;

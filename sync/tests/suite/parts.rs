@@ -79,6 +79,19 @@ fn a_large_delta_comes_in_parts_and_as_one() {
     );
 }
 
+/// Only a whole message is a sign of life, and one has to come every 20 s.
+#[test]
+fn no_message_is_too_long_for_a_link_of_32_kbit() {
+    let mut world = World::new(2);
+    let relay = world.relay();
+    let anna = world.client(&[relay], "notes");
+    world.connect_all();
+    world.type_text(anna, "notes", &noise(10_000));
+    world.settle();
+    assert_eq!((delivered(&world, DELTA), delivered(&world, PART)), (0, 2));
+    world.check_saved();
+}
+
 #[test]
 fn what_builds_on_a_large_delta_waits_for_it() {
     let (mut world, _, [anna, ben]) = three(7);

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_sync::{ErrorCode, Input, LinkKind, Mark, MarkId, RelayId, Reporter, Role, Time};
+use driftwood_sync::{
+    ErrorCode, Input, Level, LinkKind, Mark, MarkId, RelayId, Reporter, Role, Time,
+};
 
 use crate::random::Random;
 use crate::world::{name, World};
@@ -73,7 +75,7 @@ fn all_relays_of_a_line_purge_and_say_so() {
     for relay in 0..3 {
         assert!(is_gone(&world, relay));
         let mark = mark(&world, relay).expect("everybody knows");
-        assert_eq!((mark.count, mark.by), (1, RelayId(0)));
+        assert!(mark.is_purged() && mark.by == RelayId(0));
         let relays: Vec<_> = mark.relays.iter().map(|(id, done)| (id.0, *done)).collect();
         assert_eq!(relays, [(0, true), (1, true), (2, true)]);
     }
@@ -107,7 +109,7 @@ fn all_relays_of_a_line_purge_and_say_so() {
     world.settle();
     for relay in 0..3 {
         let mark = mark(&world, relay).expect("everybody knows");
-        assert!(mark.count == 2 && mark.is_done() && mark.relays.len() == 3);
+        assert!(!mark.is_purged() && mark.is_done() && mark.relays.len() == 3);
     }
     redial(&mut world);
     world.check_converged("trip");
@@ -178,6 +180,75 @@ fn nothing_is_taken_while_the_store_gets_rid_of_it() {
     world.settle();
     assert!(!world.hosts[0].node.is_purged(&name("trip")));
     assert!(is_gone(&world, 0));
+}
+
+/// Two relays that have a document and have told each other all; then their link is down.
+fn parted(seed: u64) -> World {
+    let mut world = line(seed, 2);
+    world.connect_all();
+    world.type_text(2, "trip", "secret ");
+    redial(&mut world);
+    for link in world.links() {
+        world.cut(link);
+    }
+    world
+}
+
+fn link_relays(world: &mut World) {
+    world.connect(world.routes[0]);
+    world.settle();
+}
+
+#[test]
+fn the_later_word_counts_however_many_came_before() {
+    let mut world = parted(5);
+    for (relay, lift) in [(0, false), (0, true), (1, false)] {
+        purge(&mut world, relay, lift);
+        world.run(Duration::from_secs(1));
+    }
+    link_relays(&mut world);
+    for relay in 0..2 {
+        assert!(mark(&world, relay).expect("known").is_purged());
+    }
+}
+
+#[test]
+fn a_relay_that_missed_a_purge_and_its_lifting_gives_the_document_back() {
+    let mut world = parted(6);
+    for lift in [false, true] {
+        purge(&mut world, 0, lift);
+        world.settle();
+    }
+    assert!(is_gone(&world, 0));
+    link_relays(&mut world);
+    let [first, second] = [0, 1].map(|relay| world.hosts[relay].node.version(&name("trip")));
+    assert!(first.is_some() && first == second);
+}
+
+#[test]
+fn what_is_written_right_after_a_lift_reaches_a_relay_that_was_still_purging() {
+    let mut world = parted(7);
+    link_relays(&mut world);
+    // Only the store of the second does nothing.
+    let talk = |world: &mut World, hosts: &[usize]| {
+        for _ in 0..200 {
+            hosts.iter().for_each(|&host| world.work(host));
+            world.deliver(false);
+        }
+    };
+    for lift in [false, true] {
+        purge(&mut world, 0, lift);
+        talk(&mut world, &[0]);
+    }
+    assert!(!mark(&world, 0).expect("known").is_done());
+    let client = world.client(&[0], "trip");
+    world.connect(*world.routes.last().expect("just added"));
+    world.type_text(client, "trip", "new");
+    talk(&mut world, &[0, client]);
+    world.settle();
+    assert!(mark(&world, 0).expect("known").is_done());
+    let replicated = world.saved(client, client, "trip", Level::Replicated);
+    assert_eq!(replicated, world.made(client, "trip"));
 }
 
 #[test]
