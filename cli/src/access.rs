@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use driftwood_relay::driver::Client;
 use driftwood_relay::tls::Trust;
-use driftwood_sync::{Config, Input, NodeId, Role, Token};
+use driftwood_sync::{Config, ErrorCode, Input, NodeId, ProtocolError, Role, Token};
 
 use crate::session::Session;
 
@@ -39,7 +39,7 @@ impl Access {
     }
 
     /// What is in the token's file.
-    pub(crate) fn token(&self) -> Result<Option<Vec<u8>>> {
+    fn token(&self) -> Result<Option<Vec<u8>>> {
         let Some(path) = &self.token_file else {
             return Ok(None);
         };
@@ -48,20 +48,41 @@ impl Access {
         Ok(Some(token.trim_ascii().to_vec()))
     }
 
+    /// For a command that runs for longer than a token lasts.
+    pub(crate) fn tokens(&self) -> Result<Tokens> {
+        Ok(Tokens {
+            access: self.clone(),
+            shown: self.token()?,
+            is_second: false,
+        })
+    }
+}
+
+/// The tokens that come to be in the file, one after the other.
+pub(crate) struct Tokens {
+    access: Access,
+    shown: Option<Vec<u8>>,
+    /// Whether that may have been shown only on a link that began with another one.
+    is_second: bool,
+}
+
+impl Tokens {
     /// Shows the relay the token that is in the file now, if it is another one than before; whether it is.
-    pub(crate) fn show_next(
-        &self,
-        known: &mut Option<Vec<u8>>,
-        client: &mut Client<Session>,
-    ) -> bool {
+    pub(crate) fn show_next(&mut self, client: &mut Client<Session>) -> bool {
         // A file that is away or empty is being replaced.
-        let next = self.token().ok().flatten();
-        let Some(next) = next.filter(|next| !next.is_empty() && known.as_ref() != Some(next))
-        else {
+        let next = self.access.token().ok().flatten();
+        let is_new = |next: &Vec<u8>| !next.is_empty() && self.shown.as_ref() != Some(next);
+        let Some(next) = next.filter(is_new) else {
             return false;
         };
-        *known = Some(next.clone());
+        (self.shown, self.is_second) = (Some(next.clone()), true);
         client.handle(Input::Token { token: Token(next) });
         true
+    }
+
+    /// Whether a problem may be over with the next link, which is said once for each token: a link stays one person's, so the
+    /// token of another ends it.
+    pub(crate) fn excuses(&mut self, error: ProtocolError) -> bool {
+        error.code == ErrorCode::Unauthenticated && std::mem::take(&mut self.is_second)
     }
 }

@@ -62,6 +62,8 @@ struct Held {
     sent: u64,
     saved: Saved,
     saved_news: bool,
+    /// What the ledger says to be saved was deleted on the relay.
+    saved_lost: bool,
 }
 
 impl Session {
@@ -128,6 +130,14 @@ impl Session {
         held.map(|held| held.saved.clone()).unwrap_or_default()
     }
 
+    /// Whether all of a document is stored here, and known to be on a relay.
+    pub(crate) fn is_saved(&self, name: &DocumentName) -> bool {
+        let (held, version) = (self.documents.get(name), self.version(name));
+        held.is_none_or(|held| {
+            held.stored.includes(&version) && held.saved.relay.includes(&version)
+        })
+    }
+
     /// How many changes of a document were given out to be sent.
     pub(crate) fn sent(&self, name: &DocumentName) -> u64 {
         self.documents.get(name).map_or(0, |held| held.sent)
@@ -191,8 +201,22 @@ impl Session {
         store.finish()
     }
 
+    /// Remembers what has been saved on relays since something was last stored.
+    pub(crate) fn remember_saved(&mut self) -> Result<()> {
+        let is_news = |held: &Held| held.saved_news || held.saved_lost;
+        if !self.documents.values().any(is_news) {
+            return Ok(());
+        }
+        let mut store = self.workspace.store()?;
+        self.note_saved(&mut store);
+        store.finish()
+    }
+
     fn note_saved(&mut self, store: &mut OpenStore) {
         for (name, held) in &mut self.documents {
+            if std::mem::take(&mut held.saved_lost) {
+                store.lose_saved(name);
+            }
             if std::mem::take(&mut held.saved_news) {
                 store.note_saved(name, &held.saved);
             }
@@ -411,16 +435,27 @@ impl Host for Session {
     }
 
     fn notice(&mut self, notice: Notice) {
-        if let Notice::Saved {
-            document,
-            level,
-            version,
-        } = &notice
-        {
-            if let Some(held) = self.documents.get_mut(document) {
-                held.saved.note(*level, version);
-                held.saved_news = true;
+        match &notice {
+            Notice::Saved {
+                document,
+                level,
+                version,
+            } => {
+                if let Some(held) = self.documents.get_mut(document) {
+                    held.saved.note(*level, version);
+                    held.saved_news = true;
+                }
             }
+            Notice::Problem {
+                document: Some(document),
+                error,
+                ..
+            } if error.code == ErrorCode::Purged => {
+                if let Some(held) = self.documents.get_mut(document) {
+                    (held.saved, held.saved_lost) = (Saved::default(), true);
+                }
+            }
+            _ => {}
         }
         self.notices.push_back(notice);
     }

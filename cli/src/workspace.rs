@@ -32,6 +32,7 @@ use etcetera::BaseStrategy as _;
 pub(crate) use self::ledger::{Ledger, Saved};
 use self::lock::FolderLock;
 pub(crate) use self::replica_pool::Lease;
+use crate::output::complain;
 
 /// How long a command waits for another one that has the store open.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -75,13 +76,6 @@ impl Workspace {
         self.folder.join("identity.json")
     }
 
-    /// Takes a replica id that no other process uses now.
-    pub(crate) fn lease(&self) -> Result<Lease> {
-        let folder = self.replicas();
-        replica_pool::lease(&folder)
-            .with_context(|| format!("cannot take a replica id in {}", folder.display()))
-    }
-
     /// Opens the store, waiting a little for another command that has it open.
     pub(crate) fn store(&self) -> Result<OpenStore> {
         let lock = FolderLock::take(&self.folder.join("lock"), self.activity, LOCK_WAIT)?;
@@ -92,14 +86,17 @@ impl Workspace {
         let path = self.folder.join("store");
         let store = quietly(|| LogStore::open_with(&path, &options))
             .map_err(|error| self.explain(error))?;
-        Ok(OpenStore {
+        let mut store = OpenStore {
             store,
             ledger: Ledger::read(&self.ledger_path()),
             ledger_changed: false,
             appended: false,
+            may_be_restored: false,
             workspace: self.clone(),
             _lock: lock,
-        })
+        };
+        store.may_be_restored = !store.ledger.vouches_for(store.changes()?);
+        Ok(store)
     }
 
     /// When some command last changed the store, as far as a look at one file can tell.
@@ -147,11 +144,23 @@ pub(crate) struct OpenStore {
     pub(crate) ledger: Ledger,
     ledger_changed: bool,
     appended: bool,
+    /// Whether the ids here may have made changes that the store does not have.
+    may_be_restored: bool,
     workspace: Workspace,
     _lock: FolderLock,
 }
 
 impl OpenStore {
+    /// Takes a replica id that no other process uses now.
+    pub(crate) fn lease(&mut self) -> Result<Lease> {
+        if self.may_be_restored {
+            self.write_ledger()?;
+        }
+        let folder = self.workspace.replicas();
+        replica_pool::lease(&folder)
+            .with_context(|| format!("cannot take a replica id in {}", folder.display()))
+    }
+
     /// Every document that is stored here, by name.
     pub(crate) fn documents(&self) -> Result<Vec<Stored>> {
         self.store.documents().map_err(|error| self.explain(error))
@@ -223,7 +232,8 @@ impl OpenStore {
     /// Deletes a document here, at once.
     pub(crate) fn forget(&mut self, document: &Stored) -> Result<()> {
         // Who makes one of this name anew would begin to count again, and others take that for what they know.
-        replica_pool::retire(&self.workspace.replicas(), &document.version)
+        let has_written = |replica| document.version.get(replica) > 0;
+        replica_pool::retire(&self.workspace.replicas(), has_written)
             .context("cannot retire the ids that it was written under")?;
         let mark = Mark {
             id: MarkId::of(&document.name),
@@ -234,20 +244,29 @@ impl OpenStore {
             relays: BTreeMap::new(),
         };
         let store = &self.store;
-        // What a damaged piece of the store may keep of it counts nothing.
-        let _is_clean = store
+        store
             .mark(&mark)
             .and_then(|()| store.purge(&BTreeSet::from([mark.id])))
             .and_then(|()| store.flush())
-            .and_then(|()| store.scrub())
             .map_err(|error| self.explain(error))?;
+        // It is gone, whatever else fails. What a damaged piece of the store may keep of it counts nothing.
+        if let Err(error) = store.scrub() {
+            complain(format_args!("its bytes stay in the files for now: {error}"));
+        }
         self.ledger.forget(&document.name);
-        self.ledger.write(&self.workspace.ledger_path())
+        let _ = self.write_ledger();
+        Ok(())
     }
 
     /// Remembers what is saved elsewhere.
     pub(crate) fn note_saved(&mut self, name: &DocumentName, saved: &Saved) {
         self.ledger_changed |= self.ledger.merge_saved(name, saved);
+    }
+
+    /// Forgets what was saved elsewhere: it was deleted there.
+    pub(crate) fn lose_saved(&mut self, name: &DocumentName) {
+        self.ledger.lose_saved(name);
+        self.ledger_changed = true;
     }
 
     /// Remembers the relay that was reached.
@@ -259,23 +278,37 @@ impl OpenStore {
     }
 
     /// Makes durable what was appended, and shortens logs that have grown long.
-    pub(crate) fn finish(self) -> Result<()> {
+    pub(crate) fn finish(mut self) -> Result<()> {
         if self.appended {
             self.store.flush().map_err(|error| self.explain(error))?;
-        }
-        if self.ledger_changed {
-            self.ledger.write(&self.workspace.ledger_path())?;
-        }
-        if self.appended {
+            // The change is made: who heard of a failure would make it again. Nothing is lost by a log that stays long.
+            let _ = self.write_ledger();
             for document in self.store.due() {
-                match self.store.checkpoint(&document) {
-                    // Nothing is lost by a log that stays long.
-                    Ok(()) | Err(StoreError::Full) => {}
-                    Err(error) => return Err(self.explain(error)),
-                }
+                let _ = self.store.checkpoint(&document);
             }
+        } else if self.ledger_changed {
+            self.write_ledger()?;
         }
         Ok(())
+    }
+
+    /// A new ledger vouches for the ids, so those go first for which the old one did not.
+    fn write_ledger(&mut self) -> Result<()> {
+        if self.may_be_restored {
+            let folder = self.workspace.replicas();
+            replica_pool::retire(&folder, |_| true)
+                .with_context(|| format!("cannot retire the ids in {}", folder.display()))?;
+            self.may_be_restored = false;
+        }
+        let changes = self.changes()?;
+        self.ledger.write(&self.workspace.ledger_path(), changes)
+    }
+
+    /// How many changes all documents have.
+    fn changes(&self) -> Result<u64> {
+        let documents = self.documents()?.into_iter();
+        let each = documents.map(|document| document.version.ahead_of(&VersionVector::new()));
+        Ok(each.fold(0, u64::saturating_add))
     }
 
     fn explain(&self, error: StoreError) -> anyhow::Error {

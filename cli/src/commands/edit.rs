@@ -29,8 +29,10 @@ pub(super) fn run(
     as_json: bool,
 ) -> Result<Outcome> {
     check_is_note(name)?;
-    let lease = workspace.lease()?;
-    let mut doc = load_existing(&workspace.store()?, name, Some(&lease))?;
+    let mut store = workspace.store()?;
+    let lease = store.lease()?;
+    let mut doc = load_existing(&store, name, Some(&lease))?;
+    drop(store);
     let old = doc.text(BODY).to_string();
     if let Some(path) = from {
         let new = read(path)?;

@@ -21,8 +21,8 @@ pub(super) fn run(
         bail!("a name has no control characters, and no blanks around it");
     }
     let notebook = note::notebook();
-    let lease = workspace.lease()?;
     let mut store = workspace.store()?;
+    let lease = store.lease()?;
     let mut list = store.load(&notebook, lease.replica())?;
     let mut doc = store.load(name, lease.replica())?;
     if note::listed(&list).contains_key(name) {

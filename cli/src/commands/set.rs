@@ -26,8 +26,8 @@ pub(super) fn run(
     if matches!(key, SetKey::TagAdd | SetKey::TodoAdd) && value.trim().is_empty() {
         bail!("a tag or a to-do without text would say nothing");
     }
-    let lease = workspace.lease()?;
     let mut store = workspace.store()?;
+    let lease = store.lease()?;
     let mut doc = load_existing(&store, name, Some(&lease))?;
     let todo = match key {
         SetKey::TodoDone(_) | SetKey::TodoRemove => Some(todo(&doc, value)?),
@@ -104,8 +104,8 @@ fn set_listed(
         "no" => false,
         _ => bail!("a note is listed or not: say yes or no"),
     };
-    let lease = workspace.lease()?;
     let mut store = workspace.store()?;
+    let lease = store.lease()?;
     let notebook = note::notebook();
     let mut list = store.load(&notebook, lease.replica())?;
     let was_listed = note::listed(&list).contains_key(name);

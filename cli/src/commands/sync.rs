@@ -3,6 +3,7 @@
 mod ended;
 mod progress;
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -44,7 +45,7 @@ struct Contact {
 pub(super) async fn run(workspace: &Workspace, options: Options) -> Result<Outcome> {
     let relay = relay_or_last(workspace, options.relay)?
         .context("no relay is known yet; name one with --relay ws://HOST:PORT")?;
-    let mut lease = Some(workspace.lease()?);
+    let mut lease = Some(workspace.store()?.lease()?);
     let all = options.names.is_empty();
     let mut progress = Progress::new(workspace, options.names)?;
     let mut client = options.access.client(Session::new(workspace.clone()))?;
@@ -145,7 +146,7 @@ fn report(
     let is_done = progress.is_done();
     let documents = progress.finish(session);
     let mut out = stdout();
-    if as_json {
+    let printed = if as_json {
         let documents: Vec<_> = documents
             .iter()
             .map(|(name, ended)| ended.to_json(name))
@@ -156,14 +157,18 @@ fn report(
             "done": is_done,
             "trouble": if is_done { None } else { contact.trouble.as_deref() },
             "documents": documents,
-        }))?;
+        }))
     } else {
-        for (name, ended) in documents {
-            if contact.reached || ended.is_failure() {
-                out.line(format_args!("{name}: {}", ended.describe()))?;
-            }
-        }
-    }
+        let mut told = documents
+            .iter()
+            .filter(|(_, ended)| contact.reached || ended.is_failure());
+        told.try_for_each(|(name, ended)| out.line(format_args!("{name}: {}", ended.describe())))
+    };
+    // Whoever has read enough still wants to know how it ended.
+    printed.or_else(|error| match error.kind() {
+        ErrorKind::BrokenPipe => Ok(()),
+        _ => Err(error),
+    })?;
     if is_done {
         return Ok(());
     }

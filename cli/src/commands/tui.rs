@@ -22,7 +22,7 @@ use ratatui::crossterm::style::Colored;
 use ratatui::style::Color;
 use ratatui::DefaultTerminal;
 use tokio::sync::mpsc;
-use tokio::time::{interval, MissedTickBehavior};
+use tokio::time::{interval, timeout, MissedTickBehavior};
 
 use self::desk::Desk;
 pub(super) use self::presence::identity;
@@ -40,6 +40,8 @@ use crate::workspace::Workspace;
 const WRITE_PERIOD: Duration = Duration::from_millis(200);
 /// How often to look for what other commands on this device have written.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
+/// How long who leaves waits for the relay to have their last words.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     workspace: &Workspace,
@@ -68,8 +70,10 @@ pub(super) async fn run(
     let used = work(&mut desk, screen).await;
     // Whatever happened, what was typed is kept; first of all, as the terminal may be gone.
     let written = desk.keep();
+    let _ = timeout(SETTLE_TIME, desk.settle()).await;
     let unsent = desk.unsent();
-    let session = desk.client.close().await;
+    let mut session = desk.client.close().await;
+    let _ = session.remember_saved();
     let kept = keep_drafts(workspace, &session);
     drop(terminal);
     if unsent > 0 {

@@ -55,7 +55,7 @@ pub(super) async fn run(
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut ended = std::pin::pin!(interrupted());
     let (mut reached, mut refused) = (false, false);
-    let mut token = access.token()?;
+    let mut tokens = access.tokens()?;
     let mut trouble = None;
     loop {
         tokio::select! {
@@ -68,7 +68,7 @@ pub(super) async fn run(
                     complain(format_args!("{now}; trying again"));
                 }
                 trouble = now;
-                if access.show_next(&mut token, &mut client) {
+                if tokens.show_next(&mut client) {
                     if let Some(relay) = relay.as_ref().filter(|_| refused) {
                         client.dial(relay).context("cannot dial the relay")?;
                         refused = false;
@@ -92,6 +92,9 @@ pub(super) async fn run(
                 }
             }
             if let (Some(relay), Notice::Problem { error, .. }) = (&relay, &notice) {
+                if tokens.excuses(*error) {
+                    continue;
+                }
                 if is_final(*error) {
                     complain(format_args!(
                         "{}; from now on only changes on this device are shown",
@@ -140,6 +143,7 @@ fn look_here(
     client: &mut Client<Session>,
     seen: &mut Option<SystemTime>,
 ) -> Result<()> {
+    client.host_mut().remember_saved()?;
     let now = workspace.last_changed();
     if now == *seen {
         return Ok(());

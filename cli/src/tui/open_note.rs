@@ -3,11 +3,12 @@
 //! What is typed into the area is written into the document, and what others write there comes the other way, without
 //! moving the cursor away from the words it is at.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use driftwood_crdt::{
-    ChangeKind, Changes, Cursor, Delta, Doc, EditError, Kind, MergeError, Path, Side, TextPatch,
-    UndoManager, Undone, Unit,
+    ChangeKind, Changes, Cursor, Delta, Doc, Dot, EditError, Kind, MergeError, Path, Side,
+    TextPatch, UndoManager, Undone, Unit,
 };
 use driftwood_sync::DocumentName;
 use ratatui::style::{Modifier, Style};
@@ -16,6 +17,9 @@ use ratatui_textarea::{CursorMove, Input, TextArea, WrapMode};
 use super::signs;
 use super::todos::{Chosen, Reworded};
 use crate::note::{self, BODY};
+
+/// With more changes at once the text is shown anew: each takes time for all of it.
+const PATCHES_MAX: usize = 8;
 
 /// A note that is open.
 pub(crate) struct OpenNote {
@@ -28,7 +32,7 @@ pub(crate) struct OpenNote {
     pub(super) undo: UndoManager,
     unsent: Vec<Delta>,
     pub(super) chosen: Chosen,
-    pub(super) reworded: Option<Reworded>,
+    pub(super) reworded: BTreeMap<Dot, Reworded>,
     /// Whether somebody here went into the text: others see the cursor from then on.
     was_entered: bool,
 }
@@ -37,6 +41,7 @@ pub(crate) struct OpenNote {
 pub(crate) struct Left {
     undo: UndoManager,
     cursor: Option<Cursor>,
+    reworded: BTreeMap<Dot, Reworded>,
 }
 
 impl OpenNote {
@@ -49,7 +54,7 @@ impl OpenNote {
             undo: UndoManager::default(),
             unsent: Vec::new(),
             chosen: Chosen::default(),
-            reworded: None,
+            reworded: BTreeMap::new(),
             was_entered: false,
         };
         note.show_cursor(false);
@@ -62,12 +67,14 @@ impl OpenNote {
         Left {
             cursor: self.shared_cursor(self.cursor()),
             undo: self.undo,
+            reworded: self.reworded,
         }
     }
 
     /// Goes on where it was left.
-    pub(super) fn take_up(&mut self, left: Left) {
-        self.undo = left.undo;
+    pub(super) fn take_up(&mut self, left: Left, now_ms: u64) {
+        (self.undo, self.reworded) = (left.undo, left.reworded);
+        self.bring_together(now_ms);
         if let Some(cursor) = left.cursor {
             self.go_to(self.doc.text(BODY).resolve(&cursor).chars);
         }
@@ -196,17 +203,19 @@ impl OpenNote {
         let (mut cursor, mut selected) = (self.cursor(), self.other_end());
         self.area.cancel_selection();
         for patch in patches.iter().filter(|patch| !patch.is_of_marks()) {
-            self.go_to(patch.at.chars);
-            self.area.delete_str(patch.deleted.chars);
-            self.area.insert_str(&patch.inserted);
+            if patches.len() <= PATCHES_MAX {
+                self.go_to(patch.at.chars);
+                self.area.delete_str(patch.deleted.chars);
+                self.area.insert_str(&patch.inserted);
+            }
             if goes_there {
-                (cursor, selected) = (self.cursor(), None);
+                (cursor, selected) = (patch.at.chars + patch.inserted.chars().count(), None);
             } else {
                 cursor = moved(cursor, patch);
                 selected = selected.map(|end| moved(end, patch));
             }
         }
-        // The area has no line breaks of two characters.
+        // So it is too where a line break of two characters came: the area has none.
         if self.area.lines().join("\n") != self.doc.text(BODY).to_string() {
             self.show_anew();
         }
@@ -371,6 +380,21 @@ mod tests {
         exchange(&mut notes);
         assert_eq!(shown(&notes[0]), "Tent\nBoots\nMyap");
         assert_eq!(shown(&notes[1]), "Tent\nBoots\nMyap");
+    }
+
+    #[test]
+    fn so_it_does_with_many_changes_at_once() {
+        let mut notes = two(&"Map\n".repeat(3 * PATCHES_MAX));
+        notes[0].go_to(4 * PATCHES_MAX + 1);
+        let mut edit = notes[1].doc.edit(1);
+        for line in 0..3 * PATCHES_MAX {
+            edit.text(BODY).insert(6 * line, "- ").expect("inside");
+        }
+        let delta = edit.commit();
+        notes[0].merge(&delta, 2).expect("it follows");
+        press(&mut notes[0], Key::Char('y'));
+        assert_eq!(notes[0].area.lines()[PATCHES_MAX], "- Myap");
+        assert_eq!(shown(&notes[0]), notes[0].doc.text(BODY).to_string());
     }
 
     #[test]

@@ -19,7 +19,6 @@ pub(super) struct Chosen {
 
 /// The words last written for a to-do, and what they were made of.
 pub(super) struct Reworded {
-    id: Dot,
     base: String,
     text: String,
 }
@@ -117,34 +116,31 @@ impl OpenNote {
         }
         self.step(now_ms, |edit| note::reword(edit, todo, text))?;
         let (base, text) = (base.to_owned(), text.to_owned());
-        self.reworded = Some(Reworded { id, base, text });
+        self.reworded.insert(id, Reworded { base, text });
         Ok(())
     }
 
-    /// Where the words last written here met others on the way, of which only theirs are shown, writes what has the letters
+    /// Where the words last written here for a to-do met others on the way, of which only theirs are shown, writes what has the letters
     /// of both.
     pub(super) fn bring_together(&mut self, now_ms: u64) {
-        let Some(Reworded { id, base, text }) = &self.reworded else {
-            return;
-        };
-        let todos = note::todos(&self.doc);
-        let Some(todo) = todos.iter().find(|todo| todo.id == *id) else {
-            return;
-        };
-        if !note::has_other_words(&self.doc, todo, text) {
+        if self.reworded.is_empty() {
             return;
         }
-        let both = taken_in(base, text, &todo.text);
-        self.reworded = None;
-        if let Ok((text, _)) = both {
-            // Too long for both, it has theirs.
-            let _ = self.step(now_ms, |edit| note::reword(edit, todo, &text));
-            // A third one may have done the same.
-            self.reworded = Some(Reworded {
-                id: todo.id,
-                base: todo.text.clone(),
-                text,
-            });
+        for todo in note::todos(&self.doc) {
+            let own = self.reworded.get(&todo.id);
+            let Some(own) = own.filter(|own| note::has_other_words(&self.doc, &todo, &own.text))
+            else {
+                continue;
+            };
+            let both = taken_in(&own.base, &own.text, &todo.text);
+            self.reworded.remove(&todo.id);
+            if let Ok((text, _)) = both {
+                // Too long for both, it has theirs.
+                let _ = self.step(now_ms, |edit| note::reword(edit, &todo, &text));
+                // A third one may have done the same.
+                let base = todo.text;
+                self.reworded.insert(todo.id, Reworded { base, text });
+            }
         }
     }
 

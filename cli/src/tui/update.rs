@@ -19,6 +19,9 @@ const CUT: Input = Input {
     shift: false,
 };
 
+/// The text area scrolls no further.
+const LINES_MAX: usize = u16::MAX as usize;
+
 /// What is left to do for whoever has the documents.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Wish {
@@ -170,10 +173,14 @@ impl Model {
     pub(crate) fn put(&mut self, text: &str, now_ms: u64) -> Result<(), EditError> {
         self.said = None;
         match (&mut self.asked, &mut self.open) {
-            (Some((_, draft)), _) => {
+            (Some((question, draft)), _) => {
                 let lines = text.split(['\r', '\n', '\t']);
                 let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
                 draft.area.insert_str(lines.join(" "));
+                if *question == Question::Find {
+                    let words = draft.text();
+                    self.find_words(&words);
+                }
             }
             (None, Some(open)) if self.focus == Focus::Text => open.paste(text, now_ms)?,
             _ => self.said = Some("not pasted: Enter goes to the text first".to_owned()),
@@ -260,6 +267,14 @@ impl Model {
         Ok(())
     }
 
+    /// Ends the question for the title of a new note, if something was answered.
+    pub(crate) fn take_new_title(&mut self) -> Option<String> {
+        let is_meant = |(question, draft): &mut (Question, Draft)| {
+            *question == Question::New && !draft.text().is_empty()
+        };
+        self.asked.take_if(is_meant).map(|(_, draft)| draft.text())
+    }
+
     fn ask(&mut self, question: Question) {
         let open = self.open.as_ref();
         let there = match &question {
@@ -315,7 +330,7 @@ impl Model {
     }
 
     /// Shows a note.
-    pub(crate) fn show(&mut self, mut open: OpenNote) {
+    pub(crate) fn show(&mut self, mut open: OpenNote, now_ms: u64) {
         let place = self.notes.iter().position(|note| note.name == open.name);
         self.chosen = place.unwrap_or(self.chosen);
         if let Some(left) = self.open.take() {
@@ -323,11 +338,15 @@ impl Model {
             self.left.insert(left.name.clone(), left.leave());
         }
         if let Some(left) = self.left.remove(&open.name) {
-            open.take_up(left);
+            open.take_up(left, now_ms);
         }
         if let Some(sought) = &self.sought {
             open.seek(sought);
             open.area.search_forward(true);
+        }
+        if open.area.lines().len() > LINES_MAX {
+            self.said =
+                Some("too many lines to be shown to the end; `driftwood edit` has all".to_owned());
         }
         self.open = Some(open);
     }

@@ -1,9 +1,11 @@
 //! What is remembered between runs beside the documents: the relay, and what is saved elsewhere.
 //!
-//! It is a convenience: a ledger that is lost or damaged is begun anew, and the next sync fills it.
+//! A ledger that is lost or damaged is begun anew, and the next sync fills it. It also says which file it is and how much the
+//! store had: where that is not so any more, an earlier state was put back.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -12,6 +14,7 @@ use driftwood_sync::{DocumentName, Level};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
+use super::replica_pool::identity;
 use super::sync_folder;
 
 /// What is remembered.
@@ -22,6 +25,10 @@ pub(crate) struct Ledger {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) relay: Option<String>,
     documents: BTreeMap<String, Entry>,
+    /// Which file it was written to; none once it was read from another.
+    file: Option<String>,
+    /// How many changes all documents had then.
+    changes: u64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -55,15 +62,27 @@ impl Saved {
 impl Ledger {
     /// Reads it; a new one if there is none that can be read.
     pub(super) fn read(path: &Path) -> Self {
-        let text = std::fs::read(path).unwrap_or_default();
-        serde_json::from_slice(&text).unwrap_or_default()
+        let read = || -> io::Result<Self> {
+            let file = File::open(path)?;
+            let mut ledger: Self = serde_json::from_str(&io::read_to_string(&file)?)?;
+            let own = identity(&file)?;
+            ledger.file.take_if(|file| *file != own);
+            Ok(ledger)
+        };
+        read().unwrap_or_default()
     }
 
-    /// Replaces the file, whole or not at all.
-    pub(super) fn write(&self, path: &Path) -> Result<()> {
-        let write = || -> std::io::Result<()> {
+    /// Whether the folder is as the last command left it, or further, if its store has so many changes.
+    pub(super) fn vouches_for(&self, changes: u64) -> bool {
+        self.file.is_some() && self.changes <= changes
+    }
+
+    /// Replaces the file, whole or not at all. The store has so many changes.
+    pub(super) fn write(&mut self, path: &Path, changes: u64) -> Result<()> {
+        let mut write = || -> io::Result<()> {
             let folder = path.parent().unwrap_or(Path::new("."));
             let mut file = NamedTempFile::new_in(folder)?;
+            (self.file, self.changes) = (Some(identity(file.as_file())?), changes);
             file.write_all(&serde_json::to_vec_pretty(self)?)?;
             file.persist(path)?;
             sync_folder(folder)
@@ -89,6 +108,14 @@ impl Ledger {
 
     pub(super) fn forget(&mut self, name: &DocumentName) {
         self.documents.remove(name.as_str());
+    }
+
+    /// Nothing of a document is saved elsewhere any more.
+    pub(super) fn lose_saved(&mut self, name: &DocumentName) {
+        if let Some(entry) = self.documents.get_mut(name.as_str()) {
+            entry.relay.clear();
+            entry.replicated.clear();
+        }
     }
 
     pub(super) fn touch(&mut self, name: &DocumentName, now_ms: u64) {
@@ -145,12 +172,13 @@ mod tests {
         assert!(ledger.merge_saved(&name, &saved));
         assert!(!ledger.merge_saved(&name, &saved));
         ledger.touch(&name, 99);
-        ledger.write(&path).expect("written");
+        ledger.write(&path, 12).expect("written");
 
         let read = Ledger::read(&path);
         assert_eq!(read.saved(&name).relay, version);
         assert!(read.saved(&name).replicated.is_empty());
         assert_eq!(read.changed_ms(&name), Some(99));
+        assert!(read.vouches_for(12) && !read.vouches_for(11));
 
         std::fs::write(&path, b"{ \"documents\": 7").expect("written");
         assert_eq!(Ledger::read(&path).changed_ms(&name), None);

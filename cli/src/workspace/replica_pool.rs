@@ -4,7 +4,8 @@
 //! the file's lock. So there are as many ids as processes write at once, and not one for each.
 //!
 //! A folder that was copied, or put back from a backup, must not go on under ids that are used elsewhere or were used since. So
-//! each file says which file it is, and that no copy of it can be.
+//! each file says which file it is, and that no copy of it can be. A backup that is written over the folder leaves them the files
+//! they are: that is seen from the [ledger](super::ledger), which is another file after each write.
 //!
 //! A disk that is rolled back as a whole, as to a virtual machine's snapshot, has the very same files. But the system has
 //! started since, and Linux numbers its starts: there an id is used until the next one. What is rolled back under a
@@ -16,7 +17,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::ReplicaId;
 use fs4::fs_std::FileExt as _;
 
 use super::sync_folder;
@@ -69,10 +70,10 @@ pub(super) fn lease(folder: &Path) -> io::Result<Lease> {
     make(folder)
 }
 
-/// Sees to it that no id is used again that wrote what this version has.
-pub(super) fn retire(folder: &Path, version: &VersionVector) -> io::Result<()> {
+/// Sees to it that none of these ids is used again.
+pub(super) fn retire(folder: &Path, is_meant: impl Fn(ReplicaId) -> bool) -> io::Result<()> {
     let ids = ids(folder)?.into_iter();
-    for (_, path) in ids.filter(|&(replica, _)| version.get(replica) > 0) {
+    for (_, path) in ids.filter(|&(replica, _)| is_meant(replica)) {
         fs::rename(&path, path.with_extension(RETIRED))?;
     }
     sync_folder(folder)
@@ -101,7 +102,7 @@ fn make(folder: &Path) -> io::Result<Lease> {
 }
 
 /// What a file is and no copy of it: its number, and when it was made; and since when the system runs.
-fn identity(file: &File) -> io::Result<String> {
+pub(super) fn identity(file: &File) -> io::Result<String> {
     let about = file.metadata()?;
     #[cfg(unix)]
     let number = std::os::unix::fs::MetadataExt::ino(&about);

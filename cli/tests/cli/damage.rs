@@ -65,7 +65,7 @@ fn a_damaged_note_comes_back_from_a_relay() {
 #[test]
 fn what_cannot_be_used_is_named() {
     let device = Device::new();
-    device.run(&["list"]);
+    device.run(&["new", "books"]);
     let replicas = device.folder().join("replicas");
     fs::create_dir(replicas.join("00000000000000aa")).expect("made");
     let errors = device.fails(1, &["new", "trip"]);

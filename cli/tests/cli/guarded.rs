@@ -182,6 +182,13 @@ fn a_watch_shows_the_next_token_when_it_is_in_the_file() {
     here.run(&["new", "trip", "--text", "Boots"]);
     here.run(&[&["sync"][..], &access(&writer)].concat());
     watch.prints("Boots");
+
+    // That of somebody else takes a new link.
+    std::fs::copy(file("admin"), &shown).expect("written");
+    watch.says("linked to");
+    here.write("trip", "Boots, map");
+    here.run(&[&["sync"][..], &access(&writer)].concat());
+    watch.prints("map");
 }
 
 #[test]

@@ -179,6 +179,18 @@ fn what_was_deleted_for_good_fails_only_who_asks_for_it() {
     let said = device.run(&["sync"]);
     assert!(said.contains("trip: left out: it was deleted"), "{said}");
     device.fails(1, &["sync", "trip"]);
+    let said = device.fails(1, &["forget", "trip"]);
+    assert!(said.contains("would be lost"), "the only copy: {said}");
+}
+
+#[test]
+fn a_sync_fails_also_when_nobody_reads_what_it_says() {
+    let relay = Relay::down();
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let args = ["sync", "--json", "--relay", &relay.url()];
+    let output = Device::new().command(&args).stdout(writer).output();
+    assert_eq!(output.expect("it starts").status.code(), Some(3));
 }
 
 #[test]
@@ -262,6 +274,22 @@ fn a_folder_that_was_copied_goes_on_under_an_id_of_its_own() {
 }
 
 #[test]
+fn so_does_one_that_a_backup_was_written_over() {
+    for part in ["", "store"] {
+        let relay = Relay::start();
+        let (here, backup) = (Device::new(), Device::new());
+        here.run(&["new", "trip", "--text", "Boots"]);
+        copy_folder(here.folder(), backup.folder());
+        here.write("trip", "Boots, map");
+        here.run(&["sync", "--relay", &relay.url()]);
+        copy_folder(&backup.folder().join(part), &here.folder().join(part));
+        here.write("trip", "Hat, Boots");
+        here.run(&["sync", "--relay", &relay.url()]);
+        assert_eq!(here.body("trip"), "Hat, Boots, map", "{part}");
+    }
+}
+
+#[test]
 fn a_machine_that_was_copied_gives_up_its_id_when_it_meets_the_other() {
     let relay = Relay::start();
     let (here, copy) = (Device::new(), Device::new());
@@ -320,11 +348,12 @@ fn a_disk_that_was_rolled_back_goes_on_under_a_new_id() {
 /// With a disk the files that say whose the ids are stay the very same.
 fn copy_disk(from: &Path, to: &Path) {
     copy_folder(from, to);
-    for id in std::fs::read_dir(from.join("replicas")).expect("readable") {
-        let id = id.expect("readable").path();
-        let copied = to.join("replicas").join(id.file_name().expect("a name"));
+    let ids = std::fs::read_dir(from.join("replicas")).expect("readable");
+    let ids = ids.map(|id| id.expect("readable").path());
+    for file in ids.chain([from.join("ledger.json")]) {
+        let copied = to.join(file.strip_prefix(from).expect("it is in there"));
         std::fs::remove_file(&copied).expect("it was copied");
-        std::fs::hard_link(&id, &copied).expect("on one disk");
+        std::fs::hard_link(&file, &copied).expect("on one disk");
     }
 }
 

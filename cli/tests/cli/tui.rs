@@ -378,7 +378,44 @@ fn a_relay_may_go_and_come() {
     assert_eq!(device.body("trip"), "Tent Map Boots");
 }
 
-/// It was left unread after 1,024 letters, and took minutes.
+#[test]
+fn who_leaves_knows_that_the_relay_has_their_last_words() {
+    let relay = Relay::start();
+    let device = Device::new();
+    device.run(&["new", "trip"]);
+    let args = ["tui", "trip", "--relay", &relay.url()];
+    let Some(mut screen) = Screen::start(&device, &args) else {
+        return;
+    };
+    screen.shows("F1 help");
+    screen.press("Boots");
+    screen.shows("Boots");
+    screen.shows("saved on the relay");
+    screen.press(QUIT);
+    screen.ends();
+    device.run(&["forget", "trip"]);
+}
+
+/// A connection has room for 256.
+#[test]
+fn all_of_many_notes_reach_the_relay() {
+    const NOTES: usize = 260;
+    let relay = Relay::start();
+    let device = Device::new();
+    device.run(&["new", "first", "--text", "Boots"]);
+    for number in 1..NOTES {
+        device.run(&["new", &format!("note-{number}")]);
+    }
+    let args = ["tui", "--relay", &relay.url()];
+    let Some(mut screen) = Screen::start(&device, &args) else {
+        return;
+    };
+    screen.shows("? help");
+    screen.press(&"j".repeat(NOTES));
+    screen.shows("Boots");
+    screen.shows("saved on the relay");
+}
+
 /// With the next key there was only "offline", as if it would come back.
 #[test]
 fn that_a_relay_wants_a_token_stays_to_be_read_until_there_is_one() {
@@ -413,6 +450,7 @@ fn that_a_relay_wants_a_token_stays_to_be_read_until_there_is_one() {
     screen.ends();
 }
 
+/// It was left unread after 1,024 letters, and took minutes.
 #[test]
 fn a_long_text_that_comes_as_keys_is_all_there() {
     let device = Device::new();
@@ -554,6 +592,19 @@ fn what_was_typed_is_kept_when_the_terminal_is_closed() {
     screen.shows("buy a tent");
     screen.close("s");
     assert_eq!(device.json("trip")["todos"][0]["text"], "buy a tents");
+}
+
+#[test]
+fn so_is_the_title_of_a_new_note() {
+    let device = Device::new();
+    let Some(mut screen) = Screen::start(&device, &["tui"]) else {
+        return;
+    };
+    screen.shows("? help");
+    screen.press("\x0eSkye");
+    screen.shows("Skye");
+    screen.close("!");
+    assert!(device.run(&["list"]).contains("Skye!"));
 }
 
 /// With `tmux` or `ssh` in between, Escape and the next key are often one.

@@ -11,7 +11,7 @@ use ratatui::crossterm::event::Event;
 
 use super::notes::title;
 use super::presence::Presence;
-use crate::access::Access;
+use crate::access::{Access, Tokens};
 use crate::commands::{commit, now_ms};
 use crate::note;
 use crate::problem::{explain, is_final};
@@ -28,15 +28,15 @@ pub(super) struct Desk {
     relay: Option<String>,
     /// One that did not take the token.
     refused: Option<String>,
-    access: Access,
-    /// The token that was shown last.
-    token: Option<Vec<u8>>,
+    tokens: Tokens,
     /// Under whose id all is written here.
     lease: Lease,
     /// The list of notes, as it is written here.
     pub(super) notebook: Doc,
     /// What the protocol was told of.
     pub(super) opened: BTreeSet<DocumentName>,
+    /// Those of them that were opened only to be shown, the latest last.
+    pub(super) visited: Vec<DocumentName>,
     pub(super) model: Model,
     /// The note that was written in since the list was looked at.
     written: Option<DocumentName>,
@@ -61,7 +61,7 @@ impl Desk {
         access: &Access,
         identity: Identity,
     ) -> Result<Self> {
-        let lease = workspace.lease()?;
+        let lease = workspace.store()?.lease()?;
         let mut session = Session::new(workspace.clone());
         session.news = Some(Vec::new());
         let mut desk = Self {
@@ -70,13 +70,13 @@ impl Desk {
             notebook: Doc::new(lease.replica()),
             lease,
             opened: BTreeSet::new(),
+            visited: Vec::new(),
             model: Model::default(),
             written: None,
             seen: workspace.last_changed(),
             relay: None,
             refused: None,
-            access: access.clone(),
-            token: access.token()?,
+            tokens: access.tokens()?,
             quits: 0,
             trouble: None,
             titles: BTreeMap::new(),
@@ -126,8 +126,11 @@ impl Desk {
             return Ok(());
         }
         self.write()?;
-        let doc = self.open_document(name)?;
-        self.model.show(OpenNote::new(name.clone(), doc));
+        let is_visit = !self.opened.contains(name);
+        let doc = self.open_document(name);
+        self.visited.extend(is_visit.then(|| name.clone()));
+        self.model.show(OpenNote::new(name.clone(), doc?), now_ms());
+        self.shut_visited();
         Ok(())
     }
 
@@ -184,18 +187,26 @@ impl Desk {
         self.quits > usize::from(!is_saved)
     }
 
-    /// How many notes have changes that wait for a relay that cannot be reached.
+    /// How many notes have changes that wait for the relay. Where that seems to be there, what others wrote does not count: they
+    /// may go on for ever.
     pub(super) fn unsent(&self) -> u64 {
-        if self.relay.is_none() || self.model.link.is_empty() {
-            return 0;
+        let session = self.client.host();
+        let counts = |replica| !self.model.link.is_empty() || replica == self.lease.replica();
+        let waits = |name: &&DocumentName| {
+            let (version, saved) = (session.version(name), session.saved(name).relay);
+            let mut missing = version.beyond(&saved);
+            **name != note::notebook() && missing.any(|(replica, _)| counts(replica))
+        };
+        let names = self.opened.iter().filter(|_| self.relay.is_some());
+        names.filter(waits).count() as u64
+    }
+
+    /// Goes on until the relay has what was written here, or is known to be away.
+    pub(super) async fn settle(&mut self) {
+        while self.unsent() > 0 && self.model.link.is_empty() {
+            self.client.step().await;
+            self.hear();
         }
-        let mut unsent = 0;
-        for name in self.opened.iter().filter(|name| **name != note::notebook()) {
-            let version = self.client.host().version(name);
-            let missing = self.client.node().unsaved(name, Level::Relay, &version);
-            unsent += u64::from(!missing.is_empty());
-        }
-        unsent
     }
 
     /// Does what somebody wants.
@@ -230,7 +241,10 @@ impl Desk {
 
     /// Hands on all that was written, with the line that somebody was in.
     pub(super) fn keep(&mut self) -> Result<bool> {
-        let kept = self.model.keep_answer(now_ms());
+        let kept = match self.model.take_new_title() {
+            Some(title) => self.make(&title),
+            None => self.model.keep_answer(now_ms()).map_err(Into::into),
+        };
         let written = self.write();
         kept?;
         written
@@ -252,6 +266,8 @@ impl Desk {
 
     /// Takes in what other commands on this device have written, and so sends it on; whether there was anything.
     pub(super) fn look_here(&mut self) -> bool {
+        // It only spares a sync.
+        let _ = self.client.host_mut().remember_saved();
         let now = self.workspace.last_changed();
         if now == self.seen {
             return false;
@@ -267,7 +283,7 @@ impl Desk {
 
     /// Shows the relay the next token when it is in the file, also one that did not take the last.
     pub(super) fn renew_token(&mut self) -> Result<()> {
-        if self.access.show_next(&mut self.token, &mut self.client) {
+        if self.tokens.show_next(&mut self.client) {
             if let Some(relay) = self.refused.take() {
                 self.client.dial(&relay).context("cannot dial the relay")?;
                 self.relay = Some(relay);
@@ -287,6 +303,7 @@ impl Desk {
         while let Some(notice) = self.client.host_mut().notices.pop_front() {
             self.note(notice)?;
         }
+        self.shut_visited();
         if let Some(trouble) = self.client.host_mut().trouble.take() {
             self.trouble = Some(format!("{trouble:#}; trying again"));
         }
@@ -362,6 +379,9 @@ impl Desk {
             },
             // It goes on under another id.
             Notice::Problem { error, .. } if error.code == ErrorCode::ForgedReplica => {}
+            // It is opened when others were shut.
+            Notice::Problem { error, .. } if error.code == ErrorCode::LimitDocuments => {}
+            Notice::Problem { error, .. } if self.tokens.excuses(error) => {}
             Notice::Problem {
                 document, error, ..
             } if error.reporter == Reporter::Peer || document.is_none() => {
@@ -388,7 +408,8 @@ impl Desk {
     /// Goes on under another id, as this one is used elsewhere too.
     fn retire(&mut self) -> Result<()> {
         self.write()?;
-        let lease = std::mem::replace(&mut self.lease, self.workspace.lease()?);
+        let next = self.workspace.store()?.lease()?;
+        let lease = std::mem::replace(&mut self.lease, next);
         lease.retire().context("cannot retire an id")?;
         let replica = self.lease.replica();
         let _nothing = self.notebook.set_replica(replica);

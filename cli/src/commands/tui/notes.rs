@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, Input};
 
 use super::desk::Desk;
 use crate::commands::{commit, now_ms};
@@ -14,6 +14,8 @@ use crate::tui::{Action, Listed};
 
 /// So many notes are kept in touch with the relay before they are chosen; it allows 256 on a connection.
 const OPEN_MAX: usize = 200;
+/// So many of the others are after they were shown.
+const VISITED_MAX: usize = 40;
 
 /// A note's title, or its name where it has none.
 pub(super) fn title(name: &DocumentName, doc: Option<&Doc>) -> String {
@@ -57,6 +59,19 @@ impl Desk {
         });
         self.model.list(notes.collect());
         Ok(())
+    }
+
+    /// Makes room on the connection: lets go of the notes that were shown longest ago, once the relay has them.
+    pub(super) fn shut_visited(&mut self) {
+        let shown = self.model.open.as_ref().map(|open| &open.name);
+        for at in (0..self.visited.len().saturating_sub(VISITED_MAX)).rev() {
+            let (name, session) = (&self.visited[at], self.client.host());
+            if Some(name) != shown && session.is_saved(name) {
+                let document = self.visited.remove(at);
+                self.opened.remove(&document);
+                self.client.handle(Input::Shut { document });
+            }
+        }
     }
 
     /// Lists only the notes that have this in them, in whatever case; all, if it is empty.

@@ -77,6 +77,24 @@ fn of_two_who_reword_one_at_a_time_all_letters_stay() {
 }
 
 #[test]
+fn so_it_is_with_several_to_dos() {
+    let mut notes: [OpenNote; 2] = some(&["tent", "map"]);
+    for (open, texts) in notes
+        .iter_mut()
+        .zip([["a tent", "a map"], ["tents", "maps"]])
+    {
+        for text in texts {
+            reword(open, text);
+            open.choose_todo(1);
+        }
+    }
+    exchange(&mut notes);
+    for open in &notes {
+        assert_eq!(shown(open), ["a tents", "a maps"]);
+    }
+}
+
+#[test]
 fn so_it_is_with_more_of_them() {
     let texts = ["buy a large tent", "buy a tent and pegs", "soon buy a tent"];
     for order in [

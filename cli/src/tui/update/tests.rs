@@ -17,7 +17,7 @@ fn what_was_cut_is_there_in_other_notes_and_can_be_undone_later() {
     let mut model = Model::default();
     let (trip, books) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(1)));
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");
-    model.show(open("trip", &trip));
+    model.show(open("trip", &trip), 1);
     act(&mut model, Action::Write);
     model.paste("Boots", 1).expect("it is short");
     model.open.as_mut().expect("it is open").area.select_all();
@@ -28,7 +28,7 @@ fn what_was_cut_is_there_in_other_notes_and_can_be_undone_later() {
     assert_eq!(text(&model), "");
     let trip = model.open.as_ref().expect("it is open").doc.clone();
 
-    model.show(open("books", &books));
+    model.show(open("books", &books), 1);
     let paste = Input {
         key: Key::Paste,
         ..Input::default()
@@ -36,7 +36,7 @@ fn what_was_cut_is_there_in_other_notes_and_can_be_undone_later() {
     act(&mut model, Action::Type(paste));
     assert_eq!(text(&model), "Boots");
 
-    model.show(open("trip", &trip));
+    model.show(open("trip", &trip), 1);
     act(&mut model, Action::Undo);
     assert_eq!(text(&model), "Boots");
     act(&mut model, Action::Redo);
@@ -51,7 +51,7 @@ fn a_title_that_others_change_has_the_letters_of_all() {
     let _known = doc.edit(1).commit();
     let mut other = doc.clone();
     let _nothing = other.set_replica(ReplicaId::new(2));
-    model.show(open("trip", &doc));
+    model.show(open("trip", &doc), 1);
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");
     act(&mut model, Action::Ask(Question::Title));
     model.paste(" to Skye", 1).expect("it is short");
@@ -63,4 +63,17 @@ fn a_title_that_others_change_has_the_letters_of_all() {
     let here = model.open.as_ref().expect("it is open");
     assert_eq!(note::title(&here.doc), "Our Trip to Skye");
     assert_eq!(note::other_titles(&here.doc), [""; 0]);
+}
+
+#[test]
+fn what_is_pasted_to_be_found_is_found() {
+    let mut model = Model::default();
+    model.show(open("trip", &Doc::new(ReplicaId::new(1))), 1);
+    let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");
+    act(&mut model, Action::Write);
+    model.paste("Boots, map", 1).expect("it is short");
+    act(&mut model, Action::Ask(Question::Find));
+    model.paste("map", 1).expect("it is short");
+    act(&mut model, Action::Answer);
+    assert_eq!(model.said, None);
 }

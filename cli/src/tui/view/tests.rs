@@ -52,7 +52,7 @@ fn model() -> Model {
         name: name.clone(),
         title: "Trip".to_owned(),
     }]);
-    model.show(OpenNote::new(name, doc));
+    model.show(OpenNote::new(name, doc), 1);
     model
 }
 
