@@ -157,7 +157,7 @@ impl Journal {
             // It may have what was erased meanwhile; what is new is seen from the states.
             let mut doc = self.state_after(self.entries.len())?;
             doc.merge(&delta)?;
-            delta = doc.delta_since(&self.version);
+            delta = self.news_of(&doc)?;
         }
         self.entries.push(Entry::of(&delta));
         let before = self.version.clone();
@@ -175,21 +175,27 @@ impl Journal {
         Ok(true)
     }
 
-    /// Records all that the document has and the journal has not, as one step. Once something was erased this costs a walk over
-    /// the journal, which [`Self::record`] takes only for a delta that overlaps.
+    /// Records all that the document has and the journal has not, as one step. If there is something, this costs a walk over
+    /// the journal, which [`Self::record`] takes only where something was erased.
     ///
     /// # Errors
     /// As [`Self::record`].
     pub fn catch_up(&mut self, doc: &Doc) -> Result<bool, JournalError> {
-        let mut delta = doc.delta_since(&self.version);
-        if !self.erased.is_empty() && !delta.is_empty() {
-            // What came since may hang on what was taken out here.
-            let mut tip = self.state_after(self.entries.len())?;
-            if let Err(MergeError::MissingAnchors { anchors }) = tip.merge(&delta) {
-                delta = doc.delta_with_anchors(&self.version, &anchors);
-            }
+        if self.version.includes(doc.version()) {
+            return Ok(false);
         }
-        self.record(&delta)
+        self.record(&self.news_of(doc)?)
+    }
+
+    /// What a document has beyond the journal, with what that hangs on and is not here: it was erased, or had been reclaimed.
+    fn news_of(&self, doc: &Doc) -> Result<Delta, JournalError> {
+        let delta = doc.delta_since(&self.version);
+        Ok(match self.state_after(self.entries.len())?.merge(&delta) {
+            Err(MergeError::MissingAnchors { anchors }) => {
+                doc.delta_with_anchors(&self.version, &anchors)
+            }
+            _ => delta,
+        })
     }
 
     /// How far it has come.
@@ -297,11 +303,13 @@ impl Journal {
         Ok(count)
     }
 
-    /// How many bytes [`Self::to_bytes`] gives, but for some tens.
+    /// How many bytes [`Self::to_bytes`] gives, but for some for each name.
     pub fn len_bytes(&self) -> usize {
         let entries = std::iter::once(&self.base).chain(&self.entries);
         let names = self.names.iter();
-        entries.map(|entry| entry.bytes.len() + 4).sum::<usize>()
+        let lens = entries.map(|entry| entry.bytes.len());
+        lens.map(|len| len + 1 + len.max(1).ilog2() as usize / 7)
+            .sum::<usize>()
             + names
                 .map(|named| named.label.len() + 12 * named.version.len() + 8)
                 .sum::<usize>()

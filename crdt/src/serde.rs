@@ -67,7 +67,7 @@
 //! | string | a plain value, or a text where one is already |
 //! | integer | a plain value, or a counter where one is already |
 //! | [`TextField`], [`SetField`], [`CounterField`] | a text, a set, a counter |
-//! | `None` | no key; `null` inside of a list |
+//! | `None` | no key (so of a map that holds options the key is gone too); `null` inside of a list or a newtype |
 //! | tuple, array, enum, bytes, number, `bool`, [`PlainField`] | a plain value, replaced as a whole |
 //!
 //! A tuple or enum is never taken apart: two concurrent changes of it would join into something that

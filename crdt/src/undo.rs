@@ -195,7 +195,7 @@ impl UndoManager {
         all.map(Cursor::beside).collect()
     }
 
-    /// Forgets all steps.
+    /// Forgets all steps. That is needed when the document is replaced by an earlier state of it.
     pub fn clear(&mut self) {
         self.undo.clear();
         self.clear_redo();
@@ -213,7 +213,8 @@ impl UndoManager {
         self.open = None;
     }
 
-    /// Forgets what was erased, here or elsewhere: no step brings that back in any case, but it would stay in memory.
+    /// Forgets what was erased, here or elsewhere: no step brings that back in any case, but it would stay in memory. What
+    /// had been deleted at the same key before is not erased, and can still be brought back: see [`Self::forget`].
     pub fn forget_erased(&mut self, doc: &Doc) {
         self.learn_erased(doc);
         let steps = self.undo.iter_mut().chain(&mut self.redo);

@@ -309,6 +309,12 @@ impl<'de> Deserializer<'de> for KeyReader<'de> {
         deserialize_u16: u64 => visit_u64;
         deserialize_u32: u64 => visit_u64;
         deserialize_u64: u64 => visit_u64;
+        deserialize_i128: i128 => visit_i128;
+        deserialize_u128: u128 => visit_u128;
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
+        visitor.visit_some(self)
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -329,7 +335,7 @@ impl<'de> Deserializer<'de> for KeyReader<'de> {
     }
 
     forward_to_deserialize_any! {
-        i128 u128 f32 f64 char str string bytes byte_buf option unit unit_struct seq tuple
+        f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
         tuple_struct map struct identifier ignored_any
     }
 }

@@ -3,8 +3,8 @@
 
 use crate::support::{Step, World};
 use driftwood_crdt::{
-    checksum, Delta, Doc, Dot, Edit, Expand, Journal, JournalError, Kind, ListEdit, MergeError,
-    Path, ReplicaId, Segment, Unit, Value, VersionVector,
+    checksum, Delta, Doc, Dot, DotRun, Edit, Expand, Journal, JournalError, Kind, ListEdit,
+    MergeError, Path, ReplicaId, Segment, Unit, Value, VersionVector,
 };
 use proptest::prelude::*;
 #[cfg(target_arch = "wasm32")]
@@ -97,7 +97,7 @@ impl Kept {
         assert!(Journal::from_bytes(&bytes).unwrap() == self.journal);
         let len = self.journal.len_bytes();
         assert!(
-            len.abs_diff(bytes.len()) <= len / 4 + 64,
+            len.abs_diff(bytes.len()) <= 64 + 32 * self.journal.names().len(),
             "{len} {}",
             bytes.len()
         );
@@ -616,4 +616,49 @@ fn a_journal_catches_up_with_what_hangs_on_what_was_erased() {
         .unwrap();
     assert!(journal.catch_up(&doc).unwrap());
     assert_eq!(view(&journal.at(doc.version()).unwrap()), view(&doc));
+}
+
+/// One who has a text that the other wrote, and the other, who has written on behind it since.
+fn written_on() -> (Doc, Doc) {
+    let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+    other.edit(1).text("a").insert(0, "hello").unwrap();
+    doc.merge(&other.edit(1).commit()).unwrap();
+    other.edit(2).text("a").insert(5, " world").unwrap();
+    (doc, other)
+}
+
+#[test]
+fn so_it_does_with_what_hangs_on_what_was_reclaimed() {
+    let (mut doc, other) = written_on();
+    doc.edit(3).text("a").delete(0..5).unwrap();
+    assert_eq!(doc.reclaim(4, 0, &[]), 5);
+    let mut journal = Journal::new(&doc);
+    doc.merge(&other.delta_since(&VersionVector::new()))
+        .unwrap();
+    assert!(journal.catch_up(&doc).unwrap());
+    assert_eq!(view(&journal.at(doc.version()).unwrap()), view(&doc));
+}
+
+#[test]
+fn of_a_delta_that_overlaps_it_keeps_what_the_rest_hangs_on() {
+    let (mut doc, other) = written_on();
+    let mut journal = Journal::new(&doc);
+    let mut edit = doc.edit(3);
+    edit.erase(&Path::root("a", Kind::Text)).unwrap();
+    journal.record(&edit.commit()).unwrap();
+    let all = other.delta_since(&VersionVector::new());
+    doc.merge(&all).unwrap();
+    assert!(journal.record(&all).unwrap());
+    assert_eq!(view(&journal.at(doc.version()).unwrap()), view(&doc));
+}
+
+#[test]
+fn all_dots_of_a_replica_can_be_named_from_0_on() {
+    let (mut doc, other) = written_on();
+    doc.edit(3).text("a").delete(0..5).unwrap();
+    let start = Dot::new(other.replica(), 0);
+    let all = [DotRun { start, len: 100 }].into_iter().collect();
+    assert!(doc.edit(4).erase_dots(&all));
+    let loaded = Doc::load(ReplicaId::new(3), &doc.save()).unwrap();
+    assert_eq!(loaded.canonical(), doc.canonical());
 }

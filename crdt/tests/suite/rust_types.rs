@@ -7,7 +7,8 @@ use driftwood_crdt::serde::{
     from_value, to_value, AssignError, CounterField, PlainField, SetField, TextField,
 };
 use driftwood_crdt::{
-    limits, Delta, Doc, Dot, EditError, Item, Kind, Path, ReplicaId, Stamp, Value, VersionVector,
+    limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Stamp, Unit, Value,
+    VersionVector,
 };
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
@@ -700,4 +701,43 @@ fn trees_and_bytes_stay_what_they_are() {
         assert!(refused.to_string().contains("this is a tree"), "{refused}");
     }
     assert!(edit.commit().is_empty());
+}
+
+#[test]
+fn between_two_changes_of_a_text_its_marks_stay() {
+    let mut here = doc(1);
+    let mut edit = here.edit(0);
+    let mut map = edit.map("m");
+    let mut text = map.text("t");
+    text.insert(0, "Pack the big tent").unwrap();
+    text.mark(Unit::Chars, 9..12, "bold", true, Expand::None)
+        .unwrap();
+    drop(edit);
+    let wanted = BTreeMap::from([("t", "Unpack the big tents")]);
+    assign(&mut here, "m", &wanted);
+    let segments = here.map("m").text_at("t").segments();
+    let texts: Vec<&str> = segments.iter().map(|it| &*it.text).collect();
+    assert_eq!(texts, ["Unpack the ", "big", " tents"]);
+}
+
+#[test]
+fn rare_types_come_back_too() {
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct Age(Option<u8>);
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct Rare {
+        age: Age,
+        wide: (i128, u128),
+        by_hash: BTreeMap<u64, bool>,
+        by_uuid: BTreeMap<Option<u128>, bool>,
+    }
+    let rare = Rare {
+        age: Age(None),
+        wide: (-1, 1),
+        by_hash: [(u64::MAX, true)].into(),
+        by_uuid: [(Some(u128::MAX), true)].into(),
+    };
+    let mut here = doc(1);
+    assign(&mut here, "m", &rare);
+    assert_eq!(here.map("m").read::<Rare>().unwrap(), rare);
 }

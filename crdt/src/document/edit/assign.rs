@@ -17,7 +17,9 @@ impl NodeEdit<'_> {
     ///
     /// In a list, elements that are equal stay (beyond some hundred changes: those at its start and
     /// end). Between them, elements are paired in their order, and changed in place where both are
-    /// containers of a kind. Costs a walk over the container.
+    /// containers of a kind. Nothing is moved: what others write meanwhile in an element that comes to stand elsewhere does not
+    /// go along, so reorder with [`ListEdit::move_to`]. In a text, words that are equal stay in the same way, with their
+    /// marks. Costs a walk over the container.
     ///
     /// # Errors
     /// [`AssignError::Unsupported`] for a value that a container of this kind cannot hold,
@@ -210,15 +212,42 @@ fn insert(list: &mut ListEdit<'_>, index: usize, item: Shape) -> Result<(), Assi
     }
 }
 
-/// Replaces what lies between the common start and the common end.
+/// Replaces the words that differ, each with what follows it: letters and blanks that happen to be the same would be kept as crumbs.
 fn assign_text(edit: &mut TextEdit<'_>, text: &str) -> Result<(), EditError> {
     let old: Vec<char> = edit.0.found().as_text().to_string().chars().collect();
     let new: Vec<char> = text.chars().collect();
-    let start = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
+    let [old, new] = [&old, &new].map(|chars| {
+        let words = chars.chunk_by(|a, b| a.is_alphanumeric() || !b.is_alphanumeric());
+        words.collect::<Vec<_>>()
+    });
+    let lens = (old.len(), new.len());
+    let (mut old_at, mut new_at, mut offset) = (0, 0, 0);
+    for (old_end, new_end) in common(lens, |a, b| old[a] == new[b])
+        .into_iter()
+        .chain([lens])
+    {
+        let (was, is) = (old[old_at..old_end].concat(), new[new_at..new_end].concat());
+        if was != is {
+            replace_unlike(edit, offset, &was, &is)?;
+        }
+        offset += is.len() + new.get(new_end).map_or(0, |word| word.len());
+        (old_at, new_at) = (old_end + 1, new_end + 1);
+    }
+    Ok(())
+}
+
+/// Of what stands at an offset, replaces what lies between the common start and the common end.
+fn replace_unlike(
+    edit: &mut TextEdit<'_>,
+    offset: usize,
+    old: &[char],
+    new: &[char],
+) -> Result<(), EditError> {
+    let start = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let ends = old[start..].iter().rev().zip(new[start..].iter().rev());
     let end = ends.take_while(|(a, b)| a == b).count();
     let between: String = new[start..new.len() - end].iter().collect();
-    edit.replace(start..old.len() - end, &between)
+    edit.replace(offset + start..offset + old.len() - end, &between)
 }
 
 fn assign_set(set: &mut SetEdit<'_>, values: BTreeSet<Value>) -> Result<(), EditError> {

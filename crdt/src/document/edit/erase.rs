@@ -4,6 +4,9 @@
 //! travels and stays, and names dots only. A copy that learns of it lets go of the names of the
 //! containers, and a [`Journal`](crate::Journal) of what it has recorded.
 //!
+//! It can name only what the copy knows: of what was written over or undone, as much as its log of removals has; of what was deleted
+//! in a sequence, what is not reclaimed.
+//!
 //! What was erased before is not named again: of neighbours each would name all before it, for good.
 
 use std::ops::Range;
@@ -56,8 +59,11 @@ impl Edit<'_> {
         let version = self.inner.version();
         let mut dead = DotSet::new();
         for mut run in dots.runs() {
-            let known = version.get(run.start.replica) + 1;
-            run.len = run.len.min(known.saturating_sub(run.start.seq));
+            let end = run.start.seq.saturating_add(run.len);
+            let end = end.min(version.get(run.start.replica) + 1);
+            // Seqs begin at 1.
+            run.start.seq = run.start.seq.max(1);
+            run.len = end.saturating_sub(run.start.seq);
             dead.insert_run(run);
         }
         let dead = dead.difference(&self.inner.store().living_of(&dead));
@@ -137,8 +143,8 @@ impl NodeEdit<'_> {
 }
 
 impl MapEdit<'_> {
-    /// Erases a key with all that is there: as [`Edit::erase`], and former values of the key go from
-    /// journals too. Whether there was anything.
+    /// Erases a key with all that is there: as [`Edit::erase`], and the values that were written over there go from
+    /// journals too, from those that have its last value also all former ones. Whether there was anything.
     ///
     /// # Errors
     /// As [`Self::set`].
@@ -197,7 +203,7 @@ impl ListEdit<'_> {
 }
 
 impl TextEdit<'_> {
-    /// Erases a range, in Unicode scalar values, and what was deleted there before: as
+    /// Erases a range, in Unicode scalar values, and what was deleted there before and is not reclaimed: as
     /// [`Edit::erase`].
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! The serializer that makes a [`Shape`].
 
 use crate::ordered::BTreeMap;
+use std::fmt::Display;
 
 use ::serde::ser::{self, Error, Serialize, Serializer};
 
@@ -17,6 +18,8 @@ const NESTING_MAX: usize = 4 * limits::DEPTH_MAX;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Builder {
     nesting: usize,
+    /// Whether it is for the key of a map, which is a string: no number is too large for that.
+    is_key: bool,
 }
 
 impl Builder {
@@ -25,7 +28,15 @@ impl Builder {
         if nesting > NESTING_MAX {
             return Err(too_deep().into());
         }
-        Ok(Self { nesting })
+        Ok(Self { nesting, ..self })
+    }
+
+    fn integer<T: Copy + Display + TryInto<i64>>(self, value: T) -> Result<Shape, AssignError> {
+        match value.try_into() {
+            Ok(value) => Ok(Shape::Plain(Value::Int(value))),
+            Err(_) if self.is_key => Ok(Shape::Plain(Value::String(value.to_string()))),
+            Err(_) => Err(AssignError::custom(format_args!("{value} is beyond i64"))),
+        }
     }
 
     fn items(self, end: End) -> Result<Items, AssignError> {
@@ -103,9 +114,15 @@ impl Serializer for Builder {
     }
 
     fn serialize_u64(self, value: u64) -> Result<Shape, AssignError> {
-        let value = i64::try_from(value)
-            .map_err(|_| AssignError::custom(format_args!("{value} is beyond i64")))?;
-        self.serialize_i64(value)
+        self.integer(value)
+    }
+
+    fn serialize_i128(self, value: i128) -> Result<Shape, AssignError> {
+        self.integer(value)
+    }
+
+    fn serialize_u128(self, value: u128) -> Result<Shape, AssignError> {
+        self.integer(value)
     }
 
     fn serialize_none(self) -> Result<Shape, AssignError> {
@@ -141,7 +158,10 @@ impl Serializer for Builder {
             (SET, Shape::List(items)) => {
                 Shape::Set(items.into_iter().map(Shape::into_value).collect())
             }
-            (PLAIN, shape) if shape != Shape::Absent => Shape::Plain(shape.into_value()),
+            (PLAIN, Shape::Absent) => Shape::Absent,
+            (PLAIN, shape) => Shape::Plain(shape.into_value()),
+            // A key that is missing reads as `None`, but not as a type around that.
+            (_, Shape::Absent) => Shape::Plain(Value::Null),
             (_, shape) => shape,
         })
     }
@@ -276,7 +296,11 @@ impl ser::SerializeMap for Fields {
     type Error = AssignError;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), AssignError> {
-        self.key = Some(match key.serialize(self.inside)? {
+        let builder = Builder {
+            is_key: true,
+            ..self.inside
+        };
+        self.key = Some(match key.serialize(builder)? {
             Shape::Plain(Value::String(key)) => key,
             Shape::Plain(Value::Int(key)) => key.to_string(),
             Shape::Plain(Value::Bool(key)) => key.to_string(),
