@@ -198,6 +198,18 @@ impl RawDocument {
         Ok(convert::to_js(&past.top().to_value()))
     }
 
+    /// Forgets the versions before this one.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`, `INVALID_ARGUMENT`, `STORE_CORRUPT`.
+    #[wasm_bindgen(js_name = journalForget)]
+    pub fn journal_forget(&self, before: &[u8]) -> Result<(), Failure> {
+        let (document, before) = (self.document(), VersionVector::decode(before)?);
+        document.with_journal(|journal| journal.compact(&before))??;
+        document.put_journal();
+        Ok(())
+    }
+
     /// Makes the document what it was. `[handle, detail]*` of what changed.
     ///
     /// # Errors

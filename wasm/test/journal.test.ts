@@ -76,3 +76,19 @@ test("asks for what it has", async () => {
   expect(() => doc.revert(plain.version())).toThrow(code("NOT_RECORDED"));
   await plain.close();
 });
+
+test("what came before a name can be forgotten", () => {
+  for (const label of ["one", "two", "three"]) {
+    doc.text("body").insert(0, label);
+    doc.journal.name(label);
+  }
+  const [first] = doc.journal.names();
+  doc.journal.forget("two");
+  expect(doc.journal.names().map(({ label }) => label)).toEqual(["two", "three"]);
+  expect(doc.journal.at("two")).toEqual({ body: "twoone" });
+  expect(() => doc.journal.at(first!.version)).toThrow(code("NOT_RECORDED"));
+  doc.journal.forget(doc.version());
+  doc.text("body").delete(0, 5);
+  doc.revert("three");
+  expect(doc.toJSON()).toEqual({ body: "threetwoone" });
+});

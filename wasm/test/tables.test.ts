@@ -153,3 +153,16 @@ test("whatever several do to a table, it comes to rest square, and all see what 
     }
   }
 }, 60_000);
+
+test("a cell that a peer says to be a billion columns wide is one", async () => {
+  const [one, two] = await editors(2, GRID);
+  const block = one.text.toDelta(2, 3)[0]!.attributes!["block"] as { in: [string, object?][] };
+  const around = block.in.map(([name, attrs]) => (name === "table_cell" ? [name, { ...attrs, colspan: 1e9 }] : attrs ? [name, attrs] : [name]));
+  one.text.mark(2, 3, "block", { ...block, in: around } as never);
+  await cross([one, two]);
+  expect(shown(two)).toBe(GRID);
+  go(two, "a1");
+  run(two, addColumnAfter);
+  await cross([one, two]);
+  expect(shown(one)).toBe("a1 _ b1 c1 / a2 _ b2 c2");
+});

@@ -187,6 +187,7 @@ export class RawDocument {
   /** `[label, version, ms]*` */
   journalNames(): (string | Uint8Array | number)[];
   journalAt(version: Uint8Array): unknown;
+  journalForget(before: Uint8Array): void;
   revert(version: Uint8Array): Changes;
   importChanges(bytes: Uint8Array): void;
   /** -1 if it was not done; the container in which something changed, where that is in the hatch and not told yet; or -2. */

@@ -32,6 +32,11 @@ export class JournalFace implements Journal {
     return this.session.ask((raw) => raw.journalAt(bytes)) as DocSnapshot;
   }
 
+  forget(before: string | Uint8Array): void {
+    const bytes = this.version(before);
+    this.session.demand((raw) => raw.journalForget(bytes));
+  }
+
   /** The version of a name, or the one given. */
   version(version: string | Uint8Array): Uint8Array {
     if (typeof version !== "string") return checkedBytes(version);

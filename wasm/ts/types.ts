@@ -356,6 +356,11 @@ export interface Journal {
    * tree nodes as `{ data, children }`, without `children` where there are none. Throws `NOT_RECORDED` when the journal does not know it.
    */
   at(version: string | Uint8Array): DocSnapshot;
+  /**
+   * Lets go of all that came before a name or a version, with the names there. Else a journal grows with every change, and so
+   * does the time that it takes to store it, to look into it and to erase. Throws `NOT_RECORDED` for a name that it does not know.
+   */
+  forget(before: string | Uint8Array): void;
 }
 
 /** What to put into {@link Doc.export}. */

@@ -22,6 +22,8 @@ export interface Reading {
 
 /** More nodes are not around a line: what reads a document goes as deep as it is. */
 const DEPTH_MAX = 64;
+/** A cell is no wider, as in HTML: who lays out a table takes memory for each column. */
+const COLUMNS_MAX = 1_000;
 /** Stands for what cannot be shown in a line. */
 const OBJECT = "\ufffc";
 
@@ -308,6 +310,7 @@ class Reader {
   private bare(type: string, attrs: Attributes | undefined): Node | undefined {
     try {
       const node = Node.fromJSON(this.schema, { type, attrs });
+      if (node.type.spec["tableRole"] && node.attrs["colspan"] > COLUMNS_MAX) return node.type.create({ ...node.attrs, colspan: 1 });
       return node.isBlock ? node : undefined;
     } catch {
       return undefined;
