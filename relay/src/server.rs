@@ -296,15 +296,7 @@ impl Server {
                 keep(peer.clone(), upkeep, links, stop, report).await;
             });
         }
-        if let Some(keys) = keys {
-            let (files, set) = (keys.files(), Arc::clone(&keys));
-            tasks.spawn(watch(files, async move || keys.reload()));
-            tasks.spawn(async move { set.follow().await });
-        }
-        if let Some(identity) = self.identity {
-            let files = identity.files();
-            tasks.spawn(watch(files, async move || identity.reload()));
-        }
+        follow_keys(&mut tasks, keys, self.identity);
         if let Some(path) = self.peer_token {
             let links = self.links.downgrade();
             let files = vec![path.clone()];
@@ -346,6 +338,19 @@ impl Server {
             tracing::error!("the store's threads did not end in order");
         }
         served.and(drained).map_err(ServeError::Store)
+    }
+}
+
+/// Keeps the keys of logins and the relay's certificate as their sources have them.
+fn follow_keys(tasks: &mut JoinSet<()>, keys: Option<Arc<Keys>>, identity: Option<Arc<Identity>>) {
+    if let Some(keys) = keys {
+        let (files, set) = (keys.files(), Arc::clone(&keys));
+        tasks.spawn(watch(files, async move || keys.reload()));
+        tasks.spawn(async move { set.follow().await });
+    }
+    if let Some(identity) = identity {
+        let files = identity.files();
+        tasks.spawn(watch(files, async move || identity.reload()));
     }
 }
 
