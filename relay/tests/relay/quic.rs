@@ -259,8 +259,8 @@ async fn apart(authority: &Authority) -> (SocketAddr, SocketAddr, impl Future<Ou
     }));
     let end = async {
         drop(stop);
-        let served = soon("the relay ends", serving).await;
-        served.expect("no panic").expect("a clean end");
+        let ended = soon("the relay ends", serving).await;
+        ended.expect("no panic").expect("a clean end");
     };
     (address, quic, end)
 }

@@ -232,7 +232,9 @@ fn what_is_written_right_after_a_lift_reaches_a_relay_that_was_still_purging() {
     // Only the store of the second does nothing.
     let talk = |world: &mut World, hosts: &[usize]| {
         for _ in 0..200 {
-            hosts.iter().for_each(|&host| world.work(host));
+            for &host in hosts {
+                world.work(host);
+            }
             world.deliver(false);
         }
     };
