@@ -241,6 +241,7 @@ impl Node {
             return;
         }
         known.merge(version);
+        document.begun.take_if(|it| known.includes(&it.to));
         self.outbox.push(Output::Saved {
             document: document.name.clone(),
             level,

@@ -9,8 +9,10 @@ use driftwood_crdt::ordered::BTreeMap;
 use crate::document::Key;
 use crate::{DocumentName, Limits, LinkId, Time};
 
-/// Beyond so many deltas none is put together of which less than a whole part has come: each part has all of them looked at.
+/// Beyond so many deltas a link may begin only a few more: each part has all of them looked at.
 const PARTIALS_MAX: usize = 2_048;
+/// So many, of which less than a whole part has come.
+const BEGUN_MIN: usize = 2;
 
 /// Which delta it is: the document, a hash of all its bytes, and how many there are.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,17 +120,22 @@ impl Assembly {
         if self.bytes(|partial| partial.link == Some(link)) > limits.delta_bytes {
             return false;
         }
-        if !self.fits(subject, limits) {
+        if !self.fits(subject, None, limits) {
             self.partials
                 .retain(|known, partial| known == subject || partial.link.is_some());
         }
-        is_mesh || self.fits(subject, limits)
+        is_mesh || self.fits(subject, Some(link), limits)
     }
 
-    fn fits(&self, subject: &Subject, limits: &Limits) -> bool {
-        let is_large = |partial: &Partial| partial.bytes.len() >= limits.part_bytes;
-        let is_counted = !self.partials.get(subject).is_some_and(is_large);
-        !(is_counted && self.partials.len() > PARTIALS_MAX)
+    /// Whether it fits as it is, or else as one of the few that a link may always begin.
+    fn fits(&self, subject: &Subject, link: Option<LinkId>, limits: &Limits) -> bool {
+        let is_small = |partial: &Partial| partial.bytes.len() < limits.part_bytes;
+        let is_one_of_few = || {
+            let own = self.partials.values().filter(|it| it.link == link);
+            link.is_some() && own.filter(|it| is_small(it)).count() <= BEGUN_MIN
+        };
+        let is_counted = self.partials.get(subject).is_some_and(is_small);
+        (self.partials.len() <= PARTIALS_MAX || !is_counted || is_one_of_few())
             && self.bytes(|_| true) <= limits.assembly_bytes
     }
 
@@ -340,6 +347,21 @@ mod tests {
         assert!(assembly.partials.len() < 10);
         let stalled = assembly.expire(NOW + limits.assembly_time, &limits);
         assert_eq!((stalled.len(), assembly.partials.len()), (1, 0));
+    }
+
+    #[test]
+    fn who_begins_thousands_keeps_nobody_out() {
+        let (mut assembly, limits) = (Assembly::default(), Limits::default());
+        let mut begin = |link, number: usize| {
+            let subject = Subject {
+                document: DocumentName::new(&number.to_string()).expect("a short name"),
+                ..subject(&[7; 2])
+            };
+            assembly.take(&subject, (LinkId(link), false), (0, &[7]), NOW, &limits)
+        };
+        let taken = (0..PARTIALS_MAX + 9).filter(|&number| begin(1, number) != Step::Wait);
+        assert_eq!(taken.count(), PARTIALS_MAX);
+        assert_eq!(begin(2, 2 * PARTIALS_MAX), Step::Continue { held: 1 });
     }
 
     #[test]

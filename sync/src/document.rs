@@ -11,7 +11,7 @@ use crate::conflict::Steps;
 use crate::feed::Entry;
 use crate::held::Held;
 use crate::presence::Presences;
-use crate::transfer::Transfer;
+use crate::transfer::{Begun, Transfer};
 use crate::writers::Writers;
 use crate::{Channel, DocumentName, ErrorCode, Level, LinkId, Role, Time};
 
@@ -107,6 +107,7 @@ pub(crate) struct Document {
     pub(crate) parties: BTreeMap<LinkId, Box<Party>>,
     /// What is stored, may not leave before it is durable, and is to be passed on then.
     pub(crate) unsent: VecDeque<Unsent>,
+    pub(crate) begun: Option<Box<Begun>>,
     /// The store failed: nothing is taken until then.
     pub(crate) failed_until: Option<Time>,
     pub(crate) presences: Presences,
@@ -191,6 +192,7 @@ impl Document {
             authors: BTreeMap::new(),
             parties: BTreeMap::new(),
             unsent: VecDeque::new(),
+            begun: None,
             failed_until: None,
             presences: Presences::default(),
             news: BTreeSet::new(),
@@ -217,6 +219,12 @@ impl Document {
                 self.durable.get(replica).min(self.elsewhere.get(replica))
             }
         }
+    }
+
+    /// Whether a client has written something under its present id of which no relay has said that it has it.
+    pub(crate) fn has_unsaved(&self) -> bool {
+        let own = self.own;
+        own.is_some_and(|own| self.version.get(own) > self.elsewhere.get(own))
     }
 
     /// All that is saved at a level.

@@ -182,6 +182,8 @@ impl Node {
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
+        // What is erased is not to leave any more.
+        document.begun.take_if(|_| Delta::is_erasing(&bytes));
         // Who commits a change holds what it starts from.
         document.version.merge(&from);
         self.take(key, (&from, &to), bytes, None);

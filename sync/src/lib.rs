@@ -95,6 +95,7 @@ mod error;
 mod exchange;
 mod feed;
 mod few;
+mod flow;
 mod frames;
 mod gossip;
 mod held;

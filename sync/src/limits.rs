@@ -37,11 +37,11 @@ pub struct Limits {
     pub message_bytes: usize,
     /// The longest message before the hello is through. 16 KiB.
     pub hello_bytes: usize,
-    /// The longest delta that is sent as one message; longer ones go in parts. 64 KiB, as a part.
+    /// The longest delta that is sent as one message; longer ones go in parts. 64 KiB, so that a link of 32 kbit/s shows signs of life.
     pub chunk_bytes: usize,
-    /// The longest part of a delta. 64 KiB, so that even a slow link shows signs of life.
+    /// The longest part of a delta. 64 KiB; on a slow link they are shorter.
     pub part_bytes: usize,
-    /// What may be under way of a delta in parts. 512 KiB.
+    /// The most that may be under way of a delta in parts. 512 KiB.
     pub window_bytes: usize,
     /// The longest delta, and what one link may have in parts here. 64 MiB.
     pub delta_bytes: usize,

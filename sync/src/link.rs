@@ -6,6 +6,7 @@ use crate::config::RELAY;
 use crate::document::Key;
 use crate::exchange::Exchange;
 use crate::few::Few;
+use crate::flow::Flow;
 use crate::message::VERSION_OF_NEXT;
 use crate::rate::{Bucket, Source};
 use crate::{Channel, Limits, LinkKind, NodeId, RelayId, Rights, Time};
@@ -45,8 +46,10 @@ pub(crate) struct Link {
     pub(crate) documents: Few<Key, ()>,
     /// Documents to load something for, when there is room.
     pub(crate) queue: BTreeSet<Key>,
-    /// Documents of which a large delta is under way to them.
+    /// Documents of which a large delta may have a part to send to them.
     pub(crate) transfers: BTreeSet<Key>,
+    /// Once one was sent; most links never see any.
+    pub(crate) flow: Option<Box<Flow>>,
     /// Loads under way.
     pub(crate) loads: usize,
     /// How many of them are for documents that were shut since.
@@ -83,6 +86,7 @@ impl Link {
             documents: Few::None,
             queue: BTreeSet::new(),
             transfers: BTreeSet::new(),
+            flow: None,
             loads: 0,
             abandoned: 0,
             opened_unread: 0,
@@ -171,6 +175,11 @@ impl Link {
             self.expires(),
         ];
         others.into_iter().flatten().fold(alive, Time::min)
+    }
+
+    /// What is under way of large deltas.
+    pub(crate) fn flow(&mut self) -> &mut Flow {
+        self.flow.get_or_insert_default()
     }
 
     /// What is compared with the other relay.

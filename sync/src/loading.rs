@@ -11,9 +11,9 @@ use crate::document::{Key, Loading};
 use crate::held::Held;
 use crate::message::Message;
 use crate::node::Node;
-use crate::transfer::Transfer;
+use crate::transfer::{Begun, Transfer};
 use crate::writers::{Step, Writers};
-use crate::{Channel, DocumentName, ErrorCode, LinkId, Output};
+use crate::{Channel, DocumentName, ErrorCode, LinkId, LinkKind, Output};
 
 /// So much of what was asked for before is asked for again.
 const ASKED_MAX: usize = 4_096;
@@ -94,11 +94,10 @@ impl Node {
         let Some(session) = self.links.get_mut(&link) else {
             return;
         };
-        let Some(party) = self
-            .documents
-            .get_mut(key)
-            .and_then(|doc| doc.parties.get_mut(&link))
-        else {
+        let Some(document) = self.documents.get_mut(key) else {
+            return;
+        };
+        let Some(party) = document.parties.get_mut(&link) else {
             return;
         };
         let loading = party.loading.take();
@@ -134,8 +133,17 @@ impl Node {
             }
             progress = true;
             if bytes.len() > self.config.limits.chunk_bytes {
+                let bytes = Arc::clone(bytes);
+                let transfer = if session.kind == LinkKind::Up {
+                    document.begun.take_if(|it| !it.does_for(theirs, &bytes));
+                    let new = || Box::new(Begun { bytes, from, to });
+                    let begun = document.begun.get_or_insert_with(new);
+                    Transfer::new(Arc::clone(&begun.bytes), begun.to.clone())
+                } else {
+                    Transfer::new(bytes, to)
+                };
                 // What follows it is loaded again when it has been sent.
-                party.transfer = Some(Box::new(Transfer::new(Arc::clone(bytes), to)));
+                party.transfer = Some(Box::new(transfer));
                 break;
             }
             // With its signature: a crowd that comes back is sent the same message.
@@ -189,7 +197,7 @@ impl Node {
         if let Some(party) = document.parties.get_mut(&link) {
             party.theirs = Some(version.into());
             party.said = Writers::default();
-            party.transfer = None;
+            self.end_transfer(link, key);
             self.catch_up(link, key);
         }
     }
@@ -199,8 +207,11 @@ impl Node {
         let Some(key) = self.key_of(link, channel) else {
             return;
         };
-        let document = self.documents.get_mut(key);
-        if let Some(party) = document.and_then(|document| document.parties.get_mut(&link)) {
+        let Some(document) = self.documents.get_mut(key) else {
+            return;
+        };
+        document.begun = None;
+        if let Some(party) = document.parties.get_mut(&link) {
             party.anchors = dots;
         }
     }

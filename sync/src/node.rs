@@ -203,6 +203,14 @@ impl Node {
         self.assembly.progress(document)
     }
 
+    /// How much has left of a large delta of this document, and how much there is, in bytes; none when none is on its way. No
+    /// more leaves than the link carries in a few seconds beyond what has arrived.
+    pub fn sending(&self, document: &DocumentName) -> Option<(u64, u64)> {
+        let parties = self.documents.by_name(document)?.parties.values();
+        let transfers = parties.filter_map(|party| party.transfer.as_ref());
+        transfers.map(|transfer| transfer.progress()).max()
+    }
+
     /// The documents that are open, in order of name.
     pub fn documents(&self) -> impl Iterator<Item = &DocumentName> + '_ {
         let all = self.documents.all();

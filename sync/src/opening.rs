@@ -125,8 +125,9 @@ impl Node {
             party.told = Told::default();
         }
         party.conflict = None;
-        party.transfer = None;
-        if document.open {
+        let is_open = document.open;
+        self.end_transfer(link, key);
+        if is_open {
             self.introduce(link, key);
             self.begin(link, key);
         }
@@ -206,9 +207,9 @@ impl Node {
                 party.refused = Some(code);
                 party.theirs = None;
                 party.target = None;
-                party.transfer = None;
             }
         }
+        self.end_transfer(link, key);
     }
 
     /// A document was shut: one for which there was no room is opened in its place.
@@ -300,6 +301,7 @@ impl Node {
         else {
             return;
         };
+        self.end_transfer(link, key);
         self.transfers_lost(link, &name, key);
         self.presence_lost(link, key);
         let Some(document) = self.documents.get_mut(key) else {

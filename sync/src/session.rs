@@ -1,7 +1,7 @@
 //! One link: the hello, the heartbeat, how much it may carry, and how it ends.
 
 use crate::config::RELAY;
-use crate::document::Key;
+use crate::document::{Document, Key};
 use crate::gossip::Came;
 use crate::link::Link;
 use crate::message::{Hello, Message, PROTOCOL_VERSIONS};
@@ -125,7 +125,10 @@ impl Node {
         if session.is_mesh() {
             self.join_mesh(link);
         } else if self.config.role() == Role::Client {
-            let open: Vec<Key> = self.documents.open().collect();
+            // The link may not last for all of them: first come those in which something waits that was written here.
+            let waits = |key: &Key| self.documents.get(*key).is_some_and(Document::has_unsaved);
+            let first = self.documents.open().filter(waits);
+            let open: Vec<Key> = first.chain(self.documents.open()).collect();
             for key in open {
                 self.introduce(link, key);
             }

@@ -85,7 +85,7 @@ pub(super) async fn run(workspace: &Workspace, options: Options) -> Result<Outco
             progress.add(listed.into_keys());
         }
         // A relay that only comes and goes is no reason to wait longer.
-        let now = Some((contact.reached, progress.measure(client.host())));
+        let now = Some((contact.reached, progress.measure(&client)));
         if now != before {
             patience.renew();
             before = now;

@@ -580,7 +580,7 @@ fn a_document_for_which_a_relay_had_no_room_is_taken_when_another_is_shut() {
     world.setup = |config| config.limits.documents = 2;
     let relay = world.relay();
     let client = world.client(&[relay], "a");
-    for document in ["b", "c", "d"] {
+    for document in ["a", "b", "c", "d"] {
         world.open(client, document);
         world.type_text(client, document, "hello");
     }

@@ -14,6 +14,7 @@ mod purge;
 mod random;
 mod refusals;
 mod saving;
+mod slow;
 mod survey;
 mod wire;
 mod world;

@@ -37,7 +37,7 @@ fn three(seed: u64) -> (World, usize, [usize; 2]) {
 }
 
 /// As long as a word so many times, but any ASCII after it: hardly anything gets smaller by compression.
-fn noise(words: usize) -> String {
+pub(crate) fn noise(words: usize) -> String {
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
     let characters = std::iter::repeat_with(|| {
         state ^= state << 13;
@@ -77,19 +77,6 @@ fn a_large_delta_comes_in_parts_and_as_one() {
         world.saved(anna, anna, "notes", Level::Relay),
         world.made(anna, "notes")
     );
-}
-
-/// Only a whole message is a sign of life, and one has to come every 20 s.
-#[test]
-fn no_message_is_too_long_for_a_link_of_32_kbit() {
-    let mut world = World::new(2);
-    let relay = world.relay();
-    let anna = world.client(&[relay], "notes");
-    world.connect_all();
-    world.type_text(anna, "notes", &noise(10_000));
-    world.settle();
-    assert_eq!((delivered(&world, DELTA), delivered(&world, PART)), (0, 2));
-    world.check_saved();
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(crate) struct Route {
 struct Queue {
     /// What is about no document.
     common: VecDeque<Frame>,
+    /// How many bytes of the first of these have crossed a slow wire.
+    carried: usize,
     pushed: u64,
     taken: u64,
     /// With how much of the above was sent before.
@@ -316,11 +318,46 @@ impl World {
             return false;
         }
         let &(link, side) = self.random.pick(&full);
+        self.deliver_on(link, side, duplicates);
+        true
+    }
+
+    /// Lets so many seconds pass in which each wire carries so many bytes a second each way.
+    pub(crate) fn trickle(&mut self, rate: usize, seconds: usize) {
+        const TICKS: usize = 10;
+        for _ in 0..seconds * TICKS {
+            self.pass(Duration::from_secs(1) / TICKS as u32);
+            for host in 0..self.hosts.len() {
+                while !self.hosts[host].jobs.is_empty() {
+                    self.work(host);
+                }
+            }
+            for (link, side) in self.links().into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+                let mut more = rate / TICKS;
+                while let Some(wire) = self.wires.get_mut(&link) {
+                    let queue = &mut wire.queues[side];
+                    let next = queue.common.front().map(|frame| frame.len());
+                    queue.carried += std::mem::take(&mut more);
+                    match next {
+                        Some(len) if len > queue.carried => break,
+                        Some(len) => queue.carried -= len,
+                        None if wire.closed[1 - side] => {}
+                        None => {
+                            queue.carried = 0;
+                            break;
+                        }
+                    }
+                    self.deliver_on(link, side, false);
+                }
+            }
+        }
+    }
+
+    fn deliver_on(&mut self, link: LinkId, side: usize, duplicates: bool) {
         let wire = self.wires.get_mut(&link).unwrap();
         let end = wire.end(side);
         let Some(frame) = wire.queues[side].pop(&mut self.random) else {
-            self.cut(link);
-            return true;
+            return self.cut(link);
         };
         let tag = if frame[0] == NEXT { DELTA } else { frame[0] };
         *self.delivered.entry(tag).or_default() += 1;
@@ -335,7 +372,6 @@ impl World {
                 },
             );
         }
-        true
     }
 
     /// Lets time pass, with a tick for whom it is due.

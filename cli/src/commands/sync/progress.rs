@@ -33,6 +33,8 @@ struct Open {
     before: VersionVector,
     /// Everything that the relay had is here.
     synced: bool,
+    /// The most that has come, and that has left, of a delta in parts.
+    bytes: [u64; 2],
 }
 
 impl Progress {
@@ -83,15 +85,22 @@ impl Progress {
         self.ended.values().any(Ended::is_failure)
     }
 
-    /// How much is done: documents that are through, those that have come, and changes that have moved.
-    pub(super) fn measure(&self, session: &Session) -> (usize, usize, u64) {
+    /// How much is done: documents that are through, those that have come, and changes and bytes that have moved.
+    pub(super) fn measure(&mut self, client: &Client<Session>) -> (usize, usize, u64) {
+        let (session, node) = (client.host(), client.node());
         let changes = |version: &VersionVector| changes_between(&VersionVector::new(), version);
-        let moved = self.open.keys().map(|name| {
-            let saved = session.saved(name);
-            changes(&session.version(name)) + changes(&saved.relay) + changes(&saved.replicated)
-        });
+        let mut moved = 0;
+        for (name, open) in &mut self.open {
+            let (version, saved) = (session.version(name), session.saved(name));
+            moved += changes(&version) + changes(&saved.relay) + changes(&saved.replicated);
+            let now = [node.receiving(name), node.sending(name)];
+            for (most, now) in open.bytes.iter_mut().zip(now) {
+                *most = now.map_or(0, |(bytes, _)| bytes).max(*most);
+                moved += *most;
+            }
+        }
         let synced = self.open.values().filter(|open| open.synced).count();
-        (self.ended.len(), synced, moved.sum())
+        (self.ended.len(), synced, moved)
     }
 
     /// Opens what waits while there is room, many at a time: the store is opened for it.
@@ -120,6 +129,7 @@ impl Progress {
             let open = Open {
                 before: version.clone(),
                 synced: false,
+                bytes: [0; 2],
             };
             self.open.insert(name.clone(), open);
             client.handle(Input::Open {

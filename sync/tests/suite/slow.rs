@@ -1,0 +1,109 @@
+//! Links that carry a few KB a second, and do not last.
+
+use driftwood_sync::Level;
+
+use crate::parts::noise;
+use crate::world::World;
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+/// Bytes a second.
+const RATE: usize = 8_000;
+
+/// A client that has written so many KB in each of these documents, and is not linked yet to its relay.
+fn offline(documents: &[&str], kilobytes: usize) -> (World, usize) {
+    let mut world = World::new(1);
+    let relay = world.relay();
+    let anna = world.client(&[relay], "notes");
+    for document in documents {
+        world.open(anna, document);
+        // Seven bits of each are left by compression.
+        world.type_text(anna, document, &noise(kilobytes * 800 / 7));
+    }
+    world.settle();
+    (world, anna)
+}
+
+fn is_saved(world: &World, client: usize, document: &str) -> bool {
+    world.saved(client, client, document, Level::Relay) == world.made(client, document)
+}
+
+fn redial(world: &mut World) {
+    for link in world.links() {
+        world.cut(link);
+    }
+    world.connect_all();
+}
+
+/// Only a whole message is a sign of life, and one has to come every 20 s.
+#[test]
+fn a_link_of_32_kbit_is_not_taken_for_dead() {
+    let (mut world, anna) = offline(&["a"], 100);
+    world.connect_all();
+    world.trickle(4_000, 30);
+    assert!(world.closes.is_empty() && is_saved(&world, anna, "a"));
+}
+
+#[test]
+fn large_documents_come_one_after_the_other_over_links_that_break() {
+    let documents = ["a", "b", "c", "d"];
+    let (mut world, anna) = offline(&documents, 100);
+    let mut saved = Vec::new();
+    for _ in 0..4 {
+        redial(&mut world);
+        world.trickle(RATE, 15);
+        let all = documents.iter();
+        saved.push(all.filter(|it| is_saved(&world, anna, it)).count());
+    }
+    // The first link begins with whichever is answered first.
+    assert_eq!(saved[1..], [2, 3, 4]);
+}
+
+#[test]
+fn who_types_meanwhile_does_not_begin_again() {
+    let (mut world, anna) = offline(&["a"], 200);
+    for _ in 0..4 {
+        world.type_text(anna, "a", "x");
+        redial(&mut world);
+        world.trickle(RATE, 10);
+    }
+    assert!(is_saved(&world, anna, "a"));
+    world.check_converged("a");
+}
+
+#[test]
+fn a_keystroke_waits_for_seconds_and_not_for_a_large_delta() {
+    let (mut world, anna) = offline(&["a"], 400);
+    world.connect_all();
+    world.trickle(RATE, 10);
+    for _ in 0..8 {
+        world.type_text(anna, "notes", "x");
+        world.trickle(RATE, 4);
+        assert!(is_saved(&world, anna, "notes") && !is_saved(&world, anna, "a"));
+    }
+    world.trickle(RATE, 12);
+    assert!(is_saved(&world, anna, "a"), "and the link is never idle");
+}
+
+#[test]
+fn a_quick_link_is_filled_soon() {
+    let (mut world, anna) = offline(&["a"], 400);
+    world.connect_all();
+    world.trickle(100 << 20, 1);
+    assert!(is_saved(&world, anna, "a"), "in ten round trips");
+}
+
+#[test]
+fn what_was_written_goes_first() {
+    let (mut world, anna) = offline(&[], 0);
+    let names: Vec<String> = (0..200).map(|number| format!("{number:>100}")).collect();
+    for name in &names {
+        world.open(anna, name);
+    }
+    let last = &names[199];
+    world.type_text(anna, last, "x");
+    world.settle();
+    world.connect_all();
+    world.trickle(RATE, 4);
+    assert!(is_saved(&world, anna, last));
+}
