@@ -50,7 +50,7 @@ struct Partial {
     bytes: Vec<u8>,
     /// Who brings it; none when that link broke.
     link: Option<LinkId>,
-    /// When the last part came.
+    /// When its link last brought a part, of whichever.
     touched: Time,
 }
 
@@ -91,10 +91,15 @@ impl Assembly {
         }
         let known = (held - offset).min(bytes.len() as u64) as usize;
         partial.bytes.extend_from_slice(&bytes[known..]);
-        if known < bytes.len() || was_orphan {
-            partial.touched = now;
-        }
         let held = partial.bytes.len() as u64;
+        if known < bytes.len() || was_orphan {
+            // A link brings one after the other: the others are not stalled meanwhile.
+            let own = self
+                .partials
+                .values_mut()
+                .filter(|it| it.link == Some(link));
+            own.for_each(|partial| partial.touched = now);
+        }
         if held < subject.total {
             if self.make_room(subject, (link, is_mesh), limits) {
                 return Step::Continue { held };
@@ -160,6 +165,13 @@ impl Assembly {
     pub(crate) fn lose(&mut self, link: LinkId, document: &DocumentName, key: Key) -> bool {
         self.waiting.retain(|&waiting| waiting != (link, key));
         self.orphan(link, document)
+    }
+
+    /// Lets any link go on with a delta, if the one that brings it is taken for dead.
+    pub(crate) fn release(&mut self, subject: &Subject, is_dead: impl FnOnce(LinkId) -> bool) {
+        if let Some(partial) = self.partials.get_mut(subject) {
+            partial.link.take_if(|link| is_dead(*link));
+        }
     }
 
     fn orphan(&mut self, link: LinkId, document: &DocumentName) -> bool {

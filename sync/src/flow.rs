@@ -19,7 +19,7 @@ const PARTS: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// No link is taken to be further: the first parts may have waited behind anything.
 const QUICKEST_MAX: Duration = Duration::from_secs(3);
-/// A receiver may be silent. After so long without any answer, nothing counts as under way any more.
+/// A receiver may be silent. After so long without an answer, a part no longer counts as under way.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// The parts that are under way on a link.
@@ -30,8 +30,6 @@ pub(crate) struct Flow {
     parts: Vec<Sent>,
     /// How long the quickest answer took.
     quickest: Duration,
-    /// When a part was last sent or answered.
-    moved: Time,
 }
 
 #[derive(Debug)]
@@ -49,17 +47,13 @@ impl Default for Flow {
             window: WINDOW_FIRST,
             parts: Vec::new(),
             quickest: QUICKEST_MAX,
-            moved: Time::from_millis(0),
         }
     }
 }
 
 impl Flow {
     /// How long the next part may be; none while enough is under way. O(parts under way).
-    pub(crate) fn room(&mut self, now: Time) -> Option<usize> {
-        if now >= self.moved + SILENCE_MAX {
-            self.parts.clear();
-        }
+    pub(crate) fn room(&self) -> Option<usize> {
         let under_way: usize = self.parts.iter().map(|part| part.len).sum();
         (under_way < self.window).then_some(self.window / PARTS)
     }
@@ -67,18 +61,24 @@ impl Flow {
     /// A part of so many bytes was sent, and will be answered.
     pub(crate) fn sent(&mut self, key: Key, (end, len): (usize, usize), at: Time) {
         self.parts.push(Sent { key, end, len, at });
-        self.moved = at;
     }
 
-    /// They have so much of a document's delta. What was sent before that has come too, answered or not.
+    /// Waits no longer for what is overdue; gives the documents that it was of.
+    pub(crate) fn write_off(&mut self, now: Time) -> Vec<Key> {
+        let overdue = self.parts.partition_point(|it| now >= it.at + SILENCE_MAX);
+        if self.parts[..overdue].iter().any(|part| part.len > 0) {
+            self.window = WINDOW_MIN;
+        }
+        self.parts.drain(..overdue).map(|part| part.key).collect()
+    }
+
+    /// They have so much of a document's delta. That says nothing of others: over QUIC one overtakes the other.
     pub(crate) fn answered(&mut self, key: Key, held: usize, now: Time) {
         let is_it = |part: &Sent| part.key == key && part.end <= held;
-        let Some(place) = self.parts.iter().position(is_it) else {
+        let Some(&Sent { len, at, .. }) = self.parts.iter().find(|part| is_it(part)) else {
             return;
         };
-        let Sent { len, at, .. } = self.parts[place];
-        self.parts.drain(..=place);
-        self.moved = now;
+        self.parts.retain(|part| !is_it(part));
         let took = now.since(at);
         self.quickest = self.quickest.min(took);
         self.window = if took <= self.quickest + WAIT_MAX {
@@ -91,5 +91,24 @@ impl Flow {
     /// Nothing more will be heard of this document's parts.
     pub(crate) fn forget(&mut self, key: Key) {
         self.parts.retain(|part| part.key != key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    #[test]
+    fn a_document_that_is_not_answered_fills_the_link_for_a_while() {
+        let (mut flow, start) = (Flow::default(), Time::from_millis(0));
+        let (silent, other) = (1, 2);
+        flow.sent(silent, (WINDOW_FIRST, WINDOW_FIRST), start);
+        flow.sent(other, (64, 0), start);
+        flow.answered(other, 64, start);
+        assert_eq!((flow.write_off(start), flow.room()), (vec![], None));
+        assert_eq!(flow.write_off(start + SILENCE_MAX), [silent]);
+        assert_eq!(flow.room(), Some(WINDOW_MIN / PARTS));
     }
 }

@@ -130,6 +130,8 @@ impl Node {
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
+        // What is erased is not to be offered again.
+        document.begun.take_if(|_| Delta::is_erasing(&bytes));
         document.version.merge(to);
         self.outbox.push(Output::Store {
             document: document.name.clone(),
@@ -182,8 +184,6 @@ impl Node {
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
-        // What is erased is not to leave any more.
-        document.begun.take_if(|_| Delta::is_erasing(&bytes));
         // Who commits a change holds what it starts from.
         document.version.merge(&from);
         self.take(key, (&from, &to), bytes, None);

@@ -46,7 +46,7 @@ pub(crate) struct Link {
     pub(crate) documents: Few<Key, ()>,
     /// Documents to load something for, when there is room.
     pub(crate) queue: BTreeSet<Key>,
-    /// Documents of which a large delta may have a part to send to them.
+    /// Documents of which a large delta is being sent to them.
     pub(crate) transfers: BTreeSet<Key>,
     /// Once one was sent; most links never see any.
     pub(crate) flow: Option<Box<Flow>>,

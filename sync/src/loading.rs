@@ -41,6 +41,9 @@ impl Node {
     /// Starts loads while there is room for more.
     pub(crate) fn pump(&mut self, link: LinkId) {
         let role = self.config.role();
+        if self.has_backlog(link) {
+            return;
+        }
         let Some(session) = self.links.get_mut(&link) else {
             return;
         };
@@ -135,13 +138,12 @@ impl Node {
             if bytes.len() > self.config.limits.chunk_bytes {
                 let bytes = Arc::clone(bytes);
                 let transfer = if session.kind == LinkKind::Up {
-                    document.begun.take_if(|it| !it.does_for(theirs, &bytes));
-                    let new = || Box::new(Begun { bytes, from, to });
-                    let begun = document.begun.get_or_insert_with(new);
-                    Transfer::new(Arc::clone(&begun.bytes), begun.to.clone())
+                    let delta = Begun { bytes, from, to };
+                    delta.or_earlier(&mut document.begun, theirs, &document.version)
                 } else {
                     Transfer::new(bytes, to)
                 };
+                session.transfers.insert(key);
                 // What follows it is loaded again when it has been sent.
                 party.transfer = Some(Box::new(transfer));
                 break;
@@ -159,7 +161,7 @@ impl Node {
         party.stalled = !progress;
         if progress {
             self.settle(key);
-            self.push_parts(link, key);
+            self.resume_transfers(link);
         }
         if progress || outdated || flushed {
             self.catch_up(link, key);

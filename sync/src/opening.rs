@@ -192,7 +192,6 @@ impl Node {
             session.channels.retain(|known| *known != key);
             session.documents.remove(key);
             session.queue.remove(&key);
-            session.transfers.remove(&key);
             if RELAY {
                 session.crowded.remove(&key);
             }

@@ -263,7 +263,7 @@ impl Node {
         let session = self.links.get_mut(&link).filter(|_| RELAY);
         if session.is_some_and(|it| it.crowded.remove(&key).is_some()) {
             self.arm_link(link);
-            self.push_parts(link, key);
+            self.resume_transfers(link);
             self.pump(link);
         }
     }

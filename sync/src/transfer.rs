@@ -10,7 +10,7 @@ use driftwood_crdt::VersionVector;
 
 use crate::assembly::{hash, Step, Subject};
 use crate::config::RELAY;
-use crate::document::{Key, Party};
+use crate::document::Key;
 use crate::gossip::Came;
 use crate::held::Held;
 use crate::message::{Message, Part};
@@ -22,8 +22,6 @@ use crate::{Channel, DocumentName, ErrorCode, LinkId, LinkKind};
 const STEP_PARTS: usize = 2;
 /// The length of the first part. After each break it comes again, for all documents.
 const OFFER_BYTES: usize = 64;
-/// Of so many deltas that wait the shortest is found.
-const COMPARED_MAX: usize = 256;
 
 /// A large delta on its way to somebody.
 #[derive(Debug)]
@@ -50,6 +48,12 @@ impl Transfer {
         }
     }
 
+    /// How many bytes are left to send, if some may be sent now. An offer counts as none.
+    fn rank(&self) -> Option<usize> {
+        let left = self.bytes.len() - self.sent;
+        (self.sent < self.granted).then_some(if self.sent == 0 { 0 } else { left })
+    }
+
     /// How many bytes were sent, and how many there are.
     pub(crate) fn progress(&self) -> (u64, u64) {
         (self.sent as u64, self.bytes.len() as u64)
@@ -66,10 +70,26 @@ pub(crate) struct Begun {
 }
 
 impl Begun {
-    /// Whether it may be sent in the place of a newer delta to somebody who holds this.
-    pub(crate) fn does_for(&self, theirs: &Held, newer: &[u8]) -> bool {
-        let is_needed = theirs.includes(&self.from) && !theirs.includes(&self.to);
-        is_needed && self.bytes.len() / 2 <= newer.len()
+    /// What to send to somebody who holds `theirs`: the delta that is `kept` if that does, or else this one, which is kept in its
+    /// place unless it lacks something of `here`. That may be an erasure, and what is erased is not to be offered again.
+    pub(crate) fn or_earlier(
+        self,
+        kept: &mut Option<Box<Self>>,
+        theirs: &Held,
+        here: &VersionVector,
+    ) -> Transfer {
+        kept.take_if(|kept| {
+            let is_needed = theirs.includes(&kept.from) && !theirs.includes(&kept.to);
+            !is_needed || kept.bytes.len() / 2 > self.bytes.len()
+        });
+        let chosen = kept.as_deref().unwrap_or(&self);
+        let transfer = Transfer::new(Arc::clone(&chosen.bytes), chosen.to.clone());
+        let mut all = theirs.version();
+        all.merge(&self.to);
+        if kept.is_none() && all.includes(here) {
+            *kept = Some(Box::new(self));
+        }
+        transfer
     }
 }
 
@@ -80,18 +100,34 @@ impl Node {
         party.transfer.as_deref()
     }
 
-    /// Has the large delta of a document sent, if there is one, as far as that may be now.
-    pub(crate) fn push_parts(&mut self, link: LinkId, key: Key) {
-        let is_there = self.transfer(link, key).is_some();
-        if let Some(session) = self.links.get_mut(&link).filter(|_| is_there) {
-            session.transfers.insert(key);
-        }
-        self.resume_transfers(link);
+    fn transfer_mut(&mut self, link: LinkId, key: Key) -> Option<&mut Transfer> {
+        let party = self.documents.get_mut(key)?.parties.get_mut(&link)?;
+        party.transfer.as_deref_mut()
+    }
+
+    /// All that are being sent on a link.
+    fn transfers(&self, link: LinkId) -> impl Iterator<Item = (Key, &Transfer)> {
+        let session = self.links.get(&link).into_iter();
+        let keys = session.flat_map(|session| &session.transfers);
+        keys.filter_map(move |&key| Some((key, self.transfer(link, key)?)))
+    }
+
+    /// Whether so much is held to be sent on a link that no more is to be loaded for it.
+    pub(crate) fn has_backlog(&self, link: LinkId) -> bool {
+        let each = self.transfers(link).map(|(_, it)| it.bytes.len());
+        each.sum::<usize>() > self.config.limits.delta_bytes
     }
 
     /// Sends the parts that may be sent now. Not all that may be under way at once: what it does to the link is known
     /// afterwards. Every part but the last is answered, so this comes again.
     pub(crate) fn resume_transfers(&mut self, link: LinkId) {
+        let flow = self.links.get_mut(&link).and_then(|it| it.flow.as_mut());
+        for key in flow.map_or_else(Vec::new, |flow| flow.write_off(self.now)) {
+            if let Some(transfer) = self.transfer_mut(link, key) {
+                // Until they are heard of again.
+                transfer.granted = transfer.sent.max(1);
+            }
+        }
         let mut left = STEP_PARTS * self.config.limits.part_bytes.max(1);
         while let Some(key) = self.next_transfer(link).filter(|_| left > 0) {
             let Some(answered) = self.send_part(link, key) else {
@@ -101,37 +137,24 @@ impl Node {
         }
     }
 
-    /// Whose turn it is: offers come first, then the shortest delta, so that one after the other is complete.
+    /// Whose turn it is: offers come first, then the delta of which least is left, so that one after the other is complete.
     fn next_transfer(&self, link: LinkId) -> Option<Key> {
         let session = self.links.get(&link)?;
-        let rank = |key: &Key| {
-            let begun = self.transfer(link, *key).filter(|it| it.sent > 0);
-            begun.map(|transfer| transfer.bytes.len())
-        };
-        let keys = session.transfers.iter().copied();
-        let keys = keys.filter(|&key| !session.is_busy_with(key));
-        keys.take(COMPARED_MAX).min_by_key(rank)
+        let transfers = self.transfers(link);
+        let free = transfers.filter(|&(key, _)| !session.is_busy_with(key));
+        let ranks = free.filter_map(|(key, transfer)| Some((transfer.rank()?, key)));
+        ranks.min().map(|(_, key)| key)
     }
 
-    /// Sends the next part of a document's delta, or finds that it has none to send for now. Gives how many bytes will be
-    /// answered for that; none if the link has no room.
+    /// Sends the next part of a document's delta. Gives how many bytes will be answered for that; none if the link has no room.
     fn send_part(&mut self, link: LinkId, key: Key) -> Option<usize> {
         let session = self.links.get_mut(&link)?;
-        let document = self.documents.get_mut(key);
-        let party = document.and_then(|document| document.parties.get_mut(&link));
-        let may_go_on = |party: &&mut Box<Party>| {
-            let transfer = party.transfer.as_ref();
-            transfer.is_some_and(|it| it.sent < it.granted)
-        };
-        let Some(party) = party.filter(may_go_on) else {
-            session.transfers.remove(&key);
-            return Some(0);
-        };
+        let party = self.documents.get_mut(key)?.parties.get_mut(&link)?;
         let (transfer, flow) = (party.transfer.as_mut()?, session.flow());
         let (start, total) = (transfer.sent, transfer.bytes.len());
         let most = match start {
             0 => OFFER_BYTES,
-            _ => flow.room(self.now)?,
+            _ => flow.room()?,
         };
         let end = total.min(start + most.min(self.config.limits.part_bytes.max(1)));
         let part = Part {
@@ -151,8 +174,10 @@ impl Node {
         }
         let transfer = party.transfer.take()?;
         party.sent(&transfer.to, session.is_mesh());
+        session.transfers.remove(&key);
         self.settle(key);
         self.catch_up(link, key);
+        self.pump(link);
         Some(0)
     }
 
@@ -165,18 +190,16 @@ impl Node {
         if let Some(session) = self.links.get_mut(&link) {
             session.flow().answered(key, offset, self.now);
         }
-        let document = self.documents.get_mut(key);
-        let party = document.and_then(|document| document.parties.get_mut(&link));
-        let transfer = party.and_then(|party| party.transfer.as_mut());
+        let granted = offset.saturating_add(self.config.limits.window_bytes);
+        let transfer = self.transfer_mut(link, key);
         // One that was given up meanwhile is no longer known.
         if let Some(transfer) = transfer.filter(|transfer| transfer.hash == hash) {
             // Who has all wants nothing.
             let offset = offset.min(transfer.bytes.len() - 1);
             transfer.sent = transfer.sent.max(offset);
-            let granted = offset.saturating_add(self.config.limits.window_bytes);
             transfer.granted = transfer.granted.max(granted);
         }
-        self.push_parts(link, key);
+        self.resume_transfers(link);
     }
 
     /// A large delta is not sent on; others take its room.
@@ -185,29 +208,28 @@ impl Node {
         if let Some(party) = document.and_then(|document| document.parties.get_mut(&link)) {
             party.transfer = None;
         }
-        let session = self.links.get_mut(&link);
-        if let Some(flow) = session.and_then(|session| session.flow.as_mut()) {
+        let Some(session) = self.links.get_mut(&link) else {
+            return;
+        };
+        session.transfers.remove(&key);
+        if let Some(flow) = &mut session.flow {
             flow.forget(key);
             self.resume_transfers(link);
+            self.pump(link);
         }
     }
 
-    /// They offer something on this link: then an earlier one of theirs is dead, though nobody may have told us.
-    fn take_over(&mut self, link: LinkId, key: Key) {
+    /// A client offers on this link what it was bringing on another: that one is dead, though nobody may have told us.
+    fn take_over(&mut self, link: LinkId, subject: &Subject) {
         let client_of = |link| {
             self.links
                 .get(&link)
                 .filter(|it| it.kind == LinkKind::Down)?
                 .remote
         };
-        let (Some(document), Some(client)) = (self.documents.get(key), client_of(link)) else {
-            return;
-        };
-        for &other in document.parties.keys() {
-            if other != link && client_of(other) == Some(client) {
-                self.assembly.lose(other, &document.name, key);
-            }
-        }
+        let is_theirs = |other| client_of(link).is_some_and(|it| client_of(other) == Some(it));
+        self.assembly
+            .release(subject, |other| other != link && is_theirs(other));
     }
 
     pub(crate) fn on_part(&mut self, link: LinkId, part: &Part) {
@@ -229,15 +251,15 @@ impl Node {
             return self.reject(link, key, ErrorCode::LimitDelta, max);
         }
         let document = document.name.clone();
-        if RELAY && part.offset == 0 {
-            self.take_over(link, key);
-        }
-        let limits = &self.config.limits;
         let subject = Subject {
             document,
             hash: part.hash,
             total: part.total,
         };
+        if RELAY && part.offset == 0 {
+            self.take_over(link, &subject);
+        }
+        let limits = &self.config.limits;
         let from = (link, RELAY && self.mesh.contains(&link));
         match self
             .assembly

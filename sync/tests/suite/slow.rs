@@ -1,9 +1,12 @@
 //! Links that carry a few KB a second, and do not last.
 
-use driftwood_sync::Level;
+use std::time::Duration;
+
+use driftwood_crdt::Edit;
+use driftwood_sync::{Config, Level, LinkKind};
 
 use crate::parts::noise;
-use crate::world::World;
+use crate::world::{name, Route, World};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -12,7 +15,12 @@ const RATE: usize = 8_000;
 
 /// A client that has written so many KB in each of these documents, and is not linked yet to its relay.
 fn offline(documents: &[&str], kilobytes: usize) -> (World, usize) {
+    offline_with(|_| {}, documents, kilobytes)
+}
+
+fn offline_with(setup: fn(&mut Config), documents: &[&str], kilobytes: usize) -> (World, usize) {
     let mut world = World::new(1);
+    world.setup = setup;
     let relay = world.relay();
     let anna = world.client(&[relay], "notes");
     for document in documents {
@@ -106,4 +114,79 @@ fn what_was_written_goes_first() {
     world.connect_all();
     world.trickle(RATE, 4);
     assert!(is_saved(&world, anna, last));
+}
+
+#[test]
+fn what_a_sibling_has_erased_is_not_offered_again() {
+    let (mut world, anna) = offline(&["a"], 100);
+    let edit = |world: &mut World, host: usize, change: &dyn Fn(&mut Edit<'_>)| {
+        let effects = world.hosts[host].edit(world.now, &name("a"), change);
+        world.apply(host, effects);
+        world.settle();
+    };
+    edit(&mut world, anna, &|it| {
+        it.map("m").text("k").insert(0, &noise(2_000)).unwrap();
+    });
+    let length = |world: &mut World| {
+        redial(world);
+        world.trickle(RATE, 2);
+        let (_, total) = world.hosts[anna].node.sending(&name("a")).unwrap();
+        for link in world.links() {
+            world.cut(link);
+        }
+        total
+    };
+    let before = length(&mut world);
+    let sibling = world.client(&[], "a");
+    let kinds = (LinkKind::Tab, LinkKind::Tab);
+    world.connect(Route {
+        from: anna,
+        to: sibling,
+        kinds,
+    });
+    world.settle();
+    edit(&mut world, sibling, &|it| {
+        _ = it.map("m").erase("k").unwrap()
+    });
+    assert!(length(&mut world) < before - 10_000);
+}
+
+#[test]
+fn a_link_that_is_dead_unnoticed_holds_up_nothing() {
+    let (mut world, anna) = offline(&["a"], 100);
+    world.connect_all();
+    world.trickle(RATE, 8);
+    world.lose(world.links()[0]);
+    world.connect_all();
+    world.trickle(RATE, 8);
+    assert!(is_saved(&world, anna, "a"));
+}
+
+#[test]
+fn what_has_come_of_one_is_kept_while_a_shorter_one_passes() {
+    let (mut world, anna) = offline_with(
+        |it| it.limits.assembly_time = Duration::from_secs(10),
+        &["a"],
+        400,
+    );
+    world.connect_all();
+    world.trickle(RATE, 20);
+    world.open(anna, "b");
+    world.type_text(anna, "b", &noise(14_000));
+    world.trickle(RATE, 50);
+    assert!(is_saved(&world, anna, "a") && is_saved(&world, anna, "b"));
+}
+
+#[test]
+fn no_more_is_loaded_while_much_waits_to_be_sent() {
+    let documents = ["a", "b", "c", "d", "e"];
+    let setup = |it: &mut Config| (it.limits.delta_bytes, it.limits.loads) = (150_000, 1);
+    let (mut world, anna) = offline_with(setup, &documents, 100);
+    world.connect_all();
+    world.trickle(RATE, 3);
+    let node = &world.hosts[anna].node;
+    let held = documents.iter().filter_map(|it| node.sending(&name(it)));
+    assert_eq!(held.count(), 2);
+    world.trickle(RATE, 70);
+    assert!(documents.iter().all(|it| is_saved(&world, anna, it)));
 }

@@ -293,6 +293,13 @@ impl World {
         }
     }
 
+    /// So it does, and only who dialled finds out.
+    pub(crate) fn lose(&mut self, link: LinkId) {
+        if let Some(wire) = self.wires.remove(&link) {
+            self.input(wire.route.from, Input::Disconnected { link });
+        }
+    }
+
     pub(crate) fn crash(&mut self, host: usize) {
         for link in self.links() {
             let route = self.wires[&link].route;
