@@ -18,7 +18,7 @@ use super::signs;
 use super::todos::{Chosen, Reworded};
 use crate::note::{self, BODY};
 
-/// With more changes at once the text is shown anew: each takes time for all of it.
+/// With more changes at once they are shown as one: each takes time for all of it.
 const PATCHES_MAX: usize = 8;
 
 /// A note that is open.
@@ -204,9 +204,7 @@ impl OpenNote {
         self.area.cancel_selection();
         for patch in patches.iter().filter(|patch| !patch.is_of_marks()) {
             if patches.len() <= PATCHES_MAX {
-                self.go_to(patch.at.chars);
-                self.area.delete_str(patch.deleted.chars);
-                self.area.insert_str(&patch.inserted);
+                self.replace(patch.at.chars, patch.deleted.chars, &patch.inserted);
             }
             if goes_there {
                 (cursor, selected) = (patch.at.chars + patch.inserted.chars().count(), None);
@@ -215,8 +213,14 @@ impl OpenNote {
                 selected = selected.map(|end| moved(end, patch));
             }
         }
-        // So it is too where a line break of two characters came: the area has none.
-        if self.area.lines().join("\n") != self.doc.text(BODY).to_string() {
+        let new = self.doc.text(BODY).to_string();
+        if patches.len() > PATCHES_MAX {
+            // In the same area, which knows how far it is scrolled.
+            let (range, text) = difference(&self.area.lines().join("\n"), &new, 0);
+            self.replace(range.start, range.len(), &text);
+        }
+        // A line break of two characters came: the area has none.
+        if self.area.lines().join("\n") != new {
             self.show_anew();
         }
         if let Some(end) = selected {
@@ -225,6 +229,13 @@ impl OpenNote {
         }
         self.go_to(cursor);
         self.area.set_yank_text(copied);
+    }
+
+    /// Replaces so many characters in the area alone.
+    fn replace(&mut self, at: usize, len: usize, text: &str) {
+        self.go_to(at);
+        self.area.delete_str(len);
+        self.area.insert_str(text);
     }
 
     fn show_anew(&mut self) {
@@ -331,6 +342,7 @@ fn difference(old: &str, new: &str, cursor: usize) -> (Range<usize>, String) {
 mod tests {
     use driftwood_crdt::ReplicaId;
     use proptest::prelude::*;
+    use ratatui::prelude::{Buffer, Rect, Widget as _};
     use ratatui_textarea::Key;
 
     use super::*;
@@ -385,6 +397,16 @@ mod tests {
     #[test]
     fn so_it_does_with_many_changes_at_once() {
         let mut notes = two(&"Map\n".repeat(3 * PATCHES_MAX));
+        let top_line = |note: &OpenNote| {
+            let mut lines = Buffer::empty(Rect::new(0, 0, 9, 4));
+            note.area.render(lines.area, &mut lines);
+            let mut area = note.area.clone();
+            area.move_cursor(CursorMove::Top);
+            area.move_cursor(CursorMove::InViewport);
+            area.cursor().0
+        };
+        notes[0].go_to(4 * (PATCHES_MAX + 3));
+        assert_eq!(top_line(&notes[0]), PATCHES_MAX);
         notes[0].go_to(4 * PATCHES_MAX + 1);
         let mut edit = notes[1].doc.edit(1);
         for line in 0..3 * PATCHES_MAX {
@@ -392,6 +414,7 @@ mod tests {
         }
         let delta = edit.commit();
         notes[0].merge(&delta, 2).expect("it follows");
+        assert_eq!(top_line(&notes[0]), PATCHES_MAX);
         press(&mut notes[0], Key::Char('y'));
         assert_eq!(notes[0].area.lines()[PATCHES_MAX], "- Myap");
         assert_eq!(shown(&notes[0]), notes[0].doc.text(BODY).to_string());

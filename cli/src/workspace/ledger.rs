@@ -72,9 +72,9 @@ impl Ledger {
         read().unwrap_or_default()
     }
 
-    /// Whether the folder is as the last command left it, or further, if its store has so many changes.
+    /// Whether the folder is as the last command left it, if its store has so many changes.
     pub(super) fn vouches_for(&self, changes: u64) -> bool {
-        self.file.is_some() && self.changes <= changes
+        self.file.is_some() && self.changes == changes
     }
 
     /// Replaces the file, whole or not at all. The store has so many changes.

@@ -279,7 +279,10 @@ fn so_does_one_that_a_backup_was_written_over() {
         let relay = Relay::start();
         let (here, backup) = (Device::new(), Device::new());
         here.run(&["new", "trip", "--text", "Boots"]);
+        here.run(&["new", "old", "--text", &"Tent ".repeat(100)]);
         copy_folder(here.folder(), backup.folder());
+        // So the backup has more changes than there were last.
+        here.run(&["forget", "old", "--unsynced"]);
         here.write("trip", "Boots, map");
         here.run(&["sync", "--relay", &relay.url()]);
         copy_folder(&backup.folder().join(part), &here.folder().join(part));

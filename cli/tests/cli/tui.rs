@@ -396,6 +396,28 @@ fn who_leaves_knows_that_the_relay_has_their_last_words() {
     device.run(&["forget", "trip"]);
 }
 
+#[cfg(unix)]
+#[test]
+fn what_was_purged_is_not_said_to_wait_for_the_relay() {
+    let relay = Relay::start();
+    let device = Device::new();
+    device.run(&["new", "trip"]);
+    device.run(&["sync", "--relay", &relay.url()]);
+    let store = relay.folder().join("store");
+    crate::guarded::relay_command(&["purge", "trip", "--data", store.to_str().expect("utf-8")]);
+    let Some(mut screen) = Screen::start(&device, &["tui", "trip"]) else {
+        return;
+    };
+    screen.press("Boots");
+    screen.shows("deleted for good");
+    screen.press(QUIT);
+    let shown = Arc::clone(&screen.shown);
+    screen.ends();
+    until("all is read", || Arc::strong_count(&shown) == 1);
+    let left = shown.lock().expect("no panic").screen().contents();
+    assert!(!left.contains("waiting for the relay"), "{left}");
+}
+
 /// A connection has room for 256.
 #[test]
 fn all_of_many_notes_reach_the_relay() {

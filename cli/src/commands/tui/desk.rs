@@ -35,7 +35,9 @@ pub(super) struct Desk {
     pub(super) notebook: Doc,
     /// What the protocol was told of.
     pub(super) opened: BTreeSet<DocumentName>,
-    /// Those of them that were opened only to be shown, the latest last.
+    /// Those of them that the relay will not take.
+    unwanted: BTreeSet<DocumentName>,
+    /// Those that were opened only to be shown, the latest last.
     pub(super) visited: Vec<DocumentName>,
     pub(super) model: Model,
     /// The note that was written in since the list was looked at.
@@ -70,6 +72,7 @@ impl Desk {
             notebook: Doc::new(lease.replica()),
             lease,
             opened: BTreeSet::new(),
+            unwanted: BTreeSet::new(),
             visited: Vec::new(),
             model: Model::default(),
             written: None,
@@ -197,7 +200,8 @@ impl Desk {
             let mut missing = version.beyond(&saved);
             **name != note::notebook() && missing.any(|(replica, _)| counts(replica))
         };
-        let names = self.opened.iter().filter(|_| self.relay.is_some());
+        let names = self.opened.difference(&self.unwanted);
+        let names = names.filter(|_| self.relay.is_some());
         names.filter(waits).count() as u64
     }
 
@@ -206,6 +210,10 @@ impl Desk {
         while self.unsent() > 0 && self.model.link.is_empty() {
             self.client.step().await;
             self.hear();
+            // What came may have been brought together with what was written here.
+            if self.write().is_err() {
+                return;
+            }
         }
     }
 
@@ -371,6 +379,7 @@ impl Desk {
                 LinkState::Connecting => {}
                 LinkState::Online { .. } => {
                     self.model.link.clear();
+                    self.unwanted.clear();
                     self.client.host_mut().remember(&url)?;
                 }
                 LinkState::Offline { reason, .. } => {
@@ -390,6 +399,9 @@ impl Desk {
                     self.refused = Some(relay);
                     self.model.link = explain(error);
                     return Ok(());
+                }
+                if matches!(error.code, ErrorCode::Forbidden | ErrorCode::Purged) {
+                    self.unwanted.extend(document.clone());
                 }
                 let about = document.map_or("the relay".to_owned(), |name| format!("`{name}`"));
                 self.model.said = Some(format!("{about}: {}", explain(error)));
