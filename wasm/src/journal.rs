@@ -32,7 +32,12 @@ impl Document {
         }
         self.commit();
         let mut damaged = None;
-        let journal = match stored.map(|bytes| read(&bytes)).transpose() {
+        let caught_up = |bytes: &[u8]| -> Result<Journal, Failure> {
+            let mut journal = read(bytes)?;
+            journal.catch_up(&self.doc.borrow())?;
+            Ok(journal)
+        };
+        let journal = match stored.map(|bytes| caught_up(&bytes)).transpose() {
             Ok(journal) => journal,
             Err(failure) if failure.code == "FORMAT_TOO_NEW" => return Err(failure),
             Err(failure) => {
@@ -40,11 +45,7 @@ impl Document {
                 None
             }
         };
-        let journal = {
-            let doc = self.doc.borrow();
-            let caught_up = journal.map(|mut journal| journal.catch_up(&doc).map(|_| journal));
-            caught_up.transpose()?.unwrap_or_else(|| Journal::new(&doc))
-        };
+        let journal = journal.unwrap_or_else(|| Journal::new(&self.doc.borrow()));
         *self.journal.borrow_mut() = Some(journal);
         if let Some(failure) = damaged {
             self.tell(Event::Storage(failure));
