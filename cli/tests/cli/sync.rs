@@ -285,6 +285,8 @@ fn so_does_one_that_a_backup_was_written_over() {
         here.run(&["forget", "old", "--unsynced"]);
         here.write("trip", "Boots, map");
         here.run(&["sync", "--relay", &relay.url()]);
+        // Logs that the backup has not would stay, and with them what came since.
+        std::fs::remove_dir_all(here.folder().join("store")).expect("removed");
         copy_folder(&backup.folder().join(part), &here.folder().join(part));
         here.write("trip", "Hat, Boots");
         here.run(&["sync", "--relay", &relay.url()]);

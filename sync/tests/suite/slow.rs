@@ -146,7 +146,7 @@ fn what_a_sibling_has_erased_is_not_offered_again() {
     });
     world.settle();
     edit(&mut world, sibling, &|it| {
-        _ = it.map("m").erase("k").unwrap()
+        _ = it.map("m").erase("k").unwrap();
     });
     assert!(length(&mut world) < before - 10_000);
 }
