@@ -58,6 +58,11 @@ impl Flow {
         (under_way < self.window).then_some(self.window / PARTS)
     }
 
+    /// How many bytes may be under way; about what the link carries in a second.
+    pub(crate) fn window(&self) -> usize {
+        self.window
+    }
+
     /// A part of so many bytes was sent, and will be answered.
     pub(crate) fn sent(&mut self, key: Key, (end, len): (usize, usize), at: Time) {
         self.parts.push(Sent { key, end, len, at });

@@ -38,6 +38,7 @@ pub struct Limits {
     /// The longest message before the hello is through. 16 KiB.
     pub hello_bytes: usize,
     /// The longest delta that is sent as one message; longer ones go in parts. 64 KiB, so that a link of 32 kbit/s shows signs of life.
+    /// On one that has shown to be quick, up to four times as much, and a quarter of the longest message.
     pub chunk_bytes: usize,
     /// The longest part of a delta. 64 KiB; on a slow link they are shorter.
     pub part_bytes: usize,

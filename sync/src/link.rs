@@ -182,6 +182,16 @@ impl Link {
         self.flow.get_or_insert_default()
     }
 
+    /// The longest delta that is sent as one message. An offer costs a round trip, which a link is spared that has shown to be quick.
+    pub(crate) fn whole_bytes(&self, limits: &Limits) -> usize {
+        let window = self.flow.as_ref().map_or(0, |flow| flow.window());
+        let most = limits.message_bytes / 4;
+        window
+            .min(most)
+            .min(4 * limits.chunk_bytes)
+            .max(limits.chunk_bytes)
+    }
+
     /// What is compared with the other relay.
     pub(crate) fn exchange(&mut self) -> &mut Exchange {
         self.exchange.get_or_insert_default()

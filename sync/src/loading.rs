@@ -135,7 +135,7 @@ impl Node {
                 break;
             }
             progress = true;
-            if bytes.len() > self.config.limits.chunk_bytes {
+            if bytes.len() > session.whole_bytes(&self.config.limits) {
                 let bytes = Arc::clone(bytes);
                 let transfer = if session.kind == LinkKind::Up {
                     let delta = Begun { bytes, from, to };

@@ -12,6 +12,8 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 
 /// Bytes a second.
 const RATE: usize = 8_000;
+/// The host that is made first.
+const RELAY: usize = 0;
 
 /// A client that has written so many KB in each of these documents, and is not linked yet to its relay.
 fn offline(documents: &[&str], kilobytes: usize) -> (World, usize) {
@@ -99,6 +101,20 @@ fn a_quick_link_is_filled_soon() {
     world.connect_all();
     world.trickle(100 << 20, 1);
     assert!(is_saved(&world, anna, "a"), "in ten round trips");
+}
+
+#[test]
+fn many_long_deltas_do_not_take_a_round_trip_each() {
+    let (mut world, anna) = offline(&["a"], 0);
+    world.connect_all();
+    for _ in 0..12 {
+        world.type_text(anna, "a", &noise(9_000));
+        world.settle();
+    }
+    let ben = world.client(&[RELAY], "a");
+    world.connect_all();
+    world.trickle(100 << 20, 1);
+    assert!(world.text(ben, "a") == world.text(anna, "a"));
 }
 
 #[test]
