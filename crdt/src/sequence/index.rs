@@ -247,13 +247,20 @@ impl<C: Content> Index<C> {
         self.leaves.len()
     }
 
-    /// All spans, in any order.
-    pub(super) fn spans(&self) -> Vec<Span> {
-        let mut spans = Vec::with_capacity(self.span_count());
+    /// The spans that are alive, in any order.
+    pub(super) fn living(&self) -> Vec<Span> {
+        let mut living = Vec::with_capacity(self.span_count());
         for leaf in &self.leaves {
-            spans.extend_from_slice(&leaf.spans);
+            let mut len = living.len();
+            living.extend_from_slice(&leaf.spans);
+            // Without a branch: the living and the dead follow each other in no order that a processor could learn.
+            for &span in &leaf.spans {
+                living[len] = span;
+                len += usize::from(span.life().is_alive());
+            }
+            living.truncate(len);
         }
-        spans
+        living
     }
 
     fn span_count(&self) -> usize {

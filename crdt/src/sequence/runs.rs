@@ -118,14 +118,14 @@ impl Runs {
         }))
     }
 
-    /// Tells of each of these, in less time.
+    /// Tells of each of these with the number of its replica, in less time.
     #[inline]
-    pub(super) fn each(&self, mut each: impl FnMut(&RunLink)) {
+    pub(super) fn each(&self, mut each: impl FnMut(Agent, &RunLink)) {
         for agent in self.agents.in_order() {
             let replica = self.agents.replica(agent);
             for part in self.runs(agent).map_or(&[][..], Chunks::parts) {
                 for run in part {
-                    each(&self.link(replica, run, run.seq, run.len));
+                    each(agent, &self.link(replica, run, run.seq, run.len));
                 }
             }
         }

@@ -36,16 +36,26 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Tells of every run, in order of dot, and what of it is alive. O(n).
+    #[inline]
     pub(crate) fn each_run(&self, mut each: impl FnMut(&RunLink, &[Piece])) {
-        let mut spans = self.index.spans();
-        self.sort(&mut spans, |&span| span);
-        let (mut spans, mut pieces) = (spans.iter(), Vec::new());
-        self.runs.each(|run| {
-            let mut left = run.dots.len;
-            while left > 0 {
-                let span = spans.next().expect("the elements have their places");
-                Piece::new(span.len(), span.life().is_alive()).add_to(&mut pieces);
-                left -= span.len();
+        // What lies between these is deleted, and in a text that was worked on that is most.
+        let mut living = self.index.living();
+        self.sort(&mut living, |&span| span);
+        let (mut living, mut pieces) = (&living[..], Vec::new());
+        self.runs.each(|agent, run| {
+            let (mut at, end) = (run.dots.start.seq, run.dots.end());
+            while let [span, rest @ ..] = living {
+                if span.seq() >= end || span.agent() != agent {
+                    break;
+                }
+                if at < span.seq() {
+                    pieces.push(Piece::new(span.seq() - at, false));
+                }
+                Piece::new(span.len(), true).add_to(&mut pieces);
+                (at, living) = (span.end().seq, rest);
+            }
+            if at < end {
+                pieces.push(Piece::new(end - at, false));
             }
             each(run, &pieces);
             pieces.clear();

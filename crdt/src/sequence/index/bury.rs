@@ -159,7 +159,7 @@ mod tests {
                 deleted.unwrap();
                 copy.store().assert_invariants();
             }
-            assert_eq!(copy.store().index.spans().len(), 2);
+            assert_eq!(copy.store().index.span_count(), 2);
         }
     }
 }
