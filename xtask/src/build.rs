@@ -3,7 +3,7 @@
 use crate::glue::Imports;
 use crate::setup::{self, WASM_TARGET};
 use crate::workspace::Workspace;
-use crate::{order, panics, process, size, wasm};
+use crate::{alike, order, panics, process, size, wasm};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
@@ -20,6 +20,8 @@ const SCRIPT: &str = "wasm/pkg/driftwood_wasm.js";
 /// What is called from one place only it would put there however large that is, for a bonus that no flag sets. That makes a few
 /// huge functions, of which a browser compiles all for the little that runs. So all else is counted twenty times over: 30 units
 /// are 600 here, and the bonus is worth 150 instructions instead of 3,000.
+///
+/// The last flags leave out what trades code for registers or for a shorter way: the browser's compiler does that by itself.
 const INLINE: [&str; 2] = [
     "CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUSTFLAGS",
     concat!(
@@ -28,24 +30,30 @@ const INLINE: [&str; 2] = [
         " -Cllvm-args=-inline-call-penalty=500",
         " -Cllvm-args=-inline-cold-callsite-threshold=900",
         " -Cllvm-args=-inlinecold-threshold=900",
+        " -Cllvm-args=-disable-lsr",
+        " -Cllvm-args=-disable-licm-promotion",
+        " -Cllvm-args=-enable-pre=false",
+        " -Cllvm-args=-enable-load-pre=false",
     ),
 ];
 
 /// How wasm-opt makes the module small *as gzip sends it*, which is not the same as small.
 ///
-/// It inlines nothing: that would save 5 % of the bytes and cost 16 % of the packed ones, as what was alike is so no more. What is
+/// It inlines only what is tiny: more would save 5 % of the bytes and cost 16 % of the packed ones, as what was alike is so no more. What is
 /// worth it the compiler has inlined already. So it is with functions that are merged because they are nearly alike, and with
 /// values that are kept for later instead of being computed again: each costs about 1 %. The names stay until
-/// `size` has said what takes the space. A second round finds half a percent that the first has laid open.
+/// `size` has said what takes the space. A second round, for which branches and loops are laid out anew, finds another percent.
 ///
 /// Low memory is unused: the stack is there, from 1 MiB downwards, and nothing reaches its last KiB. So an address with a field's
 /// offset never wraps around, and the addition becomes part of the load.
-const SMALL: [&str; 9] = [
+const SMALL: [&str; 11] = [
     "-O3",
+    "--flatten",
+    "--rereloop",
     "-O3",
     "-g",
     "--low-memory-unused",
-    "--one-caller-inline-max-function-size=0",
+    "--one-caller-inline-max-function-size=12",
     "--always-inline-max-function-size=3",
     "--flexible-inline-max-function-size=0",
     "--skip-pass=merge-similar-functions",
@@ -126,6 +134,7 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
         fs::write(&raw, &of).context("writing to cargo's target folder")?;
     }
     let named = fs::read(&optimised).context("reading what wasm-opt wrote")?;
+    let named = alike::made_alike(&named)?;
     let mut bare = wasm::bare(&named)?;
     let path = workspace.path(SCRIPT);
     let mut script = fs::read(&path).with_context(|| format!("wasm-pack made no {SCRIPT}"))?;

@@ -3,6 +3,7 @@
 //! These are the very commands that the README names and that CI runs. They need Rust, Node and nothing else of ours:
 //! whatever is missing they install from the package registries, and say what they do while they do it.
 
+mod alike;
 mod bench;
 mod browser;
 mod build;

@@ -13,7 +13,7 @@ use std::{fs, iter};
 
 /// What wasm and JavaScript may come to, as gzip sends them. The aim is 150,000; until that is reached, this stands just
 /// above what was, so that nothing grows unseen. Lower it with what you save.
-const GZIP_MAX: usize = 431_000;
+const GZIP_MAX: usize = 411_000;
 
 /// What only those apps load that have an editor or a framework for it.
 const EXTRAS: [&str; 4] = ["codemirror.js", "editors.js", "prosemirror.js", "react.js"];

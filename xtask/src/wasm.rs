@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use wasmparser::{BinaryReader, Name, NameSectionReader, Parser, Payload, TypeRef};
 
 /// The module without sections that only tools read.
@@ -14,20 +13,47 @@ pub(crate) fn bare(module: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn without(module: &[u8], unwanted: &[&str]) -> Result<Vec<u8>> {
-    let mut bare = module.get(..8).context("no WebAssembly module")?.to_vec();
+    rewritten(module, |payload, bytes| match payload {
+        Payload::CustomSection(section) if unwanted.contains(&section.name()) => None,
+        _ => Some(bytes),
+    })
+}
+
+/// The module with other code for its functions, in its order.
+///
+/// # Errors
+/// It is no module.
+pub(crate) fn with_code(module: &[u8], functions: &[Vec<u8>]) -> Result<Vec<u8>> {
+    let mut section = Vec::new();
+    leb128(&mut section, functions.len());
+    for code in functions {
+        leb128(&mut section, code.len());
+        section.extend_from_slice(code);
+    }
+    rewritten(module, |payload, bytes| match payload {
+        Payload::CodeSectionStart { .. } => Some(&section),
+        _ => Some(bytes),
+    })
+}
+
+/// The module with what `section` gives for the bytes of each, and without those for which it gives nothing.
+fn rewritten<'a>(
+    module: &'a [u8],
+    section: impl Fn(&Payload<'_>, &'a [u8]) -> Option<&'a [u8]>,
+) -> Result<Vec<u8>> {
+    let mut new = module.get(..8).context("no WebAssembly module")?.to_vec();
     for payload in Parser::new(0).parse_all(module) {
         let payload = payload.context("reading the WebAssembly module")?;
-        let keep = match &payload {
-            Payload::CustomSection(section) => !unwanted.contains(&section.name()),
-            _ => true,
+        let Some((id, place)) = payload.as_section() else {
+            continue;
         };
-        if let Some((id, Range { start, end })) = payload.as_section().filter(|_| keep) {
-            bare.push(id);
-            leb128(&mut bare, end - start);
-            bare.extend_from_slice(&module[start..end]);
+        if let Some(bytes) = section(&payload, &module[place]) {
+            new.push(id);
+            leb128(&mut new, bytes.len());
+            new.extend_from_slice(bytes);
         }
     }
-    Ok(bare)
+    Ok(new)
 }
 
 /// Appends a number as modules have it.
