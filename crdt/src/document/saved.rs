@@ -48,9 +48,8 @@ impl Doc {
         let tree = self.inner.store();
         head.items.erasures = tree.erased(head.interval());
         #[cfg(not(target_arch = "wasm32"))]
-        if tree.encode_in_batches(&head, any, out) {
-            return;
-        }
+        tree.encode_again(head, any, out);
+        #[cfg(target_arch = "wasm32")]
         tree.encode_anew(head, any, out);
     }
 

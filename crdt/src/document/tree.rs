@@ -15,6 +15,8 @@ mod shelf;
 mod store;
 mod sweep;
 mod way;
+#[cfg(not(target_arch = "wasm32"))]
+mod whole;
 mod written;
 
 use super::departed::Departed;

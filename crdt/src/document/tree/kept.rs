@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 #[cfg(not(target_arch = "wasm32"))]
 use super::batches::Batches;
 use super::map_pages::MapPages;
+#[cfg(not(target_arch = "wasm32"))]
+use super::whole::Whole;
 use super::ContainerId;
 use crate::container::Page;
 
@@ -23,6 +25,9 @@ struct Pages {
     /// Those of all others.
     #[cfg(not(target_arch = "wasm32"))]
     batches: Batches,
+    /// What all came to.
+    #[cfg(not(target_arch = "wasm32"))]
+    whole: Option<Arc<Whole>>,
 }
 
 impl Clone for Kept {
@@ -80,6 +85,21 @@ impl Kept {
         });
     }
 
+    /// What the document was written as, if no container has changed since.
+    #[cfg(not(target_arch = "wasm32"))]
+    pub(super) fn whole(&self) -> Option<Arc<Whole>> {
+        self.with(|kept| kept.whole.clone())
+    }
+
+    /// Remembers that.
+    #[cfg(not(target_arch = "wasm32"))]
+    pub(super) fn keep_whole(&self, whole: Whole) {
+        self.with(|kept| {
+            kept.written = None;
+            kept.whole = Some(Arc::new(whole));
+        });
+    }
+
     /// Forgets a container.
     pub(super) fn let_go(&mut self, id: ContainerId) {
         self.forget(id);
@@ -111,7 +131,10 @@ impl Pages {
     fn forget(&mut self, id: ContainerId) {
         self.lone.retain(|(other, _)| *other != id);
         #[cfg(not(target_arch = "wasm32"))]
-        self.batches.forget(id);
+        {
+            self.batches.forget(id);
+            self.whole = None;
+        }
         self.written = Some(id);
     }
 }
