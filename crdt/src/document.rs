@@ -91,6 +91,7 @@ impl Doc {
     }
 
     /// Whether there are edits whose delta comes with the next commit.
+    #[inline(always)]
     pub fn has_uncommitted(&self) -> bool {
         self.inner.has_uncommitted()
     }

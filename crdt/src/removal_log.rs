@@ -80,7 +80,7 @@ impl Entry {
     }
 
     /// Takes in that of the next change, if it goes on as this one.
-    #[inline]
+    #[inline(always)]
     fn extend(&mut self, next: &Self) -> bool {
         const ONE: u64 = 1 << 2 | Way::Run as u64;
         let count = self.count();
@@ -259,6 +259,7 @@ impl RemovalLog {
     }
 
     /// The entries of a replica.
+    #[inline(always)]
     fn entries_of(&self, replica: ReplicaId) -> Option<&Sorted<Entry>> {
         self.entries.get(usize::from(self.names.find(replica)?))
     }
@@ -298,7 +299,7 @@ impl RemovalLog {
     }
 
     /// What the last change of its replica removed, and when, if it is seen at once that it is one run. O(1).
-    #[inline]
+    #[inline(always)]
     pub(crate) fn only_of(&self, by: Dot) -> Option<(Minute, DotRun)> {
         let (last, before) = self.entries_of(by.replica)?.tail().split_last()?;
         // What a change removes besides has an entry of its own, right before.

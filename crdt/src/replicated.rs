@@ -105,7 +105,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Begins an edit, which lasts until [`Self::end`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn begin(&mut self, now_ms: u64) {
         self.stamp = self.stamp.next(now_ms);
         let last = self.version.get(self.replica);
@@ -137,7 +137,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Ends the edit that was begun.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(crate) fn end(&mut self) {
         if !self.late.is_empty() {
             self.imply_late();
@@ -165,7 +165,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Forgets old removals, but for those that are still to be sent.
-    #[inline]
+    #[inline(always)]
     fn trim(&mut self) {
         self.removals.trim(Dot::new(self.replica, self.committed));
     }
@@ -205,7 +205,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// The changes of which [`Self::commit`] would make a delta, if there are any.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn to_commit(&self) -> Option<DotRun> {
         let len = self.version.get(self.replica) - self.committed;
         let start = Dot::new(self.replica, self.committed + 1);
@@ -218,12 +218,13 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Whether there are changes of which no delta was made yet.
+    #[inline(always)]
     pub(crate) fn has_uncommitted(&self) -> bool {
         self.version.get(self.replica) > self.committed
     }
 
     /// Notes that the delta of [`Self::to_commit`] was made.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(crate) fn set_committed(&mut self) {
         self.committed = self.version.get(self.replica);
         if !self.news.is_empty() {

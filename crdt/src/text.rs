@@ -75,7 +75,7 @@ impl Sequence<Chars> {
 
     /// As [`Self::replace`], anywhere.
     #[inline(never)]
-    fn replace_found(
+    pub(crate) fn replace_found(
         &mut self,
         unit: Unit,
         range: Range<usize>,
@@ -100,7 +100,7 @@ impl Sequence<Chars> {
     }
 
     /// Inserts text where the last was typed, if this goes on there; gives where that is. O(height).
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(crate) fn type_text(
         &mut self,
         unit: Unit,
@@ -117,6 +117,7 @@ impl Sequence<Chars> {
     ///
     /// # Errors
     /// As [`Self::delete`].
+    #[inline(always)]
     pub fn resolve_range(
         &self,
         unit: Unit,

@@ -46,8 +46,13 @@ impl VersionVector {
     pub fn get(&self, replica: ReplicaId) -> u64 {
         match self.first {
             Some((first, seq)) if first == replica => seq,
-            _ => self.place(replica).map_or(0, |place| self.rest[place].1),
+            _ => self.of_other(replica),
         }
+    }
+
+    #[inline(never)]
+    fn of_other(&self, replica: ReplicaId) -> u64 {
+        self.place(replica).map_or(0, |place| self.rest[place].1)
     }
 
     fn place(&self, replica: ReplicaId) -> Result<usize, usize> {

@@ -239,6 +239,17 @@ impl Document {
         kind: Option<Kind>,
         edit: AnyEdit<'_>,
     ) -> Result<f64, Failure> {
+        self.edit_inline(handle, kind, edit)
+    }
+
+    /// The same with code of its own for each caller: that is worth its bytes for a keystroke.
+    #[inline(always)]
+    pub(crate) fn edit_inline(
+        &self,
+        handle: Handle,
+        kind: Option<Kind>,
+        edit: impl FnOnce(&mut Edit<'_>, &Path) -> Result<(), Failure>,
+    ) -> Result<f64, Failure> {
         let seeding = self.seeding.get();
         if !seeding {
             self.client.before_edit(self);
@@ -249,18 +260,21 @@ impl Document {
             Some(kind) => handles.path_of(handle, kind)?,
             None => handles.path(handle)?,
         };
-        let edit: AnyEdit<'_> = &mut |edits, path| {
-            edits.keep_values();
-            edit(edits, path)
-        };
         let before = doc.version().get(doc.replica());
-        // A seed is written at the beginning of time: it wins over nothing.
-        let now_ms = if seeding { 0 } else { self.task_ms() };
-        let result = if seeding {
-            edit(&mut doc.edit(now_ms), path)
-        } else {
-            self.undo
-                .record(&mut doc, path, now_ms, |edits| edit(edits, path))
+        let result = {
+            // A seed is written at the beginning of time: it wins over nothing.
+            let now_ms = if seeding { 0 } else { self.task_ms() };
+            let mut manager = if seeding {
+                None
+            } else {
+                self.undo.manager_for(path, now_ms)
+            };
+            let mut edits = match &mut manager {
+                Some(manager) => doc.edit_recorded(now_ms, manager),
+                None => doc.edit(now_ms),
+            };
+            edits.keep_values();
+            edit(&mut edits, path)
         };
         if !seeding {
             self.commit_soon();

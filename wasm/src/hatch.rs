@@ -124,16 +124,19 @@ pub(crate) fn string(start: usize, len: usize) -> Option<String> {
 }
 
 /// As [`string`] of the first code units; a single character takes no memory.
+#[inline(always)]
 pub(crate) fn with_str<R>(len: usize, take: impl FnOnce(&str) -> R) -> Option<R> {
-    match len {
-        0 => Some(take("")),
-        1 => {
+    let (mut short, long) = ([0; 4], (len > 1).then(|| string(0, len)));
+    let text = match &long {
+        Some(long) => long.as_deref()?,
+        None if len == 0 => "",
+        None => {
             let unit =
                 HATCH.with_borrow(|Hatch(bytes, _)| u16::from_le_bytes([bytes[0], bytes[1]]));
-            Some(take(char::from_u32(unit.into())?.encode_utf8(&mut [0; 4])))
+            char::from_u32(unit.into())?.encode_utf8(&mut short)
         }
-        _ => Some(take(&string(0, len)?)),
-    }
+    };
+    Some(take(text))
 }
 
 /// A value of the kinds that come most: what `handIn` in `ts/hatch.ts` says it is, its string from `start` on.

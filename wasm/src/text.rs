@@ -24,10 +24,10 @@ impl RawDocument {
         count: usize,
         text: &str,
     ) -> Result<f64, Failure> {
-        let edit = |node: NodeEdit<'_>| {
-            TextEdit::from(node).replace_utf16(at..at.saturating_add(count), text)
-        };
-        self.write(handle, Kind::Text, edit)
+        let range = at..at.saturating_add(count);
+        self.0.edit_inline(handle, Some(Kind::Text), |edits, path| {
+            Ok(TextEdit::from(edits.at(path)).replace_utf16(range, text)?)
+        })
     }
 
     /// As [`Self::text_replace`], of `len` code units in the hatch; negative if that is refused, which the
@@ -35,7 +35,10 @@ impl RawDocument {
     #[wasm_bindgen(js_name = textReplaceShort)]
     pub fn text_replace_short(&self, handle: Handle, at: usize, count: usize, len: usize) -> f64 {
         let replaced = hatch::with_str(len, |text| self.text_replace(handle, at, count, text));
-        replaced.and_then(Result::ok).unwrap_or(-1.0)
+        match replaced {
+            Some(Ok(mark)) => mark,
+            _ => -1.0,
+        }
     }
 
     /// Marks a range; `null` takes the mark away. `expand` is 0 none, 1 before, 2 after, 3 both;

@@ -1,8 +1,8 @@
 //! Undo managers.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 
-use driftwood_crdt::{Cursor, Edit, Path, UndoManager, UndoOptions, Undone};
+use driftwood_crdt::{Cursor, Path, UndoManager, UndoOptions, Undone};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
@@ -46,20 +46,16 @@ impl Recorder {
 }
 
 impl Undo {
-    /// Runs an edit of a container so that its manager, if it has one, remembers it.
-    pub(crate) fn record<R>(
-        &self,
-        doc: &mut driftwood_crdt::Doc,
-        path: &Path,
-        now_ms: u64,
-        edit: impl FnOnce(&mut Edit<'_>) -> R,
-    ) -> R {
-        let mut recorders = self.recorders.borrow_mut();
-        let mut of_path = recorders.iter_mut().flatten();
-        let records = |recorder: &&mut Recorder| !self.paused.get() && recorder.covers(path);
-        let Some(recorder) = of_path.find(records) else {
-            return edit(&mut doc.edit(now_ms));
-        };
+    /// Who records what is written in a container now, if anybody does; its last step is ended if that is due.
+    pub(crate) fn manager_for(&self, path: &Path, now_ms: u64) -> Option<RefMut<'_, UndoManager>> {
+        let recorders = self.recorders.borrow_mut();
+        if recorders.is_empty() || self.paused.get() {
+            return None;
+        }
+        let found = RefMut::filter_map(recorders, |all| {
+            all.iter_mut().flatten().find(|it| it.covers(path))
+        });
+        let mut recorder = found.ok()?;
         let (open, transaction) = *self.transaction.borrow();
         let together = open && recorder.transaction == transaction;
         if !together && now_ms.saturating_sub(recorder.last_ms) >= recorder.group_ms {
@@ -67,11 +63,7 @@ impl Undo {
         }
         recorder.last_ms = now_ms;
         recorder.transaction = if open { transaction } else { 0 };
-        let mut edits = doc.edit_recorded(now_ms, &mut recorder.manager);
-        let result = edit(&mut edits);
-        // What was written is remembered here.
-        drop(edits);
-        result
+        Some(RefMut::map(recorder, |recorder| &mut recorder.manager))
     }
 
     /// As [`UndoManager::held`], of all.

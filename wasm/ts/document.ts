@@ -115,11 +115,7 @@ export class DocumentFace implements Doc {
     try {
       return this.#session.transact(checkedFunction(fn), options?.undo);
     } finally {
-      if (this.#isDeltaWanted) {
-        const delta = this.#session.takeDelta();
-        if (delta !== undefined) this.#deltas.push(delta);
-        this.#tellDeltas();
-      }
+      if (this.#isDeltaWanted) this.#tellDeltas(this.#session.takeDelta());
     }
   }
 
@@ -132,13 +128,16 @@ export class DocumentFace implements Doc {
     if (this.#deltas.push(delta) === 1) queueMicrotask(() => this.#tellDeltas());
   }
 
-  #tellDeltas(): void {
+  /** Tells those that wait, and then the newest; mostly none waits. */
+  #tellDeltas(newest?: Uint8Array): void {
+    const waiting = this.#deltas;
     // What a listener writes comes after what it is told, for those after it too.
+    const isNext = !this.#isTelling && waiting.length === 0;
+    if (newest !== undefined && !isNext) waiting.push(newest);
     if (this.#isTelling) return;
     this.#isTelling = true;
-    for (let delta = this.#deltas.shift(); delta !== undefined; delta = this.#deltas.shift()) {
-      this.#events.delta.call(delta);
-    }
+    if (newest !== undefined && isNext) this.#events.delta.call(newest);
+    while (waiting.length > 0) this.#events.delta.call(waiting.shift() as Uint8Array);
     this.#isTelling = false;
   }
 

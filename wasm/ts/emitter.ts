@@ -47,9 +47,10 @@ export class Listeners<Args extends Told> {
     };
   }
 
-  /** Calls those who are told one thing. That may be the delta of a keystroke, so there is no list of arguments. */
+  /** Calls those who are told one thing. That may be the delta of a keystroke, so there is no list of arguments, and no iterator. */
   call<Event>(this: Listeners<[Event]>, event: Event): void {
-    for (const entry of this.#entries) tell(entry, event);
+    const entries = this.#entries;
+    for (let i = 0; i < entries.length; i++) tell(entries[i] as Entry, event);
   }
 
   /** What calls those who are here now, and tells them what happened: who came in the midst of it only what came after. */

@@ -23,7 +23,11 @@ export function openHatch(of: WebAssembly.Memory): void {
 
 /** Memory that grew has another buffer. */
 function look(): void {
-  if (bytes.length > 0 || memory === undefined) return;
+  if (bytes.length === 0) lookAnew();
+}
+
+function lookAnew(): void {
+  if (memory === undefined) return;
   const at = hatch();
   bytes = new Uint8Array(memory.buffer, at, BYTES);
   units = new Uint16Array(memory.buffer, at, UNITS);

@@ -6,6 +6,7 @@ use std::fmt;
 
 use super::columns::Strand;
 use crate::limits;
+pub(super) use writer::varint_word;
 pub use writer::Writer;
 
 /// Bytes that are not what they should be. Nothing was changed.

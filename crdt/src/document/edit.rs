@@ -94,6 +94,7 @@ impl<'a> Edit<'a> {
     }
 
     /// Any container, to be turned into the edit of its kind by `into()`.
+    #[inline(always)]
     pub fn at(&mut self, path: &Path) -> NodeEdit<'_> {
         self.node(|tree| tree.find_or_name(path.steps()))
     }
@@ -151,6 +152,7 @@ impl<'a> Edit<'a> {
     /// edit.map("todos").map("a").set("done", true)?;
     /// # Ok::<(), EditError>(())
     /// ```
+    #[inline(always)]
     pub fn keep_values(&mut self) {
         self.inner.change().keeps_values = true;
     }
@@ -178,14 +180,14 @@ impl<'a> Edit<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn finish(&mut self) {
         self.close();
         self.inner.store_mut().sweep();
     }
 
     /// As [`Self::end`], but containers that are of no use now are still there, to be told of.
-    #[inline]
+    #[inline(always)]
     fn close(&mut self) {
         self.has_ended = true;
         if self.inner.change().record.is_some() {

@@ -178,6 +178,7 @@ impl Path {
     }
 
     /// What the container is.
+    #[inline(always)]
     pub fn kind(&self) -> Kind {
         self.steps.last().map_or(Kind::Map, |step| step.kind)
     }

@@ -16,12 +16,18 @@ impl Replicated<Tree> {
     /// Appends the bytes of what [`Self::commit`] gives.
     pub(super) fn commit_into(&mut self, out: &mut Vec<u8>) {
         if !self.commit_stroke(out) {
-            let head = self.commit_head();
-            self.store().encode_with(head, out);
+            self.commit_any(out);
         }
     }
 
+    #[inline(never)]
+    fn commit_any(&mut self, out: &mut Vec<u8>) {
+        let head = self.commit_head();
+        self.store().encode_with(head, out);
+    }
+
     /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke; else does nothing and says so. O(log n).
+    #[inline(always)]
     pub(super) fn commit_stroke(&mut self, out: &mut Vec<u8>) -> bool {
         if self.write_keystroke(out).is_some() {
             self.set_committed();

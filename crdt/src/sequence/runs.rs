@@ -153,7 +153,7 @@ impl Runs {
     }
 
     /// Makes the last run of a replica longer.
-    #[inline]
+    #[inline(always)]
     pub(super) fn lengthen_last(&mut self, agent: Agent, by: u64) {
         let runs = &mut self.of[usize::from(agent)];
         runs.last_mut().expect("the replica has a run").len += by;

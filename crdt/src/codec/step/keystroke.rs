@@ -6,13 +6,15 @@ use crate::codec::input::Input;
 use crate::codec::packed::PLAIN_MAX;
 use crate::codec::removals::DOT_RUN_BYTES;
 use crate::codec::runs::{self, LEFT, NEXT, TOP};
+use crate::codec::varint::varint_word;
+use crate::codec::STROKE;
 use crate::sequence::content::{self, Chars};
 use crate::sequence::link::RunLink;
 use crate::sequence::stroke::Typed;
 use crate::{limits, Dot, DotRun, Minute, ReplicaId, VersionVector};
 
-/// Bytes of a keystroke besides its text, at most: a flag, a replica, a minute and six numbers.
-const HEAD_MAX: usize = 64;
+/// The greatest number that is written here; a keystroke with a greater one goes the way of any other step.
+const NUMBER_MAX: u64 = (1 << 28) - 1;
 
 /// A step that writes to a text beside something, or only removes.
 pub(crate) struct Keystroke<'a, 'r> {
@@ -125,54 +127,70 @@ impl<'a, 'r> Keystroke<'a, 'r> {
 
     /// Appends it, of a copy that has seen nothing of others since its last delta; `seen` is the seq of its change before.
     /// `None`, with nothing appended, if it names others, removes several runs or does not fit otherwise.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(crate) fn write(&self, seen: u64, out: &mut Vec<u8>) -> Option<()> {
-        let minute = self.minute.get().checked_sub(EPOCH);
-        // The first of a replica is written otherwise.
-        let minute = minute.filter(|&minute| minute < MINUTES && seen > 0)?;
-        // How far back a dot of its own is.
-        let back = |dot: Dot| {
-            let own = Some(dot.seq).filter(|_| dot.replica == self.last.replica)?;
-            seen.checked_sub(own)
-        };
-        let mut head = Head {
-            bytes: &mut [0; HEAD_MAX],
-            len: 1,
-        };
-        let (mut flags, mut text) = (STEP, "");
-        head.raw(self.last.replica.get().to_le_bytes());
-        head.varint(seen);
-        let [a, b, c, _] = minute.to_le_bytes();
-        head.raw([a, b, c]);
-        if !self.removed.is_empty() {
-            let [run] = self.removed else { return None };
-            flags |= REMOVED;
-            head.varint(back(run.start)? << 1 | u64::from(run.len > 1));
-            if run.len > 1 {
-                head.varint(run.len - 2);
-            }
-        }
-        if let Some(Typed { link, content, .. }) = &self.new {
-            let place = place(link);
-            head.byte(BESIDE as u8);
-            if place != NEXT {
-                head.varint(back(link.parent?)?);
-            }
-            flags |= place | if link.dots.len == 1 { CHARACTER } else { TEXT };
-            if link.dots.len > 1 {
-                head.varint(content.len() as u64);
-            }
-            // What is larger may be compressed.
-            text = Some(*content).filter(|text| head.len + text.len() <= PLAIN_MAX)?;
-        }
-        head.bytes[0] = flags;
-        out.extend_from_slice(&head.bytes[..head.len]);
+        let text = self.new.as_ref().map_or("", |typed| typed.content);
+        let start = out.len();
+        // What is larger may be compressed.
+        let len = self.write_head(seen, room(out));
+        let len = len.filter(|len| len + text.len() <= PLAIN_MAX);
+        out.truncate(start + len.unwrap_or(0));
+        len?;
         match text.as_bytes() {
             [] => {}
             [letter] => out.push(*letter),
             more => out.extend_from_slice(more),
         }
         Some(())
+    }
+
+    /// As [`Self::write`], of the one that comes most: a letter of one byte that hangs on the change before it.
+    #[inline(always)]
+    pub(crate) fn write_letter(
+        seen: Dot,
+        minute: Minute,
+        letter: u8,
+        out: &mut Vec<u8>,
+    ) -> Option<()> {
+        let start = out.len();
+        let Some(mut head) = Head::signed(room(out), seen, minute) else {
+            out.truncate(start);
+            return None;
+        };
+        head.put(u32::from(letter) << 8 | BESIDE as u32, 2);
+        let len = head.finish(NEXT | CHARACTER);
+        out.truncate(start + len);
+        Some(())
+    }
+
+    /// Writes all but its text; gives how many bytes that is.
+    #[inline(always)]
+    fn write_head(&self, seen: u64, room: &mut [u8; STROKE]) -> Option<usize> {
+        let own = self.last.replica;
+        // How far back a dot of its own is.
+        let back = |dot: Dot| seen.checked_sub(dot.seq).filter(|_| dot.replica == own);
+        let mut head = Head::signed(room, Dot::new(own, seen), self.minute)?;
+        let mut flags = 0;
+        if !self.removed.is_empty() {
+            let [run] = self.removed else { return None };
+            flags |= REMOVED;
+            head.varint(back(run.start)? << 1 | u64::from(run.len > 1))?;
+            if run.len > 1 {
+                head.varint(run.len - 2)?;
+            }
+        }
+        if let Some(Typed { link, content, .. }) = &self.new {
+            let place = place(link);
+            head.put(BESIDE as u32, 1);
+            if place != NEXT {
+                head.varint(back(link.parent?)?)?;
+            }
+            flags |= place | if link.dots.len == 1 { CHARACTER } else { TEXT };
+            if link.dots.len > 1 {
+                head.varint(content.len() as u64)?;
+            }
+        }
+        Some(head.finish(flags))
     }
 }
 
@@ -290,32 +308,99 @@ fn read_seen(input: &mut Input<'_>) -> Option<Dot> {
     Some(Dot::new(replica, input.varint()?))
 }
 
-/// What stands before the text, on its way.
+/// Appends room for a [`Head`].
+#[inline(always)]
+fn room(out: &mut Vec<u8>) -> &mut [u8; STROKE] {
+    out.extend_from_slice(&[0; STROKE]);
+    out.last_chunk_mut().expect("so many were added")
+}
+
+/// A keystroke up to its text, written where it stays: flags, a replica, a minute, a path and five numbers, 33 bytes at most.
 struct Head<'a> {
-    bytes: &'a mut [u8; HEAD_MAX],
+    bytes: &'a mut [u8; STROKE],
     len: usize,
 }
 
-impl Head<'_> {
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn raw<const N: usize>(&mut self, bytes: [u8; N]) {
-        let room = self.bytes[self.len..].first_chunk_mut();
-        *room.expect("no head is longer") = bytes;
-        self.len += N;
+impl<'a> Head<'a> {
+    /// Begins with whose it is, after which change, and when.
+    #[inline(always)]
+    fn signed(bytes: &'a mut [u8; STROKE], seen: Dot, minute: Minute) -> Option<Self> {
+        let minute = minute.get().checked_sub(EPOCH)?;
+        // The first of a replica is written otherwise.
+        if minute >= MINUTES || seen.seq == 0 {
+            return None;
+        }
+        let mut head = Self { bytes, len: 1 };
+        head.put(seen.replica.get() as u32, 4);
+        head.put((seen.replica.get() >> 32) as u32, 4);
+        head.varint(seen.seq)?;
+        head.put(minute, 3);
+        Some(head)
+    }
+
+    /// Adds the lowest `len` bytes of a word. All four are written, which takes no loop.
+    #[inline(always)]
+    fn put(&mut self, word: u32, len: usize) {
+        let room = self
+            .bytes
+            .get_mut(self.len..)
+            .and_then(<[u8]>::first_chunk_mut);
+        *room.expect("no head is longer") = word.to_le_bytes();
+        self.len += len;
     }
 
     #[inline(always)]
-    fn byte(&mut self, byte: u8) {
-        self.bytes[self.len] = byte;
-        self.len += 1;
+    fn varint(&mut self, number: u64) -> Option<()> {
+        let (word, len) = varint_word(number as u32);
+        self.put(word, len);
+        (number <= NUMBER_MAX).then_some(())
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn varint(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.byte(number as u8 | 0x80);
-            number >>= 7;
+    /// Says what it is; gives how many bytes it has.
+    #[inline(always)]
+    fn finish(self, flags: u8) -> usize {
+        self.bytes[0] = STEP | flags;
+        self.len
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Delta;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    #[test]
+    fn a_number_of_any_length_is_written_right_or_not_at_all() {
+        let (own, minute) = (
+            ReplicaId::new(0x0123_4567_89ab_cdef),
+            Minute::new(EPOCH + 9),
+        );
+        for seen in (1..40).flat_map(|bits| [(1 << bits) - 1, 1 << bits]) {
+            let all = [DotRun {
+                start: Dot::new(own, 1),
+                len: seen,
+            }];
+            let last = Dot::new(own, seen + 1);
+            let deletion = Keystroke {
+                last,
+                minute,
+                removed: &all,
+                new: None,
+            };
+            let read = |written: Option<()>, bytes: &[u8]| {
+                assert_eq!((bytes[0], bytes.len() > 1), (7, written.is_some()));
+                written.map(|()| Delta::decode(&bytes[1..]).unwrap())
+            };
+            let (mut typed, mut deleted) = (vec![7], vec![7]);
+            let written = Keystroke::write_letter(Dot::new(own, seen), minute, b'x', &mut typed);
+            let end = read(written, &typed).map(|delta| delta.to.get(own));
+            assert_eq!(end, (seen <= NUMBER_MAX).then_some(last.seq));
+            match read(deletion.write(seen, &mut deleted), &deleted) {
+                Some(delta) => assert_eq!(delta.removals.get(&last).unwrap().runs, all),
+                None => assert!(seen > NUMBER_MAX / 2),
+            }
         }
-        self.byte(number as u8);
     }
 }

@@ -149,7 +149,8 @@ fn zigzag(number: i64) -> u64 {
 }
 
 /// The bytes of a number of 28 bits at most, least first, and how many they are; without a branch.
-fn varint_word(number: u32) -> (u32, usize) {
+#[inline(always)]
+pub(in crate::codec) fn varint_word(number: u32) -> (u32, usize) {
     let halves = number & 0x3fff | (number & 0xfff_c000) << 2;
     let bytes = halves & 0x007f_007f | (halves & 0x3f80_3f80) << 1;
     let more = (bytes | 1).ilog2() / 8;

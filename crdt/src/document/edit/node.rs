@@ -85,7 +85,7 @@ impl NodeEdit<'_> {
 
     /// Whether nobody wants to know what is written here, for a reader or to undo it, and the container
     /// can be written to without a look at what it is in.
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_plain(&self) -> bool {
         self.tree.is_ready(self.at)
             && self.noted.is_silent()

@@ -59,6 +59,7 @@ impl TextEdit<'_> {
     ///
     /// # Errors
     /// As [`Self::delete_utf16`].
+    #[inline(always)]
     pub fn replace_utf16(&mut self, range: Range<usize>, text: &str) -> Result<(), EditError> {
         self.replace_in(Unit::Utf16, range, text)
     }
@@ -229,7 +230,7 @@ impl TextEdit<'_> {
 impl NodeEdit<'_> {
     /// Puts text in the place of a range of a text [without marks](TextBody::unmarked), where
     /// [nothing else is to be done](NodeEdit::is_plain); `None` if it has some.
-    #[inline]
+    #[inline(always)]
     fn replace_plain(
         &mut self,
         unit: Unit,
@@ -238,18 +239,22 @@ impl NodeEdit<'_> {
     ) -> Option<Result<(), EditError>> {
         let chars = text_mut(self.tree.body_mut(self.at)).unmarked()?;
         let before = self.change.last();
-        let deleted = match chars.replace(unit, range.clone(), new, self.change) {
-            Ok((_, deleted)) => deleted,
-            Err(refused) => return Some(Err(refused)),
+        let is_typed_on = range.start == range.end
+            && chars
+                .type_text(unit, range.start, new, self.change)
+                .is_some();
+        let (replaced, deleted) = if is_typed_on {
+            (Replaced::typed_on(before, self.change, new), 0)
+        } else {
+            match chars.replace_found(unit, range.clone(), new, self.change) {
+                Ok((_, deleted)) => (Replaced::since(before, self.change, deleted), deleted.chars),
+                Err(refused) => return Some(Err(refused)),
+            }
         };
-        let replaced = Replaced::since(before, self.change, deleted);
         self.tree.replaced = Some(replaced);
         self.tree.homes.settle(self.at, Some(replaced.made));
-        self.tree.count(
-            self.at,
-            (replaced.made.len as usize, deleted.chars),
-            self.noted,
-        );
+        self.tree
+            .count(self.at, (replaced.made.len as usize, deleted), self.noted);
         Some(Ok(()))
     }
 }
@@ -261,12 +266,12 @@ pub(super) fn text<'a>(node: &'a NodeEdit<'_>) -> &'a TextPart {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn text_mut(body: &mut Body) -> &mut TextBody {
     part_mut(body)
 }
 
-#[inline]
+#[inline(always)]
 fn part_mut(body: &mut Body) -> &mut TextPart {
     match body {
         Body::Text(text) => text,

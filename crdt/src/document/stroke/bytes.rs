@@ -9,7 +9,7 @@ use crate::document::Doc;
 use crate::ordered::BTreeSet;
 use crate::sequence::content::{even, Extent};
 use crate::sequence::stroke::{Struck, Typed};
-use crate::{Change, Delta, Dot, DotRun, ImportError, Minute, Replicated};
+use crate::{Change, Delta, Dot, DotRun, ImportError, Minute, Replicated, Stamp};
 
 /// The dots that one replacement in a text took.
 #[derive(Clone, Copy, Debug)]
@@ -18,31 +18,58 @@ pub(in crate::document) struct Replaced {
     pub(in crate::document) made: DotRun,
     /// Whether the next one deleted some, and made nothing.
     has_deleted: bool,
+    /// The letter and when it was typed, if it was one byte that was typed on: then its delta takes no look at the text.
+    letter: Option<(u8, Stamp)>,
 }
 
 impl Replaced {
     /// The one that an edit wrote after the change with this seq.
-    #[inline]
+    #[inline(always)]
     pub(in crate::document) fn since(seq: u64, change: &Change, deleted: Extent) -> Self {
         let has_deleted = deleted.chars > 0;
         let made = DotRun {
             start: Dot::new(change.replica(), seq + 1),
             len: change.last() - seq - u64::from(has_deleted),
         };
-        Self { made, has_deleted }
+        Self {
+            made,
+            has_deleted,
+            letter: None,
+        }
+    }
+
+    /// The same of a text that went on where the last one was typed.
+    #[inline(always)]
+    pub(in crate::document) fn typed_on(seq: u64, change: &Change, text: &str) -> Self {
+        let letter = match *text.as_bytes() {
+            [letter] => Some((letter, change.stamp())),
+            _ => None,
+        };
+        Self {
+            letter,
+            ..Self::since(seq, change, Extent::default())
+        }
     }
 }
 
 impl Replicated<Tree> {
     /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke in a text that names nobody
     /// else; else does nothing. O(log n).
-    #[inline]
+    #[inline(always)]
     pub(super) fn write_keystroke(&self, out: &mut Vec<u8>) -> Option<()> {
         let (dots, tree) = (self.to_commit()?, self.store());
-        let Replaced { made, has_deleted } = tree.replaced?;
+        let Replaced {
+            made,
+            has_deleted,
+            letter,
+        } = tree.replaced?;
         let is_all = made.start == dots.start && made.len + u64::from(has_deleted) == dots.len;
         if !is_all || !self.news()?.is_empty() {
             return None;
+        }
+        if let Some((letter, stamp)) = letter {
+            let seen = Dot::new(dots.start.replica, dots.start.seq - 1);
+            return Keystroke::write_letter(seen, stamp.into(), letter, out);
         }
         let last = dots.start.plus(dots.len - 1);
         let mut stroke = Keystroke {

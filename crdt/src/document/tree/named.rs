@@ -165,7 +165,7 @@ impl Tree {
     }
 
     /// The root container that was named last, if that is its step.
-    #[inline]
+    #[inline(always)]
     fn last_root(&self, is_it: impl FnOnce(&Step) -> bool) -> Option<ContainerId> {
         let container = self.containers.get(self.last_root)?;
         let step = container.step.as_ref()?;

@@ -59,7 +59,7 @@ impl Chars {
         bytes_in(self.as_str(), at)
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     fn bytes_of(&self, elements: Range<usize>) -> Range<usize> {
         if self.is_ascii() {
             return elements;
@@ -82,7 +82,7 @@ pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &st
 }
 
 /// How much a text is.
-#[inline]
+#[inline(always)]
 pub(crate) fn extent(text: &str) -> Extent {
     let (chars, utf16) = lengths(text);
     Extent { chars, utf16 }
@@ -101,7 +101,7 @@ fn bytes_in(text: &str, chars: usize) -> usize {
 }
 
 /// In characters and in UTF-16 units.
-#[inline]
+#[inline(always)]
 fn lengths(text: &str) -> (usize, usize) {
     // What is typed is mostly one letter.
     if text.len() == 1 {

@@ -118,26 +118,32 @@ impl<C: Content> Index<C> {
         self.lengthen(place.leaf, new);
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(super) fn lengthen(&mut self, leaf: u32, by: Extent) {
-        self.resize(leaf, |extent| *extent += by);
+        self.resize(leaf, move |extent| *extent += by);
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(super) fn shorten(&mut self, leaf: u32, by: Extent) {
-        self.resize(leaf, |extent| *extent -= by);
+        self.resize(leaf, move |extent| *extent -= by);
     }
 
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     fn resize(&mut self, id: u32, change: impl Fn(&mut Extent)) {
         change(&mut self.extent);
         change(&mut self.leaves[id as usize].extent);
         if self.near.leaf != id {
-            self.tell_above(id, &change);
-            let place = Place { leaf: id, slot: 0 };
-            if self.compare(place, self.near.place()).is_lt() {
-                change(&mut self.near.before);
-            }
+            self.resize_afar(id, change);
+        }
+    }
+
+    /// What else that takes of a leaf that is not the one that was found last.
+    #[inline(never)]
+    fn resize_afar(&mut self, id: u32, change: impl Fn(&mut Extent)) {
+        self.tell_above(id, &change);
+        let place = Place { leaf: id, slot: 0 };
+        if self.compare(place, self.near.place()).is_lt() {
+            change(&mut self.near.before);
         }
     }
 }

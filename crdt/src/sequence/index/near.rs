@@ -158,7 +158,7 @@ impl<C: Content> Index<C> {
     }
 
     /// Goes to the span in which the unit `offset` lies: from the one that was found last, if it is in that leaf.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     fn find_span(&self, unit: Unit, offset: usize) -> Option<Near> {
         let mut near = self.near;
         let within = offset.wrapping_sub(near.before.get(unit));

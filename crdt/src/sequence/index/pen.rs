@@ -89,7 +89,7 @@ impl<C: Content> Index<C> {
     }
 
     /// What is shown before the pen whose run would go on with this element; it is held from now on.
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(in crate::sequence) fn pen_before(&mut self, next: Dot, minute: Minute) -> Option<Extent> {
         let pen = self.pens.hold_if(|pen| pen.next == next)?;
         (pen.minute == minute).then_some(pen.end)
@@ -117,7 +117,7 @@ impl<C: Content> Index<C> {
     }
 
     /// Makes the span at the pen that is held longer, if it and its leaf have room. The caller puts the content in. O(height).
-    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[inline(always)]
     pub(in crate::sequence) fn write(&mut self, by: Extent) -> Option<Blank<'_, C>> {
         let Pens { held, other } = &mut self.pens;
         let pen = held.as_mut()?;
