@@ -195,7 +195,14 @@ async function trace(host, engine, { times, only }) {
   return { ...found, "save (ms)": save.ms, "saved (bytes)": save.made.length, "load + text (ms)": load.ms };
 }
 
-/** What the process has grown by, with the trace's document in it. It is made in another process. */
+/** How many further copies are held, unless they take so many bytes, or too long. */
+const COPIES = 50;
+const GROWN_MAX = 500e6;
+
+/**
+ * What the process has grown by, with the trace's document in it. It is made in another process. The first copy also pays for
+ * the code that is compiled, and is spared what the heap has free; the further ones show what a document takes.
+ */
 async function held(host, engine) {
   await engine.prepare?.(1);
   const before = host.memory();
@@ -203,7 +210,18 @@ async function held(host, engine) {
   const text = loaded.read()[0].length;
   const after = host.memory();
   if (text !== host.trace.end.length) throw new Error("another text after loading");
-  return { "memory to hold it, loaded with text (RSS grown, bytes)": Math.max(0, after - before) };
+  const [copies, cap] = [[loaded], host.cap()];
+  let grown = 0;
+  while (copies.length <= COPIES && grown < GROWN_MAX && !cap.isOver()) {
+    await engine.prepare?.(1);
+    copies.push(engine.load(client(5 + copies.length), host.saved));
+    same(copies.at(-1), loaded);
+    grown = host.memory() - after;
+  }
+  return {
+    "memory to hold it, loaded with text (RSS grown, bytes)": Math.max(0, after - before),
+    "each further copy (RSS grown, bytes)": Math.max(0, Math.round(grown / (copies.length - 1))),
+  };
 }
 
 /** How often somebody types in a page of blocks, and the page is drawn. */
