@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use super::{Index, Leaf, Place, Put};
-use crate::sequence::content::{Content, Extent};
+use super::{Index, Leaf, Near, Pens, Place, Put};
+use crate::id::Id;
+use crate::sequence::content::{even, Content, Extent, Unit};
 use crate::sequence::runs::Runs;
 use crate::sequence::span::{Life, Span};
 
@@ -47,6 +48,29 @@ impl<C: Content> Index<C> {
                 (place, None)
             },
         )
+    }
+
+    /// As [`Self::bury`], of the element of one unit before an offset, where that takes no search and no new span; gives which
+    /// it was. Else `None`, with nothing done.
+    #[inline(always)]
+    pub(in crate::sequence) fn rub_out(&mut self, unit: Unit, offset: usize) -> Option<Id> {
+        let Near {
+            leaf: id,
+            before,
+            lead,
+        } = self.near;
+        let leaf = &mut self.leaves[id as usize];
+        let span = *leaf.spans.get(lead.slot)?;
+        let len = span.len() as usize;
+        let is_end = (before + lead.shown).get(unit).wrapping_add(len) == offset;
+        if !is_end || len < 2 || span.life() != Life::Shown || !leaf.is_even() {
+            return None;
+        }
+        leaf.rub(lead.slot, span.len() - 1, 1)?;
+        leaf.content.remove(lead.at + len - 1..lead.at + len);
+        self.pens = Pens::default();
+        self.shorten(id, even(1));
+        Some(span.last())
     }
 }
 
@@ -136,9 +160,35 @@ impl<C: Content> Leaf<C> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{ReplicaId, Replicated, Text, Unit};
+    use crate::{Doc, ReplicaId, Replicated, Text, Unit};
     #[cfg(target_arch = "wasm32")]
     use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    /// Who watches goes the long way.
+    #[test]
+    fn backspace_held_down_does_what_any_deletion_does() {
+        const NOW: u64 = 1_700_000_000_000;
+        let text = format!("a🌊b{}", "wörds and ".repeat(12));
+        for unit in [Unit::Chars, Unit::Utf16] {
+            let mut short = Doc::new(ReplicaId::new(1));
+            short.edit(NOW).text("t").insert(0, &text).unwrap();
+            let mut long = short.clone();
+            for at in (0..110).rev() {
+                let mut edits = vec![(at..at + 1, "")];
+                // Now and then something is typed, further on.
+                edits.extend((at % 9 == 0).then_some((at + 5..at + 5, "x")));
+                for (range, new) in edits {
+                    let [one, other] = [short.edit(NOW), long.edit(NOW).watch()].map(|mut edit| {
+                        let done = edit.text("t").replace_in(unit, range.clone(), new);
+                        (done, edit.commit_encoded())
+                    });
+                    assert_eq!(one, other);
+                    short.assert_invariants();
+                    assert_eq!(short.canonical(), long.canonical());
+                }
+            }
+        }
+    }
 
     /// The dots go on from one minute to the next, but the run does not.
     #[test]
