@@ -231,6 +231,12 @@ impl<H: Host> Client<H> {
     }
 
     fn happened(&mut self, event: Event) {
+        if matches!(event, Event::Up { .. }) {
+            // That a link is online comes another way, and is told before what the link brings.
+            while let Ok((url, state)) = self.states.try_recv() {
+                self.host.notice(Notice::Link { url, state });
+            }
+        }
         if let Some((input, permit)) = self.outboxes.note(event) {
             self.react(input);
             drop(permit);

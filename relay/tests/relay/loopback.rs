@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use driftwood_relay::config::Config;
+use driftwood_relay::driver::{LinkState, Notice};
 use driftwood_relay::store::{LogStore, MemoryStore, Store};
 use driftwood_sync::Level;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -29,6 +30,37 @@ async fn two_clients_see_each_other() {
         ann.body("trip") == "from ann. from bob." && bob.saved("trip", Level::Relay)
     })
     .await;
+    relay.stop().await.expect("a clean end");
+}
+
+/// The client is told of both by ways of their own. Which it looks at first is chance, and shows where it is busy meanwhile.
+#[tokio::test]
+async fn a_link_is_online_before_anything_comes_by_it() {
+    let relay = Relay::start(Arc::new(MemoryStore::new())).await;
+    let mut ann = Guest::at(relay.address, 1, "work");
+    let is_synced = |notice: &Notice| matches!(notice, Notice::Synced { .. });
+    let is_online = |notice: &Notice| {
+        matches!(
+            notice,
+            Notice::Link {
+                state: LinkState::Online { .. },
+                ..
+            }
+        )
+    };
+    for replica in 2..30 {
+        let mut bob = Guest::at(relay.address, replica, "trip");
+        while !bob.client.host().notices.iter().any(is_synced) {
+            ann.write("work", "w");
+            until("it is saved", [&mut ann], |[ann]| {
+                ann.saved("work", Level::Relay)
+            })
+            .await;
+            soon("bob hears", bob.client.step()).await;
+        }
+        let notices = bob.client.host().notices.iter();
+        assert!(notices.take_while(|it| !is_synced(it)).any(is_online));
+    }
     relay.stop().await.expect("a clean end");
 }
 
