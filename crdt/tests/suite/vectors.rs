@@ -96,7 +96,8 @@ impl Case {
 fn cases() -> Vec<Case> {
     let mut cases = Vec::from(small());
     cases.extend(sequences());
-    cases.extend([tree(), erasure(), removals(), seed(), skeletons(), page()]);
+    cases.extend([tree(), erasure(), removals()]);
+    cases.extend([seed(), skeletons(), page()]);
     cases
 }
 
