@@ -408,8 +408,10 @@ fn what_was_purged_is_not_said_to_wait_for_the_relay() {
     let Some(mut screen) = Screen::start(&device, &["tui", "trip"]) else {
         return;
     };
-    screen.press("Boots");
+    // A key takes away what was said.
     screen.shows("deleted for good");
+    screen.press("Boots");
+    screen.shows("Boots");
     screen.press(QUIT);
     let shown = Arc::clone(&screen.shown);
     screen.ends();
