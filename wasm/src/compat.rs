@@ -3,14 +3,14 @@
 use js_sys::{Array, Object, Promise};
 use wasm_bindgen::prelude::*;
 
-use crate::account::Login;
-use crate::client::Setup;
-use crate::device::{destroy_stored, list_stored};
-use crate::error::Failure;
-use crate::handles::Handle;
-use crate::host;
-use crate::raw::{open, RawDocument};
-use crate::telling::Face;
+use crate::bindings::device::{destroy_stored, list_stored};
+use crate::bindings::document::{open, RawDocument};
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::document::events::Face;
+use crate::runtime::document::handles::Handle;
+use crate::setup::Login;
+use crate::setup::Setup;
 
 /// As [`crate::open_with`], in the default namespace and without reading the token's claims.
 pub fn open_document(

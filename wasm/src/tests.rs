@@ -3,11 +3,11 @@
 mod clock;
 mod convert;
 mod documents;
+mod gc;
 mod inbox;
 mod indexeddb;
 mod journal;
 mod page;
-mod reclaiming;
 mod replica_pool;
 mod rich;
 mod tabs;
@@ -22,12 +22,13 @@ use js_sys::{Function, Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
-use crate::client::{Client, Setup};
-use crate::document::Document;
-use crate::error::Failure;
-use crate::host::{self, Timer};
-use crate::indexeddb::{Database, DATABASE};
-use crate::telling::Face;
+use crate::platform::error::Failure;
+use crate::platform::host::{self, Timer};
+use crate::runtime::client::Client;
+use crate::runtime::document::events::Face;
+use crate::runtime::document::Document;
+use crate::setup::{Setup, DATABASE};
+use crate::storage::indexeddb::Database;
 
 wasm_bindgen_test::wasm_bindgen_test_configure!(run_in_browser);
 
@@ -163,7 +164,7 @@ async fn stored(document: &Document) {
 
 /// The keys of a document's records.
 async fn records(name: &str) -> Vec<String> {
-    let range = crate::indexeddb::prefix(&["rec", name]).expect("a range");
+    let range = crate::storage::indexeddb::prefix(&["rec", name]).expect("a range");
     let keys = database()
         .await
         .keys(&range)
@@ -176,7 +177,7 @@ async fn records(name: &str) -> Vec<String> {
 
 /// Deletes the records of a document without an entry in the removal log, as a tab of version 0.1.0 does.
 async fn delete_records(database: &Database, name: &DocumentName) -> Result<bool, Failure> {
-    let ranges = crate::layout::all_ranges(None, name)?.into_iter();
+    let ranges = crate::storage::layout::all_ranges(None, name)?.into_iter();
     let deletes: Vec<_> = ranges.map(|range| (range.into(), None)).collect();
     database.write(&deletes, &[])?.complete().await
 }

@@ -3,7 +3,7 @@ use js_sys::{eval, JsString};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_test::wasm_bindgen_test;
 
-use crate::convert::{string, to_js, value};
+use crate::platform::convert::{string, to_js, value};
 
 fn js(source: &str) -> JsValue {
     eval(&format!("({source})")).expect("the source is fine")

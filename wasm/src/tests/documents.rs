@@ -5,7 +5,7 @@ use js_sys::{Array, Uint8Array};
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
-use crate::record;
+use crate::storage::record;
 
 #[wasm_bindgen_test]
 async fn an_edit_is_there_at_once_and_still_after_a_reload() {
@@ -30,7 +30,7 @@ async fn an_edit_is_there_at_once_and_still_after_a_reload() {
     stored(&again).await;
     assert_eq!(again.doc.borrow().version().len(), 1);
     close(&again).await;
-    let listed = crate::layout::list(&database().await, None)
+    let listed = crate::storage::layout::list(&database().await, None)
         .await
         .expect("listed");
     assert!(listed.contains(&name));
@@ -288,7 +288,7 @@ async fn a_destroyed_document_is_gone() {
     stored(&document).await;
     close(&document).await;
     let id = DocumentName::new(&name).expect("a name");
-    crate::device::destroy(&id, &setup(&[]))
+    crate::bindings::device::destroy(&id, &setup(&[]))
         .await
         .expect("destroyed");
     let again = open_plain(&name).await;
@@ -320,11 +320,11 @@ async fn what_was_exported_can_be_merged_into_a_document_begun_anew() {
     let backup = document.doc.borrow().encode_whole();
     close(&document).await;
     let id = DocumentName::new(&name).expect("a name");
-    crate::device::destroy(&id, &setup(&[]))
+    crate::bindings::device::destroy(&id, &setup(&[]))
         .await
         .expect("destroyed");
     // As a page that comes later, and remembers nothing.
-    let _forgotten = crate::identity::Left::take(&setup(&[]), None, &id);
+    let _forgotten = crate::runtime::identity::Left::take(&setup(&[]), None, &id);
     let again = open_plain(&name).await;
     write(&again, "new");
     again.import(&backup).expect("it can be merged");
@@ -344,7 +344,7 @@ async fn records_that_vanish_are_stored_again_with_the_next_change() {
     assert!(records(&name).await.is_empty());
     write(&document, "b");
     stored(&document).await;
-    let listed = crate::layout::list(&database().await, None)
+    let listed = crate::storage::layout::list(&database().await, None)
         .await
         .expect("listed");
     assert!(listed.contains(&name));
@@ -356,7 +356,7 @@ async fn records_that_vanish_are_stored_again_with_the_next_change() {
         .read(&document.name)
         .await
         .expect("read");
-    let loaded = crate::loading::load(document.replica(), &found).expect("it can be read");
+    let loaded = crate::storage::loading::load(document.replica(), &found).expect("it can be read");
     assert_eq!(loaded.doc.text("body").to_string(), "ba");
     close(&document).await;
 }
@@ -367,7 +367,7 @@ async fn an_emptied_database_gets_everything_again() {
     let document = open_plain(&name).await;
     write(&document, "kept");
     stored(&document).await;
-    let factory: web_sys::IdbFactory = crate::host::global("indexedDB").unchecked_into();
+    let factory: web_sys::IdbFactory = crate::platform::host::global("indexedDB").unchecked_into();
     factory
         .delete_database(DATABASE)
         .expect("deleting can be asked for");

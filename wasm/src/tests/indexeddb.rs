@@ -9,9 +9,10 @@ use wasm_bindgen::prelude::*;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique, until};
-use crate::host;
-use crate::indexeddb::{prefix, while_busy, Database};
-use crate::store::{Key, News, Store};
+use crate::platform::host;
+use crate::storage::indexeddb::{prefix, while_busy, Database};
+use crate::storage::layout::Key;
+use crate::storage::store::{News, Store};
 
 fn key(parts: &[&str]) -> JsValue {
     parts
@@ -210,12 +211,16 @@ async fn documents_are_listed_and_destroyed() {
     store.commit();
     until("it is written", || store.is_idle()).await;
     let database = store.database().expect("it is open");
-    let names = crate::layout::list(&database, None).await.expect("listed");
+    let names = crate::storage::layout::list(&database, None)
+        .await
+        .expect("listed");
     assert_eq!(names, ["a", "ab", "b"]);
     super::delete_records(&database, &DocumentName::new("a").expect("a name"))
         .await
         .expect("destroyed");
-    let names = crate::layout::list(&database, None).await.expect("listed");
+    let names = crate::storage::layout::list(&database, None)
+        .await
+        .expect("listed");
     assert_eq!(names, ["ab", "b"]);
     assert_eq!(
         database

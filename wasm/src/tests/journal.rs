@@ -1,9 +1,9 @@
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
-use crate::raw::RawDocument;
-use crate::record;
-use crate::store::Key;
+use crate::bindings::document::RawDocument;
+use crate::storage::layout::Key;
+use crate::storage::record;
 
 async fn with_journal(name: &str) -> Rc<Document> {
     let document = open_plain(name).await;
@@ -86,7 +86,7 @@ async fn what_is_erased_goes_from_the_stored_journal() {
         .expect("it goes");
     assert!(database()
         .await
-        .keys(&crate::indexeddb::prefix(&["log", &name]).expect("a range"))
+        .keys(&crate::storage::indexeddb::prefix(&["log", &name]).expect("a range"))
         .await
         .expect("read")
         .is_empty());

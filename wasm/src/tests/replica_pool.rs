@@ -1,9 +1,9 @@
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique};
-use crate::indexeddb::Database;
-use crate::locks::{try_lock, Answer};
-use crate::replica_pool::{ids, lease, retire};
+use crate::platform::locks::{try_lock, Answer};
+use crate::storage::indexeddb::Database;
+use crate::storage::replica_pool::{ids, lease, retire};
 
 #[wasm_bindgen_test]
 async fn a_lock_has_one_holder() {

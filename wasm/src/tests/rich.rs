@@ -5,7 +5,7 @@ use js_sys::Array;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
-use crate::handles::Handle;
+use crate::runtime::document::handles::Handle;
 
 fn root(document: &Document, name: &str, kind: Kind) -> Handle {
     document.handles.borrow_mut().of(&Path::root(name, kind))

@@ -5,8 +5,8 @@ use wasm_bindgen_test::wasm_bindgen_test;
 use web_sys::{BroadcastChannel, MessageEvent};
 
 use super::*;
-use crate::host::Listener;
-use crate::tabs::Tabs;
+use crate::net::tabs::Tabs;
+use crate::platform::host::Listener;
 
 /// Two clients of one page are as two tabs: each has its own channel, its own id, its own store.
 async fn two_tabs(name: &str) -> [Rc<Document>; 2] {
@@ -28,7 +28,10 @@ async fn siblings_see_each_other_without_a_relay() {
     until("it arrives", || body(&there) == "one ").await;
     write(&there, "two ");
     until("it arrives", || body(&here) == "two one ").await;
-    assert_eq!(here.client.reach(), (crate::status::State::Local, 1));
+    assert_eq!(
+        here.client.reach(),
+        (crate::runtime::status::State::Local, 1)
+    );
     stored(&here).await;
     stored(&there).await;
     assert_eq!(

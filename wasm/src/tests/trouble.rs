@@ -6,12 +6,13 @@ use js_sys::Uint8Array;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
-use crate::raw::RawDocument;
+use crate::bindings::document::RawDocument;
 
 async fn assert_is_stored(document: &Document, text: &str) {
     let store = document.client.store().expect("there is one");
     let (_, records) = store.read(&document.name).await.expect("it is read");
-    let loaded = crate::loading::load(document.replica(), &records).expect("it can be read");
+    let loaded =
+        crate::storage::loading::load(document.replica(), &records).expect("it can be read");
     assert_eq!(loaded.doc.text("body").to_string(), text);
     assert!(loaded.damaged.is_empty());
 }
@@ -42,7 +43,7 @@ async fn records_stay_where_there_is_no_room_to_make_them_one() {
 async fn what_is_erased_goes_from_the_records() {
     let name = unique("doc");
     let holds = || async {
-        let range = crate::indexeddb::prefix(&["rec", &name]).expect("a range");
+        let range = crate::storage::indexeddb::prefix(&["rec", &name]).expect("a range");
         let all = database().await.read(&[range]).await.expect("it is read");
         let mut all = all.iter().map(|(_, bytes)| Uint8Array::new(bytes).to_vec());
         all.any(|bytes| bytes.windows(9).any(|part| part == b"TOPSECRET"))

@@ -1,0 +1,16 @@
+//! The functions and classes exported to JavaScript. `ts/core.d.ts` declares their types.
+
+pub(crate) mod counter;
+pub(crate) mod cursor;
+pub(crate) mod device;
+pub(crate) mod differences;
+pub(crate) mod document;
+pub(crate) mod erase;
+pub(crate) mod journal;
+pub(crate) mod list;
+pub(crate) mod map;
+pub(crate) mod set;
+pub(crate) mod snapshot;
+pub(crate) mod text;
+pub(crate) mod tree;
+pub(crate) mod undo;

@@ -1,0 +1,108 @@
+//! `list`, `unsent`, `destroy` and `wipe`: the calls that work on a device's storage without an open document.
+
+use driftwood_sync::DocumentName;
+use js_sys::Promise;
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::document_name;
+use crate::platform::convert::{deserialize, serialize};
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::client::eviction;
+use crate::runtime::client::Client;
+use crate::runtime::retained;
+use crate::setup::{Owner, Setup};
+use crate::storage::indexeddb::{self, Database};
+use crate::storage::layout;
+use crate::storage::removal::Removal;
+
+/// The database of a namespace, and the user of the token or else the last user.
+async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
+    let database = Database::open(&setup.database()).await?;
+    let user = match setup.owner() {
+        None => layout::last_user(&database.read(&[layout::users_range()?]).await?, &[]),
+        user => user,
+    };
+    Ok((database, user))
+}
+
+pub(crate) async fn destroy(name: &DocumentName, setup: &Setup) -> Result<(), Failure> {
+    let (database, user) = connect(setup).await?;
+    let removal = Removal::of(name, user.as_deref(), false);
+    removal
+        .execute(&database, Some((name, user.as_deref())))
+        .await?;
+    eviction::announce(&setup.database(), &removal);
+    Ok(())
+}
+
+/// The names of the stored documents, possibly repeated. Rejects with `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
+#[wasm_bindgen(js_name = listStored)]
+pub fn list_stored(setup: JsValue) -> Promise {
+    host::promise(async move {
+        let (database, user) = connect(&deserialize(setup)?).await?;
+        Ok(serialize(&layout::list(&database, user.as_deref()).await?))
+    })
+}
+
+/// Deletes a document from this device. Rejects with `STORAGE_UNAVAILABLE`, `STORAGE_FAILED` or `LIMIT_NAME`.
+#[wasm_bindgen(js_name = destroyStored)]
+pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
+    host::promise(async move {
+        let (name, setup): (_, Setup) = (document_name(&name)?, deserialize(setup)?);
+        // This holds without IndexedDB too.
+        let in_memory = Removal::of(&name, setup.owner().as_deref(), false);
+        retained::remove(&setup.database(), &in_memory);
+        destroy(&name, &setup).await?;
+        Ok(JsValue::UNDEFINED)
+    })
+}
+
+/// Deletes all documents of a namespace. Rejects with `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
+#[wasm_bindgen(js_name = wipeStored)]
+pub fn wipe_stored(setup: JsValue) -> Promise {
+    host::promise(async move {
+        let name = deserialize::<Setup>(setup)?.database();
+        let removal = Removal::everything();
+        if indexeddb::exists() {
+            removal.execute(&Database::open(&name).await?, None).await?;
+        }
+        eviction::announce(&name, &removal);
+        Ok(JsValue::UNDEFINED)
+    })
+}
+
+/// The names of the documents with unsent changes, possibly repeated. Rejects as [`wipe_stored`] does.
+#[wasm_bindgen(js_name = listUnsent)]
+pub fn list_unsent(setup: JsValue) -> Promise {
+    host::promise(async move {
+        let setup: Setup = deserialize(setup)?;
+        let clients = || Client::of_database(&setup.database());
+        for client in clients() {
+            client.put_acks();
+            if let Some(store) = client.store() {
+                store.commit_now();
+            }
+        }
+        let (mut entries, mut user) = (Vec::new(), setup.owner());
+        if indexeddb::exists() {
+            let database;
+            (database, user) = connect(&setup).await?;
+            entries = layout::outbox(&database, user.as_deref()).await?;
+        }
+        let is_visible =
+            |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
+        entries.extend(retained::unsent_in(&setup.database(), &is_visible));
+        let mut open: Vec<_> = clients().iter().flat_map(|it| it.all_documents()).collect();
+        open.retain(|it| it.has_unsent() && is_visible(it.owner.borrow().as_deref()));
+        let names = entries
+            .iter()
+            .map(|(name, _)| name)
+            .chain(open.iter().map(|it| &it.name));
+        Ok(serialize(
+            &names
+                .map(|name| name.as_str().to_owned())
+                .collect::<Vec<_>>(),
+        ))
+    })
+}

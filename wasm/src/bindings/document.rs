@@ -1,0 +1,372 @@
+//! What crosses to JavaScript: one thin class, spread over a file for each kind of container. Its
+//! types are in `ts/core.d.ts`, and its only user is the facade in `ts/`.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use driftwood_crdt::{Dot, Item, Kind, NodeEdit, NodeRef, Step, VersionVector};
+use driftwood_sync::{DocumentName, Input, Level};
+use js_sys::{Array, Function, Promise};
+use wasm_bindgen::prelude::*;
+
+use crate::platform::convert;
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::platform::memory;
+use crate::platform::shared_buffer;
+use crate::runtime::client::Client;
+use crate::runtime::document::events::{Face, Struck};
+use crate::runtime::document::handles::{kind, number, Handle};
+use crate::runtime::document::Document;
+use crate::setup::Setup;
+
+thread_local! {
+    static PANIC: Cell<Option<Function>> = const { Cell::new(None) };
+}
+
+/// Has `report` called when this module panics. Nothing in it may be called afterwards: its memory is in an unknown state.
+#[wasm_bindgen(js_name = onPanic)]
+pub fn on_panic(report: Function) {
+    PANIC.set(Some(report));
+    std::panic::set_hook(Box::new(|panic| {
+        if let Some(report) = PANIC.take() {
+            // Nothing can be done about a failure to report a failure.
+            let _ = report.call1(&JsValue::UNDEFINED, &panic.to_string().into());
+        }
+    }));
+}
+
+/// Opens a document; see `ts/core.d.ts`. The promise rejects with `FORMAT_TOO_NEW`, `LIMIT_NAME` or `ACCOUNT_CHANGED`.
+#[wasm_bindgen(js_name = openWith)]
+pub fn open_with(name: String, setup: JsValue, face: Face) -> Promise {
+    host::promise(async move { open(&name, convert::deserialize(setup)?, face).await })
+}
+
+pub(crate) async fn open(name: &str, setup: Setup, face: Face) -> Result<JsValue, Failure> {
+    let name = document_name(name)?;
+    let client = Client::get(setup).await?;
+    let opened = client.open(name, face).await;
+    if opened.is_err() {
+        client.let_go();
+    }
+    opened.map(|document| RawDocument(document).into())
+}
+
+pub(crate) fn document_name(name: &str) -> Result<DocumentName, Failure> {
+    DocumentName::new(name).map_err(|error| Failure::new("LIMIT_NAME", error.to_string()))
+}
+
+fn level(number: u8) -> Level {
+    match number {
+        0 => Level::Local,
+        1 => Level::Relay,
+        _ => Level::Replicated,
+    }
+}
+
+/// An open document.
+#[wasm_bindgen]
+pub struct RawDocument(pub(crate) Rc<Document>);
+
+impl RawDocument {
+    pub(crate) fn document(&self) -> &Document {
+        &self.0
+    }
+
+    pub(crate) fn shared(&self) -> Rc<Document> {
+        self.0.clone()
+    }
+
+    /// Reads a container of this kind.
+    pub(crate) fn read<R>(
+        &self,
+        handle: Handle,
+        kind: Kind,
+        read: impl FnOnce(NodeRef<'_>) -> R,
+    ) -> Result<R, Failure> {
+        let doc = self.0.doc.borrow();
+        let handles = self.0.handles.borrow();
+        Ok(read(doc.at(handles.path_of(handle, kind)?)))
+    }
+
+    /// Edits a container of this kind and gives the mark of the last change.
+    pub(crate) fn write<R, E: Into<Failure>>(
+        &self,
+        handle: Handle,
+        kind: Kind,
+        edit: impl FnOnce(NodeEdit<'_>) -> Result<R, E>,
+    ) -> Result<f64, Failure> {
+        self.0.edit(handle, kind, edit).map(|(_, mark)| mark)
+    }
+
+    /// The container at a key of a map.
+    pub(crate) fn child_at(&self, map: Handle, key: &str, kind: Kind) -> Result<Handle, Failure> {
+        let key = key.into();
+        let mut handles = self.0.handles.borrow_mut();
+        handles.inside(map, Kind::Map, &Step { key, kind })
+    }
+
+    /// The container in an element of a list.
+    pub(crate) fn child_in(&self, list: Handle, dot: Dot, kind: Kind) -> Result<Handle, Failure> {
+        let key = dot.into();
+        let mut handles = self.0.handles.borrow_mut();
+        handles.inside(list, Kind::List, &Step { key, kind })
+    }
+
+    /// `[tag, value]`
+    pub(crate) fn entry(
+        item: &Item,
+        child: impl FnOnce(Kind) -> Result<Handle, Failure>,
+    ) -> Result<[JsValue; 2], Failure> {
+        Ok(match item {
+            Item::Value(value) => [(-1.0).into(), convert::to_js(value)],
+            Item::Container(kind) => [f64::from(number(*kind)).into(), child(*kind)?.into()],
+        })
+    }
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// The handle of a root container.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub fn root(&self, name: &str, kind: u8) -> Result<Handle, Failure> {
+        let path = driftwood_crdt::Path::root(name, self::kind(kind)?);
+        Ok(self.0.handles.borrow_mut().of(&path))
+    }
+
+    /// `[name, handle]*`, flat, in order.
+    pub fn roots(&self) -> Array {
+        self.0.handles.borrow_mut().see();
+        let flat = Array::new();
+        for (name, item) in self.0.doc.borrow().top().entries() {
+            if let Item::Container(kind) = item {
+                let path = driftwood_crdt::Path::root(&name, kind);
+                flat.push(&name.into());
+                flat.push(&self.0.handles.borrow_mut().of(&path).into());
+            }
+        }
+        flat
+    }
+
+    /// The handle of the container at a key of a map.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub fn child(&self, map: Handle, key: &str, kind: u8) -> Result<Handle, Failure> {
+        self.child_at(map, key, self::kind(kind)?)
+    }
+
+    /// The handle of the container in a list's element; -1 where there is none of this kind.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub fn element(&self, list: Handle, index: usize, kind: u8) -> Result<f64, Failure> {
+        let kind = self::kind(kind)?;
+        let dot = self.read(list, Kind::List, |node| {
+            let list = node.as_list();
+            match list.get(index)? {
+                Item::Container(found) if found == kind => list.id(index),
+                _ => None,
+            }
+        })?;
+        dot.map_or(Ok(-1.0), |dot| {
+            self.child_in(list, dot, kind).map(f64::from)
+        })
+    }
+
+    /// `[kind, parent or -1, key or undefined, whether the face may have its snapshot in another]`
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub fn describe(&self, handle: Handle) -> Result<Array, Failure> {
+        let described = self.0.handles.borrow_mut().describe(handle)?;
+        described.push(&self.is_in_snapshot(handle).into());
+        Ok(described)
+    }
+
+    /// Where the element with this container is in its list; -1 when it was deleted.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = elementIndex)]
+    pub fn element_index(&self, handle: Handle) -> Result<i32, Failure> {
+        let handles = self.0.handles.borrow();
+        let steps = handles.path(handle)?.steps();
+        let Some(driftwood_crdt::Key::Element(dot)) = steps.last().map(|step| &step.key) else {
+            return Ok(-1);
+        };
+        let list = handles.parent(handle)?;
+        let doc = self.0.doc.borrow();
+        let index = doc.at(handles.path(list)?).as_list().index_of(*dot);
+        Ok(index
+            .and_then(|index| i32::try_from(index).ok())
+            .unwrap_or(-1))
+    }
+
+    /// The version vector, encoded.
+    pub fn version(&self) -> Vec<u8> {
+        // A journal knows the versions at which something was committed.
+        if self.0.journal.borrow().is_some() {
+            self.0.commit();
+        }
+        self.0.doc.borrow().version().encode()
+    }
+
+    /// What a copy at a version lacks, encoded.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`.
+    #[wasm_bindgen(js_name = exportChanges)]
+    pub fn export_changes(&self, version: &[u8]) -> Result<Vec<u8>, Failure> {
+        let since = VersionVector::decode(version)?;
+        Ok(self.0.doc.borrow().encode_since(&since))
+    }
+
+    /// Hands out the delta of what was written here since the last one, and gives its length; 0 if nothing was.
+    #[wasm_bindgen(js_name = takeDelta)]
+    pub fn take_delta(&self) -> usize {
+        shared_buffer::hand_out(|room| self.0.take_delta(room))
+    }
+
+    /// Whether to tell of each delta that is made here.
+    #[wasm_bindgen(js_name = tellDeltas)]
+    pub fn tell_deltas(&self, wanted: bool) {
+        self.0.tell_deltas(wanted);
+    }
+
+    /// Merges what [`Self::export_changes`] gave.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`, `GAP`.
+    #[wasm_bindgen(js_name = importChanges)]
+    pub fn import_changes(&self, bytes: &[u8]) -> Result<(), Failure> {
+        memory::make(bytes.len());
+        Ok(self.0.import(bytes)?)
+    }
+
+    /// As [`Self::import_changes`], of bytes in the hatch. -1 if that was not done. Else the container in which
+    /// something changed, where that is in the hatch and not told yet, or -2.
+    #[wasm_bindgen(js_name = importShort)]
+    pub fn import_short(&self, len: usize) -> f64 {
+        match self.0.import_keystroke(len) {
+            Some(Struck::One(handle)) => return handle.into(),
+            Some(Struck::Other(changes)) => self.0.tell_changes(&changes),
+            None if shared_buffer::with_bytes(len, |bytes| self.import_changes(bytes)).is_err() => {
+                return -1.0
+            }
+            None => {}
+        }
+        -2.0
+    }
+
+    /// Has `fill`, which is called three times, write a seed. `[handle, detail]*` of what changed;
+    /// `undefined` when the seed is there already.
+    ///
+    /// # Errors
+    /// `SEED_CHANGED`, `SEED_NOT_THE_SAME`, those of the edits.
+    pub fn seed(&self, name: &str, fill: &Function) -> Result<Option<Array>, Failure> {
+        self.0.seed(name, || match fill.call0(&JsValue::UNDEFINED) {
+            Ok(_) => Ok(()),
+            // The face knows what was thrown.
+            Err(error) => Err(Failure::thrown("INTERNAL", &error)),
+        })
+    }
+
+    /// What happened since a version: `[complete, handle, differences, handle, differences, …]`.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`.
+    pub fn differences(&self, version: &[u8]) -> Result<Array, Failure> {
+        let since = VersionVector::decode(version)?;
+        Ok(crate::bindings::differences::to_js(&self.0, &since))
+    }
+
+    /// Whether a change is saved at a level.
+    #[wasm_bindgen(js_name = isSaved)]
+    pub fn is_saved(&self, level: u8, mark: f64) -> bool {
+        self.0.is_saved(self::level(level), mark)
+    }
+
+    /// Whether a version is saved at a level.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`.
+    #[wasm_bindgen(js_name = isVersionSaved)]
+    pub fn is_version_saved(&self, level: u8, version: &[u8]) -> Result<bool, Failure> {
+        let version = VersionVector::decode(version)?;
+        Ok(self.0.is_version_saved(self::level(level), &version))
+    }
+
+    /// The status, or `undefined` if it is the same as at the last call.
+    #[wasm_bindgen(js_name = changedStatus)]
+    pub fn changed_status(&self) -> JsValue {
+        self.0.changed_status().unwrap_or_default()
+    }
+
+    /// Cuts or restores the link to the relays, for all documents that share it.
+    #[wasm_bindgen(js_name = setOffline)]
+    pub fn set_offline(&self, off: bool) {
+        let client = &self.0.client;
+        client.offline.set(off);
+        if off {
+            client.hang_up();
+        } else {
+            client.dial();
+            client.publish_reach();
+        }
+    }
+
+    /// Another token from now on, for all documents that share the links to these relays.
+    /// With `if_newer`, a token that expires no later than the present one is ignored.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = setLogin)]
+    pub fn set_login(&self, login: JsValue, if_newer: bool) -> Result<(), Failure> {
+        let login = convert::deserialize(login)?;
+        if if_newer {
+            self.0.client.offer_login(login);
+        } else {
+            self.0.client.set_login(login);
+        }
+        Ok(())
+    }
+
+    /// Has `provider` called for a token before each further connection attempt, and before the token expires.
+    #[wasm_bindgen(js_name = setTokenProvider)]
+    pub fn set_token_provider(&self, provider: Function) {
+        self.0.client.set_token_provider(provider);
+    }
+
+    /// Replaces the document with the relay's state. The promise rejects with `NO_RELAY`, `OFFLINE`, the relay's
+    /// refusal or a storage error.
+    #[wasm_bindgen(js_name = discardUnsent)]
+    pub fn discard_unsent(&self) -> Promise {
+        let document = self.0.clone();
+        host::promise(async move {
+            document.client.discard_unsent(&document).await?;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Stores what is left and lets go. The promise rejects with what keeps the rest from being stored.
+    pub fn close(&self) -> Promise {
+        let document = self.0.clone();
+        host::promise(async move {
+            document.client.close(&document).await?;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Tells the others about ourselves; `undefined` leaves.
+    #[wasm_bindgen(js_name = setPresence)]
+    pub fn set_presence(&self, state: Option<Vec<u8>>) {
+        let document = self.0.name.clone();
+        self.0.client.input(Input::Presence {
+            document,
+            state: state.map(Into::into),
+        });
+    }
+}

@@ -1,0 +1,106 @@
+//! Journal methods: named versions, past states and revert.
+
+use driftwood_crdt::{Doc, VersionVector};
+use js_sys::{Array, Promise};
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::RawDocument;
+use crate::platform::convert;
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::document::journal::damaged;
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Begins to keep a journal. The promise rejects with `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE`,
+    /// `STORAGE_FAILED`.
+    #[wasm_bindgen(js_name = journalOpen)]
+    pub fn journal_open(&self) -> Promise {
+        let document = self.shared();
+        host::promise(async move {
+            document.open_journal().await?;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Gives the present version a name, and gives the version.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`, `LIMIT_KEY`.
+    #[wasm_bindgen(js_name = journalName)]
+    pub fn journal_name(&self, label: &str) -> Result<Vec<u8>, Failure> {
+        let document = self.document();
+        let version = document.with_journal(|journal| {
+            journal.name(label, host::now_ms())?;
+            Ok::<_, Failure>(journal.version().encode())
+        })??;
+        document.put_journal();
+        Ok(version)
+    }
+
+    /// The named versions, in the order in which they were named.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = journalNames)]
+    pub fn named_versions(&self) -> Result<Array, Failure> {
+        #[derive(serde::Serialize)]
+        struct NamedVersion<'a> {
+            label: &'a str,
+            #[serde(with = "serde_wasm_bindgen::preserve")]
+            version: JsValue,
+            time: f64,
+        }
+        self.document().with_journal(|journal| {
+            let names = Array::new();
+            for named in journal.names() {
+                names.push(&convert::serialize(&NamedVersion {
+                    label: &named.label,
+                    version: js_sys::Uint8Array::from(&*named.version.encode()).into(),
+                    time: named.minute.millis() as f64,
+                }));
+            }
+            names
+        })
+    }
+
+    /// The document as it was, as a plain value.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`, `NOT_RECORDED`, `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = journalAt)]
+    pub fn journal_at(&self, version: &[u8]) -> Result<JsValue, Failure> {
+        let past = self.document().past(version)?;
+        Ok(convert::to_js(&past.top().to_value()))
+    }
+
+    /// Forgets the versions before this one.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`, `INVALID_ARGUMENT`, `STORE_CORRUPT`.
+    #[wasm_bindgen(js_name = journalForget)]
+    pub fn journal_forget(&self, before: &[u8]) -> Result<(), Failure> {
+        let (document, before) = (self.document(), VersionVector::decode(before)?);
+        document.with_journal(|journal| journal.compact(&before))??;
+        document.put_journal();
+        Ok(())
+    }
+
+    /// Makes the document what it was. `[handle, detail]*` of what changed.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`, `NOT_RECORDED`, `INVALID_ARGUMENT`, `LIMIT_COUNTER`; nothing has changed then.
+    pub fn revert(&self, version: &[u8]) -> Result<Array, Failure> {
+        let document = self.document();
+        let past = document.past(version)?;
+        document.client.before_edit(document);
+        // On a copy, so that it is done whole or not at all, and what changed is known.
+        let saved = document.doc.borrow().save();
+        let mut reverted = Doc::load(document.replica(), &saved).map_err(|_| damaged())?;
+        let delta = reverted.revert_to(&past, host::now_ms())?;
+        let changes = document.doc.borrow_mut().merge(&delta);
+        let changes = changes.map_err(|error| Failure::new("INTERNAL", error.to_string()))?;
+        document.local(&delta);
+        Ok(document.changes_to_js(&changes))
+    }
+}

@@ -1,0 +1,116 @@
+//! Maps.
+
+use driftwood_crdt::ordered;
+use std::cmp::Reverse;
+
+use driftwood_crdt::{Kind, MapEdit, NodeEdit, Sibling, Value};
+use js_sys::{Array, JsString};
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::RawDocument;
+use crate::platform::convert;
+use crate::platform::error::Failure;
+use crate::platform::shared_buffer;
+use crate::runtime::document::handles::Handle;
+
+/// See `Conflict` in `ts/types.ts`.
+#[derive(serde::Serialize)]
+struct Conflict {
+    #[serde(with = "serde_wasm_bindgen::preserve")]
+    value: JsValue,
+    replica: String,
+    time: f64,
+    id: String,
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Writes a key.
+    ///
+    /// # Errors
+    /// `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
+    #[wasm_bindgen(js_name = mapSet)]
+    pub fn map_set(&self, handle: Handle, key: &JsString, value: &JsValue) -> Result<f64, Failure> {
+        self.map_put(handle, &convert::string(key)?, convert::value(value)?)
+    }
+
+    /// As [`Self::map_set`], of a key and a value in the hatch; negative if that is refused.
+    #[wasm_bindgen(js_name = mapSetShort)]
+    pub fn map_set_short(&self, handle: Handle, key: usize, tag: u8, number: f64) -> f64 {
+        let value = shared_buffer::value(key, tag, number);
+        let put = value
+            .and_then(|value| shared_buffer::with_str(key, |key| self.map_put(handle, key, value)));
+        put.and_then(Result::ok).unwrap_or(-1.0)
+    }
+
+    /// Removes a key.
+    ///
+    /// # Errors
+    /// `DELETED`.
+    #[wasm_bindgen(js_name = mapDelete)]
+    pub fn map_delete(&self, handle: Handle, key: &JsString) -> Result<f64, Failure> {
+        let key = convert::string(key)?;
+        let edit = |node: NodeEdit<'_>| MapEdit::from(node).delete(&key);
+        self.write(handle, Kind::Map, edit)
+    }
+
+    /// `[tag, value]` of a key, `undefined` when nothing is there.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = mapEntry)]
+    pub fn map_entry(&self, handle: Handle, key: &str) -> Result<Option<Array>, Failure> {
+        let Some(item) = self.read(handle, Kind::Map, |node| node.as_map().get(key))? else {
+            return Ok(None);
+        };
+        let [tag, value] = Self::entry(&item, |kind| self.child_at(handle, key, kind))?;
+        Ok(Some(Array::of2(&tag, &value)))
+    }
+
+    /// The keys, in order.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = mapKeys)]
+    pub fn map_keys(&self, handle: Handle) -> Result<Vec<String>, Failure> {
+        self.read(handle, Kind::Map, |node| node.as_map().keys())
+    }
+
+    /// How many keys there are.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = mapSize)]
+    pub fn map_size(&self, handle: Handle) -> Result<usize, Failure> {
+        self.read(handle, Kind::Map, |node| node.as_map().len())
+    }
+
+    /// The concurrent values of a key of what was written to a key concurrently, flat, the shown one
+    /// first.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = mapConflicts)]
+    pub fn conflicts(&self, handle: Handle, key: &str) -> Result<Array, Failure> {
+        let mut siblings = self.read(handle, Kind::Map, |node| node.as_map().conflicts(key))?;
+        ordered::sort_by_key(&mut siblings, |sibling| {
+            Reverse((sibling.stamp, sibling.dot))
+        });
+        let conflict = |Sibling { dot, stamp, value }: &_| {
+            convert::serialize(&Conflict {
+                value: convert::to_js(value),
+                replica: dot.replica.to_string(),
+                time: stamp.millis() as f64,
+                id: crate::platform::convert::format_dot(*dot),
+            })
+        };
+        Ok(siblings.iter().map(conflict).collect())
+    }
+}
+
+impl RawDocument {
+    fn map_put(&self, handle: Handle, key: &str, value: Value) -> Result<f64, Failure> {
+        let edit = |node: NodeEdit<'_>| MapEdit::from(node).set(key, value);
+        self.write(handle, Kind::Map, edit)
+    }
+}

@@ -1,0 +1,345 @@
+//! What containers show, on its way to JavaScript in one piece: to hand over each value by itself takes ten times as
+//! long. `ts/snapshot.ts` reads it.
+//!
+//! Words of 32 bits say what comes: a [`Tag`], and above it a count or a small number. All strings stand together after
+//! them, in pieces that are decoded at once; `cuts` says how long those are.
+
+use driftwood_crdt::{ItemRef, Key, Kind, NodeRef, Segment, Step, Value};
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::RawDocument;
+use crate::platform::convert;
+use crate::platform::error::Failure;
+use crate::platform::shared_buffer;
+use crate::runtime::document::handles::{Handle, Handles};
+
+/// What a word stands for; `ts/snapshot.ts` has the same numbers.
+#[derive(Clone, Copy)]
+enum Tag {
+    Nothing,
+    Null,
+    False,
+    True,
+    /// The number is in the word.
+    Int,
+    /// 64 bits follow.
+    Float,
+    BigInt,
+    /// Of so many UTF-16 code units.
+    String,
+    /// So many of them, in the words that follow.
+    Bytes,
+    List,
+    /// Keys, which are strings, each with its value.
+    Map,
+    /// Nodes, parents first: id, depth, data.
+    Tree,
+    /// A container whose snapshot the face has.
+    Known,
+    /// A container that the face knows, and its snapshot.
+    First,
+}
+
+/// Bits of the tag.
+const SHIFT: u32 = 4;
+
+/// A count from here on has a word of its own.
+const MANY: usize = (1 << (32 - SHIFT)) - 1;
+
+/// Bytes of text that are decoded at once, at most, but for longer strings. Whoever keeps one of those strings keeps all.
+const PIECE: usize = 2_048;
+
+/// A snapshot in the making.
+struct Snapshot<'h> {
+    words: Vec<u8>,
+    text: String,
+    cuts: Vec<u8>,
+    /// Where the last piece of text ends.
+    cut: usize,
+    handles: &'h mut Handles,
+}
+
+impl Snapshot<'_> {
+    fn word(&mut self, tag: Tag, count: usize) {
+        let low = count.min(MANY);
+        self.raw((low as u32) << SHIFT | tag as u32);
+        if low == MANY {
+            self.raw(count as u32);
+        }
+    }
+
+    fn raw(&mut self, word: u32) {
+        self.words.extend_from_slice(&word.to_le_bytes());
+    }
+
+    fn long(&mut self, tag: Tag, bits: [u8; 8]) {
+        self.raw(tag as u32);
+        self.words.extend_from_slice(&bits);
+    }
+
+    fn int(&mut self, int: i64) {
+        let small = int as i32;
+        if i64::from(small) == int && small << SHIFT >> SHIFT == small {
+            self.raw((small << SHIFT).cast_unsigned() | Tag::Int as u32);
+        } else if let Some(number) = convert::to_number(&Value::Int(int)) {
+            self.long(Tag::Float, number.to_le_bytes());
+        } else {
+            self.long(Tag::BigInt, int.to_le_bytes());
+        }
+    }
+
+    fn string(&mut self, text: &str) {
+        self.word(Tag::String, text.chars().map(char::len_utf16).sum());
+        if self.text.len() + text.len() > self.cut + PIECE {
+            self.end_piece();
+        }
+        self.text.push_str(text);
+    }
+
+    fn end_piece(&mut self) {
+        let len = self.text.len() - self.cut;
+        if len > 0 {
+            self.cuts.extend_from_slice(&(len as u32).to_le_bytes());
+            self.cut = self.text.len();
+        }
+    }
+
+    fn value(&mut self, value: &Value) {
+        match value {
+            Value::Null => self.word(Tag::Null, 0),
+            Value::Bool(flag) => self.word(if *flag { Tag::True } else { Tag::False }, 0),
+            Value::Int(int) => self.int(*int),
+            Value::Float(number) => self.long(Tag::Float, number.to_le_bytes()),
+            Value::String(text) => self.string(text),
+            Value::Bytes(bytes) => {
+                self.word(Tag::Bytes, bytes.len());
+                self.words.extend_from_slice(bytes);
+                self.words.resize(self.words.len().next_multiple_of(4), 0);
+            }
+            Value::List(values) => {
+                self.word(Tag::List, values.len());
+                for value in values {
+                    self.value(value);
+                }
+            }
+            Value::Map(values) => {
+                self.word(Tag::Map, values.len());
+                for (key, value) in values {
+                    self.string(key);
+                    self.value(value);
+                }
+            }
+        }
+    }
+
+    /// What a part of a text inserts, and its attributes.
+    fn segment(&mut self, Segment { text, embed, marks }: &Segment) {
+        match embed {
+            None => self.string(text),
+            Some(embed @ Value::Map(_)) => self.value(embed),
+            // Text would be taken for text, and a number for nothing.
+            Some(other) => {
+                self.word(Tag::Map, 1);
+                self.string("embed");
+                self.value(other);
+            }
+        }
+        if marks.is_empty() {
+            return self.word(Tag::Nothing, 0);
+        }
+        self.word(Tag::Map, marks.len());
+        for (name, value) in marks {
+            self.string(name);
+            self.value(value);
+        }
+    }
+
+    /// What is in a container; `place` says in which and where, if the face may know it.
+    fn item(&mut self, item: ItemRef<'_>, place: &dyn Fn() -> Option<(Handle, Key)>) {
+        match item {
+            ItemRef::Int(int) => self.int(int),
+            ItemRef::Value(value) => self.value(value),
+            ItemRef::Container(node, kind) => {
+                let handle = place()
+                    .and_then(|(around, key)| self.handles.child(around, &Step { key, kind }));
+                if let Some(handle) = handle {
+                    let is_first = self.handles.take_snapshot(handle);
+                    let tag = if is_first { Tag::First } else { Tag::Known };
+                    self.word(tag, handle as usize);
+                    if !is_first {
+                        return;
+                    }
+                }
+                self.container(node, kind, handle);
+            }
+        }
+    }
+
+    /// A container, which may have a number.
+    fn container(&mut self, node: NodeRef<'_>, kind: Kind, handle: Option<Handle>) {
+        let known = handle.filter(|&handle| self.handles.has_children(handle));
+        match kind {
+            Kind::Map => {
+                let items = node.as_map().items();
+                self.word(Tag::Map, items.len());
+                for (key, item) in items {
+                    self.string(key);
+                    self.item(item, &|| Some((known?, key.into())));
+                }
+            }
+            Kind::List => {
+                let list = node.as_list();
+                self.word(Tag::List, list.len());
+                let mut ids = known.map(|_| list.ids()).into_iter().flatten();
+                for item in list.items() {
+                    let id = ids.next();
+                    self.item(item, &|| Some((known?, id?.into())));
+                }
+            }
+            Kind::Text => self.string(&node.as_text().to_string()),
+            Kind::Set => {
+                let set = node.as_set();
+                self.word(Tag::List, set.len());
+                set.iter().for_each(|value| self.value(value));
+            }
+            Kind::Counter => {
+                self.long(Tag::Float, (node.as_counter().value() as f64).to_le_bytes());
+            }
+            Kind::Tree => {
+                let tree = node.as_tree();
+                let nodes = crate::bindings::tree::in_order(tree);
+                self.word(Tag::Tree, nodes.len());
+                for (node, depth) in nodes {
+                    self.string(&crate::platform::convert::format_dot(node));
+                    self.int(depth.into());
+                    let data = ItemRef::Container(tree.data(node).into(), Kind::Map);
+                    self.item(data, &|| Some((known?, node.into())));
+                }
+            }
+        }
+    }
+
+    /// Puts the two counts, and what they count, and the text.
+    fn finish(mut self, out: &mut Vec<u8>) {
+        self.end_piece();
+        for part in [&self.words, &self.cuts] {
+            out.extend_from_slice(&((part.len() / 4) as u32).to_le_bytes());
+        }
+        for part in [&self.words, &self.cuts, self.text.as_bytes()] {
+            out.extend_from_slice(part);
+        }
+    }
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Hands out what a container shows, and gives how many bytes that is.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub fn snapshot(&self, handle: Handle) -> Result<usize, Failure> {
+        self.hand_out(handle, |snapshot, node, kind| {
+            snapshot.handles.take_snapshot(handle);
+            snapshot.container(node, kind, Some(handle));
+        })
+    }
+
+    /// The same of what is at a key of a map, or of the data of a tree's node.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = snapshotAt)]
+    pub fn snapshot_at(&self, handle: Handle, key: &str) -> Result<usize, Failure> {
+        self.hand_out(handle, |snapshot, node, kind| {
+            let of_tree =
+                (kind == Kind::Tree).then(|| crate::platform::convert::parse_dot(key).ok());
+            let (item, key) = match of_tree.flatten() {
+                Some(dot) => {
+                    let data = node.as_tree().data(dot).into();
+                    (Some(ItemRef::Container(data, Kind::Map)), Key::from(dot))
+                }
+                None => (node.as_map().item(key), key.into()),
+            };
+            match item {
+                Some(item) => snapshot.item(item, &|| Some((handle, key.clone()))),
+                None => snapshot.word(Tag::Nothing, 0),
+            }
+        })
+    }
+
+    /// The same of an element of a list.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = snapshotIn)]
+    pub fn snapshot_in(&self, handle: Handle, index: usize) -> Result<usize, Failure> {
+        self.hand_out(handle, |snapshot, node, _| {
+            let list = node.as_list();
+            match list.item(index) {
+                Some(item) => snapshot.item(item, &|| Some((handle, list.id(index)?.into()))),
+                None => snapshot.word(Tag::Nothing, 0),
+            }
+        })
+    }
+}
+
+impl RawDocument {
+    /// Whether the face may have a snapshot in which this container is, which is what a reader sees at its place.
+    pub(crate) fn is_in_snapshot(&self, handle: Handle) -> bool {
+        let handles = self.0.handles.borrow();
+        let (Ok(path), Ok(parent)) = (handles.path(handle), handles.parent(handle)) else {
+            return false;
+        };
+        let (Ok(around), Some(step)) = (handles.path(parent), path.steps().last()) else {
+            return false;
+        };
+        if !handles.is_taken(around) {
+            return false;
+        }
+        let doc = self.0.doc.borrow();
+        let node = doc.at(around);
+        let item = match (&step.key, around.kind()) {
+            (Key::Name(name), _) => node.as_map().item(name),
+            (Key::Element(dot), Kind::Tree) => return node.as_tree().has(*dot),
+            (Key::Element(dot), _) => {
+                let list = node.as_list();
+                list.index_of(*dot).and_then(|index| list.item(index))
+            }
+        };
+        matches!(item, Some(ItemRef::Container(_, kind)) if kind == step.kind)
+    }
+
+    /// Hands out the parts of a text.
+    pub(crate) fn hand_out_segments(
+        &self,
+        handle: Handle,
+        segments: &[Segment],
+    ) -> Result<usize, Failure> {
+        self.hand_out(handle, |snapshot, _, _| {
+            snapshot.word(Tag::List, 2 * segments.len());
+            for segment in segments {
+                snapshot.segment(segment);
+            }
+        })
+    }
+
+    fn hand_out(
+        &self,
+        handle: Handle,
+        put: impl FnOnce(&mut Snapshot<'_>, NodeRef<'_>, Kind),
+    ) -> Result<usize, Failure> {
+        let doc = self.0.doc.borrow();
+        let mut handles = self.0.handles.borrow_mut();
+        let path = handles.path(handle)?;
+        let (node, kind) = (doc.at(path), path.kind());
+        let mut snapshot = Snapshot {
+            words: Vec::new(),
+            text: String::new(),
+            cuts: Vec::new(),
+            cut: 0,
+            handles: &mut handles,
+        };
+        put(&mut snapshot, node, kind);
+        Ok(shared_buffer::hand_out(|room| snapshot.finish(room)))
+    }
+}

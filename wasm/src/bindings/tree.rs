@@ -1,0 +1,164 @@
+//! Trees. A node's id is the dot that made it, as text.
+
+use driftwood_crdt::{Dot, Kind, NodeEdit, TreeEdit, TreeRef};
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::RawDocument;
+use crate::platform::convert::{format_dot, parse_dot};
+use crate::platform::error::Failure;
+use crate::runtime::document::handles::Handle;
+
+fn maybe_dot(id: Option<String>) -> Result<Option<Dot>, Failure> {
+    id.map(|id| parse_dot(&id)).transpose()
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Makes a node and gives its id; without an index it is the last child.
+    ///
+    /// # Errors
+    /// `OUT_OF_RANGE`, `LIMIT_*`, `DELETED`.
+    #[wasm_bindgen(js_name = treeCreate)]
+    pub fn tree_create(
+        &self,
+        handle: Handle,
+        under: Option<String>,
+        index: Option<usize>,
+    ) -> Result<String, Failure> {
+        let under = maybe_dot(under)?;
+        let last = self.in_tree(handle, |tree| tree.children(under).len())?;
+        let edit = |node: NodeEdit<'_>| TreeEdit::from(node).create(under, index.unwrap_or(last));
+        self.document()
+            .edit(handle, Kind::Tree, edit)
+            .map(|(node, _)| format_dot(node))
+    }
+
+    /// Moves a node with all under it; without an index it becomes the last child.
+    ///
+    /// # Errors
+    /// `OUT_OF_RANGE`, `CYCLE`, `DELETED`.
+    #[wasm_bindgen(js_name = treeMove)]
+    pub fn tree_move(
+        &self,
+        handle: Handle,
+        node: &str,
+        under: Option<String>,
+        index: Option<usize>,
+    ) -> Result<f64, Failure> {
+        let (node, under) = (parse_dot(node)?, maybe_dot(under)?);
+        let last = self.in_tree(handle, |tree| {
+            let is_there = tree.has(node) && tree.parent(node) == under;
+            tree.children(under).len() - usize::from(is_there)
+        })?;
+        let edit =
+            |tree: NodeEdit<'_>| TreeEdit::from(tree).move_to(node, under, index.unwrap_or(last));
+        self.write(handle, Kind::Tree, edit)
+    }
+
+    /// Deletes a node with all under it.
+    ///
+    /// # Errors
+    /// `DELETED`.
+    #[wasm_bindgen(js_name = treeDelete)]
+    pub fn tree_delete(&self, handle: Handle, node: &str) -> Result<f64, Failure> {
+        let node = parse_dot(node)?;
+        let edit = |tree: NodeEdit<'_>| TreeEdit::from(tree).delete(node);
+        self.write(handle, Kind::Tree, edit)
+    }
+
+    /// The ids of the nodes under one, or at the top.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = treeChildren)]
+    pub fn tree_children(
+        &self,
+        handle: Handle,
+        under: Option<String>,
+    ) -> Result<Vec<String>, Failure> {
+        let under = maybe_dot(under)?;
+        self.in_tree(handle, |tree| {
+            tree.children(under)
+                .iter()
+                .map(|&child| format_dot(child))
+                .collect()
+        })
+    }
+
+    /// Which of its siblings a node is, from 0; -1 for one that is not there.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = treeIndex)]
+    pub fn tree_index(&self, handle: Handle, node: &str) -> Result<i32, Failure> {
+        let node = parse_dot(node)?;
+        self.in_tree(handle, |tree| {
+            let mut siblings = tree.children(tree.parent(node)).iter();
+            let index = siblings.position(|&sibling| sibling == node);
+            index
+                .and_then(|index| i32::try_from(index).ok())
+                .unwrap_or(-1)
+        })
+    }
+
+    /// A number that is another one after each change that may have moved nodes which it does not name.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = treeReshuffles)]
+    pub fn tree_reshuffles(&self, handle: Handle) -> Result<u32, Failure> {
+        self.in_tree(handle, |tree| tree.reshuffles())
+    }
+
+    /// The id of what a node is under: `null` at the top, `undefined` for one that is not there, whatever its id looks like.
+    ///
+    /// # Errors
+    /// `DELETED`.
+    #[wasm_bindgen(js_name = treeParent)]
+    pub fn tree_parent(&self, handle: Handle, node: &str) -> Result<JsValue, Failure> {
+        let Ok(node) = parse_dot(node) else {
+            return Ok(JsValue::UNDEFINED);
+        };
+        self.in_tree(handle, |tree| match tree.parent(node) {
+            Some(parent) => format_dot(parent).into(),
+            None if tree.has(node) => JsValue::NULL,
+            None => JsValue::UNDEFINED,
+        })
+    }
+
+    /// The handle of a node's data.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = treeData)]
+    pub fn tree_data(&self, handle: Handle, node: &str) -> Result<Handle, Failure> {
+        let mut handles = self.document().handles.borrow_mut();
+        let path = handles
+            .path_of(handle, Kind::Tree)?
+            .element(parse_dot(node)?, Kind::Map);
+        Ok(handles.of(&path))
+    }
+}
+
+/// All nodes, parents first, and how deep they are; that counts from 0.
+pub(crate) fn in_order(tree: TreeRef<'_>) -> Vec<(Dot, u32)> {
+    let mut nodes = Vec::new();
+    let mut open: Vec<(Dot, u32)> = Vec::new();
+    open.extend(tree.children(None).iter().rev().map(|&node| (node, 0)));
+    while let Some((node, depth)) = open.pop() {
+        nodes.push((node, depth));
+        let children = tree.children(Some(node)).iter().rev();
+        open.extend(children.map(|&child| (child, depth + 1)));
+    }
+    nodes
+}
+
+impl RawDocument {
+    fn in_tree<T>(
+        &self,
+        handle: Handle,
+        read: impl FnOnce(TreeRef<'_>) -> T,
+    ) -> Result<T, Failure> {
+        self.read(handle, Kind::Tree, |node| read(node.as_tree()))
+    }
+}

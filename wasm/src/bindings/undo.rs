@@ -1,0 +1,120 @@
+//! Undo and redo methods.
+
+use driftwood_crdt::{Path, UndoManager};
+use js_sys::Array;
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::RawDocument;
+use crate::platform::error::Failure;
+use crate::runtime::document::handles::Handle;
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Begins (`true`) or ends a transaction: what is written in one is undone at once.
+    pub fn transaction(&self, open: bool) {
+        self.document().undo.set_transaction(open);
+    }
+
+    /// Has no manager remember what is written, or lets them again; whether that is news.
+    #[wasm_bindgen(js_name = undoPause)]
+    pub fn undo_pause(&self, paused: bool) -> bool {
+        self.document().undo.set_paused(paused)
+    }
+
+    /// Makes an undo manager for these containers, or for all, and gives its number.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` when one of them has a manager.
+    #[wasm_bindgen(js_name = undoOpen)]
+    pub fn undo_open(
+        &self,
+        scopes: Vec<Handle>,
+        group_ms: f64,
+        depth: usize,
+    ) -> Result<usize, Failure> {
+        let handles = self.document().handles.borrow();
+        let scopes: Result<Vec<Path>, _> = scopes
+            .into_iter()
+            .map(|scope| handles.path(scope).cloned())
+            .collect();
+        let scopes = scopes?;
+        self.document().undo.open(scopes, whole_ms(group_ms), depth)
+    }
+
+    /// Lets go of an undo manager.
+    #[wasm_bindgen(js_name = undoClose)]
+    pub fn undo_close(&self, number: usize) {
+        self.document().undo.close(number);
+    }
+
+    /// Takes the last step back: `[data, changes]`; `undefined` when there is none.
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoUndo)]
+    pub fn undo_undo(&self, number: usize) -> Result<Option<Array>, Failure> {
+        self.document().step(number, UndoManager::undo)
+    }
+
+    /// Does the step that was undone last again, likewise.
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoRedo)]
+    pub fn undo_redo(&self, number: usize) -> Result<Option<Array>, Failure> {
+        self.document().step(number, UndoManager::redo)
+    }
+
+    /// `[undo, redo]`: whether there are steps.
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoState)]
+    pub fn undo_state(&self, number: usize) -> Result<Array, Failure> {
+        self.document().undo.with(number, |manager| {
+            Array::of2(&manager.can_undo().into(), &manager.can_redo().into())
+        })
+    }
+
+    /// Forgets all steps.
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoClear)]
+    pub fn undo_clear(&self, number: usize) -> Result<(), Failure> {
+        self.document().undo.with(number, UndoManager::clear)
+    }
+
+    /// The next change begins a new step.
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoStop)]
+    pub fn undo_stop(&self, number: usize) -> Result<(), Failure> {
+        self.document()
+            .undo
+            .with(number, UndoManager::stop_grouping)
+    }
+
+    /// Makes the next change join the open step, however late it comes.
+    #[wasm_bindgen(js_name = undoExtend)]
+    pub fn undo_extend(&self, number: usize) {
+        self.document().undo.extend_step(number);
+    }
+
+    /// What to hand back when the next step is undone.
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoAttach)]
+    pub fn undo_attach(&self, number: usize, data: String) -> Result<(), Failure> {
+        self.document()
+            .undo
+            .with(number, |manager| manager.attach(data.into_bytes()))
+    }
+}
+
+#[allow(clippy::cast_sign_loss, reason = "the facade has checked it")]
+fn whole_ms(ms: f64) -> u64 {
+    ms as u64
+}

@@ -1,0 +1,390 @@
+//! One relay address: dials, dials again with jittered back-off, sends, and says when too much waits.
+
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use driftwood_sync::Backoff;
+use js_sys::{ArrayBuffer, Promise, Uint8Array};
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
+use web_sys::{BinaryType, MessageEvent, WebSocket};
+
+use crate::platform::error::{describe, Failure};
+use crate::platform::host::{self, Listener, Timer};
+
+#[wasm_bindgen]
+extern "C" {
+    type Response;
+    #[wasm_bindgen(catch)]
+    fn fetch(url: &str) -> Result<Promise, JsValue>;
+    #[wasm_bindgen(method)]
+    fn json(this: &Response) -> Promise;
+}
+
+/// A connection that is not there after this long is tried anew: networks can swallow everything.
+const DIAL_MS: f64 = 10_000.0;
+/// A connection that lasted this long was a good one: the next attempt starts at the shortest delay again. A relay
+/// that refuses whoever comes says so first, so that something was said is no proof.
+const HELD_MS: u64 = 5_000;
+/// How often a backlog is looked at; sockets do not say when they are empty.
+const DRAIN_MS: f64 = 50.0;
+/// What may wait in the socket before the node is told to hold back.
+const BACKLOG_BYTES: u32 = 256 << 10;
+
+/// What happens on a socket.
+pub(crate) enum Event {
+    /// It is connected.
+    Open,
+    /// One binary message came.
+    Message(Vec<u8>),
+    /// A text message came.
+    Text,
+    /// More than 256 KiB wait to be sent.
+    Congested,
+    /// Nothing waits any more.
+    Drained,
+    /// It was connected and is not any more; it dials again by itself.
+    Closed,
+    /// An attempt to connect failed; it dials again by itself.
+    Failed,
+    /// The browser blocks the address, or the relay refuses this origin.
+    Refused(Failure),
+    /// A further attempt is due. The owner calls [`Socket::connect`] when it has a token for it.
+    Redialling(Rc<Socket>),
+}
+
+struct Connection {
+    socket: WebSocket,
+    open: bool,
+    /// When it opened.
+    since: u64,
+    congested: bool,
+    _listeners: [Listener; 3],
+}
+
+/// The link to one relay, for as long as it is wanted.
+pub(crate) struct Socket {
+    url: String,
+    connection: RefCell<Option<Connection>>,
+    backoff: RefCell<Backoff>,
+    /// Whether a new token was tried at once, and no connection has held since.
+    retried: Cell<bool>,
+    /// Whether it should be connected.
+    wanted: Cell<bool>,
+    /// Whether an attempt failed, or the connection was lost, since it was first wanted.
+    failed: Cell<bool>,
+    /// Why the last attempt was refused, if it was.
+    pub(crate) refusal: RefCell<Option<Failure>>,
+    has_dialled: Cell<bool>,
+    is_probing: Cell<bool>,
+    /// The time, by [`host::run_ms`], before which the relay wants no new attempt.
+    not_before_ms: Cell<f64>,
+    /// The next attempt, or the end of the present one's patience.
+    dial: Timer,
+    drain: Timer,
+    tell: Box<dyn Fn(Event)>,
+}
+
+impl Socket {
+    /// A link to `url`, not dialled yet.
+    pub(crate) fn new(url: &str, tell: impl Fn(Event) + 'static) -> Rc<Self> {
+        Rc::new_cyclic(|weak: &Weak<Self>| {
+            let (dialler, drainer) = (weak.clone(), weak.clone());
+            Self {
+                url: url.to_owned(),
+                connection: RefCell::new(None),
+                backoff: RefCell::new(Backoff::new(host::random_u64())),
+                retried: Cell::new(false),
+                wanted: Cell::new(false),
+                failed: Cell::new(false),
+                refusal: RefCell::default(),
+
+                has_dialled: Cell::new(false),
+                is_probing: Cell::new(false),
+                not_before_ms: Cell::new(0.0),
+                dial: Timer::new(move || {
+                    if let Some(socket) = dialler.upgrade() {
+                        socket.dial_timer();
+                    }
+                }),
+                drain: Timer::new(move || {
+                    if let Some(socket) = drainer.upgrade() {
+                        socket.look_at_backlog();
+                    }
+                }),
+                tell: Box::new(tell),
+            }
+        })
+    }
+
+    /// Whether it is connected now.
+    fn is_open(&self) -> bool {
+        self.connection
+            .borrow()
+            .as_ref()
+            .is_some_and(|connection| connection.open)
+    }
+
+    /// Whether it is being connected and nothing has failed so far.
+    pub(crate) fn is_first_attempt(&self) -> bool {
+        self.wanted.get() && !self.failed.get()
+    }
+
+    /// Connects, and keeps connecting.
+    pub(crate) fn start(self: &Rc<Self>) {
+        if !self.wanted.replace(true) {
+            self.failed.set(false);
+            self.dial_now();
+        }
+    }
+
+    /// Disconnects, and leaves it at that.
+    pub(crate) fn stop(&self) {
+        self.wanted.set(false);
+        self.refusal.take();
+        self.dial.cancel();
+        self.hang_up(None);
+    }
+
+    /// Does not wait any longer: the network is back.
+    pub(crate) fn hurry(self: &Rc<Self>) {
+        if self.wanted.get() && self.connection.borrow().is_none() {
+            self.backoff.borrow_mut().reset();
+            self.dial_now();
+        }
+    }
+
+    /// The same for a new token, once: where all are refused, an app that fetches one each time would make it a storm.
+    pub(crate) fn retry(self: &Rc<Self>) {
+        self.refusal.take();
+        if self.connection.borrow().is_none() && !self.retried.replace(true) {
+            self.hurry();
+        }
+    }
+
+    /// Does not wait until the other side is missed: the network is gone. A relay that needs none is there again at once.
+    pub(crate) fn lose(self: &Rc<Self>) {
+        if self.connection.borrow().is_some() {
+            self.closed();
+        }
+    }
+
+    /// Ends this connection, with a reason for the other side, and dials again later.
+    pub(crate) fn disconnect(self: &Rc<Self>, code: u16, reason: &str) {
+        self.hang_up(Some((code, reason)));
+        self.dial_later();
+    }
+
+    /// Delays the next attempt, as the relay has asked.
+    pub(crate) fn wait_at_least(&self, wait: Duration) {
+        self.backoff.borrow_mut().at_least(wait);
+        self.not_before_ms
+            .set(host::run_ms() + wait.as_millis() as f64);
+    }
+
+    /// Sends one message.
+    pub(crate) fn send(&self, frame: &[u8]) {
+        let congested = {
+            let mut connection = self.connection.borrow_mut();
+            let Some(connection) = connection.as_mut().filter(|connection| connection.open) else {
+                return;
+            };
+            // It throws only while connecting; a closing socket swallows it, and `close` follows.
+            let _ = connection.socket.send_with_u8_array(frame);
+            let over = connection.socket.buffered_amount() > BACKLOG_BYTES;
+            over && !std::mem::replace(&mut connection.congested, over)
+        };
+        if congested {
+            self.drain.set(DRAIN_MS);
+            (self.tell)(Event::Congested);
+        }
+    }
+
+    fn look_at_backlog(&self) {
+        let drained = {
+            let mut connection = self.connection.borrow_mut();
+            let Some(connection) = connection.as_mut() else {
+                return;
+            };
+            connection.socket.buffered_amount() == 0
+                && std::mem::replace(&mut connection.congested, false)
+        };
+        if drained {
+            (self.tell)(Event::Drained);
+        } else {
+            self.drain.set(DRAIN_MS);
+        }
+    }
+
+    fn dial_timer(self: &Rc<Self>) {
+        if self.connection.borrow().is_some() {
+            // The attempt takes too long.
+            self.closed();
+        } else {
+            self.dial_now();
+        }
+    }
+
+    fn dial_later(&self) {
+        self.failed.set(true);
+        if self.wanted.get() {
+            let delay = self.backoff.borrow_mut().next_delay();
+            self.dial.set(delay.as_millis() as f64);
+        }
+    }
+
+    fn dial_now(self: &Rc<Self>) {
+        let wait_ms = self.not_before_ms.get() - host::run_ms();
+        if wait_ms > 0.0 {
+            self.dial.set(wait_ms);
+        } else if self.has_dialled.replace(true) {
+            (self.tell)(Event::Redialling(self.clone()));
+        } else {
+            self.connect();
+        }
+    }
+
+    /// Makes a connection attempt, unless one is under way or none is wanted.
+    pub(crate) fn connect(self: &Rc<Self>) {
+        if !self.wanted.get() || self.connection.borrow().is_some() {
+            return;
+        }
+
+        let socket = match WebSocket::new(&self.url) {
+            Ok(socket) => socket,
+            Err(error) => {
+                self.dial_later();
+                return self.attempt_failed(blocked(&self.url, &error));
+            }
+        };
+        socket.set_binary_type(BinaryType::Arraybuffer);
+        let listen = |event, handle: fn(&Rc<Self>, &JsValue)| {
+            let weak = Rc::downgrade(self);
+            let this_one = socket.clone();
+            Listener::new(&socket, event, move |event| {
+                let Some(link) = weak.upgrade() else { return };
+                // What an earlier connection still has to say is of no interest.
+                let current = link
+                    .connection
+                    .borrow()
+                    .as_ref()
+                    .is_some_and(|connection| connection.socket == this_one);
+                if current {
+                    handle(&link, &event);
+                }
+            })
+        };
+        let listeners = [
+            listen("open", |link, _| link.opened()),
+            listen("message", Self::message),
+            listen("close", |link, _| link.closed()),
+        ];
+        // `close` follows. Where nobody listens `ws` ends the whole Node process, also when a socket is closed that was not connected
+        // yet: so this one is never removed. `Object` does nothing with what it is told.
+        let ignore = host::global("Object");
+        let _ = socket.add_event_listener_with_callback("error", ignore.unchecked_ref());
+        *self.connection.borrow_mut() = Some(Connection {
+            socket,
+            open: false,
+            since: 0,
+            congested: false,
+            _listeners: listeners,
+        });
+        self.dial.set(DIAL_MS);
+    }
+
+    fn opened(self: &Rc<Self>) {
+        self.dial.cancel();
+        if let Some(connection) = self.connection.borrow_mut().as_mut() {
+            connection.open = true;
+            connection.since = host::now_ms();
+        }
+        (self.tell)(Event::Open);
+    }
+
+    fn message(self: &Rc<Self>, event: &JsValue) {
+        let data = event.unchecked_ref::<MessageEvent>().data();
+        if let Some(buffer) = data.dyn_ref::<ArrayBuffer>() {
+            (self.tell)(Event::Message(Uint8Array::new(buffer).to_vec()));
+        } else {
+            (self.tell)(Event::Text);
+        }
+    }
+
+    fn closed(self: &Rc<Self>) {
+        let was_open = self.is_open();
+        self.hang_up(None);
+        self.dial_later();
+        (self.tell)(if was_open {
+            Event::Closed
+        } else {
+            Event::Failed
+        });
+        if !was_open && !self.is_probing.replace(true) {
+            let socket = self.clone();
+            host::spawn(async move {
+                let refusal = probe_refusal(&socket.url).await;
+                socket.is_probing.set(false);
+                if socket.wanted.get() && !socket.is_open() {
+                    socket.attempt_failed(refusal);
+                }
+            });
+        }
+    }
+
+    fn attempt_failed(&self, refusal: Option<Failure>) {
+        if self.refusal.replace(refusal.clone()) != refusal {
+            (self.tell)(refusal.map_or(Event::Failed, Event::Refused));
+        }
+    }
+
+    /// Forgets the connection. Its `close` event is not waited for: on a dead network that takes
+    /// minutes.
+    fn hang_up(&self, reason: Option<(u16, &str)>) {
+        self.drain.cancel();
+        let Some(connection) = self.connection.borrow_mut().take() else {
+            return;
+        };
+        if connection.open && host::now_ms().saturating_sub(connection.since) >= HELD_MS {
+            self.retried.set(false);
+            self.backoff.borrow_mut().reset();
+        }
+        let said = reason.is_some_and(|(code, reason)| {
+            connection
+                .socket
+                .close_with_code_and_reason(code, reason)
+                .is_ok()
+        });
+        if !said {
+            // Browsers let scripts send only 1000 and 3000 to 4999.
+            let _ = connection.socket.close();
+        }
+    }
+}
+
+/// Explains why the `WebSocket` constructor threw. `open` reports a missing constructor.
+fn blocked(url: &str, error: &JsValue) -> Option<Failure> {
+    host::global("WebSocket").is_function().then(|| {
+        let cause = describe(error);
+        let message = format!("the browser blocked the connection to {url}; an https:// page needs a wss:// address ({cause})");
+        Failure::new("CONNECTION_BLOCKED", message)
+    })
+}
+
+/// Browsers hide the status of a failed WebSocket upgrade, so this asks the relay over HTTP for its reason.
+async fn probe_refusal(url: &str) -> Option<Failure> {
+    let origin = host::member(&host::global("location"), "origin").as_string()?;
+    let request = fetch(&format!("http{}", url.strip_prefix("ws")?)).ok()?;
+    let response: Response = JsFuture::from(request).await.ok()?.unchecked_into();
+    let body = JsFuture::from(response.json()).await.ok()?;
+    let field = |name| host::member(&body, name).as_string();
+    match &*field("code")? {
+        "ORIGIN_REFUSED" => {
+            let message = format!("the relay does not allow this page's origin; start it with --allow-origin {origin}");
+            Some(Failure::new("ORIGIN_REFUSED", message))
+        }
+        "REMOTE_REFUSED" => Some(Failure::new("REMOTE_REFUSED", field("error")?)),
+        _ => None,
+    }
+}

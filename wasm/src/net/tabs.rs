@@ -1,0 +1,252 @@
+//! Sibling tabs, by `BroadcastChannel`.
+//!
+//! A message is an array `[version, kind, from, to, content]`; `to` is a tab, or null for all. A tab
+//! announces itself with `HELLO`; whoever hears it makes a link and answers `WELCOME`, on which the
+//! other side makes its own. A tab that fell silent is sent a `HELLO` of its own, so that both start
+//! afresh when it can hear. `BYE` ends a link. `DATA` without a link comes from somebody who has not heard
+//! our last `HELLO` yet, and belongs to the link before it: another `HELLO` would end the one that begins.
+//!
+//! Every tab is woken for every message, so one `DATA` has all that there is to say to any of them: `[tab, bytes, tab, bytes, …]`.
+//! `STORED` needs no link: a page that goes names a document of which it has stored more than it sent.
+//!
+//! Each namespace has its own channel. The tabs of a signed-in user send `"2@user"` as the version, so that they link only
+//! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use js_sys::{Array, Uint8Array};
+use wasm_bindgen::prelude::*;
+use web_sys::{BroadcastChannel, MessageEvent};
+
+use crate::platform::convert;
+use crate::platform::host::{self, Listener};
+use crate::storage::removal::Removal;
+use crate::util::sorted_map::Table;
+
+const VERSION: f64 = 2.0;
+const HELLO: f64 = 0.0;
+const WELCOME: f64 = 1.0;
+const DATA: f64 = 2.0;
+const BYE: f64 = 3.0;
+const STORED: f64 = 4.0;
+const NOTICE: &str = "notice";
+
+thread_local! {
+    /// Identifies this tab in notices that it has already handled itself.
+    static TAB: String = host::random_u64().to_string();
+}
+
+/// A message to all tabs of a namespace.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) enum Notice {
+    /// Stored copies were removed.
+    Removed(Removal),
+    /// The sender has no token, and holds the copy of this document that belongs to this user.
+    Owner(String, Option<String>),
+    /// The sender has no token, and asks for [`Self::Owner`].
+    AskOwner(String),
+}
+
+/// What happens between tabs.
+pub(crate) enum Event {
+    /// A link with this tab begins.
+    Joined(String),
+    /// It is over.
+    Left(String),
+    /// One message came.
+    Message(String, Vec<u8>),
+    /// The store has more of this document than anybody will send.
+    Stored(String),
+    /// A notice arrived.
+    Notice(Notice),
+}
+
+/// The siblings of this tab.
+pub(crate) struct Tabs {
+    channel: BroadcastChannel,
+    version: JsValue,
+    me: String,
+    linked: RefCell<Table<String, ()>>,
+    /// The content of the next `DATA`.
+    unsent: RefCell<Option<Array>>,
+    tell: Box<dyn Fn(Event)>,
+    listener: RefCell<Option<Listener>>,
+}
+
+impl Tabs {
+    /// Joins the siblings as `me`, a name that no other tab has. `None` where there is no such thing
+    /// as a sibling.
+    pub(crate) fn join(
+        channel: &str,
+        user: Option<&str>,
+        me: String,
+        tell: impl Fn(Event) + 'static,
+    ) -> Option<Rc<Self>> {
+        // In Node an open channel keeps the process alive, and there are no tabs.
+        if !host::global("indexedDB").is_object() {
+            return None;
+        }
+        let channel = BroadcastChannel::new(channel).ok()?;
+        let tabs = Rc::new(Self {
+            channel,
+            version: version(user),
+            me,
+            linked: RefCell::default(),
+            unsent: RefCell::default(),
+            tell: Box::new(tell),
+            listener: RefCell::default(),
+        });
+        let weak = Rc::downgrade(&tabs);
+        let listener = Listener::new(&tabs.channel, "message", move |event| {
+            if let Some(tabs) = weak.upgrade() {
+                tabs.receive(&event.unchecked_ref::<MessageEvent>().data());
+            }
+        });
+        *tabs.listener.borrow_mut() = Some(listener);
+        tabs.post(HELLO, None);
+        Some(tabs)
+    }
+
+    /// Sends one message to a tab, with the next [`Self::flush`].
+    pub(crate) fn send(&self, to: &str, frame: &[u8]) {
+        let mut unsent = self.unsent.borrow_mut();
+        let unsent = unsent.get_or_insert_with(Array::new);
+        unsent.push(&to.into());
+        unsent.push(&Uint8Array::from(frame));
+    }
+
+    /// Lets out what is to be sent.
+    pub(crate) fn flush(&self) {
+        if let Some(unsent) = self.unsent.take() {
+            post(&self.channel, &self.version, DATA, &self.me, None, &unsent);
+        }
+    }
+
+    /// Gives up a link that fell silent. Should the tab have been frozen only, it answers when it
+    /// wakes up.
+    pub(crate) fn drop_link(&self, tab: &str) {
+        self.linked.borrow_mut().remove(&tab.to_owned());
+        self.post(HELLO, Some(tab));
+    }
+
+    /// Sends a notice to all other clients, ahead of any later message of this one.
+    pub(crate) fn notify(&self, notice: &Notice) {
+        post_notice(&self.channel, "", notice);
+    }
+
+    /// Says goodbye to all.
+    pub(crate) fn leave(&self) {
+        self.listener.borrow_mut().take();
+        self.post(BYE, None);
+        self.channel.close();
+    }
+
+    fn post(&self, kind: f64, to: Option<&str>) {
+        self.flush();
+        post(
+            &self.channel,
+            &self.version,
+            kind,
+            &self.me,
+            to,
+            &JsValue::NULL,
+        );
+    }
+
+    fn receive(&self, data: &JsValue) {
+        let Some(message) = data.dyn_ref::<Array>() else {
+            return;
+        };
+        if message.get(0) == NOTICE && TAB.with(|tab| message.get(1) != *tab) {
+            if let Ok(notice) = convert::deserialize(message.get(2)) {
+                (self.tell)(Event::Notice(notice));
+            }
+        }
+        let (Some(kind), Some(from)) = (message.get(1).as_f64(), message.get(2).as_string()) else {
+            return;
+        };
+        let to = message.get(3);
+        if message.get(0) != self.version
+            || !(to.is_null() || to.as_string().as_ref() == Some(&self.me))
+        {
+            return;
+        }
+        let mut events = Vec::new();
+        {
+            let mut linked = self.linked.borrow_mut();
+            if kind == HELLO {
+                if !linked.insert(from.clone(), ()) {
+                    // It has lost its side of the link.
+                    events.push(Event::Left(from.clone()));
+                }
+                // It must know of the link before our first message on it arrives.
+                self.post(WELCOME, Some(&from));
+                events.push(Event::Joined(from));
+            } else if kind == WELCOME {
+                if linked.insert(from.clone(), ()) {
+                    events.push(Event::Joined(from));
+                }
+            } else if kind == DATA && linked.contains(&from) {
+                let content: Array = message.get(4).dyn_into().unwrap_or_default();
+                for at in (0..content.length()).step_by(2) {
+                    let is_mine = content.get(at).as_string().as_ref() == Some(&self.me);
+                    if let Some(bytes) = content
+                        .get(at + 1)
+                        .dyn_ref::<Uint8Array>()
+                        .filter(|_| is_mine)
+                    {
+                        events.push(Event::Message(from.clone(), bytes.to_vec()));
+                    }
+                }
+            } else if kind == STORED {
+                events.extend(message.get(4).as_string().map(Event::Stored));
+            } else if kind == BYE && linked.remove(&from).is_some() {
+                events.push(Event::Left(from));
+            }
+        }
+        for event in events {
+            (self.tell)(event);
+        }
+    }
+}
+
+/// Tells all tabs that the store has more of a document than they will be sent. It leaves no channel open.
+pub(crate) fn tell_stored(channel: &str, user: Option<&str>, document: &str) {
+    if let Ok(channel) = BroadcastChannel::new(channel) {
+        post(&channel, &version(user), STORED, "", None, &document.into());
+        channel.close();
+    }
+}
+
+/// Sends a notice to all other tabs.
+pub(crate) fn broadcast(channel: &str, notice: &Notice) {
+    if let Ok(channel) = BroadcastChannel::new(channel) {
+        TAB.with(|tab| post_notice(&channel, tab, notice));
+        channel.close();
+    }
+}
+
+fn post_notice(channel: &BroadcastChannel, except: &str, notice: &Notice) {
+    let message = Array::of3(&NOTICE.into(), &except.into(), &convert::serialize(notice));
+    // This fails only if the channel is closed.
+    let _ = channel.post_message(&message);
+}
+
+fn version(user: Option<&str>) -> JsValue {
+    user.map_or(VERSION.into(), |user| format!("2@{user}").into())
+}
+
+fn post(
+    channel: &BroadcastChannel,
+    version: &JsValue,
+    kind: f64,
+    from: &str,
+    to: Option<&str>,
+    content: &JsValue,
+) {
+    let to = to.map_or(JsValue::NULL, JsValue::from_str);
+    let message = Array::of5(version, &kind.into(), &from.into(), &to, content);
+    // It fails only when the channel is closed: then nobody listens.
+    let _ = channel.post_message(&message);
+}

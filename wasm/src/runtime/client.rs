@@ -1,0 +1,364 @@
+//! What all documents of a page with the same relays share: one node, one store, one replica id, the
+//! links to relays and sibling tabs.
+
+pub(crate) mod account;
+pub(crate) mod driver;
+pub(crate) mod eviction;
+pub(crate) mod inbox;
+pub(crate) mod links;
+pub(crate) mod opening;
+pub(crate) mod page_lifecycle;
+pub(crate) mod recovery;
+pub(crate) mod uploader;
+
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+
+use driftwood_sync::{Config, DocumentName, Input, LinkId, Node, NodeId, Role, Time};
+use js_sys::{Function, Promise};
+use wasm_bindgen::JsValue;
+use wasm_bindgen_futures::JsFuture;
+
+use crate::net::socket::Socket;
+use crate::net::tabs::Tabs;
+use crate::platform::error::Failure;
+use crate::platform::host::{self, Listener, Timer};
+use crate::runtime::client::driver::Load;
+use crate::runtime::client::inbox::Inbox;
+use crate::runtime::client::uploader::Uploader;
+use crate::runtime::document::events::Event;
+use crate::runtime::document::Document;
+use crate::runtime::retained;
+use crate::runtime::status::State;
+use crate::setup::Setup;
+use crate::storage::replica_pool::{self, Lease};
+use crate::storage::store::Store;
+use crate::util::sorted_map::Table;
+
+thread_local! {
+    static CLIENTS: RefCell<Vec<Rc<Client>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// What a link leads to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Far {
+    /// The relay of this index.
+    Relay(usize),
+    /// A sibling tab.
+    Tab(String),
+}
+
+/// See the [module](self).
+pub(crate) struct Client {
+    pub(crate) setup: RefCell<Setup>,
+    pub(crate) node: RefCell<Node>,
+    pub(crate) documents: RefCell<Table<DocumentName, Rc<Document>>>,
+    pub(crate) inputs: RefCell<Vec<Input>>,
+    pub(crate) pumping: Cell<bool>,
+    /// What the node's time was last, and when that was: see `Self::now`.
+    pub(crate) clock: Cell<(f64, f64)>,
+    pub(crate) deadline: Cell<Option<Time>>,
+    pub(crate) timer: Timer,
+    pub(crate) links: RefCell<Table<LinkId, Far>>,
+    pub(crate) next_link: Cell<u64>,
+    pub(crate) sockets: RefCell<Vec<Rc<Socket>>>,
+    pub(crate) inbox: Inbox,
+    /// Whether the page asked for silence towards the relays.
+    pub(crate) offline: Cell<bool>,
+    pub(crate) tabs: RefCell<Option<Rc<Tabs>>>,
+    pub(crate) store: RefCell<Option<Rc<Store>>>,
+    /// Why there is no store, where one was wanted.
+    pub(crate) storeless: RefCell<Option<Failure>>,
+    pub(crate) lease: RefCell<Option<Lease>>,
+    /// Whether the page is put away; see [`crate::runtime::client::page_lifecycle`].
+    pub(crate) suspended: Cell<bool>,
+    /// What the documents were last told of how this page reaches others.
+    pub(crate) told: Cell<Option<(State, usize)>>,
+    /// How many documents are open, or being opened.
+    holders: Cell<usize>,
+    /// Whether the last document was closed.
+    pub(crate) ended: Cell<bool>,
+    /// Loads that wait for what they would give to be durable.
+    pub(crate) loads: RefCell<Vec<Load>>,
+    /// Writes what relays have acknowledged, a while after they have.
+    pub(crate) acks: Timer,
+    pub(crate) uploader: Uploader,
+    /// Returns a promise of a `Login`.
+    pub(crate) token_provider: RefCell<Option<Function>>,
+    pub(crate) renewal: Timer,
+    /// See [`crate::runtime::client::recovery`].
+    pub(crate) recovery: Timer,
+    pub(crate) recovery_delay_ms: Cell<f64>,
+    pub(crate) is_recovering: Cell<bool>,
+    /// To be called after the next event of the store or the node.
+    pub(crate) waiting: RefCell<Vec<Function>>,
+    pub(crate) listeners: RefCell<Vec<Listener>>,
+    ready: RefCell<Option<Promise>>,
+    me: Weak<Client>,
+}
+
+impl Client {
+    /// The client of a set-up, begun if need be, for one document. It is ready when this returns.
+    pub(crate) async fn get(setup: Setup) -> Result<Rc<Self>, Failure> {
+        let shared = CLIENTS.with_borrow(|clients| {
+            let mut clients = clients.iter().filter(|_| !setup.isolated);
+            clients
+                .find(|it| it.setup.borrow().shares_client_with(&setup))
+                .cloned()
+        });
+        let client = shared.unwrap_or_else(|| {
+            let client = Self::new(setup.clone());
+            if !setup.isolated {
+                CLIENTS.with_borrow_mut(|clients| clients.push(client.clone()));
+            }
+            client
+        });
+        if let Some(login) = setup.login {
+            client.offer_login(login);
+        }
+        client.holders.set(client.holders.get() + 1);
+        let ready = client
+            .ready
+            .borrow_mut()
+            .get_or_insert_with(|| {
+                let client = client.clone();
+                host::promise(async move {
+                    client.start().await?;
+                    Ok(JsValue::UNDEFINED)
+                })
+            })
+            .clone();
+        match JsFuture::from(ready).await {
+            Ok(_) => Ok(client),
+            Err(error) => {
+                client.end();
+                Err(Failure::crossed(&error))
+            }
+        }
+    }
+
+    fn new(setup: Setup) -> Rc<Self> {
+        let mut config = Config::new(Role::Client, NodeId(host::random_u64()));
+        config.token = setup
+            .login
+            .as_ref()
+            .map(|login| login.token.clone().into_bytes());
+        config.agent = String::from(concat!("driftwood-sync/", env!("CARGO_PKG_VERSION")));
+        // Only sibling tabs open documents here, and they are the same app.
+        config.limits.documents = usize::MAX;
+        Rc::new_cyclic(|me: &Weak<Self>| {
+            let callback = |run: fn(Rc<Self>)| {
+                let me = me.clone();
+                move || {
+                    if let Some(client) = me.upgrade() {
+                        run(client);
+                    }
+                }
+            };
+            Self {
+                setup: RefCell::new(setup),
+                node: RefCell::new(Node::new(config)),
+                documents: RefCell::default(),
+                inputs: RefCell::default(),
+                pumping: Cell::new(false),
+                clock: Cell::new((0.0, 0.0)),
+                deadline: Cell::new(None),
+                timer: Timer::new(callback(|client| {
+                    client.deadline.set(None);
+                    client.input(Input::Tick);
+                })),
+                links: RefCell::default(),
+                next_link: Cell::new(1),
+                sockets: RefCell::default(),
+                inbox: Inbox::new(callback(|client| client.inbox_turn())),
+                offline: Cell::new(false),
+                tabs: RefCell::default(),
+                store: RefCell::default(),
+                storeless: RefCell::default(),
+                lease: RefCell::default(),
+                suspended: Cell::new(false),
+                told: Cell::new(None),
+                holders: Cell::new(0),
+                ended: Cell::new(false),
+                loads: RefCell::default(),
+                acks: Timer::new(callback(|client| client.put_acks())),
+                uploader: Uploader::new(Timer::new(callback(|client| client.upload_outbox()))),
+                token_provider: RefCell::default(),
+                renewal: Timer::new(callback(|client| {
+                    host::spawn(async move { client.renew_token().await });
+                })),
+                recovery: Timer::new(callback(Self::recover)),
+                recovery_delay_ms: Cell::new(0.0),
+                is_recovering: Cell::new(false),
+                waiting: RefCell::default(),
+                listeners: RefCell::default(),
+                ready: RefCell::default(),
+                me: me.clone(),
+            }
+        })
+    }
+
+    async fn start(self: &Rc<Self>) -> Result<(), Failure> {
+        let memory = self.setup.borrow().memory;
+        if !memory {
+            match self.connect_store(0.0).await {
+                Ok(_) => self.remember_user(),
+                Err(failure) if failure.code == "FORMAT_TOO_NEW" => return Err(failure),
+                Err(failure) => *self.storeless.borrow_mut() = Some(failure),
+            }
+        }
+        let lease = match self.store().and_then(|store| store.database()) {
+            Some(database) => replica_pool::lease(&database, None).await,
+            None => Lease::for_session(),
+        };
+        *self.lease.borrow_mut() = Some(lease);
+        self.watch_page();
+        self.make_sockets();
+        self.join_tabs();
+        self.dial();
+        Ok(())
+    }
+
+    fn make_sockets(&self) {
+        let setup = self.setup.borrow();
+        let sockets = setup.relays.iter().enumerate().map(|(index, url)| {
+            let weak = self.me.clone();
+            Socket::new(url, move |event| {
+                if let Some(client) = weak.upgrade() {
+                    client.socket_event(index, event);
+                }
+            })
+        });
+        *self.sockets.borrow_mut() = sockets.collect();
+    }
+
+    /// The clients that work on a database.
+    pub(crate) fn of_database(database: &str) -> Vec<Rc<Self>> {
+        let mut clients = CLIENTS.with_borrow(Clone::clone);
+        clients.retain(|client| client.setup.borrow().database() == database);
+        clients
+    }
+
+    pub(crate) fn join_tabs(&self) {
+        let setup = self.setup.borrow().clone();
+        if setup.isolated {
+            return;
+        }
+        let weak = self.me.clone();
+        // A new name each time, so that messages of an earlier link are ignored.
+        let me = host::random_u64().to_string();
+        *self.tabs.borrow_mut() = Tabs::join(
+            &setup.database(),
+            setup.owner().as_deref(),
+            me,
+            move |event| {
+                if let Some(client) = weak.upgrade() {
+                    client.tab_event(event);
+                }
+            },
+        );
+        for document in self.all_documents() {
+            self.declare_owner(&document);
+        }
+    }
+
+    /// Connects to the relays, unless the page is offline or put away.
+    pub(crate) fn dial(&self) {
+        if !self.offline.get() && !self.suspended.get() {
+            self.sockets.borrow().iter().for_each(Socket::start);
+        }
+    }
+
+    /// Disconnects from the relays.
+    pub(crate) fn hang_up(&self) {
+        self.sockets
+            .borrow()
+            .iter()
+            .for_each(|socket| socket.stop());
+        self.drop_links(&|far| matches!(far, Far::Relay(_)));
+        self.publish_reach();
+        self.wake();
+    }
+
+    /// Tells every document.
+    pub(crate) fn tell_all(&self, event: &dyn Fn() -> Event) {
+        for document in self.all_documents() {
+            document.tell(event());
+        }
+    }
+
+    /// The open documents. What is done to one may close it.
+    pub(crate) fn all_documents(&self) -> Vec<Rc<Document>> {
+        self.documents.borrow().values().cloned().collect()
+    }
+
+    /// The store, where there is one.
+    pub(crate) fn store(&self) -> Option<Rc<Store>> {
+        self.store.borrow().clone()
+    }
+
+    pub(crate) fn weak(&self) -> Weak<Self> {
+        self.me.clone()
+    }
+
+    pub(crate) fn shared(&self) -> Rc<Self> {
+        self.me.upgrade().expect("a client lives in an Rc")
+    }
+
+    /// Keeps the client running until [`Self::let_go`].
+    pub(crate) fn retain(&self) -> Rc<Self> {
+        self.holders.set(self.holders.get() + 1);
+        self.shared()
+    }
+
+    /// Waits for the next event of the store or the node, at most `ms` milliseconds.
+    pub(crate) async fn activity(&self, ms: f64) {
+        let client = self.shared();
+        let timeout = Timer::new(move || client.wake());
+        timeout.set(ms);
+        self.store_has_news().await;
+    }
+
+    pub(crate) fn wake(&self) {
+        for resolve in self.waiting.take() {
+            let _ = resolve.call0(&JsValue::UNDEFINED);
+        }
+    }
+
+    /// A document was closed, or could not be opened: the last one ends it.
+    pub(crate) fn let_go(self: &Rc<Self>) {
+        self.holders.set(self.holders.get() - 1);
+        if self.holders.get() == 0 {
+            self.end();
+        }
+    }
+
+    /// Lets go of everything.
+    fn end(self: &Rc<Self>) {
+        CLIENTS.with(|clients| {
+            clients
+                .borrow_mut()
+                .retain(|client| !Rc::ptr_eq(client, self));
+        });
+        self.listeners.borrow_mut().clear();
+        self.hang_up();
+        if let Some(tabs) = self.tabs.take() {
+            tabs.leave();
+        }
+        self.timer.cancel();
+        self.acks.cancel();
+        self.uploader.rescan.cancel();
+        self.renewal.cancel();
+        self.recovery.cancel();
+        if let Some((name, _)) = retained::unsent_for(&self.setup.borrow()).first() {
+            // No document is left to emit an event.
+            host::warn(&format!(
+                "driftwood-sync: \"{}\" was closed with unsent changes that exist only in memory; open it again and wait until it is saved",
+                name.as_str()
+            ));
+        }
+        self.suspended.set(true);
+        self.ended.set(true);
+        self.settle_suspension();
+    }
+}

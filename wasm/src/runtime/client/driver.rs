@@ -1,0 +1,381 @@
+//! Carries out what the node says, and tells it what happens on the links.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, Dot, ImportError, MergeError, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, ErrorCode, Input, Level, LinkId, Output, Time};
+use js_sys::Uint8Array;
+use wasm_bindgen::JsValue;
+
+use crate::platform::error::refusal_code;
+use crate::platform::host;
+use crate::runtime::client::{Client, Far};
+use crate::runtime::document::events::Event;
+use crate::runtime::document::Document;
+use crate::storage::record::Kind;
+use crate::storage::replica_pool::{self, Lease};
+
+/// What somebody asked for: see [`Output::Load`].
+pub(crate) struct Load {
+    document: DocumentName,
+    link: LinkId,
+    since: VersionVector,
+    anchors: Vec<Dot>,
+    /// The answer, which waits for this version to be durable.
+    answer: Option<(VersionVector, Vec<Arc<[u8]>>)>,
+}
+
+impl Load {
+    pub(crate) fn is_of(&self, document: &DocumentName) -> bool {
+        self.document == *document
+    }
+}
+
+/// How long acknowledgements of relays wait to be stored together.
+const ACKS_MS: f64 = 1_000.0;
+
+impl Client {
+    /// Tells the node something and does what it answers.
+    pub(crate) fn input(&self, input: Input) {
+        self.inputs.borrow_mut().push(input);
+        if self.pumping.replace(true) {
+            // Whoever is at it takes this too: outputs are carried out before the next input.
+            return;
+        }
+        loop {
+            let inputs = self.inputs.take();
+            if inputs.is_empty() {
+                break;
+            }
+            for input in inputs {
+                let outputs: Vec<Output> =
+                    self.node.borrow_mut().handle(self.now(), input).collect();
+                let events: Vec<_> = self.node.borrow_mut().events().collect();
+                for event in events {
+                    self.node_event(event);
+                }
+                for output in outputs {
+                    self.carry_out(output);
+                }
+            }
+        }
+        self.pumping.set(false);
+        if let Some(tabs) = &*self.tabs.borrow() {
+            tabs.flush();
+        }
+        if let Some(store) = self.store() {
+            if self.suspended.get() && store.failure().is_none() {
+                // The page may write while it goes, and there may be no later for it. Where the disk is full that was tried.
+                store.commit_now();
+            } else {
+                store.commit();
+            }
+        }
+        self.set_timer();
+        self.publish_reach();
+        self.wake();
+    }
+
+    /// The node's time. When the computer's clock is set back it goes on, an eighth slower, until that has caught up:
+    /// whatever waits for a deadline would wait for as long.
+    #[allow(clippy::cast_sign_loss, reason = "it begins at 0")]
+    pub(crate) fn now(&self) -> Time {
+        let (last, before) = self.clock.get();
+        let moment = host::run_ms();
+        let now = (host::now_ms() as f64).max(last + (moment - before) * 0.875);
+        self.clock.set((now, moment));
+        Time::from_millis(now as u64)
+    }
+
+    fn set_timer(&self) {
+        let next = self.node.borrow().next_deadline();
+        if next == self.deadline.get() {
+            return;
+        }
+        self.deadline.set(next);
+        match next {
+            Some(next) => {
+                let left = next.as_millis().saturating_sub(self.now().as_millis());
+                self.timer.set(left as f64);
+            }
+            None => self.timer.cancel(),
+        }
+    }
+
+    /// Hands on a local change: to be stored, then sent.
+    pub(crate) fn local(&self, document: &DocumentName, delta: &Delta) {
+        if delta.is_empty() {
+            return;
+        }
+        self.local_bytes(document, delta.encode().into());
+    }
+
+    /// As [`Self::local`], of a delta that is encoded.
+    pub(crate) fn local_bytes(&self, document: &DocumentName, delta: Arc<[u8]>) {
+        self.input(Input::Local {
+            document: document.clone(),
+            delta,
+        });
+        if self.suspended.get() {
+            self.leave_to_siblings(document);
+        }
+    }
+
+    /// Whether nobody would read the bytes of a local change: there is no store for the document, and no link.
+    pub(crate) fn is_alone_with(&self, document: &Document) -> bool {
+        !document.persistent.get() && self.links.borrow().is_empty()
+    }
+
+    /// Tells the node how far such a document has come. Who is linked later asks for what it lacks.
+    pub(crate) fn hold(&self, document: &Document) {
+        let version = document.doc.borrow().version().clone();
+        document.saved.borrow_mut().queued.merge(&version);
+        document.mark_unsent(&version);
+        document.tell(Event::Status);
+        let document = document.name.clone();
+        self.input(Input::Flushed { document, version });
+    }
+
+    fn carry_out(&self, output: Output) {
+        match output {
+            Output::Send { link, frame, .. } => self.send(link, &frame),
+            Output::Store {
+                document,
+                delta,
+                from,
+                to,
+                origin,
+            } => {
+                self.take_in(&document, &delta, &from, &to, origin);
+            }
+            Output::Load {
+                link,
+                document,
+                since,
+                anchors,
+            } => {
+                self.loads.borrow_mut().push(Load {
+                    document,
+                    link,
+                    since,
+                    anchors,
+                    answer: None,
+                });
+                self.answer_loads();
+            }
+            Output::Disconnect { link, code, reason } => self.disconnect(link, code, reason),
+            Output::Saved {
+                document,
+                level,
+                version,
+            } => self.saved(&document, level, &version),
+            Output::Presence {
+                document,
+                peer,
+                state,
+            } => {
+                if let Some(document) = self.document(&document) {
+                    let state =
+                        state.map_or(JsValue::UNDEFINED, |state| Uint8Array::from(&*state).into());
+                    document.tell(Event::Presence(peer.to_string(), state));
+                }
+            }
+            Output::Synced { document, link } => {
+                let from_relay = matches!(self.links.borrow().get(&link), Some(Far::Relay(_)));
+                if let Some(document) = self.document(&document) {
+                    if from_relay {
+                        document.sync.borrow_mut().is_loaded = true;
+                        document.forget_damaged();
+                        self.relay_told(&document);
+                    }
+                    document.tell(Event::Status);
+                }
+            }
+            Output::Forked { document, replica } => {
+                if let Some(document) = self.document(&document) {
+                    self.take_new_id(&document);
+                    self.retire(document.salted(replica));
+                }
+            }
+            // Only relays ask who somebody is, and purge.
+            Output::Login { .. }
+            | Output::Bind { .. }
+            | Output::Mark { .. }
+            | Output::Purge { .. } => {}
+            Output::Problem {
+                document,
+                link,
+                error,
+            } => self.problem(document, link, error),
+        }
+    }
+
+    pub(crate) fn document(&self, name: &DocumentName) -> Option<Rc<Document>> {
+        self.documents.borrow().get(name).cloned()
+    }
+
+    /// Merges what came from elsewhere, and stores it.
+    fn take_in(
+        &self,
+        name: &DocumentName,
+        bytes: &[u8],
+        from: &VersionVector,
+        to: &VersionVector,
+        origin: Option<LinkId>,
+    ) {
+        let Some(document) = self.document(name) else {
+            return;
+        };
+        // A local change is in the document already.
+        if origin.is_some() && !document.merge_keystroke(bytes) {
+            if let Err((code, anchors)) = document.merge_bytes(bytes).map_err(refusal) {
+                let version = document.saved.borrow().queued.clone();
+                let document = name.clone();
+                self.input(Input::Refused {
+                    document,
+                    link: origin,
+                    code,
+                    version,
+                    anchors,
+                });
+                return;
+            }
+        }
+        document.saved.borrow_mut().queued.merge(to);
+        document.tell(Event::Status);
+        if document.persistent.get() {
+            document.put(Kind::Delta, from, to, bytes);
+        }
+        if origin.and_then(|link| self.socket_of(link)).is_none() {
+            document.mark_unsent(to);
+        }
+        if self.sends_unstored(&document) {
+            let (document, version) = (name.clone(), to.clone());
+            self.input(Input::Flushed { document, version });
+        }
+    }
+
+    /// Whether changes leave that are not stored: there is no store, or it fails and our id is nobody else's.
+    fn sends_unstored(&self, document: &Document) -> bool {
+        let fails = self.store().is_none_or(|store| store.failure().is_some());
+        let lease = self.lease.borrow();
+        !document.persistent.get() || fails && lease.as_ref().is_some_and(Lease::is_for_session)
+    }
+
+    /// What the store has made durable.
+    pub(crate) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
+        let Some(document) = self.document(name) else {
+            return;
+        };
+        let mut version = version.clone();
+        {
+            let doc = document.doc.borrow();
+            if !doc.version().includes(&version) {
+                // It was closed when this could not be stored, and opened again without it.
+                let held =
+                    |(replica, seq): (_, u64)| (replica, seq.min(doc.version().get(replica)));
+                version = version.iter().map(held).collect();
+                Self::read_again(document.clone());
+            }
+        }
+        document.saved.borrow_mut().local.merge(&version);
+        document.tell(Event::Status);
+        self.input(Input::Flushed {
+            document: name.clone(),
+            version,
+        });
+        self.answer_loads();
+        document.schedule_compaction();
+    }
+
+    /// Answers those who asked for what they lack, where all of it is durable. Nothing else may leave:
+    /// should this page end now, another would give the same names to other changes. An answer is made when it is asked
+    /// for, since with somebody writing on and on there is no moment at which the whole document is durable.
+    fn answer_loads(&self) {
+        let loads = self.loads.take();
+        for mut load in loads {
+            let is_linked = self.links.borrow().contains(&load.link);
+            let Some(document) = self.document(&load.document).filter(|_| is_linked) else {
+                continue;
+            };
+            document.commit();
+            let (version, deltas) = load.answer.take().unwrap_or_else(|| {
+                let doc = document.doc.borrow();
+                let missing = doc.delta_with_anchors(&load.since, &load.anchors);
+                let deltas = (!missing.is_empty()).then(|| missing.encode().into());
+                (doc.version().clone(), deltas.into_iter().collect())
+            });
+            if !self.sends_unstored(&document) && !document.is_version_saved(Level::Local, &version)
+            {
+                load.answer = Some((version, deltas));
+                self.loads.borrow_mut().push(load);
+                continue;
+            }
+            self.input(Input::Loaded {
+                link: load.link,
+                document: load.document,
+                deltas,
+            });
+        }
+    }
+
+    fn saved(&self, name: &DocumentName, level: Level, version: &VersionVector) {
+        let Some(document) = self.document(name) else {
+            return;
+        };
+        {
+            let mut saved = document.saved.borrow_mut();
+            match level {
+                // The store has said so already; and without one nothing is saved here.
+                Level::Local => return,
+                Level::Relay => saved.acks.relay.merge(version),
+                Level::Replicated => saved.acks.replicated.merge(version),
+            }
+        }
+        if document.persistent.get() && !document.acks_due.replace(true) {
+            self.acks.set(ACKS_MS);
+        }
+        document.tell(Event::Status);
+    }
+
+    /// Takes an id out of the pool: it was used twice, or the store fails, and what is written under it is to reach others
+    /// all the same. Once nobody can go on under it, changes need not be stored before they leave.
+    pub(crate) fn retire(&self, replica: ReplicaId) {
+        let Some(database) = self.store().and_then(|store| store.database()) else {
+            return;
+        };
+        let client = self.weak();
+        host::spawn(async move {
+            // If it stays in the pool, the next to use it learns the same.
+            let is_out = replica_pool::retire(&database, replica).await.is_ok();
+            if let Some(client) = client.upgrade().filter(|_| is_out) {
+                client.retired(replica);
+            }
+        });
+    }
+
+    pub(crate) fn retired(&self, replica: ReplicaId) {
+        match &mut *self.lease.borrow_mut() {
+            Some(lease) if lease.replica == replica => lease.retired(),
+            _ => return,
+        }
+        for document in self.all_documents() {
+            let version = document.saved.borrow().queued.clone();
+            let document = document.name.clone();
+            self.input(Input::Flushed { document, version });
+        }
+        self.answer_loads();
+    }
+}
+
+/// What a peer is told when its delta is refused, and what the delta hangs on that is not here.
+fn refusal(error: ImportError) -> (ErrorCode, Vec<Dot>) {
+    match error {
+        ImportError::Merge(MergeError::MissingAnchors { anchors }) => {
+            (ErrorCode::NeedSkeleton, anchors)
+        }
+        ImportError::Merge(error) => (refusal_code(&error), Vec::new()),
+        _ => (ErrorCode::BadFrame, Vec::new()),
+    }
+}

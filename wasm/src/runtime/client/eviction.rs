@@ -1,0 +1,193 @@
+//! Closes or resets open documents whose stored copy was removed, in this tab or in another.
+
+use std::rc::Rc;
+
+use driftwood_crdt::{Doc, Journal};
+use driftwood_sync::DocumentName;
+
+use crate::net::tabs::{self, Notice};
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::client::{Client, Far};
+use crate::runtime::document::events::Event;
+use crate::runtime::document::Document;
+use crate::runtime::retained;
+use crate::runtime::status::State;
+use crate::setup::Setup;
+use crate::storage::removal::Removal;
+use crate::storage::replica_pool::Lease;
+
+impl Client {
+    /// Closes a document although the app still holds it, and reports why.
+    pub(crate) fn evict(&self, document: &Document, reason: Failure) {
+        self.detach(document);
+        document.persistent.set(false);
+        document.commit();
+        document.tell(Event::Evicted(reason));
+    }
+
+    /// Applies a removal to the open documents that are stored, or to those that are in memory only.
+    pub(crate) fn apply_removal(&self, removal: &Removal, persistent: bool) {
+        let mut documents = self.documents_under(removal);
+        documents.retain(|document| document.persistent.get() == persistent);
+        if documents.is_empty() {
+            return;
+        }
+        self.rejoin_tabs();
+        for document in documents {
+            if removal.is_discard {
+                self.reset(&document);
+            } else {
+                let message = "the document was closed because destroy() or wipe() deleted it from this device";
+                self.evict(&document, Failure::new("DESTROYED", message));
+            }
+        }
+    }
+
+    fn documents_under(&self, removal: &Removal) -> Vec<Rc<Document>> {
+        let mut documents = self.all_documents();
+        documents.retain(|it| removal.covers(&it.name, it.owner.borrow().as_deref()));
+        documents
+    }
+
+    /// Handles the broadcast of a removal. Stored documents follow the removal log instead, which is ordered with
+    /// their writes.
+    pub(crate) fn removal_announced(&self, removal: &Removal) {
+        retained::remove(&self.setup.borrow().database(), removal);
+        self.apply_removal(removal, false);
+        if !self.documents_under(removal).is_empty() {
+            self.rejoin_tabs();
+        }
+    }
+
+    /// Leaves the sibling tabs until the removal log is applied, so that no removed change travels between tabs.
+    pub(crate) fn rejoin_tabs(&self) {
+        if let Some(tabs) = self.tabs.take() {
+            tabs.leave();
+        }
+        self.inbox.forget_tabs();
+        self.drop_links(&|far| matches!(far, Far::Tab(_)));
+        let client = self.shared();
+        host::spawn(async move {
+            if let Some(store) = client.store() {
+                store.check_removals().await;
+            }
+            if !client.suspended.get() && client.tabs.borrow().is_none() {
+                client.join_tabs();
+                client.dial();
+            }
+        });
+    }
+
+    /// Downloads the relay's state of a document over a connection of its own.
+    async fn download(&self, name: &DocumentName) -> Result<Vec<u8>, Failure> {
+        let offline = || {
+            Failure::new(
+                "OFFLINE",
+                "discardUnsent() needs a relay connection; nothing was discarded",
+            )
+        };
+        match self.reach().0 {
+            State::Local => {
+                return Err(Failure::new(
+                    "NO_RELAY",
+                    "this document was opened without a relay",
+                ))
+            }
+            _ if self.offline.get() => return Err(offline()),
+            _ => {}
+        }
+        let setup = Setup {
+            memory: true,
+            isolated: true,
+            ..self.setup.borrow().clone()
+        };
+        let client = Self::get(setup).await?;
+        let copy = client.load_document(name.clone(), None).await?;
+        let state = loop {
+            if copy.sync.borrow().is_loaded {
+                break Ok(copy.doc.borrow().encode_whole());
+            }
+            match (copy.refusal(), client.reach().0) {
+                (Some(refusal), _) => break Err(refusal),
+                (None, State::Connecting | State::Online) => client.store_has_news().await,
+                (None, _) => break Err(client.refusal().unwrap_or_else(offline)),
+            }
+        };
+        client.detach(&copy);
+        client.let_go();
+        state
+    }
+
+    /// Replaces a document with the relay's state, here and in all other tabs.
+    pub(crate) async fn discard_unsent(&self, document: &Rc<Document>) -> Result<(), Failure> {
+        let state = self.download(&document.name).await?;
+        self.attach_storage(document).await?;
+        if !self.has_open(document) {
+            return Err(Failure::new(
+                "CLOSED",
+                "the document was closed; nothing was discarded",
+            ));
+        }
+        let owner = document.owner.borrow().clone();
+        let removal = Removal::of(&document.name, owner.as_deref(), true);
+        document.replacement.set(Some(state));
+        let store = self.store().filter(|_| document.persistent.get());
+        if let Some(store) = &store {
+            let copy = Some((&document.name, owner.as_deref()));
+            removal.execute(&*store.connection()?, copy).await?;
+        }
+        let database = self.setup.borrow().database();
+        announce(&database, &removal);
+        match store {
+            Some(store) => store.read_rows(Vec::new()).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Empties a document in place and syncs it again. The app's container handles stay valid.
+    fn reset(&self, document: &Rc<Document>) {
+        let name = document.name.clone();
+        self.detach(document);
+        document.commit();
+        document.tell(Event::Resetting);
+        document.undo.clear_all();
+        document.doc.replace(Doc::new(document.replica()));
+        // Another copy may have seen the discarded dots, so their replica IDs must not write again.
+        document.take_replica(Lease::for_session().replica, true);
+        document.forget_replica_ids();
+        document.stored.take();
+        document.saved.take();
+        document.outbox.take();
+        document.sync.take();
+        let had_journal = document.journal.take().is_some();
+        if let Some(state) = document.replacement.take() {
+            if document.merge_bytes(&state).is_ok() {
+                let version = document.doc.borrow().version().clone();
+                let mut saved = document.saved.borrow_mut();
+                saved.queued = version.clone();
+                saved.acks.relay = version;
+                document.sync.borrow_mut().is_loaded = true;
+            }
+        }
+        if had_journal {
+            *document.journal.borrow_mut() = Some(Journal::new(&document.doc.borrow()));
+        }
+        self.documents.borrow_mut().insert(name, document.clone());
+        if let Some(store) = self.store().filter(|_| document.persistent.get()) {
+            store.set_owner(&document.name, document.owner.borrow().clone());
+            document.put_whole();
+        }
+        self.announce(document);
+        document.tell(Event::Status);
+    }
+}
+
+/// Tells every client of a database, in this tab and in others, about a removal.
+pub(crate) fn announce(database: &str, removal: &Removal) {
+    retained::remove(database, removal);
+    tabs::broadcast(database, &Notice::Removed(removal.clone()));
+    for client in Client::of_database(database) {
+        client.removal_announced(removal);
+    }
+}

@@ -1,0 +1,250 @@
+//! What a document tells its face.
+
+use driftwood_crdt::{ChangeKind, Changes, Doc, Key, Kind, NodeRef, Path, Step, TextStroke};
+use js_sys::{Array, Uint8Array};
+use wasm_bindgen::prelude::*;
+
+use crate::platform::error::Failure;
+use crate::platform::shared_buffer::{self, Told};
+use crate::runtime::document::handles::Handle;
+use crate::runtime::document::Document;
+
+#[wasm_bindgen]
+extern "C" {
+    /// What a document tells of itself: `Sink` in `ts/core.d.ts`. It queues what it hears, and does not throw.
+    pub type Face;
+    #[wasm_bindgen(method)]
+    fn tell(this: &Face, event: u8, a: &JsValue, b: &JsValue);
+    #[wasm_bindgen(method)]
+    fn changed(this: &Face, handle: Handle);
+    #[wasm_bindgen(method)]
+    pub(crate) fn listens(this: &Face) -> u8;
+}
+
+/// What a keystroke of somebody else did.
+pub(crate) enum Struck {
+    /// It was in this container: what it did is in the hatch.
+    One(Handle),
+    /// This.
+    Other(Changes),
+}
+
+/// What the face is told; the numbers are those of `Sink` in `ts/core.d.ts`.
+pub(crate) enum Event {
+    /// Changes from elsewhere.
+    Changes(Array),
+    /// The status, or how far things are saved.
+    Status,
+    /// Another's presence.
+    Presence(String, JsValue),
+    /// Trouble with the storage, or its end.
+    Storage(Failure),
+    /// Any other trouble.
+    Error(Failure),
+    /// A delta of changes that were made here.
+    Delta(Vec<u8>),
+    /// The document is close to a limit.
+    Warning(Failure),
+    /// The document was closed without the app asking for it.
+    Evicted(Failure),
+    /// The document is about to be emptied.
+    Resetting,
+    /// The connection has a token with this identity from now on.
+    Identity(String),
+}
+
+impl Document {
+    /// Tells the face. Nothing may be borrowed: it asks `describe` back.
+    pub(crate) fn tell(&self, event: Event) {
+        let (number, a, b) = match event {
+            Event::Changes(changes) => (0, changes.into(), JsValue::UNDEFINED),
+            Event::Status => (1, JsValue::UNDEFINED, JsValue::UNDEFINED),
+            Event::Presence(peer, state) => (2, peer.into(), state),
+            Event::Storage(failure) => (3, failure.code.into(), failure.message.into()),
+            Event::Error(failure) => (4, failure.code.into(), failure.message.into()),
+            Event::Delta(delta) => (5, Uint8Array::from(&*delta).into(), JsValue::UNDEFINED),
+            Event::Warning(failure) => (6, failure.code.into(), failure.message.into()),
+            Event::Evicted(failure) => (7, failure.code.into(), failure.message.into()),
+            Event::Resetting => (8, JsValue::UNDEFINED, JsValue::UNDEFINED),
+            Event::Identity(identity) => (9, identity.into(), JsValue::UNDEFINED),
+        };
+        if let Some(face) = &self.face {
+            face.tell(number, &a, &b);
+        }
+    }
+
+    pub(crate) fn is_background(&self) -> bool {
+        self.face.is_none()
+    }
+
+    pub(crate) fn listens(&self) -> u8 {
+        self.face.as_ref().map_or(0, Face::listens)
+    }
+
+    fn changed(&self, handle: Handle) {
+        if let Some(face) = &self.face {
+            face.changed(handle);
+        }
+    }
+
+    /// Tells of changes from elsewhere; also if there are none: a root that came is none, and the document shows it.
+    pub(crate) fn tell_changes(&self, changes: &Changes) {
+        if self.tell_one(changes).is_some() {
+            return;
+        }
+        let changes = self.changes_to_js(changes);
+        self.tell(Event::Changes(changes));
+    }
+
+    /// Tells of what a keystroke of somebody else did.
+    pub(crate) fn tell_struck(&self, struck: &Struck) {
+        match struck {
+            Struck::One(handle) => self.changed(*handle),
+            Struck::Other(changes) => self.tell_changes(changes),
+        }
+    }
+
+    /// Puts what a keystroke did into the hatch, and gives in which container it was; `None` if that cannot be told so.
+    pub(crate) fn put_stroke(&self, stroke: &TextStroke<'_>, told: &mut Told) -> Option<Handle> {
+        let handle = self.handles.borrow_mut().struck(stroke)?;
+        let fits = told.put_str(stroke.at.utf16, stroke.deleted.utf16, stroke.inserted);
+        fits.then_some(handle)
+    }
+
+    /// Tells of a single small change: what it did is in the hatch. `None` if it is anything else.
+    fn tell_one(&self, changes: &Changes) -> Option<()> {
+        let (path, kind) = only(changes.iter())?;
+        let handle = self.handles.borrow().described(&path)?;
+        let fits = shared_buffer::with_hatch(0, |_, told| {
+            match kind {
+                ChangeKind::Text(patches) => {
+                    let one = only(patches)?;
+                    return Some(told.put_str(one.at.utf16, one.deleted.utf16, &one.inserted));
+                }
+                ChangeKind::List(patches) => {
+                    let one = only(patches)?;
+                    told.put([one.at, one.deleted, one.inserted]);
+                }
+                ChangeKind::Map(keys) => return Some(told.put_str(0, 0, only(keys)?)),
+                ChangeKind::Set | ChangeKind::Counter => {}
+                ChangeKind::Tree(_) => return None,
+            }
+            Some(true)
+        })?;
+        fits.then(|| self.changed(handle))
+    }
+
+    /// `Changes` in `ts/core.d.ts`.
+    pub(crate) fn changes_to_js(&self, changes: &Changes) -> Array {
+        let (known, inside) = (Array::new(), Array::new());
+        let listens = self.listens();
+        let doc = self.doc.borrow();
+        let mut paths = Paths::new(&doc);
+        let mut handles = self.handles.borrow_mut();
+        let mut last = None;
+        for (path, kind) in changes.iter() {
+            let Some((around, step)) = handles.around_unseen(&path) else {
+                known.push(&handles.of(&path).into());
+                known.push(&detail(kind));
+                continue;
+            };
+            // A document that comes whole may have thousands of them.
+            if listens > 0 && last.as_ref() != Some(&(around, step.clone())) {
+                inside.push(&around.into());
+                let key = handles.key_of(Some(around), step);
+                inside.push(&key.unwrap_or_default());
+                last = Some((around, step.clone()));
+            }
+            if listens > 1 {
+                paths.add(&path);
+            }
+        }
+        Array::of3(&known, &inside, &paths.all)
+    }
+}
+
+/// Paths as users have them: names, keys, ids of nodes, and where elements are now.
+struct Paths<'d> {
+    doc: &'d Doc,
+    /// The last one; what the next has in common with it is not looked up again.
+    last: Vec<(Step, JsValue, NodeRef<'d>)>,
+    all: Array,
+}
+
+impl<'d> Paths<'d> {
+    fn new(doc: &'d Doc) -> Self {
+        Self {
+            doc,
+            last: Vec::new(),
+            all: Array::new(),
+        }
+    }
+
+    fn add(&mut self, path: &Path) {
+        let both = self.last.iter().zip(path.steps());
+        let same = both.take_while(|((last, ..), step)| last == *step).count();
+        self.last.truncate(same);
+        for step in &path.steps()[same..] {
+            let around = self.last.last();
+            let (key, node) = match (&step.key, around) {
+                (Key::Name(name), around) => {
+                    let map = around.map_or(self.doc.top(), |(.., node)| node.as_map());
+                    (JsValue::from_str(name), map.child(name, step.kind))
+                }
+                (Key::Element(dot), Some((Step { kind, .. }, _, node))) if *kind == Kind::Tree => {
+                    let id = crate::platform::convert::format_dot(*dot).into();
+                    (id, node.as_tree().data(*dot).into())
+                }
+                (Key::Element(dot), Some((.., node))) => {
+                    let list = node.as_list();
+                    let index = list.index_of(*dot);
+                    let key = index.map_or(-1.0, |index| index as f64).into();
+                    // What is not there any more is nowhere.
+                    (key, list.child(index.unwrap_or(usize::MAX), step.kind))
+                }
+                (Key::Element(_), None) => return,
+            };
+            self.last.push((step.clone(), key, node));
+        }
+        let keys: Array = self.last.iter().map(|(_, key, _)| key).collect();
+        self.all.push(&keys);
+    }
+}
+
+/// What there is one of.
+fn only<T>(all: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut all = all.into_iter();
+    all.next().filter(|_| all.next().is_none())
+}
+
+fn detail(kind: &ChangeKind) -> JsValue {
+    let flat = Array::new();
+    match kind {
+        ChangeKind::Map(keys) => {
+            for key in keys {
+                flat.push(&key.as_str().into());
+            }
+        }
+        ChangeKind::Text(patches) => {
+            for patch in patches {
+                flat.push(&(patch.at.utf16 as f64).into());
+                flat.push(&(patch.deleted.utf16 as f64).into());
+                flat.push(&patch.inserted.as_str().into());
+            }
+        }
+        ChangeKind::List(patches) => {
+            for patch in patches {
+                flat.push(&(patch.at as f64).into());
+                flat.push(&(patch.deleted as f64).into());
+                flat.push(&(patch.inserted as f64).into());
+            }
+        }
+        ChangeKind::Tree(nodes) => {
+            for &node in nodes {
+                flat.push(&crate::platform::convert::format_dot(node).into());
+            }
+        }
+        ChangeKind::Set | ChangeKind::Counter => return JsValue::UNDEFINED,
+    }
+    flat.into()
+}

@@ -1,0 +1,320 @@
+//! Garbage collection of tombstones, across page loads.
+//!
+//! Tabs append deltas to a shared store without coordination, and a delta may reference any tombstone in its tab's memory.
+//! A frozen tab cannot be detected. Three rules keep every stored record loadable:
+//!
+//! 1. A tab holds every tombstone of the records that it compacts, so compaction alone never drops one.
+//! 2. A collection keeps the previous snapshot as a *backup* for [`BACKUP_MS`]. Loading decodes it only if a record needs it.
+//! 3. A tab that has not seen its tombstones in the store for [`VERIFIED_MS`] writes a snapshot in the same transaction
+//!    as its next delta. That period is shorter than a backup's life.
+//!
+//! Version 0.1.0 does not follow rule 3, so documents that it created keep their backup for [`UPGRADE_MS`].
+//! Other devices need no protection: the sync protocol fetches missing tombstones from the sender.
+
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+
+use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::{Doc, VersionVector};
+use js_sys::Promise;
+use wasm_bindgen::JsValue;
+use wasm_bindgen_futures::{future_to_promise, JsFuture};
+
+use crate::platform::host::{self, Timer};
+use crate::runtime::document::Document;
+use crate::storage::layout::Key;
+use crate::storage::loading::{Backups, Loaded};
+use crate::storage::record::{self, Kind};
+use crate::storage::store::Store;
+
+const HOUR_MS: u64 = 60 * 60 * 1_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// How long a tombstone must have been unreferenced.
+const GRACE_MS: u64 = 7 * DAY_MS;
+const VERIFIED_MS: u64 = 7 * DAY_MS;
+const BACKUP_MS: u64 = 2 * VERIFIED_MS;
+const UPGRADE_MS: u64 = 90 * DAY_MS;
+/// A scan walks the whole document, so it stays out of the page's startup.
+const START_DELAY_MS: f64 = 3_000.0;
+/// Smaller documents are not worth a scan.
+const STORED_BYTES_MIN: usize = 4 << 10;
+
+/// The collection state of an open document.
+pub(crate) struct Collector {
+    document: Weak<Document>,
+    /// The earliest time of the next check.
+    pub(crate) due_ms: Cell<u64>,
+    /// When the store last held every tombstone that is in memory; 0 if unknown.
+    pub(crate) verified_ms: Cell<u64>,
+    /// The keys of the stored backups.
+    pub(crate) backups: RefCell<Vec<Rc<str>>>,
+    /// Whether this tab creates the document and has yet to store its [`Progress`].
+    is_new: Cell<bool>,
+    has_custom_transport: Cell<bool>,
+    running: RefCell<Option<Promise>>,
+    _start: Option<Timer>,
+}
+
+impl Collector {
+    pub(crate) fn new(document: Weak<Document>, backups: Backups, is_new: bool) -> Self {
+        let start = (!is_new).then(|| {
+            let document = document.clone();
+            let timer = Timer::new(move || {
+                if let Some(document) = document.upgrade() {
+                    document.reclaim_sometimes();
+                }
+            });
+            timer.set(START_DELAY_MS);
+            timer
+        });
+        Self {
+            document,
+            due_ms: Cell::new(0),
+            verified_ms: Cell::new(if backups.are_needed {
+                0
+            } else {
+                host::now_ms()
+            }),
+            backups: RefCell::new(backups.keys),
+            is_new: Cell::new(is_new),
+            has_custom_transport: Cell::new(false),
+            running: RefCell::default(),
+            _start: start,
+        }
+    }
+
+    /// Records that the app exchanges deltas itself. It cannot fetch missing tombstones, so without a relay none are collected.
+    pub(crate) fn note_custom_transport(&self) {
+        if !self.has_custom_transport.replace(true) {
+            self.due_ms.set(0);
+        }
+    }
+
+    /// Whether the next delta must be stored with a snapshot (rule 3).
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        host::now_ms().abs_diff(self.verified_ms.get()) > VERIFIED_MS
+    }
+}
+
+/// The state that outlives a page. Losing it only delays collection.
+#[derive(Default)]
+struct Progress {
+    scanned_ms: u64,
+    attempted_ms: u64,
+    /// No backup expires before this time.
+    keep_until_ms: u64,
+    has_custom_transport: bool,
+    /// The document's version at the last scan.
+    version: VersionVector,
+    /// See [`Doc::tombstone_ages`].
+    ages: Vec<u8>,
+}
+
+impl Progress {
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        for time in [self.scanned_ms, self.attempted_ms, self.keep_until_ms] {
+            out.varint(time);
+        }
+        out.byte(self.has_custom_transport.into());
+        self.version.write(&mut out);
+        out.bytes(&self.ages);
+        record::encode(Kind::Tombstones, &out.into_vec())
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (Kind::Tombstones, payload) = record::decode(bytes).ok()? else {
+            return None;
+        };
+        let mut input = Reader::new(payload);
+        Some(Self {
+            scanned_ms: input.varint().ok()?,
+            attempted_ms: input.varint().ok()?,
+            keep_until_ms: input.varint().ok()?,
+            has_custom_transport: input.byte().ok()? != 0,
+            version: VersionVector::read(&mut input).ok()?,
+            ages: input.bytes().ok()?.to_vec(),
+        })
+    }
+}
+
+impl Document {
+    /// Starts garbage collection if a check is due. Called after every change.
+    pub(crate) fn reclaim_sometimes(&self) {
+        let collector = &self.collector;
+        let (now_ms, due_ms) = (host::now_ms(), collector.due_ms.get());
+        if now_ms < due_ms || collector.running.borrow().is_some() {
+            return;
+        }
+        collector.due_ms.set(now_ms.saturating_add(HOUR_MS));
+        if !self.persistent.get() {
+            if due_ms > 0 {
+                self.reclaim(GRACE_MS);
+            }
+        } else if let Some(document) = collector.document.upgrade() {
+            collector
+                .running
+                .replace(Some(future_to_promise(async move {
+                    // A storage failure is reported by the next write, and a later check tries again.
+                    document.scan().await;
+                    document.collector.running.take();
+                    Ok(JsValue::UNDEFINED)
+                })));
+        }
+    }
+
+    /// Completes a due collection, so that documents which are only open briefly are collected too.
+    pub(crate) async fn finish_collection(&self) {
+        self.reclaim_sometimes();
+        let running = self.collector.running.borrow().clone();
+        if let Some(running) = running {
+            let _ = JsFuture::from(running).await;
+        }
+    }
+
+    /// Drops from memory the tombstones that have been unreferenced for `grace_ms`, except those that undo needs.
+    pub(crate) fn reclaim(&self, grace_ms: u64) -> u64 {
+        let mut doc = self.doc.borrow_mut();
+        doc.reclaim(host::now_ms(), grace_ms, &self.undo.held())
+    }
+
+    /// Marks a new document as not created by version 0.1.0.
+    pub(crate) fn put_initial_progress(&self, store: &Store) {
+        if self.collector.is_new.take() {
+            store.put(
+                Key::Tombstones(self.name.clone()),
+                Progress::default().encode(),
+            );
+        }
+    }
+
+    /// Gives memory and store the same tombstones. The changes of `loaded` must be merged already.
+    pub(crate) fn reconcile_tombstones(&self, loaded: &mut Loaded) {
+        let mut doc = self.doc.borrow_mut();
+        // A whole state contains every ancestor, so this cannot fail.
+        let _ = doc.restore_tombstones(&loaded.doc.whole());
+        let stored = &mut loaded.doc;
+        let is_complete = !loaded.backups.are_needed
+            && stored.merge(&doc.delta_since(stored.version())).is_ok()
+            && stored.restore_tombstones(&doc.whole()) == Ok(false);
+        drop(doc);
+        self.collector
+            .is_new
+            .set(self.collector.is_new.get() && loaded.merged.is_empty());
+        self.collector
+            .backups
+            .replace(std::mem::take(&mut loaded.backups.keys));
+        if is_complete {
+            self.collector.verified_ms.set(host::now_ms());
+        } else if let Some(store) = self.client.store().filter(|_| self.persistent.get()) {
+            self.put_tombstones(&store);
+            store.commit();
+        }
+    }
+
+    /// Updates the tombstones' ages once a day, and attempts a collection once a week.
+    async fn scan(&self) -> Option<()> {
+        let store = self
+            .client
+            .store()
+            .filter(|store| store.failure().is_none())?;
+        let has_backup = !self.collector.backups.borrow().is_empty();
+        let size: usize = self.stored.borrow().records.values().sum();
+        if size < STORED_BYTES_MIN && !has_backup || !self.client.has_open(self) {
+            return None;
+        }
+        let key = Key::Tombstones(self.name.clone());
+        // The initial progress may still be queued.
+        store.commit_now();
+        let before = store.get(&key).await.ok()?.unwrap_or_default();
+        let now_ms = host::now_ms();
+        let mut progress = Progress::decode(&before).unwrap_or_else(|| Progress {
+            // Version 0.1.0 only writes to guest copies.
+            keep_until_ms: if self.owner.borrow().is_none() {
+                now_ms + UPGRADE_MS
+            } else {
+                0
+            },
+            ..Progress::default()
+        });
+        progress.has_custom_transport |= self.collector.has_custom_transport.get();
+
+        let has_work = has_backup || !progress.ages.is_empty();
+        let has_changed = progress.version != *self.doc.borrow().version();
+        if now_ms.abs_diff(progress.scanned_ms) >= DAY_MS && (has_work || has_changed) {
+            let _ = self.doc.borrow_mut().set_tombstone_ages(&progress.ages);
+            if !has_work {
+                progress.attempted_ms = now_ms;
+            } else if now_ms.abs_diff(progress.attempted_ms) >= GRACE_MS {
+                self.collect(&progress).await?;
+                progress.attempted_ms = now_ms;
+            }
+            self.reclaim(u64::MAX);
+            let doc = self.doc.borrow();
+            progress.scanned_ms = now_ms;
+            progress.version.clone_from(doc.version());
+            progress.ages = doc.tombstone_ages();
+        }
+        let after = progress.encode();
+        if after != before && self.client.has_open(self) {
+            store.rearrange(vec![(key, Some(after))]).await.ok()?;
+        }
+        Some(())
+    }
+
+    /// Deletes expired backups and drops expired tombstones, in one transaction. Waits for the last backup to expire first.
+    async fn collect(&self, progress: &Progress) -> Option<()> {
+        let has_live_backup = || {
+            let backups = self.collector.backups.borrow();
+            backups
+                .iter()
+                .any(|key| record::backup_expiry_ms(key) > Some(host::now_ms()))
+        };
+        if has_live_backup() {
+            return Some(());
+        }
+        self.client.take_stored(self).await.then_some(())?;
+        if has_live_backup() || self.stored.borrow().has_erased {
+            return Some(());
+        }
+        self.commit();
+        let expired = self.collector.backups.take();
+        let mut changes: Vec<_> = expired.iter().map(|key| (key.clone(), None)).collect();
+        let backup = self.doc.borrow().save();
+        if self.should_collect(&backup, progress) {
+            let key = record::backup_key(
+                progress.keep_until_ms.max(host::now_ms() + BACKUP_MS),
+                &backup,
+            );
+            changes.push((key.clone(), Some(record::encode(Kind::Snapshot, &backup))));
+            self.collector.backups.borrow_mut().push(key);
+            self.reclaim(GRACE_MS);
+        }
+        if !changes.is_empty() && !self.write_snapshot(changes).await {
+            // The old records remain, so rule 1 requires their tombstones.
+            self.collector.backups.replace(expired);
+            let backup = Doc::load(self.replica(), &backup).ok()?;
+            self.doc
+                .borrow_mut()
+                .restore_tombstones(&backup.whole())
+                .ok()?;
+        }
+        Some(())
+    }
+
+    /// Whether collection is safe for peers, and shrinks `snapshot` by a quarter. A smaller gain does not justify a backup.
+    fn should_collect(&self, snapshot: &[u8], progress: &Progress) -> bool {
+        let is_safe = if self.client.setup.borrow().relays.is_empty() {
+            !progress.has_custom_transport
+        } else {
+            // The relay must have every tombstone that another tab may reference.
+            self.saved.borrow().acks.relay.includes(&progress.version)
+        };
+        is_safe
+            && Doc::load(self.replica(), snapshot).is_ok_and(|mut trial| {
+                trial.set_tombstone_ages(&progress.ages).is_ok()
+                    && trial.reclaim(host::now_ms(), GRACE_MS, &self.undo.held()) > 0
+                    && trial.save().len() <= snapshot.len() / 4 * 3
+            })
+    }
+}

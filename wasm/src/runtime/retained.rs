@@ -1,0 +1,144 @@
+//! Closed documents that are kept in memory because they are not stored.
+//!
+//! A document is kept while it has unsent changes; this is the outbox of Node and of `storage: "memory"`. It is also kept,
+//! within a budget, if the process reopens it and writes before it has synced. A replica ID can only continue from a state
+//! with all its earlier changes, so each such open would otherwise add an ID to the document.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use driftwood_sync::{DocumentName, Level};
+
+use crate::runtime::document::Document;
+use crate::setup::Owner;
+use crate::setup::Setup;
+use crate::storage::outbox_entry::Entry;
+use crate::storage::removal::Removal;
+
+/// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
+const CACHE_BYTES: usize = 32 << 20;
+
+thread_local! {
+    static RETAINED: RefCell<Vec<Retained>> = const { RefCell::new(Vec::new()) };
+}
+
+struct Retained {
+    setup: Setup,
+    name: DocumentName,
+    owner: Owner,
+    /// The whole document, as a delta.
+    state: Rc<[u8]>,
+    is_unsent: bool,
+    is_cached: bool,
+}
+
+impl Retained {
+    fn is_for(&self, setup: &Setup) -> bool {
+        let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
+        self.setup.namespace == setup.namespace
+            && self.setup.memory == setup.memory
+            && (self.entry().is_for(setup) || is_local && self.owner == setup.owner())
+    }
+
+    fn entry(&self) -> Entry {
+        let mut entry = Entry::new(&self.setup);
+        if let Some(owner) = &self.owner {
+            entry.user = owner.to_string();
+        }
+        entry
+    }
+}
+
+/// Keeps a document that is being closed, if it needs keeping.
+pub(crate) fn keep(document: &Document) {
+    let setup = document.client.setup.borrow().clone();
+    let (is_unsent, is_cached) = if setup.relays.is_empty() {
+        // IndexedDB has not answered yet. The next `open` stores these changes.
+        (
+            document.client.awaits_storage(document) && document.unsaved(Level::Local) > 0,
+            false,
+        )
+    } else {
+        (document.has_unsent(), document.writes_before_sync.get())
+    };
+    if !(is_unsent || is_cached) {
+        return;
+    }
+    RETAINED.with_borrow_mut(|all| {
+        all.push(Retained {
+            setup,
+            name: document.name.clone(),
+            owner: document.owner.borrow().clone(),
+            state: document.doc.borrow().encode_whole().into(),
+            is_unsent,
+            is_cached,
+        });
+        let sent = all.iter().filter(|it| !it.is_unsent);
+        let mut total: usize = sent.map(|it| it.state.len()).sum();
+        all.retain(|it| {
+            let is_dropped = !it.is_unsent && total > CACHE_BYTES;
+            if is_dropped {
+                total -= it.state.len();
+            }
+            !is_dropped
+        });
+    });
+}
+
+/// Merges the kept state into a document that was just opened. After a background open it stays kept until it is sent.
+pub(crate) fn restore(document: &Document) {
+    let setup = document.client.setup.borrow().clone();
+    let mut all = RETAINED.take();
+    all.retain(|it| {
+        if it.name != document.name || !it.is_for(&setup) || setup.isolated {
+            return true;
+        }
+        if let Err(error) = document.import(&it.state) {
+            document.tell(crate::runtime::document::events::Event::Error(error.into()));
+            return true;
+        }
+        document.commit();
+        document.writes_before_sync.set(it.is_cached);
+        document.is_background()
+    });
+    RETAINED.set(all);
+}
+
+/// Notes that a background upload has finished.
+pub(crate) fn mark_sent(document: &Document) {
+    let setup = document.client.setup.borrow();
+    RETAINED.with_borrow_mut(|all| {
+        all.retain_mut(|it| {
+            it.is_unsent &= it.name != document.name || !it.is_for(&setup);
+            it.is_unsent || it.is_cached
+        });
+    });
+}
+
+fn unsent_where(wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Entry)> {
+    RETAINED.with_borrow(|all| {
+        let unsent = all.iter().filter(|it| it.is_unsent && wanted(it));
+        unsent.map(|it| (it.name.clone(), it.entry())).collect()
+    })
+}
+
+/// The kept documents that a connection should upload.
+pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Entry)> {
+    unsent_where(&|it| it.is_for(setup))
+}
+
+/// The kept documents of a database with unsent changes, of the owners that `is_visible` accepts.
+pub(crate) fn unsent_in(
+    database: &str,
+    is_visible: &dyn Fn(Option<&str>) -> bool,
+) -> Vec<(DocumentName, Entry)> {
+    unsent_where(&|it| it.setup.database() == database && is_visible(it.owner.as_deref()))
+}
+
+pub(crate) fn remove(database: &str, removal: &Removal) {
+    RETAINED.with_borrow_mut(|all| {
+        all.retain(|it| {
+            it.setup.database() != database || !removal.covers(&it.name, it.owner.as_deref())
+        });
+    });
+}

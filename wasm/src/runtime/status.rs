@@ -1,0 +1,252 @@
+//! The connection and sync state that `doc.status` reports.
+
+use driftwood_sync::{
+    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, ProtocolError, Right,
+};
+use serde::Serialize;
+
+use crate::platform::error::Failure;
+use crate::runtime::client::Client;
+use crate::runtime::document::events::Event;
+use crate::runtime::document::Document;
+
+/// See `Status.state` in `ts/types.ts`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum State {
+    Local,
+    Connecting,
+    Online,
+    Offline,
+    Refused,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Access {
+    #[default]
+    Unknown,
+    None,
+    Read,
+    Write,
+}
+
+#[derive(PartialEq, Serialize)]
+pub(crate) struct SavedLevels {
+    pub(crate) local: bool,
+    pub(crate) relay: bool,
+    pub(crate) replicated: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize)]
+struct Progress {
+    received: f64,
+    total: f64,
+}
+
+/// See `Status` in `ts/types.ts`.
+#[derive(PartialEq, Serialize)]
+pub(crate) struct Status {
+    pub(crate) state: State,
+    pub(crate) peers: u32,
+    pub(crate) saved: SavedLevels,
+    pub(crate) unsaved: f64,
+    pub(crate) persistent: bool,
+    synced: bool,
+    loaded: bool,
+    access: Access,
+    progress: Option<Progress>,
+    refusal: Option<Failure>,
+}
+
+/// What the relays have said about a document.
+#[derive(Default)]
+pub(crate) struct SyncState {
+    /// Whether the document has a relay's content, from now or from an earlier visit.
+    pub(crate) is_loaded: bool,
+    access: Access,
+    last_error: Option<Failure>,
+    /// The status that JavaScript has.
+    reported: Option<Status>,
+}
+
+impl Document {
+    /// The status as a JavaScript object, unless it is the same as at the last call.
+    pub(crate) fn changed_status(&self) -> Option<wasm_bindgen::JsValue> {
+        let status = Some(self.status());
+        let reported = &mut self.sync.borrow_mut().reported;
+        (*reported != status).then(|| {
+            *reported = status;
+            crate::platform::convert::serialize(reported)
+        })
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let (state, peers) = self.client.reach();
+        let refusal = match state {
+            State::Refused => self.client.refusal(),
+            _ => self.refusal(),
+        };
+        let state = refusal.as_ref().map_or(state, |_| State::Refused);
+        let is_local = state == State::Local;
+        let synced = if is_local {
+            !self.client.awaits_storage(self)
+        } else {
+            self.client.node.borrow().is_synced(&self.name)
+        };
+        let progress = self.client.node.borrow().download_progress(&self.name);
+        let sync = self.sync.borrow();
+        let loaded = synced || sync.is_loaded;
+        // A document that is still to be downloaded has nothing unsent, but must not look saved.
+        let is_settled = loaded || is_local || state == State::Offline;
+        let [local, relay, replicated] =
+            [Level::Local, Level::Relay, Level::Replicated].map(|level| self.unsaved(level));
+        Status {
+            state,
+            peers: peers as u32,
+            saved: SavedLevels {
+                local: local == 0,
+                relay: relay == 0 && is_settled,
+                replicated: replicated == 0 && is_settled,
+            },
+            unsaved: if is_local { local } else { relay } as f64,
+            persistent: self.persistent.get(),
+            synced,
+            loaded,
+            access: if is_local { Access::Write } else { sync.access },
+            progress: progress.map(|(received, total)| Progress {
+                received: received as f64,
+                total: total as f64,
+            }),
+            refusal,
+        }
+    }
+
+    /// Why the connected relays refuse this document or its changes, if they do.
+    pub(crate) fn refusal(&self) -> Option<Failure> {
+        let is_refused = self.client.node.borrow().is_refused(&self.name);
+        is_refused.then(|| self.sync.borrow().last_error.clone())?
+    }
+}
+
+impl Client {
+    /// The state of the relay connections, and the number of open links to relays and tabs.
+    pub(crate) fn reach(&self) -> (State, usize) {
+        let node = self.node.borrow();
+        let links = || node.links().filter(|link| link.node.is_some());
+        let state = if self.setup.borrow().relays.is_empty() {
+            State::Local
+        } else if links().any(|link| link.kind == LinkKind::Up && link.answered) {
+            State::Online
+        } else if self.refusal().is_some() {
+            State::Refused
+        } else if self.sockets.borrow().iter().any(|it| it.is_first_attempt()) {
+            State::Connecting
+        } else {
+            State::Offline
+        };
+        (state, links().count())
+    }
+
+    /// Why a relay or the browser refused the last connection attempt.
+    pub(crate) fn refusal(&self) -> Option<Failure> {
+        let sockets = self.sockets.borrow();
+        sockets.iter().find_map(|it| it.refusal.borrow().clone())
+    }
+
+    /// Tells the documents if the connection state has changed.
+    pub(crate) fn publish_reach(&self) {
+        let reach = self.reach();
+        let before = self.told.replace(Some(reach));
+        if before == Some(reach) {
+            return;
+        }
+        self.tell_all(&|| Event::Status);
+        if reach.0 == State::Online && before.is_none_or(|(state, _)| state != State::Online) {
+            for socket in &*self.sockets.borrow() {
+                socket.refusal.take();
+            }
+            self.uploader.refused.take();
+            self.upload_outbox();
+        }
+    }
+
+    pub(crate) fn node_event(&self, event: NodeEvent) {
+        let update = |name: &DocumentName, change: &dyn Fn(&mut SyncState)| {
+            if let Some(document) = self.document(name) {
+                change(&mut document.sync.borrow_mut());
+                document.tell(Event::Status);
+            }
+        };
+        match event {
+            NodeEvent::Access {
+                document, right, ..
+            } => update(&document, &|sync| {
+                sync.access = match right {
+                    None => Access::None,
+                    Some(Right::Read) => Access::Read,
+                    Some(_) => Access::Write,
+                };
+            }),
+            NodeEvent::Progress { document, .. } => update(&document, &|_| {}),
+            NodeEvent::NearLimit {
+                document,
+                code,
+                used,
+                limit,
+                ..
+            } => {
+                let message = if code == ErrorCode::LimitReplicas {
+                    format!("the document uses {used} of {limit} replica IDs; copy its content into a new document before they run out")
+                } else {
+                    format!("the document uses {used} of the {limit} bytes that the relay allows; delete content or split the document")
+                };
+                if let Some(document) = self.document(&document) {
+                    document.tell(Event::Warning(Failure::new(code.as_str(), message)));
+                }
+            }
+            NodeEvent::RetryAfter { link, wait, .. } => {
+                if let Some(socket) = self.socket_of(link) {
+                    socket.wait_at_least(wait);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn problem(
+        &self,
+        name: Option<DocumentName>,
+        link: Option<LinkId>,
+        error: ProtocolError,
+    ) {
+        // The protocol recovers from these by itself.
+        if matches!(
+            error.code,
+            ErrorCode::Gap | ErrorCode::NeedSkeleton | ErrorCode::Timeout
+        ) {
+            return;
+        }
+        let failure = Failure::new(error.code.as_str(), error.explanation());
+        let socket = link.and_then(|link| self.socket_of(link));
+        if let Some(name) = name {
+            if let Some(document) = self.document(&name) {
+                if socket.is_some() {
+                    document.sync.borrow_mut().last_error = Some(failure.clone());
+                }
+                document.tell(Event::Error(failure));
+                document.tell(Event::Status);
+            }
+            return;
+        }
+        let ends_connection = matches!(
+            error.code,
+            ErrorCode::Unauthenticated | ErrorCode::UnsupportedVersion
+        );
+        if let Some(socket) = socket.filter(|_| ends_connection) {
+            socket.refusal.replace(Some(failure.clone()));
+            self.tell_all(&|| Event::Status);
+        }
+        self.tell_all(&|| Event::Error(failure.clone()));
+    }
+}

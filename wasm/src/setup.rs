@@ -1,0 +1,69 @@
+//! The options that select a client: namespace, relays, login and storage.
+
+use std::rc::Rc;
+
+use serde::Deserialize;
+
+/// The database of the default namespace.
+pub(crate) const DATABASE: &str = "driftwood";
+
+/// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
+pub(crate) type Owner = Option<Rc<str>>;
+
+/// A token and its unverified claims; see `ts/login.ts`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Login {
+    pub(crate) token: String,
+    pub(crate) user: Option<String>,
+    /// Equal for tokens that can replace each other on one connection.
+    pub(crate) identity: String,
+    pub(crate) expires_ms: Option<f64>,
+}
+
+/// The options of `open` that select a client; see `Setup` in `ts/core.d.ts`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Setup {
+    pub(crate) namespace: Option<String>,
+    /// Addresses of relays, sorted.
+    pub(crate) relays: Vec<String>,
+    pub(crate) login: Option<Login>,
+    /// Whether nothing is to be stored.
+    pub(crate) memory: bool,
+    /// Whether the client is unshared and talks to relays only.
+    #[serde(skip)]
+    pub(crate) isolated: bool,
+}
+
+impl Setup {
+    /// The name of the namespace's IndexedDB database and `BroadcastChannel`.
+    pub(crate) fn database(&self) -> String {
+        match &self.namespace {
+            Some(namespace) => format!("{DATABASE}:{namespace}"),
+            None => DATABASE.to_owned(),
+        }
+    }
+
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.login.as_ref()?.user.as_deref()
+    }
+
+    /// The owner of the copies that this client writes. A namespace is not divided by user.
+    pub(crate) fn owner(&self) -> Owner {
+        self.user()
+            .filter(|_| self.namespace.is_none())
+            .map(Rc::from)
+    }
+
+    pub(crate) fn identity(&self) -> &str {
+        self.login.as_ref().map_or("", |login| &login.identity)
+    }
+
+    pub(crate) fn shares_client_with(&self, other: &Self) -> bool {
+        self.namespace == other.namespace
+            && self.relays == other.relays
+            && self.identity() == other.identity()
+            && self.memory == other.memory
+    }
+}

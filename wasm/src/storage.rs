@@ -1,0 +1,11 @@
+//! Durable storage: the record format, the key layout, group commit and the replica ID pool.
+
+pub(crate) mod fence;
+pub(crate) mod indexeddb;
+pub(crate) mod layout;
+pub(crate) mod loading;
+pub(crate) mod outbox_entry;
+pub(crate) mod record;
+pub(crate) mod removal;
+pub(crate) mod replica_pool;
+pub(crate) mod store;

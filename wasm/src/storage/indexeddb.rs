@@ -1,0 +1,452 @@
+//! One IndexedDB database as a key-value store.
+//!
+//! The rule that keeps this short and right: every request of a transaction is queued synchronously
+//! (or, in `update`, from one callback), and only the transaction's `complete` is awaited. There is one object store, made once and never
+//! changed, so that no upgrade can ever be blocked by an old tab: records carry their own format.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use js_sys::{Array, Function, Object, Promise, Reflect};
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
+use web_sys::{
+    DomException, IdbDatabase, IdbFactory, IdbKeyRange, IdbObjectStore, IdbOpenDbRequest,
+    IdbRequest, IdbTransaction,
+};
+
+use crate::platform::error::{describe, Failure};
+use crate::platform::host::{self, Listener, Timer};
+use crate::storage::fence::Fence;
+
+const STORE: &str = "records";
+/// An open that takes longer than this is given up: it may be blocked for ever.
+const OPEN_MS: f64 = 4_000.0;
+/// A transaction times out when no transaction of its connection has completed for this long.
+const TRANSACTION_MS: f64 = 10_000.0;
+/// The code of a write that its fence stopped; see [`crate::storage::removal`]. Apps never see it.
+pub(crate) const FENCED: &str = "FENCED";
+/// In so many parts such a time is waited for: while the page is busy it hears no answer, and that uses up only one of them.
+const TURNS: u32 = 4;
+
+#[wasm_bindgen]
+extern "C" {
+    // web-sys has the options of `transaction` only behind its switch for unstable interfaces.
+    #[wasm_bindgen(js_name = IDBDatabase, extends = IdbDatabase)]
+    type DurableDatabase;
+    #[wasm_bindgen(method, catch)]
+    fn transaction(
+        this: &DurableDatabase,
+        store: &str,
+        mode: &str,
+        options: &Object,
+    ) -> Result<IdbTransaction, JsValue>;
+}
+
+/// A connection to the database.
+pub(crate) struct Database {
+    db: IdbDatabase,
+    open: Rc<Cell<bool>>,
+    /// How many transactions were committed.
+    committed: Rc<Cell<u32>>,
+    _listeners: [Listener; 2],
+}
+
+/// One change of a record; `None` deletes it, or all in a range of keys.
+pub(crate) type Operation = (JsValue, Option<JsValue>);
+
+/// Keys and their values.
+pub(crate) type Rows = Vec<(JsValue, JsValue)>;
+
+/// A transaction whose requests are all queued.
+pub(crate) struct Queued {
+    transaction: IdbTransaction,
+    done: Promise,
+    committed: Rc<Cell<u32>>,
+    /// What looks for records that must be there.
+    sought: Vec<IdbRequest>,
+    fence: Option<Fence>,
+}
+
+impl Queued {
+    /// Waits until the transaction is durably committed. Returns whether all sought records existed.
+    pub(crate) async fn complete(self) -> Result<bool, Failure> {
+        self.complete_patiently(0.0).await
+    }
+
+    /// As [`Self::complete`], with a timeout that is `extra_ms` longer. A transaction that timed out may still commit.
+    pub(crate) async fn complete_patiently(self, extra_ms: f64) -> Result<bool, Failure> {
+        let result = while_busy(TRANSACTION_MS + extra_ms, &self.done, &self.committed).await;
+        if self.fence.as_ref().is_some_and(Fence::was_hit) {
+            return Err(Failure::new(FENCED, "another tab removed a document"));
+        }
+        self.outcome(result)?;
+        let is_there = |request| self::result(request).is_ok_and(|found| found.length() > 0);
+        Ok(self.sought.iter().all(is_there))
+    }
+
+    fn outcome(&self, result: Result<JsValue, JsValue>) -> Result<(), Failure> {
+        match result {
+            Ok(_) => {
+                self.committed.set(self.committed.get().wrapping_add(1));
+                Ok(())
+            }
+            Err(error) if error.is_null() => Err(Failure::new(
+                "STORAGE_FAILED",
+                "an IndexedDB transaction timed out; a frozen tab may be blocking it",
+            )),
+            Err(_) => Err(self.transaction.error().map_or_else(
+                || Failure::new("STORAGE_FAILED", "the transaction was aborted"),
+                |error| failure(&error),
+            )),
+        }
+    }
+}
+
+impl Database {
+    /// Opens the database, making it where there is none.
+    ///
+    /// # Errors
+    /// `STORAGE_UNAVAILABLE` when there is no IndexedDB or it does not answer in time;
+    /// `FORMAT_TOO_NEW` when a later version of this package has changed the database.
+    pub(crate) async fn open(name: &str) -> Result<Self, Failure> {
+        Self::open_patiently(name, 0.0).await
+    }
+
+    /// As [`Self::open`], with a timeout that is `extra_ms` longer.
+    pub(crate) async fn open_patiently(name: &str, extra_ms: f64) -> Result<Self, Failure> {
+        if !exists() {
+            return Err(Failure::new(
+                "STORAGE_UNAVAILABLE",
+                "this environment has no IndexedDB",
+            ));
+        }
+        let factory: IdbFactory = host::global("indexedDB").unchecked_into();
+        let request = factory
+            .open_with_u32(name, 1)
+            .map_err(|error| Failure::thrown("STORAGE_UNAVAILABLE", &error))?;
+        let db = opened(&request, OPEN_MS + extra_ms).await?;
+
+        let open = Rc::new(Cell::new(true));
+        // Another tab wants to delete the database: holding on would block it.
+        let on_version = Listener::new(&db, "versionchange", {
+            let (db, open) = (db.clone(), open.clone());
+            move |_| {
+                open.set(false);
+                db.close();
+            }
+        });
+        // The browser took the connection away (storage cleared, backing store lost).
+        let on_close = Listener::new(&db, "close", {
+            let open = open.clone();
+            move |_| open.set(false)
+        });
+        Ok(Self {
+            db,
+            open,
+            committed: Rc::default(),
+            _listeners: [on_version, on_close],
+        })
+    }
+
+    /// Whether the connection still works, as far as the browser has said.
+    pub(crate) fn is_open(&self) -> bool {
+        self.open.get()
+    }
+
+    fn begin(&self) -> Result<(IdbTransaction, IdbObjectStore), Failure> {
+        let options = Object::new();
+        let _ = Reflect::set(&options, &"durability".into(), &"strict".into());
+        let transaction = self
+            .db
+            .unchecked_ref::<DurableDatabase>()
+            .transaction(STORE, "readwrite", &options)
+            .map_err(|error| self.thrown(&error))?;
+        let store = transaction
+            .object_store(STORE)
+            .map_err(|error| self.thrown(&error))?;
+        Ok((transaction, store))
+    }
+
+    fn thrown(&self, error: &JsValue) -> Failure {
+        // "The database connection is closing": the events above may come later or never.
+        self.open.set(false);
+        failure(error)
+    }
+
+    /// Queues all the operations in one transaction, which looks first whether records of these keys are there.
+    ///
+    /// # Errors
+    /// `STORAGE_FULL`, `STORAGE_FAILED`; nothing is written then.
+    pub(crate) fn write(
+        &self,
+        operations: &[Operation],
+        sought: &[JsValue],
+    ) -> Result<Queued, Failure> {
+        self.write_fenced(operations, sought, None)
+    }
+
+    /// As [`Self::write`], but the transaction aborts with [`FENCED`] if the key `fence` exists.
+    pub(crate) fn write_fenced(
+        &self,
+        operations: &[Operation],
+        sought: &[JsValue],
+        fence: Option<&JsValue>,
+    ) -> Result<Queued, Failure> {
+        let (transaction, store) = self.begin()?;
+        let fence = fence.map(|key| Fence::new(&transaction, &store, key));
+        let fence = fence.transpose().map_err(|error| failure(&error))?;
+        let sought = sought
+            .iter()
+            .flat_map(|key| store.get_all_keys_with_key(key))
+            .collect();
+        apply(&transaction, &store, operations)?;
+        if !matches!(fence, Some(Fence::Read(_))) {
+            commit(&transaction);
+        }
+        Ok(Queued {
+            sought,
+            fence,
+            ..self.queued(transaction)
+        })
+    }
+
+    /// Reads some ranges and applies the operations that `change` derives from their rows, in one transaction.
+    pub(crate) fn update(
+        &self,
+        ranges: &[IdbKeyRange],
+        change: impl FnOnce(Rows) -> Vec<Operation> + 'static,
+    ) -> Result<Queued, Failure> {
+        let (transaction, store) = self.begin()?;
+        let requests = request_rows(&store, ranges)?;
+        let (_, last) = requests.last().cloned().expect("there is a range to read");
+        let queued = self.queued(transaction.clone());
+        last.set_onsuccess(Some(&host::once(move |_| {
+            let applied =
+                rows(&requests).and_then(|rows| apply(&transaction, &store, &change(rows)));
+            if applied.is_ok() {
+                commit(&transaction);
+            } else {
+                let _ = transaction.abort();
+            }
+        })));
+        Ok(queued)
+    }
+
+    /// All records in some ranges, by key in each. They are read in a *readwrite* transaction, which queues behind
+    /// every write that was begun before, by any tab: what a closing tab still wrote is seen.
+    ///
+    /// # Errors
+    /// `STORAGE_FAILED`, also for a timeout.
+    pub(crate) async fn read(&self, ranges: &[IdbKeyRange]) -> Result<Rows, Failure> {
+        let (transaction, store) = self.begin()?;
+        let requests = request_rows(&store, ranges)?;
+        commit(&transaction);
+        self.queued(transaction).complete().await?;
+        rows(&requests)
+    }
+
+    fn queued(&self, transaction: IdbTransaction) -> Queued {
+        let done = Promise::new(&mut |resolve, reject| {
+            transaction.set_oncomplete(Some(&resolve));
+            // An `error` that nobody handles aborts the transaction too.
+            transaction.set_onabort(Some(&reject));
+        });
+        Queued {
+            transaction,
+            done,
+            committed: self.committed.clone(),
+            sought: Vec::new(),
+            fence: None,
+        }
+    }
+
+    /// The keys in a range.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub(crate) async fn keys(&self, range: &IdbKeyRange) -> Result<Vec<JsValue>, Failure> {
+        let (transaction, store) = self.begin()?;
+        let keys = store
+            .get_all_keys_with_key(range)
+            .map_err(|error| failure(&error))?;
+        commit(&transaction);
+        self.queued(transaction).complete().await?;
+        Ok(result(&keys)?.iter().collect())
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        // Transactions that have begun still run to their end.
+        self.db.close();
+    }
+}
+
+/// The range of all array keys that begin with these parts: arrays sort after strings.
+pub(crate) fn prefix(parts: &[&str]) -> Result<IdbKeyRange, Failure> {
+    let lower: Array = parts.iter().map(|part| JsValue::from_str(part)).collect();
+    let upper = lower.slice(0, lower.length());
+    upper.push(&Array::new());
+    between(&lower, &upper)
+}
+
+/// The range from `lower` to `upper`, both included.
+pub(crate) fn between(lower: &JsValue, upper: &JsValue) -> Result<IdbKeyRange, Failure> {
+    IdbKeyRange::bound(lower, upper).map_err(|error| failure(&error))
+}
+
+/// Whether this environment has IndexedDB.
+pub(crate) fn exists() -> bool {
+    host::member(&host::global("indexedDB"), "open").is_function()
+}
+
+/// Queues operations, and aborts the transaction if one is refused.
+fn apply(
+    transaction: &IdbTransaction,
+    store: &IdbObjectStore,
+    operations: &[Operation],
+) -> Result<(), Failure> {
+    for (key, value) in operations {
+        let request = match value {
+            Some(value) => store.put_with_key(value, key),
+            None => store.delete(key),
+        };
+        if let Err(error) = request {
+            let _ = transaction.abort();
+            return Err(failure(&error));
+        }
+    }
+    Ok(())
+}
+
+/// Without an explicit commit, a transaction waits for the page to handle each result. It then aborts if the page
+/// closes, and blocks other tabs if the page freezes. Browsers without `commit` keep that behaviour.
+pub(crate) fn commit(transaction: &IdbTransaction) {
+    let commit: Function = host::member(transaction, "commit").unchecked_into();
+    let _ = commit.call0(transaction);
+}
+
+fn request_rows(
+    store: &IdbObjectStore,
+    ranges: &[IdbKeyRange],
+) -> Result<Vec<(IdbRequest, IdbRequest)>, Failure> {
+    let request = |range: &IdbKeyRange| {
+        Ok((
+            store.get_all_keys_with_key(range)?,
+            store.get_all_with_key(range)?,
+        ))
+    };
+    let requests: Result<_, JsValue> = ranges.iter().map(request).collect();
+    requests.map_err(|error| failure(&error))
+}
+
+fn rows(requests: &[(IdbRequest, IdbRequest)]) -> Result<Rows, Failure> {
+    let mut rows = Vec::new();
+    for (keys, values) in requests {
+        rows.extend(result(keys)?.iter().zip(result(values)?.iter()));
+    }
+    Ok(rows)
+}
+
+fn result(request: &IdbRequest) -> Result<Array, Failure> {
+    request
+        .result()
+        .map(JsCast::unchecked_into)
+        .map_err(|error| failure(&error))
+}
+
+/// Waits for an open request, at most `ms` milliseconds.
+async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Failure> {
+    let result = |request: &IdbOpenDbRequest| -> Option<IdbDatabase> {
+        request.result().ok().map(JsCast::unchecked_into)
+    };
+    let upgrade = host::once({
+        let request = request.clone();
+        move |_| {
+            if let Some(db) = result(&request) {
+                // It can fail only if the store is there already.
+                let _ = db.create_object_store(STORE);
+            }
+        }
+    });
+    request.set_onupgradeneeded(Some(&upgrade));
+    let done = Promise::new(&mut |resolve, reject| {
+        request.set_onsuccess(Some(&resolve));
+        request.set_onerror(Some(&reject));
+    });
+    let unavailable = |message: &str| Failure::new("STORAGE_UNAVAILABLE", message);
+    match within(ms, &done).await {
+        Ok(_) => result(request).ok_or_else(|| unavailable("IndexedDB returned no database")),
+        Err(error) if error.is_null() => {
+            // Should it open after all, nobody would ever close it.
+            let late = host::once({
+                let request = request.clone();
+                move |_| {
+                    if let Some(db) = result(&request) {
+                        db.close();
+                    }
+                }
+            });
+            request.set_onsuccess(Some(&late));
+            Err(unavailable("opening IndexedDB timed out"))
+        }
+        Err(_) => Err(match request.error() {
+            Ok(Some(error)) if error.name() == "VersionError" => Failure::new(
+                "FORMAT_TOO_NEW",
+                "a later version of driftwood-sync has changed the database",
+            ),
+            Ok(Some(error)) => unavailable(&describe(&error)),
+            _ => unavailable("IndexedDB could not be opened"),
+        }),
+    }
+}
+
+/// As [`within`], as often as something was done meanwhile, which `count` tells.
+pub(crate) async fn while_busy(
+    ms: f64,
+    promise: &Promise,
+    count: &Cell<u32>,
+) -> Result<JsValue, JsValue> {
+    loop {
+        let before = count.get();
+        match within(ms, promise).await {
+            Err(error) if error.is_null() && count.get() != before => {}
+            result => return result,
+        }
+    }
+}
+
+/// Waits for a promise, but not for ever: then the error is null.
+async fn within(ms: f64, promise: &Promise) -> Result<JsValue, JsValue> {
+    for _ in 0..TURNS {
+        let mut timer = None;
+        let over = Promise::new(&mut |_, reject| {
+            let clock = Timer::new(move || {
+                let _ = reject.call1(&JsValue::UNDEFINED, &JsValue::NULL);
+            });
+            clock.set(ms / f64::from(TURNS));
+            timer = Some(clock);
+        });
+        match JsFuture::from(Promise::race(&Array::of2(&over, promise))).await {
+            Err(error) if error.is_null() => {}
+            result => return result,
+        }
+    }
+    Err(JsValue::NULL)
+}
+
+fn failure(error: &JsValue) -> Failure {
+    let name = error
+        .dyn_ref::<DomException>()
+        .map(DomException::name)
+        .unwrap_or_default();
+    if name == "QuotaExceededError" {
+        Failure::new(
+            "STORAGE_FULL",
+            "this site's storage quota is used up; free disk space or delete documents",
+        )
+    } else {
+        Failure::new("STORAGE_FAILED", describe(error))
+    }
+}

@@ -1,0 +1,246 @@
+//! The keys of the IndexedDB database, and the operations on whole stored documents.
+//!
+//! ```text
+//! ["doc", name]            acknowledgements and salt; exists while the document is stored
+//! ["rec", name, key]       a snapshot or a delta
+//! ["log", name]            the journal
+//! ["gc", name]             the progress of garbage collection                   (layout 2)
+//! ["id", replica]          the replica ID pool ("worker-id" in workers)
+//! ["out", name, key]       an outbox entry                                      (layout 2)
+//! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
+//! ["removed", index]       the removal log                                      (layout 2)
+//! ```
+//!
+//! In layout 2 the first part of a document's keys names its owner, as in `"rec@ada"`. A guest's keys have no suffix, so
+//! layout 1 reads as guest data. The IndexedDB schema version stays 1, because an open tab could block an upgrade.
+
+use std::rc::Rc;
+
+use driftwood_sync::DocumentName;
+use js_sys::{Array, Uint8Array};
+use wasm_bindgen::prelude::*;
+use web_sys::IdbKeyRange;
+
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::setup::Owner;
+use crate::storage::indexeddb::{prefix, Database, Operation};
+use crate::storage::loading::{About, Records};
+use crate::storage::outbox_entry::Entry;
+
+const DOCUMENTS: &str = "doc";
+const RECORDS: &str = "rec";
+const JOURNALS: &str = "log";
+const OUTBOX: &str = "out";
+const TOMBSTONES: &str = "gc";
+const USERS: &str = "user";
+const ALL_SECTIONS: [&str; 5] = [TOMBSTONES, DOCUMENTS, RECORDS, JOURNALS, OUTBOX];
+
+/// Identifies a record within its owner's data.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    /// The document's metadata.
+    Document(DocumentName),
+    /// A snapshot or a delta.
+    Record(DocumentName, Rc<str>),
+    /// The journal.
+    Journal(DocumentName),
+    /// The progress of garbage collection.
+    Tombstones(DocumentName),
+    /// An outbox entry.
+    Outbox(DocumentName, Rc<str>),
+}
+
+impl Key {
+    fn parts(&self) -> (&str, &DocumentName, Option<&str>) {
+        match self {
+            Self::Document(name) => (DOCUMENTS, name, None),
+            Self::Record(name, key) => (RECORDS, name, Some(key)),
+            Self::Tombstones(name) => (TOMBSTONES, name, None),
+            Self::Journal(name) => (JOURNALS, name, None),
+            Self::Outbox(name, key) => (OUTBOX, name, Some(key)),
+        }
+    }
+
+    pub(crate) fn document(&self) -> &DocumentName {
+        self.parts().1
+    }
+
+    pub(crate) fn to_js(&self, owner: Option<&str>) -> JsValue {
+        let (kind, name, rest) = self.parts();
+        let key = Array::of2(&section(kind, owner).into(), &name.as_str().into());
+        if let Some(rest) = rest {
+            key.push(&rest.into());
+        }
+        key.into()
+    }
+}
+
+fn section(kind: &str, owner: Option<&str>) -> String {
+    owner.map_or_else(|| kind.to_owned(), |owner| format!("{kind}@{owner}"))
+}
+
+fn part(key: &JsValue, index: u32) -> String {
+    Array::from(key).get(index).as_string().unwrap_or_default()
+}
+
+pub(crate) fn bytes_of(value: &JsValue) -> Option<Vec<u8>> {
+    value.dyn_ref::<Uint8Array>().map(Uint8Array::to_vec)
+}
+
+fn ranges(
+    kinds: &[&str],
+    owner: Option<&str>,
+    name: &DocumentName,
+) -> Result<Vec<IdbKeyRange>, Failure> {
+    let range = |kind: &&str| prefix(&[&section(kind, owner), name.as_str()]);
+    kinds.iter().map(range).collect()
+}
+
+/// The key ranges of everything that is stored of one copy.
+pub(crate) fn all_ranges(
+    owner: Option<&str>,
+    name: &DocumentName,
+) -> Result<Vec<IdbKeyRange>, Failure> {
+    ranges(&ALL_SECTIONS, owner, name)
+}
+
+/// One owner's stored copy of a document, without its journal.
+#[derive(Default)]
+pub(crate) struct StoredCopy {
+    pub(crate) owner: Owner,
+    pub(crate) about: Option<Vec<u8>>,
+    pub(crate) records: Records,
+    pub(crate) outbox: Vec<(Rc<str>, Entry)>,
+}
+
+impl StoredCopy {
+    /// The key ranges to read for [`Self::from_rows`].
+    pub(crate) fn ranges(
+        owner: Option<&str>,
+        name: &DocumentName,
+    ) -> Result<Vec<IdbKeyRange>, Failure> {
+        ranges(&[DOCUMENTS, RECORDS, OUTBOX], owner, name)
+    }
+
+    /// Collects the rows that belong to `owner`.
+    pub(crate) fn from_rows(owner: Owner, rows: &[(JsValue, JsValue)]) -> Self {
+        let [about, records, outbox] =
+            [DOCUMENTS, RECORDS, OUTBOX].map(|kind| section(kind, owner.as_deref()));
+        let mut copy = Self {
+            owner,
+            ..Self::default()
+        };
+        for (key, value) in rows {
+            let section = part(key, 0);
+            if section == about {
+                copy.about = bytes_of(value);
+            } else if section == records {
+                // A value that is not bytes becomes an empty record, which is reported as damaged.
+                let bytes = bytes_of(value).unwrap_or_default();
+                copy.records.push((part(key, 2).into(), bytes));
+            } else if section == outbox {
+                let entry = Entry::decode(value).map(|entry| (part(key, 2).into(), entry));
+                copy.outbox.extend(entry);
+            }
+        }
+        copy
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.about.is_some() || !self.records.is_empty()
+    }
+}
+
+/// Starts a transaction that moves the guest copy of a document to `user`. If the user has a copy too, the records are
+/// combined, which merges the two; the user's metadata and journal are kept.
+pub(crate) fn adopt(
+    database: &Database,
+    name: &DocumentName,
+    user: Rc<str>,
+) -> Result<crate::storage::indexeddb::Queued, Failure> {
+    let mut read = all_ranges(None, name)?;
+    read.extend(ranges(
+        &[DOCUMENTS, JOURNALS, TOMBSTONES],
+        Some(&user),
+        name,
+    )?);
+    database.update(&read, move |rows| {
+        let (guest, kept): (Vec<_>, Vec<_>) = rows
+            .into_iter()
+            .partition(|(key, _)| ALL_SECTIONS.contains(&&*part(key, 0)));
+        let mut operations: Vec<Operation> = Vec::new();
+        for (key, mut value) in guest {
+            let kind = part(&key, 0);
+            let target = section(&kind, Some(&user));
+            if kind == DOCUMENTS {
+                // A guest tab may still write under the old salt.
+                let acks = About::decode(bytes_of(&value).as_deref()).acks;
+                let about = About::encode(&acks.unwrap_or_default(), host::random_u64());
+                value = Uint8Array::from(&*about).into();
+            }
+            if !kept.iter().any(|(key, _)| part(key, 0) == target) {
+                let moved = Array::from(&key);
+                moved.set(0, target.into());
+                operations.push((moved.into(), Some(value)));
+            }
+            operations.push((key, None));
+        }
+        operations
+    })
+}
+
+/// The key range to read for [`last_user`].
+pub(crate) fn users_range() -> Result<IdbKeyRange, Failure> {
+    prefix(&[USERS])
+}
+
+/// The user who last signed in to these relays, or else to any.
+pub(crate) fn last_user(rows: &[(JsValue, JsValue)], relays: &[String]) -> Owner {
+    let of = |relays: &str| {
+        let mut rows = rows.iter();
+        let (_, user) = rows.find(|(key, _)| part(key, 0) == USERS && part(key, 1) == relays)?;
+        user.as_string()
+    };
+    of(&relays.join(" ")).or_else(|| of("")).map(Rc::from)
+}
+
+/// The operations that record `user` for [`last_user`].
+pub(crate) fn set_last_user(user: &str, relays: &[String]) -> [Operation; 2] {
+    [relays.join(" "), String::new()].map(|relays| {
+        let key = Array::of2(&USERS.into(), &relays.into());
+        (key.into(), Some(user.into()))
+    })
+}
+
+/// The names of the documents stored by `user` or by a guest.
+pub(crate) async fn list(database: &Database, user: Option<&str>) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
+    for owner in visible_to(user) {
+        let range = prefix(&[&section(DOCUMENTS, owner)])?;
+        names.extend(database.keys(&range).await?.iter().map(|key| part(key, 1)));
+    }
+    Ok(names)
+}
+
+/// The outbox entries stored by `user` or by a guest.
+pub(crate) async fn outbox(
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<(DocumentName, Entry)>, Failure> {
+    let ranges = visible_to(user).map(|owner| prefix(&[&section(OUTBOX, owner)]));
+    let ranges = ranges.collect::<Result<Vec<_>, _>>()?;
+    let rows = database.read(&ranges).await?;
+    let entry = |(key, value): &(JsValue, JsValue)| {
+        Some((
+            DocumentName::new(&part(key, 1)).ok()?,
+            Entry::decode(value)?,
+        ))
+    };
+    Ok(rows.iter().filter_map(entry).collect())
+}
+
+/// The owners whose copies `user` may open.
+pub(crate) fn visible_to(user: Option<&str>) -> impl Iterator<Item = Option<&str>> {
+    std::iter::once(None).chain(user.map(Some))
+}

@@ -1,0 +1,237 @@
+//! From stored records to a document.
+
+use std::rc::Rc;
+
+use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
+
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::platform::memory;
+use crate::storage::record::{self, Kind, Unreadable};
+use crate::util::sorted_map::Table;
+
+/// What relays are known to have saved of a document.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Acks {
+    /// By one relay at least.
+    pub(crate) relay: VersionVector,
+    /// By two at least.
+    pub(crate) replicated: VersionVector,
+}
+
+impl Acks {
+    /// Whether a stored copy at `version` holds everything that a relay is known to have had.
+    pub(crate) fn shows_content_of(&self, version: &VersionVector) -> bool {
+        !self.relay.is_empty() && version.includes(&self.relay)
+    }
+}
+
+/// What is stored of a document besides what is in it.
+pub(crate) struct About {
+    /// None if it is not stored yet. A damaged one is as none: relays are asked anew, and so there are new ids.
+    pub(crate) acks: Option<Acks>,
+    /// See [`salted`](crate::runtime::identity::salted).
+    pub(crate) salt: u64,
+}
+
+impl About {
+    /// The record of a document.
+    pub(crate) fn encode(acks: &Acks, salt: u64) -> Vec<u8> {
+        let mut out = Writer::new();
+        acks.relay.write(&mut out);
+        acks.replicated.write(&mut out);
+        out.u64_le(salt);
+        record::encode(Kind::About, &out.into_vec())
+    }
+
+    /// What a record says, if there is one.
+    pub(crate) fn decode(stored: Option<&[u8]>) -> Self {
+        let about = stored.and_then(Self::whole);
+        about.unwrap_or_else(|| Self {
+            acks: None,
+            salt: host::random_u64(),
+        })
+    }
+
+    fn whole(stored: &[u8]) -> Option<Self> {
+        let (Kind::About, payload) = record::decode(stored).ok()? else {
+            return None;
+        };
+        let mut input = Reader::new(payload);
+        let relay = VersionVector::read(&mut input).ok()?;
+        let replicated = VersionVector::read(&mut input).ok()?;
+        let salt = input.u64_le().ok()?;
+        let acks = Some(Acks { relay, replicated });
+        input.finish().ok().map(|()| Self { acks, salt })
+    }
+}
+
+/// Records as they are stored: their keys, and their bytes.
+pub(crate) type Records = Vec<(Rc<str>, Vec<u8>)>;
+
+/// What came out of the records of a document.
+#[derive(Debug)]
+pub(crate) struct Loaded {
+    /// The document.
+    pub(crate) doc: Doc,
+    /// The records that are in it, and their sizes.
+    pub(crate) merged: Table<Rc<str>, usize>,
+    /// Records that are damaged, or wait for one that is.
+    pub(crate) damaged: Vec<Rc<str>>,
+    /// Whether one of them erases what others may have.
+    pub(crate) has_erased: bool,
+    pub(crate) backups: Backups,
+}
+
+/// What loading found out about a document's backups.
+#[derive(Debug)]
+pub(crate) struct Backups {
+    pub(crate) keys: Vec<Rc<str>>,
+    /// Whether the loaded document includes them, or has a record that references missing tombstones.
+    pub(crate) are_needed: bool,
+}
+
+/// Builds a document from its records, in whatever order they are.
+///
+/// # Errors
+/// `FORMAT_TOO_NEW` when one of them was written by a later version: nothing may be changed then.
+pub(crate) fn load(replica: ReplicaId, records: &Records) -> Result<Loaded, Failure> {
+    let loaded = load_records(replica, records, false)?;
+    // The compaction that follows an erasure deletes the backups, so it must take over their tombstones.
+    let wants_backups = loaded.backups.are_needed || loaded.has_erased;
+    if wants_backups && !loaded.backups.keys.is_empty() {
+        drop(loaded);
+        return load_records(replica, records, true);
+    }
+    Ok(loaded)
+}
+
+fn load_records(
+    replica: ReplicaId,
+    records: &Records,
+    with_backups: bool,
+) -> Result<Loaded, Failure> {
+    let mut backups = Vec::new();
+    let mut doc = Doc::new(replica);
+    // One record may have erased what another one, which comes after it here, still hangs on.
+    doc.keep_skeletons(true);
+    let mut merged = Table::new();
+    let mut damaged = Vec::new();
+    let mut deltas = Vec::new();
+    for (key, bytes) in records {
+        if record::backup_expiry_ms(key).is_some() {
+            backups.push(key.clone());
+            if !with_backups {
+                continue;
+            }
+        }
+        memory::make(bytes.len());
+        // What begins a document is quicker taken than merged, and mostly is in the first record.
+        let begins = doc.version().is_empty();
+        let delta = match record::decode(bytes) {
+            Ok((Kind::Delta, payload)) => {
+                if begins && doc.merge_quietly(payload).is_ok() {
+                    merged.insert(key.clone(), bytes.len());
+                    continue;
+                }
+                Delta::decode(payload).ok()
+            }
+            Ok((Kind::Snapshot, payload)) => match Doc::load(replica, payload) {
+                Ok(snapshot) if begins => {
+                    doc = snapshot;
+                    doc.keep_skeletons(true);
+                    merged.insert(key.clone(), bytes.len());
+                    continue;
+                }
+                Ok(snapshot) => Some(snapshot.delta_since(&VersionVector::new())),
+                Err(LoadError::FormatTooNew { .. }) => return Err(too_new()),
+                Err(_) => None,
+            },
+            Err(Unreadable::TooNew) => return Err(too_new()),
+            Ok(_) | Err(Unreadable::Damaged) => None,
+        };
+        match delta {
+            Some(delta) => deltas.push((key, bytes.len(), delta)),
+            None => damaged.push(key.clone()),
+        }
+    }
+
+    let lacks_tombstones = merge_all(&mut doc, &deltas);
+    for (key, size, delta) in &deltas {
+        if doc.version().includes(delta.to()) {
+            merged.insert((*key).clone(), *size);
+        } else {
+            damaged.push((*key).clone());
+        }
+    }
+    doc.keep_skeletons(false);
+    // Of two snapshots one may be from before an erasure.
+    let snapshots = records
+        .iter()
+        .filter(|(key, _)| key.starts_with(record::SNAPSHOT));
+    let has_erased = doc.has_erasures() && snapshots.count() > 1
+        || deltas.iter().any(|(_, _, delta)| delta.erases());
+    Ok(Loaded {
+        doc,
+        merged,
+        damaged,
+        has_erased,
+        backups: Backups {
+            keys: backups,
+            are_needed: with_backups || lacks_tombstones,
+        },
+    })
+}
+
+/// Merges deltas in causal order, with all of their tombstones. Returns whether a delta references tombstones that none provides.
+fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
+    let mut ready: Vec<usize> = (0..deltas.len()).rev().collect();
+    // Deltas that wait for a change, and deltas that wait for tombstones.
+    let mut waiting: Vec<(ReplicaId, u64, usize)> = Vec::new();
+    let mut blocked = Vec::new();
+    loop {
+        let mut has_progressed = false;
+        while let Some(index) = ready.pop() {
+            let (_, _, delta) = &deltas[index];
+            let held = doc.version();
+            if let Some((replica, seq)) = delta
+                .from()
+                .iter()
+                .find(|&(replica, seq)| held.get(replica) < seq)
+            {
+                waiting.push((replica, seq, index));
+                continue;
+            }
+            // Merging skips the changes that it has seen, even if their tombstones were collected.
+            let overlaps = delta
+                .to()
+                .iter()
+                .any(|(replica, _)| held.get(replica) > delta.from().get(replica));
+            let mut result = doc.merge(delta).map(drop);
+            if overlaps {
+                result = result.and_then(|()| doc.restore_tombstones(delta).map(drop));
+            }
+            has_progressed |= result.is_ok();
+            if matches!(result, Err(MergeError::MissingAnchors { .. })) {
+                blocked.push(index);
+            }
+            waiting.retain(|&(replica, seq, index)| {
+                let held = doc.version().get(replica) >= seq;
+                if held {
+                    ready.push(index);
+                }
+                !held
+            });
+        }
+        if !has_progressed {
+            return !blocked.is_empty();
+        }
+        ready.extend(blocked.drain(..).rev());
+    }
+}
+
+fn too_new() -> Failure {
+    let what = "this document was stored by a newer version of driftwood-sync; reload or upgrade";
+    Failure::new("FORMAT_TOO_NEW", what)
+}

@@ -1,0 +1,114 @@
+//! The removal log, which keeps other tabs from storing a destroyed, wiped or discarded copy again.
+//!
+//! A removal deletes the records and appends a log entry in one transaction. Every write is fenced: it checks
+//! the key of the next entry that its tab has not seen ([`crate::storage::fence`]). If that entry exists, the write aborts, and the
+//! tab applies the log before it retries. This holds for frozen tabs too, which miss broadcasts.
+
+use driftwood_sync::DocumentName;
+use js_sys::Array;
+use serde::{Deserialize, Serialize};
+use wasm_bindgen::JsValue;
+use web_sys::IdbKeyRange;
+
+use crate::platform::convert;
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::storage::indexeddb::{between, Database, Operation};
+use crate::storage::layout;
+
+const SECTION: &str = "removed";
+
+/// One entry of the log.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Removal {
+    /// Whether the whole namespace was wiped.
+    all: bool,
+    /// Hashes of owner and name, so that the log does not keep the names of deleted documents.
+    copies: Vec<String>,
+    /// Whether open copies restart from the relay's state instead of closing.
+    pub(crate) is_discard: bool,
+}
+
+impl Removal {
+    pub(crate) fn everything() -> Self {
+        Self {
+            all: true,
+            ..Self::default()
+        }
+    }
+
+    /// The removal of a user's copy and the guest copy of a document.
+    pub(crate) fn of(name: &DocumentName, user: Option<&str>, is_discard: bool) -> Self {
+        let copies = layout::visible_to(user).map(|owner| copy_hash(name, owner));
+        Self {
+            all: false,
+            copies: copies.collect(),
+            is_discard,
+        }
+    }
+
+    pub(crate) fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
+        self.all || self.copies.contains(&copy_hash(name, owner))
+    }
+
+    /// The index and the entry in a row, if the row belongs to the log.
+    #[allow(clippy::cast_sign_loss, reason = "indexes start at 0")]
+    pub(crate) fn from_row((key, value): &(JsValue, JsValue)) -> Option<(usize, Self)> {
+        let key = Array::from(key);
+        let index = key.get(1).as_f64().filter(|_| key.get(0) == SECTION)?;
+        let removal = convert::deserialize(value.clone()).unwrap_or_default();
+        Some((index as usize, removal))
+    }
+
+    /// Deletes the records of `copy`, or all records if there is none, and appends this entry to the log.
+    pub(crate) async fn execute(
+        &self,
+        database: &Database,
+        copy: Option<(&DocumentName, Option<&str>)>,
+    ) -> Result<(), Failure> {
+        let mut ranges = Vec::new();
+        if let Some((name, user)) = copy {
+            for owner in layout::visible_to(user) {
+                ranges.extend(layout::all_ranges(owner, name)?);
+            }
+        } else {
+            ranges.push(between(&Array::new(), &Array::of1(&SECTION.into()))?);
+            ranges.push(between(&end(), &Array::of1(&Array::new()))?);
+        }
+        let deletes: Vec<Operation> = ranges.into_iter().map(|it| (it.into(), None)).collect();
+        match self.append(database, deletes.clone()).await {
+            Err(failure) if failure.code == "STORAGE_FULL" => {
+                // Deleting alone needs no quota, and makes room for the entry.
+                database.write(&deletes, &[])?.complete().await?;
+                self.append(database, deletes).await
+            }
+            result => result,
+        }
+    }
+
+    async fn append(&self, database: &Database, mut with: Vec<Operation>) -> Result<(), Failure> {
+        let entry = convert::serialize(self);
+        let queued = database.update(&[range_from(0)?], move |log| {
+            with.push((key(log.len()), Some(entry)));
+            with
+        })?;
+        queued.complete().await.map(drop)
+    }
+}
+
+pub(crate) fn key(index: usize) -> JsValue {
+    Array::of2(&SECTION.into(), &(index as f64).into()).into()
+}
+
+/// The keys of the entries from `index` on.
+pub(crate) fn range_from(index: usize) -> Result<IdbKeyRange, Failure> {
+    between(&key(index), &end())
+}
+
+fn end() -> Array {
+    Array::of2(&SECTION.into(), &Array::new())
+}
+
+fn copy_hash(name: &DocumentName, owner: Option<&str>) -> String {
+    host::fingerprint(&[owner.unwrap_or_default(), name.as_str()])
+}

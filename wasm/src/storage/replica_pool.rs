@@ -1,0 +1,182 @@
+//! Which replica ids this page may write under.
+//!
+//! The worst that can happen to a document is that two writers use one id: nothing crashes, and
+//! copies with equal versions hold different content. So an id is used only by the one page that
+//! holds the Web Lock on it, it is committed to the pool before it is first used, and its last change
+//! is read from the store after the lock was taken. Ids are random, never derived from user or device,
+//! and return to the pool when their page ends: their number stays at the peak of open pages.
+
+use driftwood_crdt::ReplicaId;
+use js_sys::{Array, Uint8Array};
+use wasm_bindgen::prelude::*;
+
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::platform::locks::{try_lock, Answer, Lock};
+use crate::storage::indexeddb::{prefix, Database};
+use crate::storage::record::{self, Kind};
+
+#[wasm_bindgen]
+extern "C" {
+    #[wasm_bindgen(catch, js_namespace = localStorage, js_name = getItem)]
+    fn get_item(key: &str) -> Result<Option<String>, JsValue>;
+    #[wasm_bindgen(catch, js_namespace = localStorage, js_name = setItem)]
+    fn set_item(key: &str, value: &str) -> Result<(), JsValue>;
+}
+
+/// The right to write under an id, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    /// The id.
+    pub(crate) replica: ReplicaId,
+    lock: Option<Lock>,
+    is_retired: bool,
+    is_new: bool,
+}
+
+impl Lease {
+    /// An id that nobody has used and that will not be used again.
+    pub(crate) fn for_session() -> Self {
+        Self {
+            replica: random_id(),
+            lock: None,
+            is_retired: false,
+            is_new: true,
+        }
+    }
+
+    /// It is not in the pool any more.
+    pub(crate) fn retired(&mut self) {
+        self.is_retired = true;
+    }
+
+    /// Whether nobody can have written under it before.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Whether nobody else will ever write under it: then a change need not be stored before it leaves.
+    pub(crate) fn is_for_session(&self) -> bool {
+        self.lock.is_none() || self.is_retired
+    }
+}
+
+/// Takes an id: `wanted` if it can be had, else any free one of the pool, else a new one.
+pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lease {
+    match lease_pooled(database, wanted).await {
+        Ok(Some(lease)) => lease,
+        // No locks here, or the pool cannot be read or written: an id of one session is always safe.
+        Ok(None) | Err(_) => Lease::for_session(),
+    }
+}
+
+/// Takes an id out of the pool for good.
+///
+/// # Errors
+/// When the pool cannot be written.
+pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<(), Failure> {
+    database
+        .write(&[(key(replica), None)], &[])?
+        .complete()
+        .await
+        .map(drop)
+}
+
+/// Retires an ID without IndexedDB, which may be hanging. Returns whether changes may now be sent unstored.
+///
+/// Workers have no `localStorage`. They have their own pool instead, and always check its IDs against a relay before
+/// they write under them; see [`crate::runtime::identity`].
+pub(crate) fn retire_without_database(replica: ReplicaId) -> bool {
+    !has_local_storage() || set_item(&retired_key(replica), "").is_ok()
+}
+
+pub(crate) fn has_local_storage() -> bool {
+    host::global("localStorage").is_object()
+}
+
+fn retired_key(replica: ReplicaId) -> String {
+    format!("driftwood-retired:{replica}")
+}
+
+fn section() -> &'static str {
+    if has_local_storage() {
+        "id"
+    } else {
+        "worker-id"
+    }
+}
+
+/// The ids in the pool, leased or not, in order.
+///
+/// # Errors
+/// When the pool cannot be read.
+pub(crate) async fn ids(database: &Database) -> Result<Vec<ReplicaId>, Failure> {
+    let keys = database.keys(&prefix(&[section()])?).await?;
+    Ok(keys
+        .iter()
+        .filter_map(|key| Array::from(key).get(1).as_string())
+        .filter_map(|id| u64::from_str_radix(&id, 16).ok())
+        .map(ReplicaId::new)
+        .filter(|&id| !matches!(get_item(&retired_key(id)), Ok(Some(_))))
+        .collect())
+}
+
+async fn lease_pooled(
+    database: &Database,
+    wanted: Option<ReplicaId>,
+) -> Result<Option<Lease>, Failure> {
+    let mut pool = ids(database).await?;
+    if let Some(place) = wanted.and_then(|wanted| pool.iter().position(|&id| id == wanted)) {
+        pool.swap(0, place);
+    }
+    for replica in pool {
+        match try_lock(&lock_name(replica)).await {
+            Answer::Held(lock) => {
+                // It may have been retired between the reading and the lock.
+                if ids(database).await?.contains(&replica) {
+                    return Ok(Some(Lease {
+                        replica,
+                        lock: Some(lock),
+                        is_retired: false,
+                        is_new: false,
+                    }));
+                }
+            }
+            Answer::Busy => {}
+            Answer::Unsupported => return Ok(None),
+        }
+    }
+    mint(database).await
+}
+
+async fn mint(database: &Database) -> Result<Option<Lease>, Failure> {
+    let replica = random_id();
+    let Answer::Held(lock) = try_lock(&lock_name(replica)).await else {
+        return Ok(None);
+    };
+    // Locked first: whoever finds it in the pool finds it taken.
+    let bytes = record::encode(Kind::Replica, &[]);
+    let value = Uint8Array::from(&*bytes).into();
+    database
+        .write(&[(key(replica), Some(value))], &[])?
+        .complete()
+        .await?;
+    Ok(Some(Lease {
+        replica,
+        lock: Some(lock),
+        is_retired: false,
+        is_new: true,
+    }))
+}
+
+fn random_id() -> ReplicaId {
+    ReplicaId::new(host::random_u64())
+}
+
+fn key(replica: ReplicaId) -> JsValue {
+    Array::of2(&section().into(), &replica.to_string().into()).into()
+}
+
+fn lock_name(replica: ReplicaId) -> String {
+    String::from("dw:") + &replica.to_string()
+}

@@ -1,0 +1,3 @@
+//! Generic data structures.
+
+pub(crate) mod sorted_map;
