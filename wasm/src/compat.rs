@@ -7,10 +7,14 @@ use crate::bindings::device::{destroy_stored, list_stored};
 use crate::bindings::document::{open, RawDocument};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::document::events::Face;
+use crate::runtime::document::events::Sink;
 use crate::runtime::document::handles::Handle;
 use crate::setup::Login;
 use crate::setup::Setup;
+
+pub use crate::platform::shared_buffer::{
+    shared_buffer_address as hatch, take_overflow as take_long,
+};
 
 /// As [`crate::open_with`], in the default namespace and without reading the token's claims.
 pub fn open_document(
@@ -18,7 +22,7 @@ pub fn open_document(
     relays: Vec<String>,
     token: Option<String>,
     memory: bool,
-    face: Face,
+    sink: Sink,
 ) -> Promise {
     let login = token.map(opaque_login);
     let setup = Setup {
@@ -27,7 +31,7 @@ pub fn open_document(
         memory,
         ..Setup::default()
     };
-    host::promise(async move { open(&name, setup, face).await })
+    host::promise(async move { open(&name, setup, sink).await })
 }
 
 /// As [`list_stored`], for the default namespace.
@@ -40,7 +44,13 @@ pub fn destroy_document(name: String) -> Promise {
     destroy_stored(name, Object::new().into())
 }
 
+#[doc(hidden)]
 impl RawDocument {
+    /// The former name of [`Self::set_delta_events`].
+    pub fn tell_deltas(&self, wanted: bool) {
+        self.set_delta_events(wanted);
+    }
+
     /// As [`Self::set_login`], without reading the token's claims.
     pub fn set_token(&self, token: String) {
         self.0.client.set_login(opaque_login(token));

@@ -1,11 +1,11 @@
-//! Driftwood in a browser: the WebAssembly side of the npm package `driftwood-sync`.
+//! The WebAssembly module of the npm package `driftwood-sync`.
 //!
-//! It is the shell around the engine (`driftwood-crdt`) and the protocol (`driftwood-sync`):
-//! IndexedDB, WebSocket, BroadcastChannel and Web Locks through web-sys. The face that people see is
-//! TypeScript, in `ts/`; [`RawDocument`] is what that calls.
+//! This crate connects the engine (`driftwood-crdt`) and the protocol (`driftwood-sync`) to IndexedDB, WebSocket,
+//! BroadcastChannel and Web Locks. Apps use the TypeScript wrapper in `ts/`, which calls [`RawDocument`].
+//! `docs/internals/browser.md` describes the layers.
 //!
-//! The order that everything keeps: a local change is in the document at once, is committed to
-//! IndexedDB, and only then leaves the tab.
+//! A local edit is applied in memory, then stored, then sent. It is sent without being stored only under a replica ID
+//! that no later session can reuse.
 
 mod bindings;
 mod compat;
@@ -23,10 +23,11 @@ use talc::wasm::{new_wasm_dynamic_allocator, WasmDynamicTalc};
 
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, wipe_stored};
 pub use bindings::document::{on_panic, open_with, RawDocument};
-pub use compat::{destroy_document, list_documents, open_document};
+#[doc(hidden)]
+pub use compat::{destroy_document, hatch, list_documents, open_document, take_long};
 pub use platform::error::Failure;
-pub use platform::shared_buffer::{hatch, take_long};
+pub use platform::shared_buffer::{shared_buffer_address, take_overflow};
 
-/// A quarter of the size of what Rust has for WebAssembly, and quicker.
+/// Smaller and faster than Rust's default WebAssembly allocator.
 #[global_allocator]
 static ALLOCATOR: WasmDynamicTalc = new_wasm_dynamic_allocator();

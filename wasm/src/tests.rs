@@ -10,8 +10,8 @@ mod journal;
 mod page;
 mod replica_pool;
 mod rich;
+mod storage_failures;
 mod tabs;
-mod trouble;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ use wasm_bindgen_futures::JsFuture;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::Client;
-use crate::runtime::document::events::Face;
+use crate::runtime::document::events::Sink;
 use crate::runtime::document::Document;
 use crate::setup::{Setup, DATABASE};
 use crate::storage::indexeddb::Database;
@@ -70,15 +70,15 @@ async fn database() -> Database {
 struct Heard(Rc<RefCell<Vec<(String, String)>>>);
 
 impl Heard {
-    fn face(&self) -> Face {
+    fn sink(&self) -> Sink {
         let heard = self.0.clone();
-        let face =
+        let sink =
             Closure::<dyn FnMut(f64, JsValue, JsValue)>::new(move |event: f64, a: JsValue, _| {
                 heard
                     .borrow_mut()
                     .push((event.to_string(), a.as_string().unwrap_or_default()));
             });
-        face_of(&face.into_js_value())
+        sink_of(&sink.into_js_value())
     }
 
     fn has(&self, event: u8, code: &str) -> bool {
@@ -89,13 +89,13 @@ impl Heard {
 }
 
 /// A face that tells what it hears.
-fn face_of(tell: &JsValue) -> Face {
-    let face = Object::new();
+fn sink_of(emit: &JsValue) -> Sink {
+    let sink = Object::new();
     let always = Function::new_no_args("return 2");
-    for (name, call) in [("tell", tell), ("listens", &always)] {
-        Reflect::set(&face, &name.into(), call).expect("it is new");
+    for (name, call) in [("tell", emit), ("listens", &always)] {
+        Reflect::set(&sink, &name.into(), call).expect("it is new");
     }
-    face.unchecked_into()
+    sink.unchecked_into()
 }
 
 /// Nothing is stored.
@@ -119,9 +119,9 @@ const NOWHERE: &str = "ws://127.0.0.1:9/sync";
 async fn open(name: &str, setup: Setup, heard: &Heard) -> Result<Rc<Document>, Failure> {
     let client = Client::get(setup).await?;
     let name = DocumentName::new(name).expect("a good name");
-    let opened = client.open(name, heard.face()).await;
+    let opened = client.open(name, heard.sink()).await;
     if opened.is_err() {
-        client.let_go();
+        client.release();
     }
     opened
 }

@@ -9,7 +9,7 @@ use crate::runtime::document::handles::Handle;
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Adds a whole number, which is safe in JavaScript.
+    /// Adds `n`, which must be a safe integer.
     ///
     /// # Errors
     /// `LIMIT_COUNTER`, `DELETED`.
@@ -19,7 +19,7 @@ impl RawDocument {
         self.write(handle, Kind::Counter, edit)
     }
 
-    /// The sum, as near as JavaScript's numbers come.
+    /// The counter's value, rounded to the nearest JavaScript number.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.

@@ -1,4 +1,4 @@
-//! Cursors in texts and lists, and who wrote a text.
+//! Cursors in texts and lists, and text authorship.
 
 use driftwood_crdt::{Cursor, Kind, Side, Unit};
 use js_sys::Array;
@@ -18,7 +18,7 @@ fn side(right: bool) -> Side {
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// A cursor, encoded, that stays beside what is left or right of an offset.
+    /// An encoded cursor that is anchored to the character left or right of an offset.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`.
@@ -30,7 +30,7 @@ impl RawDocument {
         Ok(cursor?.encode())
     }
 
-    /// Where a cursor is now.
+    /// The current offset of a text cursor.
     ///
     /// # Errors
     /// `BAD_BYTES`.
@@ -42,7 +42,7 @@ impl RawDocument {
         })
     }
 
-    /// A cursor, encoded, that stays beside the element left or right of an index.
+    /// An encoded cursor that is anchored to the element left or right of an index.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`.
@@ -54,7 +54,7 @@ impl RawDocument {
         Ok(cursor?.encode())
     }
 
-    /// Before which index a cursor is now.
+    /// The current index of a list cursor.
     ///
     /// # Errors
     /// `BAD_BYTES`.

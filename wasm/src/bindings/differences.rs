@@ -1,4 +1,4 @@
-//! What happened since a version, as plain objects.
+//! Converts the changes since a version to plain JavaScript objects.
 
 use driftwood_crdt::{Difference, Item, ReplicaId, VersionVector};
 use js_sys::{Array, Object};

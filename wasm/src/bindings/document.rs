@@ -1,5 +1,4 @@
-//! What crosses to JavaScript: one thin class, spread over a file for each kind of container. Its
-//! types are in `ts/core.d.ts`, and its only user is the facade in `ts/`.
+//! [`RawDocument`] and its document-wide methods. Sibling modules add the methods of each container type.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,7 +14,7 @@ use crate::platform::host;
 use crate::platform::memory;
 use crate::platform::shared_buffer;
 use crate::runtime::client::Client;
-use crate::runtime::document::events::{Face, Struck};
+use crate::runtime::document::events::{KeystrokeChange, Sink};
 use crate::runtime::document::handles::{kind, number, Handle};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
@@ -24,7 +23,7 @@ thread_local! {
     static PANIC: Cell<Option<Function>> = const { Cell::new(None) };
 }
 
-/// Has `report` called when this module panics. Nothing in it may be called afterwards: its memory is in an unknown state.
+/// Registers a panic callback. After a panic the module's memory is in an unknown state, so no export may be called.
 #[wasm_bindgen(js_name = onPanic)]
 pub fn on_panic(report: Function) {
     PANIC.set(Some(report));
@@ -38,16 +37,16 @@ pub fn on_panic(report: Function) {
 
 /// Opens a document; see `ts/core.d.ts`. The promise rejects with `FORMAT_TOO_NEW`, `LIMIT_NAME` or `ACCOUNT_CHANGED`.
 #[wasm_bindgen(js_name = openWith)]
-pub fn open_with(name: String, setup: JsValue, face: Face) -> Promise {
-    host::promise(async move { open(&name, convert::deserialize(setup)?, face).await })
+pub fn open_with(name: String, setup: JsValue, sink: Sink) -> Promise {
+    host::promise(async move { open(&name, convert::deserialize(setup)?, sink).await })
 }
 
-pub(crate) async fn open(name: &str, setup: Setup, face: Face) -> Result<JsValue, Failure> {
+pub(crate) async fn open(name: &str, setup: Setup, sink: Sink) -> Result<JsValue, Failure> {
     let name = document_name(name)?;
     let client = Client::get(setup).await?;
-    let opened = client.open(name, face).await;
+    let opened = client.open(name, sink).await;
     if opened.is_err() {
-        client.let_go();
+        client.release();
     }
     opened.map(|document| RawDocument(document).into())
 }
@@ -64,7 +63,8 @@ fn level(number: u8) -> Level {
     }
 }
 
-/// An open document.
+/// An open document, as the TypeScript wrapper sees it. Containers are addressed by integer handles. Most editing
+/// methods return a receipt, a number to pass to [`Self::is_saved`].
 #[wasm_bindgen]
 pub struct RawDocument(pub(crate) Rc<Document>);
 
@@ -89,14 +89,14 @@ impl RawDocument {
         Ok(read(doc.at(handles.path_of(handle, kind)?)))
     }
 
-    /// Edits a container of this kind and gives the mark of the last change.
+    /// Edits a container of this kind and returns the receipt.
     pub(crate) fn write<R, E: Into<Failure>>(
         &self,
         handle: Handle,
         kind: Kind,
         edit: impl FnOnce(NodeEdit<'_>) -> Result<R, E>,
     ) -> Result<f64, Failure> {
-        self.0.edit(handle, kind, edit).map(|(_, mark)| mark)
+        self.0.edit(handle, kind, edit).map(|(_, receipt)| receipt)
     }
 
     /// The container at a key of a map.
@@ -136,7 +136,7 @@ impl RawDocument {
         Ok(self.0.handles.borrow_mut().of(&path))
     }
 
-    /// `[name, handle]*`, flat, in order.
+    /// The root containers as a flat array `[name, handle]*`, sorted by name.
     pub fn roots(&self) -> Array {
         self.0.handles.borrow_mut().see();
         let flat = Array::new();
@@ -158,7 +158,7 @@ impl RawDocument {
         self.child_at(map, key, self::kind(kind)?)
     }
 
-    /// The handle of the container in a list's element; -1 where there is none of this kind.
+    /// The handle of the container at a list index, or -1 if the element is not a container of this kind.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -176,7 +176,7 @@ impl RawDocument {
         })
     }
 
-    /// `[kind, parent or -1, key or undefined, whether the face may have its snapshot in another]`
+    /// Describes a container: `[kind, parent or -1, key or undefined, whether an ancestor's snapshot may include it]`.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -186,7 +186,7 @@ impl RawDocument {
         Ok(described)
     }
 
-    /// Where the element with this container is in its list; -1 when it was deleted.
+    /// The index of a container in its parent list, or -1 if it was deleted.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -207,14 +207,14 @@ impl RawDocument {
 
     /// The version vector, encoded.
     pub fn version(&self) -> Vec<u8> {
-        // A journal knows the versions at which something was committed.
+        // A journal records only committed versions.
         if self.0.journal.borrow().is_some() {
             self.0.commit();
         }
         self.0.doc.borrow().version().encode()
     }
 
-    /// What a copy at a version lacks, encoded.
+    /// The encoded delta from `version` to the current state.
     ///
     /// # Errors
     /// `BAD_BYTES`.
@@ -224,35 +224,35 @@ impl RawDocument {
         Ok(self.0.doc.borrow().encode_since(&since))
     }
 
-    /// Hands out the delta of what was written here since the last one, and gives its length; 0 if nothing was.
+    /// Writes the delta of the uncommitted edits to the shared buffer. Returns its length, or 0 if there are no edits.
     #[wasm_bindgen(js_name = takeDelta)]
     pub fn take_delta(&self) -> usize {
-        shared_buffer::hand_out(|room| self.0.take_delta(room))
+        shared_buffer::write_result(|out| self.0.take_delta(out))
     }
 
-    /// Whether to tell of each delta that is made here.
+    /// Enables or disables an event for each local delta.
     #[wasm_bindgen(js_name = tellDeltas)]
-    pub fn tell_deltas(&self, wanted: bool) {
-        self.0.tell_deltas(wanted);
+    pub fn set_delta_events(&self, wanted: bool) {
+        self.0.set_delta_events(wanted);
     }
 
-    /// Merges what [`Self::export_changes`] gave.
+    /// Merges a delta from [`Self::export_changes`].
     ///
     /// # Errors
     /// `BAD_BYTES`, `GAP`.
     #[wasm_bindgen(js_name = importChanges)]
     pub fn import_changes(&self, bytes: &[u8]) -> Result<(), Failure> {
-        memory::make(bytes.len());
+        memory::reserve_for(bytes.len());
         Ok(self.0.import(bytes)?)
     }
 
-    /// As [`Self::import_changes`], of bytes in the hatch. -1 if that was not done. Else the container in which
-    /// something changed, where that is in the hatch and not told yet, or -2.
+    /// As [`Self::import_changes`], for `len` bytes in the shared buffer. Returns -1 on failure, and -2 if the change
+    /// events were emitted. Any other result is the handle of the changed text, whose patch is in the shared buffer.
     #[wasm_bindgen(js_name = importShort)]
     pub fn import_short(&self, len: usize) -> f64 {
         match self.0.import_keystroke(len) {
-            Some(Struck::One(handle)) => return handle.into(),
-            Some(Struck::Other(changes)) => self.0.tell_changes(&changes),
+            Some(KeystrokeChange::One(handle)) => return handle.into(),
+            Some(KeystrokeChange::Other(changes)) => self.0.emit_changes(&changes),
             None if shared_buffer::with_bytes(len, |bytes| self.import_changes(bytes)).is_err() => {
                 return -1.0
             }
@@ -261,20 +261,20 @@ impl RawDocument {
         -2.0
     }
 
-    /// Has `fill`, which is called three times, write a seed. `[handle, detail]*` of what changed;
-    /// `undefined` when the seed is there already.
+    /// Creates deterministic initial content by calling `fill` three times. Returns the changes, or `undefined` if the
+    /// document already has this seed.
     ///
     /// # Errors
-    /// `SEED_CHANGED`, `SEED_NOT_THE_SAME`, those of the edits.
+    /// `SEED_CHANGED`, `SEED_NOT_THE_SAME`, or the error of an edit.
     pub fn seed(&self, name: &str, fill: &Function) -> Result<Option<Array>, Failure> {
         self.0.seed(name, || match fill.call0(&JsValue::UNDEFINED) {
             Ok(_) => Ok(()),
-            // The face knows what was thrown.
+            // The wrapper rethrows the original error.
             Err(error) => Err(Failure::thrown("INTERNAL", &error)),
         })
     }
 
-    /// What happened since a version: `[complete, handle, differences, handle, differences, …]`.
+    /// The changes since a version, as `[complete, handle, differences, handle, differences, …]`.
     ///
     /// # Errors
     /// `BAD_BYTES`.
@@ -283,10 +283,10 @@ impl RawDocument {
         Ok(crate::bindings::differences::to_js(&self.0, &since))
     }
 
-    /// Whether a change is saved at a level.
+    /// Whether the edit with this receipt is saved at a level: 0 local, 1 relay, 2 replicated.
     #[wasm_bindgen(js_name = isSaved)]
-    pub fn is_saved(&self, level: u8, mark: f64) -> bool {
-        self.0.is_saved(self::level(level), mark)
+    pub fn is_saved(&self, level: u8, receipt: f64) -> bool {
+        self.0.is_saved(self::level(level), receipt)
     }
 
     /// Whether a version is saved at a level.
@@ -305,21 +305,21 @@ impl RawDocument {
         self.0.changed_status().unwrap_or_default()
     }
 
-    /// Cuts or restores the link to the relays, for all documents that share it.
+    /// Disconnects from the relays or reconnects, for all documents of this client.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
         let client = &self.0.client;
         client.offline.set(off);
         if off {
-            client.hang_up();
+            client.disconnect_relays();
         } else {
             client.dial();
-            client.publish_reach();
+            client.publish_connectivity();
         }
     }
 
-    /// Another token from now on, for all documents that share the links to these relays.
-    /// With `if_newer`, a token that expires no later than the present one is ignored.
+    /// Replaces the token for all documents of this client. With `if_newer`, a token that expires no later than the
+    /// current one is ignored.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -351,7 +351,7 @@ impl RawDocument {
         })
     }
 
-    /// Stores what is left and lets go. The promise rejects with what keeps the rest from being stored.
+    /// Stores pending changes and closes the document. The promise rejects if they cannot be stored.
     pub fn close(&self) -> Promise {
         let document = self.0.clone();
         host::promise(async move {
@@ -360,7 +360,7 @@ impl RawDocument {
         })
     }
 
-    /// Tells the others about ourselves; `undefined` leaves.
+    /// Publishes this tab's presence state, or withdraws it with `undefined`.
     #[wasm_bindgen(js_name = setPresence)]
     pub fn set_presence(&self, state: Option<Vec<u8>>) {
         let document = self.0.name.clone();

@@ -1,4 +1,4 @@
-//! Erasing: deleting for good, so that no undo and no journal brings it back.
+//! Erasure: permanent deletion, which neither undo nor the journal can reverse.
 
 use driftwood_crdt::{EditError, Kind, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
 use js_sys::JsString;
@@ -11,7 +11,7 @@ use crate::runtime::document::handles::Handle;
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Erases a container with all in it.
+    /// Erases a container and its content.
     ///
     /// # Errors
     /// `DELETED`.
@@ -73,7 +73,7 @@ impl RawDocument {
         })
     }
 
-    /// Erases a node with all under it.
+    /// Erases a node and its descendants.
     ///
     /// # Errors
     /// `DELETED`.
@@ -93,8 +93,8 @@ impl RawDocument {
         kind: Kind,
         erase: impl FnOnce(NodeEdit<'_>) -> Result<(), EditError>,
     ) -> Result<f64, Failure> {
-        let mark = self.write(handle, kind, erase)?;
+        let receipt = self.write(handle, kind, erase)?;
         self.document().forget_erased();
-        Ok(mark)
+        Ok(receipt)
     }
 }

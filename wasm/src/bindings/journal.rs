@@ -12,8 +12,7 @@ use crate::runtime::document::journal::damaged;
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Begins to keep a journal. The promise rejects with `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE`,
-    /// `STORAGE_FAILED`.
+    /// Enables the journal. The promise rejects with `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
     #[wasm_bindgen(js_name = journalOpen)]
     pub fn journal_open(&self) -> Promise {
         let document = self.shared();
@@ -23,7 +22,7 @@ impl RawDocument {
         })
     }
 
-    /// Gives the present version a name, and gives the version.
+    /// Names the current version and returns it, encoded.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`, `LIMIT_KEY`.
@@ -64,7 +63,7 @@ impl RawDocument {
         })
     }
 
-    /// The document as it was, as a plain value.
+    /// The document's content at a recorded version, as a plain value.
     ///
     /// # Errors
     /// `BAD_BYTES`, `NOT_RECORDED`, `INVALID_ARGUMENT`.
@@ -74,7 +73,7 @@ impl RawDocument {
         Ok(convert::to_js(&past.top().to_value()))
     }
 
-    /// Forgets the versions before this one.
+    /// Drops the history before a version.
     ///
     /// # Errors
     /// `BAD_BYTES`, `INVALID_ARGUMENT`, `STORE_CORRUPT`.
@@ -86,21 +85,21 @@ impl RawDocument {
         Ok(())
     }
 
-    /// Makes the document what it was. `[handle, detail]*` of what changed.
+    /// Restores the content of a recorded version with a new edit. Returns the changes.
     ///
     /// # Errors
-    /// `BAD_BYTES`, `NOT_RECORDED`, `INVALID_ARGUMENT`, `LIMIT_COUNTER`; nothing has changed then.
+    /// `BAD_BYTES`, `NOT_RECORDED`, `INVALID_ARGUMENT`, `LIMIT_COUNTER`. The document is then unchanged.
     pub fn revert(&self, version: &[u8]) -> Result<Array, Failure> {
         let document = self.document();
         let past = document.past(version)?;
         document.client.before_edit(document);
-        // On a copy, so that it is done whole or not at all, and what changed is known.
+        // Working on a copy makes the revert atomic, and merging the result yields the change events.
         let saved = document.doc.borrow().save();
         let mut reverted = Doc::load(document.replica(), &saved).map_err(|_| damaged())?;
         let delta = reverted.revert_to(&past, host::now_ms())?;
         let changes = document.doc.borrow_mut().merge(&delta);
         let changes = changes.map_err(|error| Failure::new("INTERNAL", error.to_string()))?;
-        document.local(&delta);
+        document.submit(&delta);
         Ok(document.changes_to_js(&changes))
     }
 }

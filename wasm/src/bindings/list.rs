@@ -12,7 +12,7 @@ use crate::runtime::document::handles::{kind, Handle};
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Inserts values before an index, all or none.
+    /// Inserts values before an index, atomically.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
@@ -27,7 +27,7 @@ impl RawDocument {
         self.list_insert_all(handle, index, values?)
     }
 
-    /// As [`Self::list_insert`], of one value in the hatch; negative if that is refused.
+    /// As [`Self::list_insert`], for one value in the shared buffer. Returns -1 on failure.
     #[wasm_bindgen(js_name = listInsertShort)]
     pub fn list_insert_short(&self, handle: Handle, index: usize, tag: u8, number: f64) -> f64 {
         let value = shared_buffer::value(0, tag, number);
@@ -35,7 +35,7 @@ impl RawDocument {
         inserted.and_then(Result::ok).unwrap_or(-1.0)
     }
 
-    /// Inserts an empty container before an index and gives its handle.
+    /// Inserts an empty container before an index and returns its handle.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `LIMIT_*`, `DELETED`.
@@ -73,7 +73,7 @@ impl RawDocument {
         self.write(handle, Kind::List, edit)
     }
 
-    /// `[tag, value]` of an index, `undefined` past the end.
+    /// The element at an index as `[tag, value]`, or `undefined` past the end.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -94,7 +94,7 @@ impl RawDocument {
         Ok(Some(Array::of2(&tag, &value)))
     }
 
-    /// How many elements there are.
+    /// The number of elements.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.

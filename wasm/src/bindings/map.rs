@@ -34,7 +34,7 @@ impl RawDocument {
         self.map_put(handle, &convert::string(key)?, convert::value(value)?)
     }
 
-    /// As [`Self::map_set`], of a key and a value in the hatch; negative if that is refused.
+    /// As [`Self::map_set`], for a key and a value in the shared buffer. Returns -1 on failure.
     #[wasm_bindgen(js_name = mapSetShort)]
     pub fn map_set_short(&self, handle: Handle, key: usize, tag: u8, number: f64) -> f64 {
         let value = shared_buffer::value(key, tag, number);
@@ -54,7 +54,7 @@ impl RawDocument {
         self.write(handle, Kind::Map, edit)
     }
 
-    /// `[tag, value]` of a key, `undefined` when nothing is there.
+    /// The entry at a key as `[tag, value]`, or `undefined` if the key is absent.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -76,7 +76,7 @@ impl RawDocument {
         self.read(handle, Kind::Map, |node| node.as_map().keys())
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -85,8 +85,7 @@ impl RawDocument {
         self.read(handle, Kind::Map, |node| node.as_map().len())
     }
 
-    /// The concurrent values of a key of what was written to a key concurrently, flat, the shown one
-    /// first.
+    /// The concurrently written values of a key, starting with the visible one.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.

@@ -32,7 +32,7 @@ impl RawDocument {
         self.write(handle, Kind::Set, edit)
     }
 
-    /// How many values there are.
+    /// The number of values.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -41,7 +41,7 @@ impl RawDocument {
         self.read(handle, Kind::Set, |node| node.as_set().len())
     }
 
-    /// Whether a value is in it.
+    /// Whether the set contains a value.
     ///
     /// # Errors
     /// `INVALID_VALUE`.

@@ -1,8 +1,7 @@
-//! What containers show, on its way to JavaScript in one piece: to hand over each value by itself takes ten times as
-//! long. `ts/snapshot.ts` reads it.
+//! Serializes a container's content into one buffer for `ts/snapshot.ts`, which avoids a boundary call per value.
 //!
-//! Words of 32 bits say what comes: a [`Tag`], and above it a count or a small number. All strings stand together after
-//! them, in pieces that are decoded at once; `cuts` says how long those are.
+//! Each 32-bit word holds a [`Tag`] and a count or small integer. The strings follow the words, concatenated into
+//! chunks that JavaScript decodes in one call each. `cuts` holds the chunk lengths.
 
 use driftwood_crdt::{ItemRef, Key, Kind, NodeRef, Segment, Step, Value};
 use wasm_bindgen::prelude::*;
@@ -25,18 +24,18 @@ enum Tag {
     /// 64 bits follow.
     Float,
     BigInt,
-    /// Of so many UTF-16 code units.
+    /// The count is the length in UTF-16 code units.
     String,
-    /// So many of them, in the words that follow.
+    /// The count is the length. The bytes follow.
     Bytes,
     List,
     /// Keys, which are strings, each with its value.
     Map,
     /// Nodes, parents first: id, depth, data.
     Tree,
-    /// A container whose snapshot the face has.
+    /// A container whose snapshot the wrapper has.
     Known,
-    /// A container that the face knows, and its snapshot.
+    /// A container that the wrapper knows, and its snapshot.
     First,
 }
 
@@ -46,7 +45,7 @@ const SHIFT: u32 = 4;
 /// A count from here on has a word of its own.
 const MANY: usize = (1 << (32 - SHIFT)) - 1;
 
-/// Bytes of text that are decoded at once, at most, but for longer strings. Whoever keeps one of those strings keeps all.
+/// The chunk size in bytes, unless one string is longer. A JavaScript substring keeps its whole chunk alive.
 const PIECE: usize = 2_048;
 
 /// A snapshot in the making.
@@ -137,7 +136,7 @@ impl Snapshot<'_> {
         match embed {
             None => self.string(text),
             Some(embed @ Value::Map(_)) => self.value(embed),
-            // Text would be taken for text, and a number for nothing.
+            // Other values are wrapped, so that they cannot be mistaken for text.
             Some(other) => {
                 self.word(Tag::Map, 1);
                 self.string("embed");
@@ -154,7 +153,7 @@ impl Snapshot<'_> {
         }
     }
 
-    /// What is in a container; `place` says in which and where, if the face may know it.
+    /// Writes an item. `place` returns its parent and key, if it may have a handle.
     fn item(&mut self, item: ItemRef<'_>, place: &dyn Fn() -> Option<(Handle, Key)>) {
         match item {
             ItemRef::Int(int) => self.int(int),
@@ -175,7 +174,6 @@ impl Snapshot<'_> {
         }
     }
 
-    /// A container, which may have a number.
     fn container(&mut self, node: NodeRef<'_>, kind: Kind, handle: Option<Handle>) {
         let known = handle.filter(|&handle| self.handles.has_children(handle));
         match kind {
@@ -219,7 +217,7 @@ impl Snapshot<'_> {
         }
     }
 
-    /// Puts the two counts, and what they count, and the text.
+    /// Writes the word count, the chunk count, the words, the chunk lengths and the text.
     fn finish(mut self, out: &mut Vec<u8>) {
         self.end_piece();
         for part in [&self.words, &self.cuts] {
@@ -233,24 +231,24 @@ impl Snapshot<'_> {
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Hands out what a container shows, and gives how many bytes that is.
+    /// Writes a container's snapshot to the shared buffer and returns its length in bytes.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
     pub fn snapshot(&self, handle: Handle) -> Result<usize, Failure> {
-        self.hand_out(handle, |snapshot, node, kind| {
+        self.write_result(handle, |snapshot, node, kind| {
             snapshot.handles.take_snapshot(handle);
             snapshot.container(node, kind, Some(handle));
         })
     }
 
-    /// The same of what is at a key of a map, or of the data of a tree's node.
+    /// As [`Self::snapshot`], for a map entry or the data of a tree node.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = snapshotAt)]
     pub fn snapshot_at(&self, handle: Handle, key: &str) -> Result<usize, Failure> {
-        self.hand_out(handle, |snapshot, node, kind| {
+        self.write_result(handle, |snapshot, node, kind| {
             let of_tree =
                 (kind == Kind::Tree).then(|| crate::platform::convert::parse_dot(key).ok());
             let (item, key) = match of_tree.flatten() {
@@ -267,13 +265,13 @@ impl RawDocument {
         })
     }
 
-    /// The same of an element of a list.
+    /// As [`Self::snapshot`], for a list element.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = snapshotIn)]
     pub fn snapshot_in(&self, handle: Handle, index: usize) -> Result<usize, Failure> {
-        self.hand_out(handle, |snapshot, node, _| {
+        self.write_result(handle, |snapshot, node, _| {
             let list = node.as_list();
             match list.item(index) {
                 Some(item) => snapshot.item(item, &|| Some((handle, list.id(index)?.into()))),
@@ -284,7 +282,7 @@ impl RawDocument {
 }
 
 impl RawDocument {
-    /// Whether the face may have a snapshot in which this container is, which is what a reader sees at its place.
+    /// Whether this container is visible in its parent, and the wrapper may hold a snapshot that includes it.
     pub(crate) fn is_in_snapshot(&self, handle: Handle) -> bool {
         let handles = self.0.handles.borrow();
         let (Ok(path), Ok(parent)) = (handles.path(handle), handles.parent(handle)) else {
@@ -309,13 +307,13 @@ impl RawDocument {
         matches!(item, Some(ItemRef::Container(_, kind)) if kind == step.kind)
     }
 
-    /// Hands out the parts of a text.
-    pub(crate) fn hand_out_segments(
+    /// Writes the segments of a text to the shared buffer.
+    pub(crate) fn write_segments(
         &self,
         handle: Handle,
         segments: &[Segment],
     ) -> Result<usize, Failure> {
-        self.hand_out(handle, |snapshot, _, _| {
+        self.write_result(handle, |snapshot, _, _| {
             snapshot.word(Tag::List, 2 * segments.len());
             for segment in segments {
                 snapshot.segment(segment);
@@ -323,7 +321,7 @@ impl RawDocument {
         })
     }
 
-    fn hand_out(
+    fn write_result(
         &self,
         handle: Handle,
         put: impl FnOnce(&mut Snapshot<'_>, NodeRef<'_>, Kind),
@@ -340,6 +338,6 @@ impl RawDocument {
             handles: &mut handles,
         };
         put(&mut snapshot, node, kind);
-        Ok(shared_buffer::hand_out(|room| snapshot.finish(room)))
+        Ok(shared_buffer::write_result(|room| snapshot.finish(room)))
     }
 }

@@ -12,7 +12,7 @@ use crate::runtime::document::handles::Handle;
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Deletes `count` code units at `at` and inserts text there, of whole characters.
+    /// Replaces `count` code units at `at` with `text`.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`, `LIMIT_*`, `DELETED`.
@@ -30,8 +30,8 @@ impl RawDocument {
         })
     }
 
-    /// As [`Self::text_replace`], of `len` code units in the hatch; negative if that is refused, which the
-    /// general way gives the reason for.
+    /// As [`Self::text_replace`], for `len` code units in the shared buffer. Returns -1 on failure; the caller repeats
+    /// the edit with `text_replace` to get the error.
     #[wasm_bindgen(js_name = textReplaceShort)]
     pub fn text_replace_short(&self, handle: Handle, at: usize, count: usize, len: usize) -> f64 {
         let replaced =
@@ -42,8 +42,8 @@ impl RawDocument {
         }
     }
 
-    /// Marks a range; `null` takes the mark away. `expand` is 0 none, 1 before, 2 after, 3 both;
-    /// without it, what is usual for the name.
+    /// Sets a mark on a range, or removes it if `value` is `null`. `expand` is 0 none, 1 before, 2 after or 3 both. Its
+    /// default depends on the mark's name.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`, `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
@@ -82,8 +82,8 @@ impl RawDocument {
         self.write(handle, Kind::Text, edit)
     }
 
-    /// Carries out a delta, `[kind, what, attributes or undefined]*`, flat: 0 retains a number of
-    /// code units, 1 inserts a string, 2 inserts an embed, 3 deletes.
+    /// Applies a rich-text delta, given as a flat array `[kind, operand, attributes or undefined]*`. The kinds are 0
+    /// retain, 1 insert a string, 2 insert an embed and 3 delete.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`, `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
@@ -101,8 +101,8 @@ impl RawDocument {
         self.write(handle, Kind::Text, edit)
     }
 
-    /// Hands out the text, or what it has from `start` up to `end`, as a snapshot of `[insert, attributes or nothing]*`, flat;
-    /// gives how many bytes that is.
+    /// Writes the text, or the range `start..end`, to the shared buffer as a snapshot of `[insert, attributes]*`.
+    /// Returns its length in bytes.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`, `OUT_OF_RANGE`, `SPLIT_SURROGATE`.
@@ -121,7 +121,7 @@ impl RawDocument {
                 |end| text.segments_in(Unit::Utf16, start..end),
             )
         })??;
-        self.hand_out_segments(handle, &segments)
+        self.write_segments(handle, &segments)
     }
 
     /// The whole text.
@@ -134,7 +134,7 @@ impl RawDocument {
         self.read(handle, Kind::Text, |node| node.as_text().to_string())
     }
 
-    /// How long it is.
+    /// The length in UTF-16 code units.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -144,7 +144,7 @@ impl RawDocument {
     }
 }
 
-#[allow(clippy::cast_sign_loss, reason = "the facade has checked it")]
+#[allow(clippy::cast_sign_loss, reason = "the wrapper has checked it")]
 fn delta_op(kind: &JsValue, what: &JsValue, attributes: &JsValue) -> Result<DeltaOp, Failure> {
     let marks = || -> Result<Marks, Failure> {
         if attributes.is_undefined() {

@@ -1,4 +1,4 @@
-//! Trees. A node's id is the dot that made it, as text.
+//! Trees. A node's ID is the dot of its creation, as a string.
 
 use driftwood_crdt::{Dot, Kind, NodeEdit, TreeEdit, TreeRef};
 use wasm_bindgen::prelude::*;
@@ -14,7 +14,7 @@ fn maybe_dot(id: Option<String>) -> Result<Option<Dot>, Failure> {
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Makes a node and gives its id; without an index it is the last child.
+    /// Creates a node and returns its ID. Without an index it becomes the last child.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `LIMIT_*`, `DELETED`.
@@ -33,7 +33,7 @@ impl RawDocument {
             .map(|(node, _)| format_dot(node))
     }
 
-    /// Moves a node with all under it; without an index it becomes the last child.
+    /// Moves a node and its descendants. Without an index it becomes the last child.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `CYCLE`, `DELETED`.
@@ -55,7 +55,7 @@ impl RawDocument {
         self.write(handle, Kind::Tree, edit)
     }
 
-    /// Deletes a node with all under it.
+    /// Deletes a node and its descendants.
     ///
     /// # Errors
     /// `DELETED`.
@@ -66,7 +66,7 @@ impl RawDocument {
         self.write(handle, Kind::Tree, edit)
     }
 
-    /// The ids of the nodes under one, or at the top.
+    /// The IDs of a node's children, or of the root nodes.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -85,7 +85,7 @@ impl RawDocument {
         })
     }
 
-    /// Which of its siblings a node is, from 0; -1 for one that is not there.
+    /// A node's index among its siblings, or -1 if the node does not exist.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -101,7 +101,7 @@ impl RawDocument {
         })
     }
 
-    /// A number that is another one after each change that may have moved nodes which it does not name.
+    /// A counter that changes whenever nodes may have moved without being listed in a change event.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -110,7 +110,7 @@ impl RawDocument {
         self.in_tree(handle, |tree| tree.reshuffles())
     }
 
-    /// The id of what a node is under: `null` at the top, `undefined` for one that is not there, whatever its id looks like.
+    /// The ID of a node's parent: `null` for a root node, and `undefined` for an unknown or malformed ID.
     ///
     /// # Errors
     /// `DELETED`.
@@ -140,7 +140,7 @@ impl RawDocument {
     }
 }
 
-/// All nodes, parents first, and how deep they are; that counts from 0.
+/// All nodes in pre-order, with their zero-based depth.
 pub(crate) fn in_order(tree: TreeRef<'_>) -> Vec<(Dot, u32)> {
     let mut nodes = Vec::new();
     let mut open: Vec<(Dot, u32)> = Vec::new();

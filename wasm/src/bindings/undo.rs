@@ -10,21 +10,21 @@ use crate::runtime::document::handles::Handle;
 
 #[wasm_bindgen]
 impl RawDocument {
-    /// Begins (`true`) or ends a transaction: what is written in one is undone at once.
+    /// Begins (`true`) or ends a transaction. Its edits form one undo step.
     pub fn transaction(&self, open: bool) {
         self.document().undo.set_transaction(open);
     }
 
-    /// Has no manager remember what is written, or lets them again; whether that is news.
+    /// Pauses or resumes recording in all undo managers. Returns whether the setting changed.
     #[wasm_bindgen(js_name = undoPause)]
     pub fn undo_pause(&self, paused: bool) -> bool {
         self.document().undo.set_paused(paused)
     }
 
-    /// Makes an undo manager for these containers, or for all, and gives its number.
+    /// Creates an undo manager for `scopes`, or for the whole document if that is empty. Returns its number.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` when one of them has a manager.
+    /// `INVALID_ARGUMENT` if the scopes overlap those of another manager.
     #[wasm_bindgen(js_name = undoOpen)]
     pub fn undo_open(
         &self,
@@ -41,13 +41,13 @@ impl RawDocument {
         self.document().undo.open(scopes, whole_ms(group_ms), depth)
     }
 
-    /// Lets go of an undo manager.
+    /// Closes an undo manager.
     #[wasm_bindgen(js_name = undoClose)]
     pub fn undo_close(&self, number: usize) {
         self.document().undo.close(number);
     }
 
-    /// Takes the last step back: `[data, changes]`; `undefined` when there is none.
+    /// Undoes the last step. Returns `[data, changes]`, or `undefined` if the undo stack is empty.
     ///
     /// # Errors
     /// `CLOSED`.
@@ -56,7 +56,7 @@ impl RawDocument {
         self.document().step(number, UndoManager::undo)
     }
 
-    /// Does the step that was undone last again, likewise.
+    /// Redoes the last undone step. Returns `[data, changes]`, or `undefined` if the redo stack is empty.
     ///
     /// # Errors
     /// `CLOSED`.
@@ -65,7 +65,7 @@ impl RawDocument {
         self.document().step(number, UndoManager::redo)
     }
 
-    /// `[undo, redo]`: whether there are steps.
+    /// Returns `[can undo, can redo]`.
     ///
     /// # Errors
     /// `CLOSED`.
@@ -76,7 +76,7 @@ impl RawDocument {
         })
     }
 
-    /// Forgets all steps.
+    /// Clears the undo and redo stacks.
     ///
     /// # Errors
     /// `CLOSED`.
@@ -85,7 +85,7 @@ impl RawDocument {
         self.document().undo.with(number, UndoManager::clear)
     }
 
-    /// The next change begins a new step.
+    /// Ends the current step, so that the next change starts a new one.
     ///
     /// # Errors
     /// `CLOSED`.
@@ -102,7 +102,7 @@ impl RawDocument {
         self.document().undo.extend_step(number);
     }
 
-    /// What to hand back when the next step is undone.
+    /// Attaches data to the next step. Undoing that step returns the data.
     ///
     /// # Errors
     /// `CLOSED`.
@@ -114,7 +114,7 @@ impl RawDocument {
     }
 }
 
-#[allow(clippy::cast_sign_loss, reason = "the facade has checked it")]
+#[allow(clippy::cast_sign_loss, reason = "the wrapper has checked it")]
 fn whole_ms(ms: f64) -> u64 {
     ms as u64
 }

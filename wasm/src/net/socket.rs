@@ -1,4 +1,4 @@
-//! One relay address: dials, dials again with jittered back-off, sends, and says when too much waits.
+//! A WebSocket to one relay, with jittered reconnection backoff and backpressure events.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -22,14 +22,13 @@ extern "C" {
     fn json(this: &Response) -> Promise;
 }
 
-/// A connection that is not there after this long is tried anew: networks can swallow everything.
+/// The timeout of a connection attempt.
 const DIAL_MS: f64 = 10_000.0;
-/// A connection that lasted this long was a good one: the next attempt starts at the shortest delay again. A relay
-/// that refuses whoever comes says so first, so that something was said is no proof.
+/// A connection that lasts this long resets the backoff. Receiving a message is not enough, since it may be a refusal.
 const HELD_MS: u64 = 5_000;
-/// How often a backlog is looked at; sockets do not say when they are empty.
+/// The polling interval for the send buffer. WebSocket has no drain event.
 const DRAIN_MS: f64 = 50.0;
-/// What may wait in the socket before the node is told to hold back.
+/// The send buffer size above which the link counts as congested.
 const BACKLOG_BYTES: u32 = 256 << 10;
 
 /// What happens on a socket.
@@ -78,17 +77,17 @@ pub(crate) struct Socket {
     pub(crate) refusal: RefCell<Option<Failure>>,
     has_dialled: Cell<bool>,
     is_probing: Cell<bool>,
-    /// The time, by [`host::run_ms`], before which the relay wants no new attempt.
+    /// The time, by [`host::monotonic_ms`], before which the relay wants no new attempt.
     not_before_ms: Cell<f64>,
-    /// The next attempt, or the end of the present one's patience.
+    /// Fires for the next attempt, or when the current attempt times out.
     dial: Timer,
     drain: Timer,
-    tell: Box<dyn Fn(Event)>,
+    emit: Box<dyn Fn(Event)>,
 }
 
 impl Socket {
     /// A link to `url`, not dialled yet.
-    pub(crate) fn new(url: &str, tell: impl Fn(Event) + 'static) -> Rc<Self> {
+    pub(crate) fn new(url: &str, emit: impl Fn(Event) + 'static) -> Rc<Self> {
         Rc::new_cyclic(|weak: &Weak<Self>| {
             let (dialler, drainer) = (weak.clone(), weak.clone());
             Self {
@@ -110,10 +109,10 @@ impl Socket {
                 }),
                 drain: Timer::new(move || {
                     if let Some(socket) = drainer.upgrade() {
-                        socket.look_at_backlog();
+                        socket.poll_backlog();
                     }
                 }),
-                tell: Box::new(tell),
+                emit: Box::new(emit),
             }
         })
     }
@@ -144,27 +143,29 @@ impl Socket {
         self.wanted.set(false);
         self.refusal.take();
         self.dial.cancel();
-        self.hang_up(None);
+        self.close_connection(None);
     }
 
-    /// Does not wait any longer: the network is back.
-    pub(crate) fn hurry(self: &Rc<Self>) {
+    /// Skips the backoff delay, because the network is back.
+    pub(crate) fn reconnect_now(self: &Rc<Self>) {
         if self.wanted.get() && self.connection.borrow().is_none() {
             self.backoff.borrow_mut().reset();
             self.dial_now();
         }
     }
 
-    /// The same for a new token, once: where all are refused, an app that fetches one each time would make it a storm.
+    /// Skips the backoff delay for a new token, but only once. Otherwise repeatedly refused tokens would cause a
+    /// reconnect storm.
     pub(crate) fn retry(self: &Rc<Self>) {
         self.refusal.take();
         if self.connection.borrow().is_none() && !self.retried.replace(true) {
-            self.hurry();
+            self.reconnect_now();
         }
     }
 
-    /// Does not wait until the other side is missed: the network is gone. A relay that needs none is there again at once.
-    pub(crate) fn lose(self: &Rc<Self>) {
+    /// Drops the connection without waiting for a timeout, because the browser went offline. A local relay reconnects
+    /// at once.
+    pub(crate) fn drop_connection(self: &Rc<Self>) {
         if self.connection.borrow().is_some() {
             self.closed();
         }
@@ -172,7 +173,7 @@ impl Socket {
 
     /// Ends this connection, with a reason for the other side, and dials again later.
     pub(crate) fn disconnect(self: &Rc<Self>, code: u16, reason: &str) {
-        self.hang_up(Some((code, reason)));
+        self.close_connection(Some((code, reason)));
         self.dial_later();
     }
 
@@ -180,7 +181,7 @@ impl Socket {
     pub(crate) fn wait_at_least(&self, wait: Duration) {
         self.backoff.borrow_mut().at_least(wait);
         self.not_before_ms
-            .set(host::run_ms() + wait.as_millis() as f64);
+            .set(host::monotonic_ms() + wait.as_millis() as f64);
     }
 
     /// Sends one message.
@@ -197,11 +198,11 @@ impl Socket {
         };
         if congested {
             self.drain.set(DRAIN_MS);
-            (self.tell)(Event::Congested);
+            (self.emit)(Event::Congested);
         }
     }
 
-    fn look_at_backlog(&self) {
+    fn poll_backlog(&self) {
         let drained = {
             let mut connection = self.connection.borrow_mut();
             let Some(connection) = connection.as_mut() else {
@@ -211,7 +212,7 @@ impl Socket {
                 && std::mem::replace(&mut connection.congested, false)
         };
         if drained {
-            (self.tell)(Event::Drained);
+            (self.emit)(Event::Drained);
         } else {
             self.drain.set(DRAIN_MS);
         }
@@ -235,11 +236,11 @@ impl Socket {
     }
 
     fn dial_now(self: &Rc<Self>) {
-        let wait_ms = self.not_before_ms.get() - host::run_ms();
+        let wait_ms = self.not_before_ms.get() - host::monotonic_ms();
         if wait_ms > 0.0 {
             self.dial.set(wait_ms);
         } else if self.has_dialled.replace(true) {
-            (self.tell)(Event::Redialling(self.clone()));
+            (self.emit)(Event::Redialling(self.clone()));
         } else {
             self.connect();
         }
@@ -264,7 +265,7 @@ impl Socket {
             let this_one = socket.clone();
             Listener::new(&socket, event, move |event| {
                 let Some(link) = weak.upgrade() else { return };
-                // What an earlier connection still has to say is of no interest.
+                // Ignore events of earlier connections.
                 let current = link
                     .connection
                     .borrow()
@@ -280,8 +281,8 @@ impl Socket {
             listen("message", Self::message),
             listen("close", |link, _| link.closed()),
         ];
-        // `close` follows. Where nobody listens `ws` ends the whole Node process, also when a socket is closed that was not connected
-        // yet: so this one is never removed. `Object` does nothing with what it is told.
+        // The `ws` package ends the Node process on an unhandled `error`, even after `close()`. This no-op listener
+        // therefore stays.
         let ignore = host::global("Object");
         let _ = socket.add_event_listener_with_callback("error", ignore.unchecked_ref());
         *self.connection.borrow_mut() = Some(Connection {
@@ -300,23 +301,23 @@ impl Socket {
             connection.open = true;
             connection.since = host::now_ms();
         }
-        (self.tell)(Event::Open);
+        (self.emit)(Event::Open);
     }
 
     fn message(self: &Rc<Self>, event: &JsValue) {
         let data = event.unchecked_ref::<MessageEvent>().data();
         if let Some(buffer) = data.dyn_ref::<ArrayBuffer>() {
-            (self.tell)(Event::Message(Uint8Array::new(buffer).to_vec()));
+            (self.emit)(Event::Message(Uint8Array::new(buffer).to_vec()));
         } else {
-            (self.tell)(Event::Text);
+            (self.emit)(Event::Text);
         }
     }
 
     fn closed(self: &Rc<Self>) {
         let was_open = self.is_open();
-        self.hang_up(None);
+        self.close_connection(None);
         self.dial_later();
-        (self.tell)(if was_open {
+        (self.emit)(if was_open {
             Event::Closed
         } else {
             Event::Failed
@@ -335,13 +336,13 @@ impl Socket {
 
     fn attempt_failed(&self, refusal: Option<Failure>) {
         if self.refusal.replace(refusal.clone()) != refusal {
-            (self.tell)(refusal.map_or(Event::Failed, Event::Refused));
+            (self.emit)(refusal.map_or(Event::Failed, Event::Refused));
         }
     }
 
     /// Forgets the connection. Its `close` event is not waited for: on a dead network that takes
     /// minutes.
-    fn hang_up(&self, reason: Option<(u16, &str)>) {
+    fn close_connection(&self, reason: Option<(u16, &str)>) {
         self.drain.cancel();
         let Some(connection) = self.connection.borrow_mut().take() else {
             return;

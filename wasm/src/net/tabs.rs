@@ -1,13 +1,12 @@
-//! Sibling tabs, by `BroadcastChannel`.
+//! Links to sibling tabs over a `BroadcastChannel`.
 //!
-//! A message is an array `[version, kind, from, to, content]`; `to` is a tab, or null for all. A tab
-//! announces itself with `HELLO`; whoever hears it makes a link and answers `WELCOME`, on which the
-//! other side makes its own. A tab that fell silent is sent a `HELLO` of its own, so that both start
-//! afresh when it can hear. `BYE` ends a link. `DATA` without a link comes from somebody who has not heard
-//! our last `HELLO` yet, and belongs to the link before it: another `HELLO` would end the one that begins.
+//! A message is `[version, kind, from, to, content]`, where `to` is a tab or null for all tabs. A new tab sends
+//! `HELLO`. Each receiver creates a link and answers `WELCOME`, upon which the new tab creates its end. `BYE` ends a
+//! link. A tab that timed out is sent a `HELLO`, so that both ends restart when it wakes. `DATA` from an unlinked tab
+//! belongs to an earlier link and is ignored.
 //!
-//! Every tab is woken for every message, so one `DATA` has all that there is to say to any of them: `[tab, bytes, tab, bytes, …]`.
-//! `STORED` needs no link: a page that goes names a document of which it has stored more than it sent.
+//! Every message wakes every tab, so one `DATA` carries the frames for all of them: `[tab, bytes, tab, bytes, …]`.
+//! `STORED` needs no link. A closing tab sends it for each document with changes that it has stored but not sent.
 //!
 //! Each namespace has its own channel. The tabs of a signed-in user send `"2@user"` as the version, so that they link only
 //! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.
@@ -22,7 +21,7 @@ use web_sys::{BroadcastChannel, MessageEvent};
 use crate::platform::convert;
 use crate::platform::host::{self, Listener};
 use crate::storage::removal::Removal;
-use crate::util::sorted_map::Table;
+use crate::util::sorted_map::SortedMap;
 
 const VERSION: f64 = 2.0;
 const HELLO: f64 = 0.0;
@@ -56,7 +55,7 @@ pub(crate) enum Event {
     Left(String),
     /// One message came.
     Message(String, Vec<u8>),
-    /// The store has more of this document than anybody will send.
+    /// A closing tab stored changes to this document without sending them.
     Stored(String),
     /// A notice arrived.
     Notice(Notice),
@@ -67,10 +66,10 @@ pub(crate) struct Tabs {
     channel: BroadcastChannel,
     version: JsValue,
     me: String,
-    linked: RefCell<Table<String, ()>>,
+    linked: RefCell<SortedMap<String, ()>>,
     /// The content of the next `DATA`.
     unsent: RefCell<Option<Array>>,
-    tell: Box<dyn Fn(Event)>,
+    emit: Box<dyn Fn(Event)>,
     listener: RefCell<Option<Listener>>,
 }
 
@@ -81,7 +80,7 @@ impl Tabs {
         channel: &str,
         user: Option<&str>,
         me: String,
-        tell: impl Fn(Event) + 'static,
+        emit: impl Fn(Event) + 'static,
     ) -> Option<Rc<Self>> {
         // In Node an open channel keeps the process alive, and there are no tabs.
         if !host::global("indexedDB").is_object() {
@@ -94,7 +93,7 @@ impl Tabs {
             me,
             linked: RefCell::default(),
             unsent: RefCell::default(),
-            tell: Box::new(tell),
+            emit: Box::new(emit),
             listener: RefCell::default(),
         });
         let weak = Rc::downgrade(&tabs);
@@ -116,7 +115,7 @@ impl Tabs {
         unsent.push(&Uint8Array::from(frame));
     }
 
-    /// Lets out what is to be sent.
+    /// Posts the queued frames as one message.
     pub(crate) fn flush(&self) {
         if let Some(unsent) = self.unsent.take() {
             post(&self.channel, &self.version, DATA, &self.me, None, &unsent);
@@ -160,7 +159,7 @@ impl Tabs {
         };
         if message.get(0) == NOTICE && TAB.with(|tab| message.get(1) != *tab) {
             if let Ok(notice) = convert::deserialize(message.get(2)) {
-                (self.tell)(Event::Notice(notice));
+                (self.emit)(Event::Notice(notice));
             }
         }
         let (Some(kind), Some(from)) = (message.get(1).as_f64(), message.get(2).as_string()) else {
@@ -206,13 +205,13 @@ impl Tabs {
             }
         }
         for event in events {
-            (self.tell)(event);
+            (self.emit)(event);
         }
     }
 }
 
-/// Tells all tabs that the store has more of a document than they will be sent. It leaves no channel open.
-pub(crate) fn tell_stored(channel: &str, user: Option<&str>, document: &str) {
+/// Asks all tabs to reread a document from storage. Leaves no channel open.
+pub(crate) fn broadcast_stored(channel: &str, user: Option<&str>, document: &str) {
     if let Ok(channel) = BroadcastChannel::new(channel) {
         post(&channel, &version(user), STORED, "", None, &document.into());
         channel.close();
@@ -247,6 +246,6 @@ fn post(
 ) {
     let to = to.map_or(JsValue::NULL, JsValue::from_str);
     let message = Array::of5(version, &kind.into(), &from.into(), &to, content);
-    // It fails only when the channel is closed: then nobody listens.
+    // This fails only if the channel is closed.
     let _ = channel.post_message(&message);
 }

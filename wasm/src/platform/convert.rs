@@ -1,5 +1,5 @@
-//! Values between Rust and JavaScript, by hand: it is less code than going through serde, it freezes
-//! what it makes, and it says which part of a value cannot be stored.
+//! Converts values between Rust and JavaScript. Document values bypass serde, so that results are frozen and an error
+//! names the part that cannot be stored.
 
 use driftwood_crdt::limits::DEPTH_MAX;
 use driftwood_crdt::{Dot, ReplicaId, Value};
@@ -29,7 +29,7 @@ pub(crate) fn string(js: &JsString) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// What a caller wants to store.
+/// Converts a JavaScript value to a document value.
 ///
 /// # Errors
 /// `INVALID_VALUE` for functions, symbols, class instances, `undefined`, and for what a getter or a proxy in it
@@ -111,7 +111,7 @@ fn nested(js: &JsValue, depth: usize) -> Result<Value, Failure> {
     ))
 }
 
-/// A part of a value. Where it fails, it says which; the first steps are enough to find it, and a cycle has no end of them.
+/// Converts a nested value. An error is prefixed with the first eight segments of its path.
 fn part(js: &JsValue, depth: usize, name: &dyn Fn() -> String) -> Result<Value, Failure> {
     nested(js, depth + 1).map_err(|mut failure| {
         if depth < 8 {
@@ -121,8 +121,7 @@ fn part(js: &JsValue, depth: usize, name: &dyn Fn() -> String) -> Result<Value, 
     })
 }
 
-/// What is thrown must be caught where it is called: on its way through here it would take the module's stack along, a
-/// piece each time, until nothing is left of it.
+/// Exceptions must be caught at the call. One that unwinds through WebAssembly leaks shadow stack space.
 #[allow(clippy::needless_pass_by_value, reason = "so `map_err` gives it")]
 fn thrown(error: JsValue) -> Failure {
     Failure::thrown("INVALID_VALUE", &error)

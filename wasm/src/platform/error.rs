@@ -1,4 +1,4 @@
-//! Errors as JavaScript sees them: an `Error` named `DriftwoodError` with a `code` that stays the same.
+//! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
 use driftwood_crdt::{
     limits::Limit, DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError,
@@ -7,12 +7,13 @@ use driftwood_sync::ErrorCode;
 use js_sys::{Error, Reflect};
 use wasm_bindgen::JsValue;
 
-/// What went wrong: a code for programs and a sentence for people.
+/// An error with a stable code and a readable message.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Failure {
-    /// Stable; listed in the package's README.
+    /// The stable code, as listed in `docs/reference/errors.md`.
     pub code: &'static str,
-    /// May change at any time; never holds a document's content, but for the keys that lead to what is refused in a value.
+    /// The explanation, which may change between versions. It holds no document content except the key path of a
+    /// refused value.
     pub message: String,
 }
 
@@ -25,19 +26,19 @@ impl Failure {
         }
     }
 
-    /// A caller's argument that makes no sense.
+    /// An `INVALID_ARGUMENT` failure.
     pub(crate) fn argument(message: impl Into<String>) -> Self {
         Self::new("INVALID_ARGUMENT", message)
     }
 
-    /// The same, where it is one operation of several.
+    /// Prefixes the message with the index of the failed operation.
     pub(crate) fn of_operation(mut self, op: usize) -> Self {
         self.message = format!("operation {op}: {}", self.message);
         self
     }
 
-    /// A failure of ours that has been an `Error` in between.
-    pub(crate) fn crossed(error: &JsValue) -> Self {
+    /// Recovers a failure that passed through JavaScript as an `Error`.
+    pub(crate) fn from_js(error: &JsValue) -> Self {
         const CODES: [&str; 3] = ["FORMAT_TOO_NEW", "STORAGE_FAILED", "TOKEN_FAILED"];
         let code = crate::platform::host::member(error, "code").as_string();
         let known = CODES
@@ -143,7 +144,7 @@ impl From<DecodeError> for Failure {
     }
 }
 
-/// What a peer is told when the document refuses its delta.
+/// The protocol error code for a refused delta.
 pub(crate) fn refusal_code(error: &MergeError) -> ErrorCode {
     match error {
         MergeError::Gap { .. } => ErrorCode::Gap,

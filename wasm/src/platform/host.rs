@@ -1,5 +1,4 @@
-//! The few things every page and worker offers and that everything else here needs: time, timers,
-//! randomness, and listeners that end when they are dropped.
+//! Clocks, timers, randomness, tasks and event listeners, for pages, workers and Node.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -22,9 +21,9 @@ extern "C" {
     fn queue_microtask(callback: &Function);
     #[wasm_bindgen(js_namespace = crypto, js_name = getRandomValues)]
     fn get_random_values(array: &Uint8Array);
-    /// Milliseconds since the page or process began, whatever becomes of the computer's clock.
+    /// Monotonic milliseconds since the page or process started.
     #[wasm_bindgen(js_namespace = performance, js_name = now)]
-    pub(crate) fn run_ms() -> f64;
+    pub(crate) fn monotonic_ms() -> f64;
     #[wasm_bindgen(js_namespace = console)]
     pub(crate) fn warn(message: &str);
 }
@@ -35,7 +34,7 @@ pub(crate) fn global(name: &str) -> JsValue {
     Reflect::get(&js_sys::global(), &name.into()).unwrap_or(JsValue::UNDEFINED)
 }
 
-/// A member of a member, with the same forbearance.
+/// A property of an object, or `undefined` if it cannot be read.
 pub(crate) fn member(of: &JsValue, name: &str) -> JsValue {
     if of.is_object() {
         Reflect::get(of, &name.into()).unwrap_or(JsValue::UNDEFINED)
@@ -44,7 +43,7 @@ pub(crate) fn member(of: &JsValue, name: &str) -> JsValue {
     }
 }
 
-/// Milliseconds since the Unix epoch. It can go back: whoever needs a clock that does not, sees to it.
+/// Milliseconds since the Unix epoch. Not monotonic.
 #[allow(clippy::cast_sign_loss, reason = "before 1970 it is 1970")]
 pub(crate) fn now_ms() -> u64 {
     js_sys::Date::now() as u64
@@ -69,20 +68,20 @@ pub(crate) fn fingerprint(parts: &[&str]) -> String {
     hash.to_string()
 }
 
-/// A function for JavaScript to call at most once. Whatever it closes over, it is of one type here:
-/// each type of its own would cost a kilobyte of WebAssembly, and so it is below.
+/// A callback that JavaScript may call once. Closures and futures are boxed here, because each instantiation would add
+/// about a kilobyte of WebAssembly.
 pub(crate) fn once(callback: impl FnOnce(JsValue) + 'static) -> Function {
     let callback: Box<dyn FnOnce(JsValue)> = Box::new(callback);
     Closure::once_into_js(callback).unchecked_into()
 }
 
-/// Has a future run.
+/// Runs a future in the background.
 pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
     let future: Pin<Box<dyn Future<Output = ()>>> = Box::pin(future);
     wasm_bindgen_futures::spawn_local(future);
 }
 
-/// Has a future run whose result is a promise.
+/// Runs a future and returns a promise of its result.
 pub(crate) fn promise(future: impl Future<Output = Result<JsValue, Failure>> + 'static) -> Promise {
     let future: Pin<Box<dyn Future<Output = Result<JsValue, Failure>>>> = Box::pin(future);
     settle(future)
@@ -92,7 +91,7 @@ fn settle(future: Pin<Box<dyn Future<Output = Result<JsValue, Failure>>>>) -> Pr
     wasm_bindgen_futures::future_to_promise(async move { future.await.map_err(JsValue::from) })
 }
 
-/// Has `callback` called when the present task has run, before the next one.
+/// Queues `callback` as a microtask.
 pub(crate) fn microtask(callback: &Closure<dyn FnMut()>) {
     queue_microtask(callback.as_ref().unchecked_ref());
 }
@@ -112,7 +111,7 @@ impl Timer {
         }
     }
 
-    /// Has the callback called in `ms` milliseconds; what was set before is cancelled.
+    /// Schedules the callback in `ms` milliseconds, replacing any earlier schedule.
     pub(crate) fn set(&self, ms: f64) {
         self.cancel();
         // Beyond 2^31 ms hosts fire at once.
@@ -120,7 +119,6 @@ impl Timer {
         *self.handle.borrow_mut() = Some(handle);
     }
 
-    /// Has nothing called.
     pub(crate) fn cancel(&self) {
         if let Some(handle) = self.handle.borrow_mut().take() {
             clear_timeout(&handle);

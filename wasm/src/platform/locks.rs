@@ -1,5 +1,4 @@
-//! Web Locks: a name that one page or worker of the origin holds at a time. The browser lets go of it
-//! when the page ends, however it ends.
+//! Web Locks: named locks that are exclusive within an origin. The browser releases them when a tab closes or crashes.
 
 use js_sys::{Function, Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
@@ -34,7 +33,7 @@ impl Drop for Lock {
 
 /// The answer to asking for a lock.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum LockResult {
     /// It is ours.
     Held(Lock),
     /// Someone else has it.
@@ -44,10 +43,10 @@ pub(crate) enum Answer {
 }
 
 /// Takes the lock `name` if nobody holds it. Does not wait for a holder.
-pub(crate) async fn try_lock(name: &str) -> Answer {
+pub(crate) async fn try_lock(name: &str) -> LockResult {
     let manager = host::member(&host::global("navigator"), "locks");
     if !host::member(&manager, "request").is_function() {
-        return Answer::Unsupported;
+        return LockResult::Unsupported;
     }
     let manager: LockManager = manager.unchecked_into();
     let options = Object::new();
@@ -86,10 +85,10 @@ pub(crate) async fn try_lock(name: &str) -> Answer {
         }
     });
     match JsFuture::from(answer).await {
-        Ok(release) if release.is_function() => Answer::Held(Lock {
+        Ok(release) if release.is_function() => LockResult::Held(Lock {
             release: release.unchecked_into(),
         }),
-        Ok(_) => Answer::Busy,
-        Err(_) => Answer::Unsupported,
+        Ok(_) => LockResult::Busy,
+        Err(_) => LockResult::Unsupported,
     }
 }

@@ -1,32 +1,32 @@
-//! The hatch: a piece of memory that both sides know.
+//! A fixed buffer in WebAssembly memory that JavaScript reads and writes directly.
 //!
-//! Short strings, in UTF-16, and short bytes are handed through it, and what one change from elsewhere did. So a
-//! keystroke and its delta allocate nothing on their way. What is longer goes the general way.
+//! It carries short UTF-16 strings, short byte arrays and the patch of a single remote change, so a keystroke crosses
+//! the boundary without allocating. Longer data goes through wasm-bindgen.
 
 use std::cell::RefCell;
 
 use driftwood_crdt::Value;
 use wasm_bindgen::prelude::*;
 
-/// How many bytes each part of it has; `ts/hatch.ts` says the same.
+/// The size of each half in bytes. It must match `ts/hatch.ts`.
 const BYTES: usize = 512;
-/// How many of them are for numbers where a change is told.
+/// The bytes that a patch uses for its numbers.
 const NUMBERS: usize = 16;
 /// How many code units the rest has.
 const UNITS: usize = (BYTES - NUMBERS) / 2;
 
-/// Aligned for numbers. First what is handed in and out, then what is told.
+/// Arguments and results, followed by a patch.
 #[repr(C, align(8))]
-struct Hatch([u8; BYTES], Told);
+struct SharedBuffer([u8; BYTES], Patch);
 
-/// What a single change did: where, how much went, how much came, and a string.
+/// A single change: position, deleted length, inserted length and a string.
 #[repr(C)]
-pub(crate) struct Told {
+pub(crate) struct Patch {
     numbers: [u32; NUMBERS / 4],
     units: [u16; UNITS],
 }
 
-impl Told {
+impl Patch {
     /// Puts the numbers.
     pub(crate) fn put(&mut self, [at, deleted, inserted]: [usize; 3]) {
         // No text or list is longer than memory.
@@ -54,70 +54,69 @@ impl Told {
 }
 
 thread_local! {
-    static HATCH: RefCell<Hatch> = const {
+    static BUFFER: RefCell<SharedBuffer> = const {
         let (numbers, units) = ([0; NUMBERS / 4], [0; UNITS]);
-        RefCell::new(Hatch([0; BYTES], Told { numbers, units }))
+        RefCell::new(SharedBuffer([0; BYTES], Patch { numbers, units }))
     };
-    /// Room for bytes on their way, which is used again.
-    static ROOM: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// What did not fit.
-    static LONG: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    /// A reused allocation.
+    static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    /// The last result that was too long for the buffer.
+    static OVERFLOW: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Where it is in the module's memory. It stays there.
-#[wasm_bindgen]
-pub fn hatch() -> *const u8 {
-    HATCH.with_borrow(|hatch| hatch.0.as_ptr())
+/// The address of the shared buffer, which never moves.
+#[wasm_bindgen(js_name = hatch)]
+pub fn shared_buffer_address() -> *const u8 {
+    BUFFER.with_borrow(|buffer| buffer.0.as_ptr())
 }
 
-/// The bytes that did not fit, once.
+/// Takes the last result that was too long for the shared buffer.
 #[wasm_bindgen(js_name = takeLong)]
-pub fn take_long() -> Vec<u8> {
-    LONG.take()
+pub fn take_overflow() -> Vec<u8> {
+    OVERFLOW.take()
 }
 
-/// Calls with the first bytes. Whoever is called may use the hatch.
+/// Calls `take` with a copy of the first `len` bytes, so that it may use the buffer itself.
 pub(crate) fn with_bytes<R>(len: usize, take: impl FnOnce(&[u8]) -> R) -> R {
-    let mut room = ROOM.take();
-    room.clear();
-    HATCH.with_borrow(|hatch| room.extend_from_slice(&hatch.0[..len.min(BYTES)]));
-    let taken = take(&room);
-    ROOM.set(room);
+    let mut scratch = SCRATCH.take();
+    scratch.clear();
+    BUFFER.with_borrow(|buffer| scratch.extend_from_slice(&buffer.0[..len.min(BYTES)]));
+    let taken = take(&scratch);
+    SCRATCH.set(scratch);
     taken
 }
 
-/// Calls with the first bytes as they are there, and with where to tell what came of them. Nobody else may use the
-/// hatch meanwhile.
-pub(crate) fn with_hatch<R>(len: usize, take: impl FnOnce(&[u8], &mut Told) -> R) -> R {
-    HATCH.with_borrow_mut(|Hatch(bytes, told)| take(&bytes[..len.min(BYTES)], told))
+/// Calls `take` with the first `len` bytes and the patch. The buffer is borrowed during the call.
+pub(crate) fn with_buffer<R>(len: usize, take: impl FnOnce(&[u8], &mut Patch) -> R) -> R {
+    BUFFER.with_borrow_mut(|SharedBuffer(bytes, patch)| take(&bytes[..len.min(BYTES)], patch))
 }
 
-/// Hands out the bytes that are put, and gives their length: the other side takes what is longer than the hatch by
-/// [`take_long`].
-pub(crate) fn hand_out(put: impl FnOnce(&mut Vec<u8>)) -> usize {
-    ROOM.with_borrow_mut(|room| {
-        room.clear();
-        put(room);
-        let len = room.len();
+/// Returns the bytes that `put` writes to JavaScript, and their length. JavaScript fetches a long result with
+/// [`take_overflow`].
+pub(crate) fn write_result(put: impl FnOnce(&mut Vec<u8>)) -> usize {
+    SCRATCH.with_borrow_mut(|scratch| {
+        scratch.clear();
+        put(scratch);
+        let len = scratch.len();
         if len > BYTES {
-            LONG.set(std::mem::take(room));
+            OVERFLOW.set(std::mem::take(scratch));
         } else {
-            HATCH.with_borrow_mut(|hatch| hatch.0[..len].copy_from_slice(room));
+            BUFFER.with_borrow_mut(|buffer| buffer.0[..len].copy_from_slice(scratch));
         }
         len
     })
 }
 
 /// The code units from `start` on.
-fn units(hatch: &Hatch, start: usize, len: usize) -> impl Iterator<Item = u16> + '_ {
-    let pairs = hatch.0.chunks_exact(2).skip(start).take(len);
+fn units(buffer: &SharedBuffer, start: usize, len: usize) -> impl Iterator<Item = u16> + '_ {
+    let pairs = buffer.0.chunks_exact(2).skip(start).take(len);
     pairs.map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
 }
 
 /// The string of `len` code units from `start` on; `None` if it has half a surrogate pair.
 pub(crate) fn string(start: usize, len: usize) -> Option<String> {
-    HATCH.with_borrow(|hatch| {
-        char::decode_utf16(units(hatch, start, len))
+    BUFFER.with_borrow(|buffer| {
+        char::decode_utf16(units(buffer, start, len))
             .collect::<Result<_, _>>()
             .ok()
     })
@@ -131,16 +130,16 @@ pub(crate) fn with_str<R>(len: usize, take: impl FnOnce(&str) -> R) -> Option<R>
         Some(long) => long.as_deref()?,
         None if len == 0 => "",
         None => {
-            let unit =
-                HATCH.with_borrow(|Hatch(bytes, _)| u16::from_le_bytes([bytes[0], bytes[1]]));
+            let unit = BUFFER
+                .with_borrow(|SharedBuffer(bytes, _)| u16::from_le_bytes([bytes[0], bytes[1]]));
             char::from_u32(unit.into())?.encode_utf8(&mut short)
         }
     };
     Some(take(text))
 }
 
-/// A value of the kinds that come most: what `handIn` in `ts/hatch.ts` says it is, its string from `start` on.
-#[allow(clippy::cast_sign_loss, reason = "the facade gives a length")]
+/// Reads a scalar that `putValue` in `ts/hatch.ts` wrote. A string starts at code unit `start`.
+#[allow(clippy::cast_sign_loss, reason = "the wrapper gives a length")]
 pub(crate) fn value(start: usize, tag: u8, number: f64) -> Option<Value> {
     Some(match tag {
         0 => Value::Null,

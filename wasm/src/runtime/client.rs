@@ -1,5 +1,4 @@
-//! What all documents of a page with the same relays share: one node, one store, one replica id, the
-//! links to relays and sibling tabs.
+//! The client: the protocol node, store, replica ID lease and links that documents with the same [`Setup`] share.
 
 pub(crate) mod account;
 pub(crate) mod driver;
@@ -33,15 +32,15 @@ use crate::runtime::status::State;
 use crate::setup::Setup;
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::Store;
-use crate::util::sorted_map::Table;
+use crate::util::sorted_map::SortedMap;
 
 thread_local! {
     static CLIENTS: RefCell<Vec<Rc<Client>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// What a link leads to.
+/// The other end of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Far {
+pub(crate) enum Endpoint {
     /// The relay of this index.
     Relay(usize),
     /// A sibling tab.
@@ -52,35 +51,34 @@ pub(crate) enum Far {
 pub(crate) struct Client {
     pub(crate) setup: RefCell<Setup>,
     pub(crate) node: RefCell<Node>,
-    pub(crate) documents: RefCell<Table<DocumentName, Rc<Document>>>,
+    pub(crate) documents: RefCell<SortedMap<DocumentName, Rc<Document>>>,
     pub(crate) inputs: RefCell<Vec<Input>>,
     pub(crate) pumping: Cell<bool>,
-    /// What the node's time was last, and when that was: see `Self::now`.
     pub(crate) clock: Cell<(f64, f64)>,
     pub(crate) deadline: Cell<Option<Time>>,
     pub(crate) timer: Timer,
-    pub(crate) links: RefCell<Table<LinkId, Far>>,
+    pub(crate) links: RefCell<SortedMap<LinkId, Endpoint>>,
     pub(crate) next_link: Cell<u64>,
     pub(crate) sockets: RefCell<Vec<Rc<Socket>>>,
     pub(crate) inbox: Inbox,
-    /// Whether the page asked for silence towards the relays.
+    /// Whether the app has switched the relay connections off.
     pub(crate) offline: Cell<bool>,
     pub(crate) tabs: RefCell<Option<Rc<Tabs>>>,
     pub(crate) store: RefCell<Option<Rc<Store>>>,
-    /// Why there is no store, where one was wanted.
-    pub(crate) storeless: RefCell<Option<Failure>>,
+    /// Why the store could not be opened.
+    pub(crate) store_failure: RefCell<Option<Failure>>,
     pub(crate) lease: RefCell<Option<Lease>>,
     /// Whether the page is put away; see [`crate::runtime::client::page_lifecycle`].
     pub(crate) suspended: Cell<bool>,
-    /// What the documents were last told of how this page reaches others.
-    pub(crate) told: Cell<Option<(State, usize)>>,
+    /// The connection state that the documents last reported.
+    pub(crate) reported: Cell<Option<(State, usize)>>,
     /// How many documents are open, or being opened.
     holders: Cell<usize>,
     /// Whether the last document was closed.
     pub(crate) ended: Cell<bool>,
-    /// Loads that wait for what they would give to be durable.
+    /// Catch-up requests whose answer is not durable yet.
     pub(crate) loads: RefCell<Vec<Load>>,
-    /// Writes what relays have acknowledged, a while after they have.
+    /// Stores relay acknowledgements in batches.
     pub(crate) acks: Timer,
     pub(crate) uploader: Uploader,
     /// Returns a promise of a `Login`.
@@ -98,7 +96,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// The client of a set-up, begun if need be, for one document. It is ready when this returns.
+    /// Finds or starts the client for a setup. The caller must [`release`](Self::release) it.
     pub(crate) async fn get(setup: Setup) -> Result<Rc<Self>, Failure> {
         let shared = CLIENTS.with_borrow(|clients| {
             let mut clients = clients.iter().filter(|_| !setup.isolated);
@@ -132,7 +130,7 @@ impl Client {
             Ok(_) => Ok(client),
             Err(error) => {
                 client.end();
-                Err(Failure::crossed(&error))
+                Err(Failure::from_js(&error))
             }
         }
     }
@@ -174,10 +172,10 @@ impl Client {
                 offline: Cell::new(false),
                 tabs: RefCell::default(),
                 store: RefCell::default(),
-                storeless: RefCell::default(),
+                store_failure: RefCell::default(),
                 lease: RefCell::default(),
                 suspended: Cell::new(false),
-                told: Cell::new(None),
+                reported: Cell::new(None),
                 holders: Cell::new(0),
                 ended: Cell::new(false),
                 loads: RefCell::default(),
@@ -204,7 +202,7 @@ impl Client {
             match self.connect_store(0.0).await {
                 Ok(_) => self.remember_user(),
                 Err(failure) if failure.code == "FORMAT_TOO_NEW" => return Err(failure),
-                Err(failure) => *self.storeless.borrow_mut() = Some(failure),
+                Err(failure) => *self.store_failure.borrow_mut() = Some(failure),
             }
         }
         let lease = match self.store().and_then(|store| store.database()) {
@@ -262,7 +260,7 @@ impl Client {
         }
     }
 
-    /// Connects to the relays, unless the page is offline or put away.
+    /// Connects to the relays, unless the client is offline or suspended.
     pub(crate) fn dial(&self) {
         if !self.offline.get() && !self.suspended.get() {
             self.sockets.borrow().iter().for_each(Socket::start);
@@ -270,24 +268,24 @@ impl Client {
     }
 
     /// Disconnects from the relays.
-    pub(crate) fn hang_up(&self) {
+    pub(crate) fn disconnect_relays(&self) {
         self.sockets
             .borrow()
             .iter()
             .for_each(|socket| socket.stop());
-        self.drop_links(&|far| matches!(far, Far::Relay(_)));
-        self.publish_reach();
+        self.drop_links(&|endpoint| matches!(endpoint, Endpoint::Relay(_)));
+        self.publish_connectivity();
         self.wake();
     }
 
-    /// Tells every document.
-    pub(crate) fn tell_all(&self, event: &dyn Fn() -> Event) {
+    /// Emits an event on every open document.
+    pub(crate) fn emit_all(&self, event: &dyn Fn() -> Event) {
         for document in self.all_documents() {
-            document.tell(event());
+            document.emit(event());
         }
     }
 
-    /// The open documents. What is done to one may close it.
+    /// A copy of the list of open documents, so that the caller may close them while iterating.
     pub(crate) fn all_documents(&self) -> Vec<Rc<Document>> {
         self.documents.borrow().values().cloned().collect()
     }
@@ -305,7 +303,7 @@ impl Client {
         self.me.upgrade().expect("a client lives in an Rc")
     }
 
-    /// Keeps the client running until [`Self::let_go`].
+    /// Keeps the client running until [`Self::release`].
     pub(crate) fn retain(&self) -> Rc<Self> {
         self.holders.set(self.holders.get() + 1);
         self.shared()
@@ -316,7 +314,7 @@ impl Client {
         let client = self.shared();
         let timeout = Timer::new(move || client.wake());
         timeout.set(ms);
-        self.store_has_news().await;
+        self.next_activity().await;
     }
 
     pub(crate) fn wake(&self) {
@@ -325,15 +323,15 @@ impl Client {
         }
     }
 
-    /// A document was closed, or could not be opened: the last one ends it.
-    pub(crate) fn let_go(self: &Rc<Self>) {
+    /// Drops one hold on the client. The last one shuts it down.
+    pub(crate) fn release(self: &Rc<Self>) {
         self.holders.set(self.holders.get() - 1);
         if self.holders.get() == 0 {
             self.end();
         }
     }
 
-    /// Lets go of everything.
+    /// Closes all links and cancels all timers.
     fn end(self: &Rc<Self>) {
         CLIENTS.with(|clients| {
             clients
@@ -341,7 +339,7 @@ impl Client {
                 .retain(|client| !Rc::ptr_eq(client, self));
         });
         self.listeners.borrow_mut().clear();
-        self.hang_up();
+        self.disconnect_relays();
         if let Some(tabs) = self.tabs.take() {
             tabs.leave();
         }

@@ -1,4 +1,4 @@
-//! One open document: the CRDT in memory, and what connects it with storage, peers and its face.
+//! An open document: the CRDT in memory, with its storage, sync and event state.
 
 pub(crate) mod compaction;
 pub(crate) mod events;
@@ -24,7 +24,7 @@ use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
 use crate::runtime::client::Client;
-use crate::runtime::document::events::{Event, Face};
+use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::gc::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::outbox::Outbox;
@@ -32,19 +32,18 @@ use crate::runtime::document::undo::Undo;
 use crate::runtime::identity::salted;
 use crate::runtime::status::SyncState;
 use crate::setup::Owner;
-use crate::storage::loading::{About, Acks, Loaded};
-use crate::util::sorted_map::Table;
+use crate::storage::loading::{Acks, Loaded, Metadata};
+use crate::util::sorted_map::SortedMap;
 
-/// Marks carry which of the document's replica ids they mean above these bits, and a seq below: no
-/// replica reaches 2^42 changes, and JavaScript's numbers hold 53 bits.
-const MARK_SEQ: f64 = (1u64 << 42) as f64;
-/// So much more is the mark of an edit that changed nothing.
-const MARK_UNCHANGED: f64 = 0.5;
+/// A receipt holds a sequence number in its low 42 bits, and an index into the document's replica IDs above them.
+const RECEIPT_SEQ: f64 = (1u64 << 42) as f64;
+/// Added to the receipt of an edit that changed nothing.
+const RECEIPT_UNCHANGED: f64 = 0.5;
 
 thread_local! {
-    /// The documents whose deltas are to be made when the present task has run.
+    /// The documents to commit at the end of the current task.
     static EDITED: RefCell<Vec<Weak<Document>>> = const { RefCell::new(Vec::new()) };
-    /// Makes them. One for all: to make a function for JavaScript takes longer than an edit.
+    /// One shared callback, because creating a closure costs more than an edit.
     static COMMIT: Closure<dyn FnMut()> = Closure::wrap(Box::new(|| {
         for document in EDITED.take() {
             if let Some(document) = document.upgrade() {
@@ -58,7 +57,7 @@ thread_local! {
 #[derive(Default)]
 pub(crate) struct Stored {
     /// The records that the document in memory contains, and their sizes.
-    pub(crate) records: Table<Rc<str>, usize>,
+    pub(crate) records: SortedMap<Rc<str>, usize>,
     /// Records that could not be read.
     pub(crate) damaged: Vec<Rc<str>>,
     /// Whether a relay has given us everything it had since.
@@ -67,7 +66,7 @@ pub(crate) struct Stored {
     pub(crate) listed: bool,
     /// Whether something was erased that records may still have.
     pub(crate) has_erased: bool,
-    /// How many records there were when they could not be made one; 0 unless that was so the last time.
+    /// The record count at the last compaction if it failed, otherwise 0.
     pub(crate) refused_at: usize,
 }
 
@@ -93,15 +92,15 @@ pub(crate) struct Document {
     pub(crate) persistent: Cell<bool>,
     /// See [`salted`].
     pub(crate) salt: Cell<u64>,
-    /// The ids that it has written under since it was opened.
+    /// The IDs used since the document was opened.
     replicas: RefCell<Vec<ReplicaId>>,
-    /// Whether its id is its own, for this session, and not leased from the pool.
+    /// Whether the current ID is private to this session, rather than leased from the pool.
     private_id: Cell<bool>,
-    /// Whether nobody else can have written here under the leased id; see [`crate::runtime::identity`].
-    pub(crate) is_sure_of_id: Cell<bool>,
-    /// The leased id, and how many changes there were under it, when it was left for not being sure of it.
+    /// Whether the leased ID is known not to have been used elsewhere.
+    pub(crate) is_lease_trusted: Cell<bool>,
+    /// The leased ID and its sequence number, while a private ID replaces it pending verification.
     pub(crate) left_leased_at: Cell<Option<(ReplicaId, u64)>>,
-    /// One that was made for this document in this page, and is not in use.
+    /// A private ID that this tab created for the document and is not using.
     pub(crate) made_id: Cell<Option<ReplicaId>>,
     /// The last change of the ID that wrote this unstored document when it was open before.
     pub(crate) resumable: Cell<Option<Dot>>,
@@ -115,13 +114,12 @@ pub(crate) struct Document {
     commit_due: Cell<bool>,
     /// When the present task wrote first; 0 if it did not.
     edited_at: Cell<u64>,
-    /// Whether there is more that was not handed on than what was imported and the edits since the last
-    /// delta.
+    /// Whether there are unsubmitted changes besides `imported` and the uncommitted edits.
     behind: Cell<bool>,
     /// What was imported before these edits.
     imported: RefCell<Option<Arc<[u8]>>>,
-    /// Whether the face wants the deltas that are made here.
-    tells_deltas: Cell<bool>,
+    /// Whether the wrapper listens for local deltas.
+    emits_deltas: Cell<bool>,
     pub(crate) undo: Undo,
     /// Its past, if it is kept; see [`crate::runtime::document::journal`].
     pub(crate) journal: RefCell<Option<Journal>>,
@@ -136,7 +134,7 @@ pub(crate) struct Document {
     pub(crate) compacting: Cell<bool>,
     weak: Weak<Document>,
     /// `None` if the document is open only for a background upload.
-    pub(crate) face: Option<Face>,
+    pub(crate) sink: Option<Sink>,
 }
 
 /// What is done in an edit.
@@ -148,9 +146,9 @@ impl Document {
         name: DocumentName,
         client: Rc<Client>,
         loaded: Loaded,
-        About { acks, salt }: About,
+        Metadata { acks, salt }: Metadata,
         persistent: bool,
-        face: Option<Face>,
+        sink: Option<Sink>,
     ) -> Rc<Self> {
         let Loaded {
             doc,
@@ -173,8 +171,8 @@ impl Document {
         } else {
             VersionVector::new()
         };
-        // Before its salt is stored nobody else can have one of its ids.
-        let is_sure_of_id = acks.is_none() || client.is_sure_of_id(version.len());
+        // No ID can have been used before the salt is stored.
+        let is_lease_trusted = acks.is_none() || client.is_lease_trusted(version.len());
         Rc::new_cyclic(|weak: &Weak<Self>| Self {
             name,
             client,
@@ -190,7 +188,7 @@ impl Document {
             }),
             persistent: Cell::new(persistent),
             private_id: Cell::new(private_id),
-            is_sure_of_id: Cell::new(is_sure_of_id),
+            is_lease_trusted: Cell::new(is_lease_trusted),
             left_leased_at: Cell::new(None),
             made_id: Cell::new(None),
             resumable: Cell::new(None),
@@ -203,7 +201,7 @@ impl Document {
             edited_at: Cell::new(0),
             behind: Cell::new(false),
             imported: RefCell::default(),
-            tells_deltas: Cell::new(false),
+            emits_deltas: Cell::new(false),
             undo: Undo::default(),
             journal: RefCell::default(),
             seeding: Cell::new(false),
@@ -219,11 +217,11 @@ impl Document {
             }),
             compacting: Cell::new(false),
             weak: weak.clone(),
-            face,
+            sink,
         })
     }
 
-    /// The leased id as this document has it, and the other way round.
+    /// Converts between a pool ID and this document's ID, in either direction.
     pub(crate) fn salted(&self, replica: ReplicaId) -> ReplicaId {
         salted(replica, self.salt.get())
     }
@@ -233,8 +231,7 @@ impl Document {
         self.doc.borrow().replica()
     }
 
-    /// Edits a container of this kind, at once in memory; the delta is made when the present task has run, and
-    /// has all its edits. Gives what the edit gave, and the mark of its last change.
+    /// Edits a container in memory. The task's edits are committed together. Returns the edit's result and its receipt.
     pub(crate) fn edit<R, E: Into<Failure>>(
         &self,
         handle: Handle,
@@ -252,15 +249,15 @@ impl Document {
         edit: impl FnOnce(&mut Edit<'_>, &Path) -> Result<R, E>,
     ) -> Result<(R, f64), Failure> {
         let (mut edit, mut result) = (Some(edit), None);
-        let mark = self.edit_any(handle, kind, &mut |edits, path| {
+        let receipt = self.edit_any(handle, kind, &mut |edits, path| {
             let edit = edit.take().expect("it is called once");
             result = Some(edit(edits, path).map_err(Into::into)?);
             Ok(())
         })?;
-        Ok((result.expect("the edit gave it"), mark))
+        Ok((result.expect("the edit gave it"), receipt))
     }
 
-    /// As [`Self::edit_at`], once for all edits.
+    /// The non-generic body of [`Self::edit_at`], which keeps the module small.
     fn edit_any(
         &self,
         handle: Handle,
@@ -270,7 +267,7 @@ impl Document {
         self.edit_inline(handle, kind, edit)
     }
 
-    /// The same with code of its own for each caller: that is worth its bytes for a keystroke.
+    /// Inlined for the keystroke fast path.
     #[inline(always)]
     pub(crate) fn edit_inline(
         &self,
@@ -290,7 +287,7 @@ impl Document {
         };
         let before = doc.version().get(doc.replica());
         let result = {
-            // A seed is written at the beginning of time: it wins over nothing.
+            // A seed has timestamp 0, so every other write outranks it.
             let now_ms = if seeding { 0 } else { self.task_ms() };
             let mut manager = if seeding {
                 None
@@ -307,14 +304,18 @@ impl Document {
         if !seeding {
             self.commit_soon();
         }
-        memory::keep_ahead();
+        memory::grow_ahead();
         let seq = doc.version().get(doc.replica());
         let index = self.replicas.borrow().len() - 1;
-        let unchanged = if seq == before { MARK_UNCHANGED } else { 0.0 };
-        result.map(|()| index as f64 * MARK_SEQ + seq as f64 + unchanged)
+        let unchanged = if seq == before {
+            RECEIPT_UNCHANGED
+        } else {
+            0.0
+        };
+        result.map(|()| index as f64 * RECEIPT_SEQ + seq as f64 + unchanged)
     }
 
-    /// What time it is for the present task: asking for each keystroke takes longer than some of what it does.
+    /// The wall clock, read once per task because reading it is slow.
     fn task_ms(&self) -> u64 {
         if self.edited_at.get() == 0 {
             self.edited_at.set(host::now_ms());
@@ -333,49 +334,48 @@ impl Document {
         }
     }
 
-    /// Makes the delta of what was edited, to be stored and then sent.
+    /// Commits the pending edits and submits their delta.
     pub(crate) fn commit(&self) {
         self.edited_at.set(0);
         if !self.commit_due.replace(false) {
             return;
         }
         let (imported, is_behind) = (self.imported.take(), self.behind.replace(false));
-        let is_alone = self.client.is_alone_with(self);
-        let is_told = self.tells_deltas.get();
-        if (is_alone || is_behind) && !is_told && self.journal.borrow().is_none() {
+        let is_alone = self.client.can_skip_encoding(self);
+        let is_emitted = self.emits_deltas.get();
+        if (is_alone || is_behind) && !is_emitted && self.journal.borrow().is_none() {
             self.doc.borrow_mut().commit_quietly();
         }
         let mut delta = Vec::new();
         let is_edited = self.encode_edits(&mut delta);
-        if is_edited && is_told {
-            self.tell(Event::Delta(delta.clone()));
+        if is_edited && is_emitted {
+            self.emit(Event::Delta(delta.clone()));
         }
         if is_alone {
-            self.client.hold(self);
+            self.client.advance_version(self);
         } else if is_behind {
             let since = self.saved.borrow().queued.clone();
             let all = self.doc.borrow().encode_since(&since);
-            self.client.local_bytes(&self.name, all.into());
+            self.client.submit_encoded(&self.name, all.into());
         } else {
             if let Some(bytes) = imported {
-                self.client.local_bytes(&self.name, bytes);
+                self.client.submit_encoded(&self.name, bytes);
             }
             if is_edited {
-                self.client.local_bytes(&self.name, delta.into());
+                self.client.submit_encoded(&self.name, delta.into());
             }
         }
-        self.reclaim_sometimes();
+        self.collect_garbage_if_due();
     }
 
-    /// Puts the delta of what was edited since the last one, if there is something. What it says is stored and
-    /// sent when the present task has run, with all else that the task made.
+    /// Encodes the uncommitted edits for the app. They are still stored and sent at the end of the task.
     pub(crate) fn take_delta(&self, out: &mut Vec<u8>) {
         if !self.seeding.get() && self.encode_edits(out) {
             self.behind.set(true);
         }
     }
 
-    /// Puts the delta of what was edited since the last one; whether there is something.
+    /// Commits the edits into `out`. Returns whether there were any.
     fn encode_edits(&self, out: &mut Vec<u8>) -> bool {
         let mut doc = self.doc.borrow_mut();
         if !doc.has_uncommitted() {
@@ -387,35 +387,35 @@ impl Document {
             // Nothing is written: it makes no difference when.
             let delta = doc.edit(0).commit();
             drop(doc);
-            self.note(&delta);
+            self.record_in_journal(&delta);
             delta.encode_into(out);
         }
         true
     }
 
-    /// Hands on a delta that was made here and is in the document.
-    pub(crate) fn local(&self, delta: &Delta) {
-        self.note(delta);
-        self.tell_delta(delta);
-        self.client.local(&self.name, delta);
+    /// Records, emits and submits a local delta that is already applied.
+    pub(crate) fn submit(&self, delta: &Delta) {
+        self.record_in_journal(delta);
+        self.emit_delta(delta);
+        self.client.submit(&self.name, delta);
     }
 
-    /// Whether the face is to be told of each delta that is made here.
-    pub(crate) fn tell_deltas(&self, wanted: bool) {
-        self.tells_deltas.set(wanted);
+    /// Enables or disables an event for each local delta.
+    pub(crate) fn set_delta_events(&self, wanted: bool) {
+        self.emits_deltas.set(wanted);
         if wanted {
             self.collector.note_custom_transport();
         }
     }
 
-    fn tell_delta(&self, delta: &Delta) {
-        if self.tells_deltas.get() && !delta.is_empty() {
-            self.tell(Event::Delta(delta.encode()));
+    fn emit_delta(&self, delta: &Delta) {
+        if self.emits_deltas.get() && !delta.is_empty() {
+            self.emit(Event::Delta(delta.encode()));
         }
     }
 
-    /// Has `fill` write a seed, to an empty document in the place of this one. What changed, unless
-    /// the seed is there already.
+    /// Runs `fill` on a temporary empty document and merges the result. Returns the changes, unless the seed already
+    /// exists.
     ///
     /// # Errors
     /// As [`Doc::seed`], and what `fill` fails with.
@@ -442,11 +442,11 @@ impl Document {
         let Some((delta, changes)) = seeded? else {
             return Ok(None);
         };
-        self.local(&delta);
+        self.submit(&delta);
         Ok(Some(self.changes_to_js(&changes)))
     }
 
-    /// Whether nobody else can come to write under the id that it has.
+    /// Whether no other session can write under the current replica ID.
     pub(crate) fn has_private_id(&self) -> bool {
         self.private_id.get()
     }
@@ -459,8 +459,8 @@ impl Document {
         ids.map(|id| (id, doc.version().get(id))).collect()
     }
 
-    /// Goes on under another id.
-    pub(crate) fn take_replica(&self, replica: ReplicaId, private: bool) {
+    /// Switches to another replica ID.
+    pub(crate) fn switch_replica(&self, replica: ReplicaId, private: bool) {
         self.commit();
         if self.private_id.replace(private) && !private {
             self.made_id.set(Some(self.replica()));
@@ -473,8 +473,8 @@ impl Document {
         self.replicas.borrow_mut().push(replica);
     }
 
-    /// Joins what was read from the store again, which is durable. Whether the document took it.
-    pub(crate) fn absorb(&self, mut loaded: Loaded) -> bool {
+    /// Merges a copy that was reread from the store. Returns whether it succeeded.
+    pub(crate) fn merge_loaded(&self, mut loaded: Loaded) -> bool {
         self.commit();
         let since = self.doc.borrow().version().clone();
         let mut merged = self.merge(&loaded.doc.delta_since(&since));
@@ -500,9 +500,9 @@ impl Document {
         true
     }
 
-    /// Whether the change of a mark is saved at a level.
-    pub(crate) fn is_saved(&self, level: Level, mark: f64) -> bool {
-        let Some((index, seq)) = unmark(mark) else {
+    /// Whether the edit with this receipt is saved at a level.
+    pub(crate) fn is_saved(&self, level: Level, receipt: f64) -> bool {
+        let Some((index, seq)) = parse_receipt(receipt) else {
             return false;
         };
         let Some(&replica) = self.replicas.borrow().get(index) else {
@@ -532,8 +532,13 @@ impl Document {
     }
 }
 
-/// Which of the document's ids a mark means, and which seq.
+/// The replica index and sequence number in a receipt.
 #[allow(clippy::cast_sign_loss, reason = "checked first")]
-fn unmark(mark: f64) -> Option<(usize, u64)> {
-    (mark >= 0.0).then(|| ((mark / MARK_SEQ) as usize, (mark % MARK_SEQ) as u64))
+fn parse_receipt(receipt: f64) -> Option<(usize, u64)> {
+    (receipt >= 0.0).then(|| {
+        (
+            (receipt / RECEIPT_SEQ) as usize,
+            (receipt % RECEIPT_SEQ) as u64,
+        )
+    })
 }

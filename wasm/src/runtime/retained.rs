@@ -94,7 +94,7 @@ pub(crate) fn restore(document: &Document) {
             return true;
         }
         if let Err(error) = document.import(&it.state) {
-            document.tell(crate::runtime::document::events::Event::Error(error.into()));
+            document.emit(crate::runtime::document::events::Event::Error(error.into()));
             return true;
         }
         document.commit();

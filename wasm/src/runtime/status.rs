@@ -82,7 +82,7 @@ impl Document {
     }
 
     pub(crate) fn status(&self) -> Status {
-        let (state, peers) = self.client.reach();
+        let (state, peers) = self.client.connectivity();
         let refusal = match state {
             State::Refused => self.client.refusal(),
             _ => self.refusal(),
@@ -131,7 +131,7 @@ impl Document {
 
 impl Client {
     /// The state of the relay connections, and the number of open links to relays and tabs.
-    pub(crate) fn reach(&self) -> (State, usize) {
+    pub(crate) fn connectivity(&self) -> (State, usize) {
         let node = self.node.borrow();
         let links = || node.links().filter(|link| link.node.is_some());
         let state = if self.setup.borrow().relays.is_empty() {
@@ -155,14 +155,15 @@ impl Client {
     }
 
     /// Tells the documents if the connection state has changed.
-    pub(crate) fn publish_reach(&self) {
-        let reach = self.reach();
-        let before = self.told.replace(Some(reach));
-        if before == Some(reach) {
+    pub(crate) fn publish_connectivity(&self) {
+        let connectivity = self.connectivity();
+        let before = self.reported.replace(Some(connectivity));
+        if before == Some(connectivity) {
             return;
         }
-        self.tell_all(&|| Event::Status);
-        if reach.0 == State::Online && before.is_none_or(|(state, _)| state != State::Online) {
+        self.emit_all(&|| Event::Status);
+        if connectivity.0 == State::Online && before.is_none_or(|(state, _)| state != State::Online)
+        {
             for socket in &*self.sockets.borrow() {
                 socket.refusal.take();
             }
@@ -175,7 +176,7 @@ impl Client {
         let update = |name: &DocumentName, change: &dyn Fn(&mut SyncState)| {
             if let Some(document) = self.document(name) {
                 change(&mut document.sync.borrow_mut());
-                document.tell(Event::Status);
+                document.emit(Event::Status);
             }
         };
         match event {
@@ -202,7 +203,7 @@ impl Client {
                     format!("the document uses {used} of the {limit} bytes that the relay allows; delete content or split the document")
                 };
                 if let Some(document) = self.document(&document) {
-                    document.tell(Event::Warning(Failure::new(code.as_str(), message)));
+                    document.emit(Event::Warning(Failure::new(code.as_str(), message)));
                 }
             }
             NodeEvent::RetryAfter { link, wait, .. } => {
@@ -234,8 +235,8 @@ impl Client {
                 if socket.is_some() {
                     document.sync.borrow_mut().last_error = Some(failure.clone());
                 }
-                document.tell(Event::Error(failure));
-                document.tell(Event::Status);
+                document.emit(Event::Error(failure));
+                document.emit(Event::Status);
             }
             return;
         }
@@ -245,8 +246,8 @@ impl Client {
         );
         if let Some(socket) = socket.filter(|_| ends_connection) {
             socket.refusal.replace(Some(failure.clone()));
-            self.tell_all(&|| Event::Status);
+            self.emit_all(&|| Event::Status);
         }
-        self.tell_all(&|| Event::Error(failure.clone()));
+        self.emit_all(&|| Event::Error(failure.clone()));
     }
 }

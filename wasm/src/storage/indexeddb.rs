@@ -1,8 +1,8 @@
 //! One IndexedDB database as a key-value store.
 //!
-//! The rule that keeps this short and right: every request of a transaction is queued synchronously
-//! (or, in `update`, from one callback), and only the transaction's `complete` is awaited. There is one object store, made once and never
-//! changed, so that no upgrade can ever be blocked by an old tab: records carry their own format.
+//! All requests of a transaction are queued synchronously (in `update`, from one callback), and only its `complete`
+//! event is awaited. The single object store never changes, so an old tab cannot block a schema upgrade. Records carry
+//! their own format version.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ const OPEN_MS: f64 = 4_000.0;
 const TRANSACTION_MS: f64 = 10_000.0;
 /// The code of a write that its fence stopped; see [`crate::storage::removal`]. Apps never see it.
 pub(crate) const FENCED: &str = "FENCED";
-/// In so many parts such a time is waited for: while the page is busy it hears no answer, and that uses up only one of them.
+/// A timeout is split into this many timers, so that a long task on the page uses up only one of them.
 const TURNS: u32 = 4;
 
 #[wasm_bindgen]
@@ -63,26 +63,26 @@ pub(crate) struct Queued {
     transaction: IdbTransaction,
     done: Promise,
     committed: Rc<Cell<u32>>,
-    /// What looks for records that must be there.
-    sought: Vec<IdbRequest>,
+    /// The requests that check for required records.
+    required: Vec<IdbRequest>,
     fence: Option<Fence>,
 }
 
 impl Queued {
     /// Waits until the transaction is durably committed. Returns whether all sought records existed.
     pub(crate) async fn complete(self) -> Result<bool, Failure> {
-        self.complete_patiently(0.0).await
+        self.complete_with_extra_time(0.0).await
     }
 
     /// As [`Self::complete`], with a timeout that is `extra_ms` longer. A transaction that timed out may still commit.
-    pub(crate) async fn complete_patiently(self, extra_ms: f64) -> Result<bool, Failure> {
+    pub(crate) async fn complete_with_extra_time(self, extra_ms: f64) -> Result<bool, Failure> {
         let result = while_busy(TRANSACTION_MS + extra_ms, &self.done, &self.committed).await;
         if self.fence.as_ref().is_some_and(Fence::was_hit) {
             return Err(Failure::new(FENCED, "another tab removed a document"));
         }
         self.outcome(result)?;
         let is_there = |request| self::result(request).is_ok_and(|found| found.length() > 0);
-        Ok(self.sought.iter().all(is_there))
+        Ok(self.required.iter().all(is_there))
     }
 
     fn outcome(&self, result: Result<JsValue, JsValue>) -> Result<(), Failure> {
@@ -110,11 +110,11 @@ impl Database {
     /// `STORAGE_UNAVAILABLE` when there is no IndexedDB or it does not answer in time;
     /// `FORMAT_TOO_NEW` when a later version of this package has changed the database.
     pub(crate) async fn open(name: &str) -> Result<Self, Failure> {
-        Self::open_patiently(name, 0.0).await
+        Self::open_with_extra_time(name, 0.0).await
     }
 
     /// As [`Self::open`], with a timeout that is `extra_ms` longer.
-    pub(crate) async fn open_patiently(name: &str, extra_ms: f64) -> Result<Self, Failure> {
+    pub(crate) async fn open_with_extra_time(name: &str, extra_ms: f64) -> Result<Self, Failure> {
         if !exists() {
             return Err(Failure::new(
                 "STORAGE_UNAVAILABLE",
@@ -181,22 +181,22 @@ impl Database {
     pub(crate) fn write(
         &self,
         operations: &[Operation],
-        sought: &[JsValue],
+        required: &[JsValue],
     ) -> Result<Queued, Failure> {
-        self.write_fenced(operations, sought, None)
+        self.write_fenced(operations, required, None)
     }
 
     /// As [`Self::write`], but the transaction aborts with [`FENCED`] if the key `fence` exists.
     pub(crate) fn write_fenced(
         &self,
         operations: &[Operation],
-        sought: &[JsValue],
+        required: &[JsValue],
         fence: Option<&JsValue>,
     ) -> Result<Queued, Failure> {
         let (transaction, store) = self.begin()?;
         let fence = fence.map(|key| Fence::new(&transaction, &store, key));
         let fence = fence.transpose().map_err(|error| failure(&error))?;
-        let sought = sought
+        let required = required
             .iter()
             .flat_map(|key| store.get_all_keys_with_key(key))
             .collect();
@@ -205,7 +205,7 @@ impl Database {
             commit(&transaction);
         }
         Ok(Queued {
-            sought,
+            required,
             fence,
             ..self.queued(transaction)
         })
@@ -256,7 +256,7 @@ impl Database {
             transaction,
             done,
             committed: self.committed.clone(),
-            sought: Vec::new(),
+            required: Vec::new(),
             fence: None,
         }
     }
@@ -379,7 +379,7 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
     match within(ms, &done).await {
         Ok(_) => result(request).ok_or_else(|| unavailable("IndexedDB returned no database")),
         Err(error) if error.is_null() => {
-            // Should it open after all, nobody would ever close it.
+            // Close the database if it opens after the timeout.
             let late = host::once({
                 let request = request.clone();
                 move |_| {
@@ -402,7 +402,7 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
     }
 }
 
-/// As [`within`], as often as something was done meanwhile, which `count` tells.
+/// As [`within`], but the timeout restarts whenever `count` has changed.
 pub(crate) async fn while_busy(
     ms: f64,
     promise: &Promise,
@@ -417,7 +417,7 @@ pub(crate) async fn while_busy(
     }
 }
 
-/// Waits for a promise, but not for ever: then the error is null.
+/// Waits for a promise. On a timeout the error is null.
 async fn within(ms: f64, promise: &Promise) -> Result<JsValue, JsValue> {
     for _ in 0..TURNS {
         let mut timer = None;

@@ -25,7 +25,7 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::indexeddb::{prefix, Database, Operation};
-use crate::storage::loading::{About, Records};
+use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry::Entry;
 
 const DOCUMENTS: &str = "doc";
@@ -109,7 +109,7 @@ pub(crate) fn all_ranges(
 #[derive(Default)]
 pub(crate) struct StoredCopy {
     pub(crate) owner: Owner,
-    pub(crate) about: Option<Vec<u8>>,
+    pub(crate) metadata: Option<Vec<u8>>,
     pub(crate) records: Records,
     pub(crate) outbox: Vec<(Rc<str>, Entry)>,
 }
@@ -125,7 +125,7 @@ impl StoredCopy {
 
     /// Collects the rows that belong to `owner`.
     pub(crate) fn from_rows(owner: Owner, rows: &[(JsValue, JsValue)]) -> Self {
-        let [about, records, outbox] =
+        let [metadata, records, outbox] =
             [DOCUMENTS, RECORDS, OUTBOX].map(|kind| section(kind, owner.as_deref()));
         let mut copy = Self {
             owner,
@@ -133,8 +133,8 @@ impl StoredCopy {
         };
         for (key, value) in rows {
             let section = part(key, 0);
-            if section == about {
-                copy.about = bytes_of(value);
+            if section == metadata {
+                copy.metadata = bytes_of(value);
             } else if section == records {
                 // A value that is not bytes becomes an empty record, which is reported as damaged.
                 let bytes = bytes_of(value).unwrap_or_default();
@@ -148,7 +148,7 @@ impl StoredCopy {
     }
 
     pub(crate) fn exists(&self) -> bool {
-        self.about.is_some() || !self.records.is_empty()
+        self.metadata.is_some() || !self.records.is_empty()
     }
 }
 
@@ -175,9 +175,9 @@ pub(crate) fn adopt(
             let target = section(&kind, Some(&user));
             if kind == DOCUMENTS {
                 // A guest tab may still write under the old salt.
-                let acks = About::decode(bytes_of(&value).as_deref()).acks;
-                let about = About::encode(&acks.unwrap_or_default(), host::random_u64());
-                value = Uint8Array::from(&*about).into();
+                let acks = Metadata::decode(bytes_of(&value).as_deref()).acks;
+                let metadata = Metadata::encode(&acks.unwrap_or_default(), host::random_u64());
+                value = Uint8Array::from(&*metadata).into();
             }
             if !kept.iter().any(|(key, _)| part(key, 0) == target) {
                 let moved = Array::from(&key);

@@ -1,4 +1,4 @@
-//! From stored records to a document.
+//! Rebuilds a document from its stored records.
 
 use std::rc::Rc;
 
@@ -9,9 +9,9 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::platform::memory;
 use crate::storage::record::{self, Kind, Unreadable};
-use crate::util::sorted_map::Table;
+use crate::util::sorted_map::SortedMap;
 
-/// What relays are known to have saved of a document.
+/// The versions that relays have acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Acks {
     /// By one relay at least.
@@ -27,35 +27,35 @@ impl Acks {
     }
 }
 
-/// What is stored of a document besides what is in it.
-pub(crate) struct About {
-    /// None if it is not stored yet. A damaged one is as none: relays are asked anew, and so there are new ids.
+/// A stored document's metadata.
+pub(crate) struct Metadata {
+    /// `None` if the record is missing or damaged. The document then gets a new salt.
     pub(crate) acks: Option<Acks>,
     /// See [`salted`](crate::runtime::identity::salted).
     pub(crate) salt: u64,
 }
 
-impl About {
+impl Metadata {
     /// The record of a document.
     pub(crate) fn encode(acks: &Acks, salt: u64) -> Vec<u8> {
         let mut out = Writer::new();
         acks.relay.write(&mut out);
         acks.replicated.write(&mut out);
         out.u64_le(salt);
-        record::encode(Kind::About, &out.into_vec())
+        record::encode(Kind::Metadata, &out.into_vec())
     }
 
     /// What a record says, if there is one.
     pub(crate) fn decode(stored: Option<&[u8]>) -> Self {
-        let about = stored.and_then(Self::whole);
-        about.unwrap_or_else(|| Self {
+        let metadata = stored.and_then(Self::whole);
+        metadata.unwrap_or_else(|| Self {
             acks: None,
             salt: host::random_u64(),
         })
     }
 
     fn whole(stored: &[u8]) -> Option<Self> {
-        let (Kind::About, payload) = record::decode(stored).ok()? else {
+        let (Kind::Metadata, payload) = record::decode(stored).ok()? else {
             return None;
         };
         let mut input = Reader::new(payload);
@@ -76,7 +76,7 @@ pub(crate) struct Loaded {
     /// The document.
     pub(crate) doc: Doc,
     /// The records that are in it, and their sizes.
-    pub(crate) merged: Table<Rc<str>, usize>,
+    pub(crate) merged: SortedMap<Rc<str>, usize>,
     /// Records that are damaged, or wait for one that is.
     pub(crate) damaged: Vec<Rc<str>>,
     /// Whether one of them erases what others may have.
@@ -114,9 +114,9 @@ fn load_records(
 ) -> Result<Loaded, Failure> {
     let mut backups = Vec::new();
     let mut doc = Doc::new(replica);
-    // One record may have erased what another one, which comes after it here, still hangs on.
+    // A later record may reference elements that an earlier one erased.
     doc.keep_skeletons(true);
-    let mut merged = Table::new();
+    let mut merged = SortedMap::new();
     let mut damaged = Vec::new();
     let mut deltas = Vec::new();
     for (key, bytes) in records {
@@ -126,8 +126,8 @@ fn load_records(
                 continue;
             }
         }
-        memory::make(bytes.len());
-        // What begins a document is quicker taken than merged, and mostly is in the first record.
+        memory::reserve_for(bytes.len());
+        // The first record takes the fast path for an empty document.
         let begins = doc.version().is_empty();
         let delta = match record::decode(bytes) {
             Ok((Kind::Delta, payload)) => {

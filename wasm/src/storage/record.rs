@@ -1,11 +1,11 @@
-//! What one stored record holds, and whether it is whole.
+//! The checksummed format of a stored record.
 //!
 //! ```text
 //! record = format (1 byte) kind (1 byte) crc32 of all but itself (4 bytes, little-endian) payload
 //! ```
 //!
-//! A record's key is a function of its content, so that several tabs that store one delta store it
-//! once, and so that nothing is ever overwritten with something else.
+//! A record's key is derived from its content. Tabs that store the same delta therefore store it once, and never
+//! overwrite a different record.
 
 use std::rc::Rc;
 
@@ -27,8 +27,8 @@ pub(crate) enum Kind {
     Delta = 1,
     /// A whole document, as `Doc::save` writes it.
     Snapshot = 2,
-    /// What is known of a document besides what is in it.
-    About = 3,
+    /// A document's metadata.
+    Metadata = 3,
     /// An entry of the replica pool.
     Replica = 4,
     /// A document's journal, as `Journal::to_bytes` writes it.
@@ -69,7 +69,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
     let kind = match rest[0] {
         1 => Kind::Delta,
         2 => Kind::Snapshot,
-        3 => Kind::About,
+        3 => Kind::Metadata,
         4 => Kind::Replica,
         5 => Kind::Journal,
         6 => Kind::Tombstones,

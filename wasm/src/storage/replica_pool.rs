@@ -1,10 +1,8 @@
-//! Which replica ids this page may write under.
+//! The pool of replica IDs that the tabs of a namespace lease.
 //!
-//! The worst that can happen to a document is that two writers use one id: nothing crashes, and
-//! copies with equal versions hold different content. So an id is used only by the one page that
-//! holds the Web Lock on it, it is committed to the pool before it is first used, and its last change
-//! is read from the store after the lock was taken. Ids are random, never derived from user or device,
-//! and return to the pool when their page ends: their number stays at the peak of open pages.
+//! Two writers with one ID would make replicas diverge silently. A tab therefore uses an ID only while it holds the
+//! ID's Web Lock, stores the ID before its first use, and reads documents only after taking the lock. IDs are random
+//! and return to the pool when their tab closes, so the pool grows only to the peak number of tabs.
 
 use driftwood_crdt::ReplicaId;
 use js_sys::{Array, Uint8Array};
@@ -12,7 +10,7 @@ use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::platform::locks::{try_lock, Answer, Lock};
+use crate::platform::locks::{try_lock, Lock, LockResult};
 use crate::storage::indexeddb::{prefix, Database};
 use crate::storage::record::{self, Kind};
 
@@ -35,7 +33,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// An id that nobody has used and that will not be used again.
+    /// A new ID that no later session will use.
     pub(crate) fn for_session() -> Self {
         Self {
             replica: random_id(),
@@ -50,12 +48,12 @@ impl Lease {
         self.is_retired = true;
     }
 
-    /// Whether nobody can have written under it before.
+    /// Whether the ID has never been used.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// Whether nobody else will ever write under it: then a change need not be stored before it leaves.
+    /// Whether no later session can use the ID, so that its changes may be sent unstored.
     pub(crate) fn is_for_session(&self) -> bool {
         self.lock.is_none() || self.is_retired
     }
@@ -131,7 +129,7 @@ async fn lease_pooled(
     }
     for replica in pool {
         match try_lock(&lock_name(replica)).await {
-            Answer::Held(lock) => {
+            LockResult::Held(lock) => {
                 // It may have been retired between the reading and the lock.
                 if ids(database).await?.contains(&replica) {
                     return Ok(Some(Lease {
@@ -142,8 +140,8 @@ async fn lease_pooled(
                     }));
                 }
             }
-            Answer::Busy => {}
-            Answer::Unsupported => return Ok(None),
+            LockResult::Busy => {}
+            LockResult::Unsupported => return Ok(None),
         }
     }
     mint(database).await
@@ -151,10 +149,10 @@ async fn lease_pooled(
 
 async fn mint(database: &Database) -> Result<Option<Lease>, Failure> {
     let replica = random_id();
-    let Answer::Held(lock) = try_lock(&lock_name(replica)).await else {
+    let LockResult::Held(lock) = try_lock(&lock_name(replica)).await else {
         return Ok(None);
     };
-    // Locked first: whoever finds it in the pool finds it taken.
+    // The lock comes first, so that no other tab can lease the new entry.
     let bytes = record::encode(Kind::Replica, &[]);
     let value = Uint8Array::from(&*bytes).into();
     database

@@ -1,8 +1,8 @@
-//! What is stored on this device, and the one way to write to it.
+//! The write queue in front of the database.
 //!
-//! Group commit: what comes while a transaction runs goes into the next one. A write that failed stays
-//! queued, is retried together with what came since, and nothing is reported as durable before the
-//! transaction that holds it, and every one before it, has completed.
+//! Writes use group commit: records queued during a transaction go into the next one. A failed write stays queued and
+//! is retried with later ones. A version is reported as durable only after its transaction and all earlier ones
+//! complete.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,17 +21,17 @@ use crate::storage::indexeddb::{between, Database, Operation, Rows, FENCED};
 use crate::storage::layout::{bytes_of, Key, StoredCopy};
 use crate::storage::loading::Records;
 use crate::storage::removal::{self, Removal};
-use crate::util::sorted_map::Table;
+use crate::util::sorted_map::SortedMap;
 
 /// A large write gets a longer timeout, as if the disk wrote this many bytes per millisecond.
 const SLOW_DISK_BYTES_PER_MS: f64 = 1_000.0;
 const RETRY_MS_MIN: f64 = 500.0;
 const RETRY_MS_MAX: f64 = 30_000.0;
 
-/// What the store tells its owner.
-pub(crate) enum News {
+/// An event for the store's owner.
+pub(crate) enum StoreEvent {
     /// These versions are durable now.
-    Flushed(Table<DocumentName, VersionVector>),
+    Flushed(SortedMap<DocumentName, VersionVector>),
     /// A write failed, and will be tried again.
     Failed(Failure),
     /// What had failed has been written.
@@ -45,14 +45,12 @@ pub(crate) enum News {
 
 #[derive(Clone, Default)]
 struct Batch {
-    /// The last word on each record; the order among different ones does not matter, since a
-    /// transaction is all or nothing.
-    /// `None` deletes the record.
-    records: Table<(Key, Owner), Option<Rc<[u8]>>>,
-    /// What is durable when this batch is, and all before it.
-    marks: Table<DocumentName, VersionVector>,
-    /// The documents of which this has all. What it has of others is worth nothing where the rest is gone.
-    whole: Table<DocumentName, ()>,
+    /// The latest value of each record. `None` deletes it.
+    records: SortedMap<(Key, Owner), Option<Rc<[u8]>>>,
+    /// The versions that are durable once this batch and all earlier ones are.
+    versions: SortedMap<DocumentName, VersionVector>,
+    /// The documents that this batch stores in full. The others depend on earlier records.
+    whole: SortedMap<DocumentName, ()>,
     /// How many records had been queued when it began.
     count: u64,
     /// How many entries of the removal log were known when it began.
@@ -61,7 +59,7 @@ struct Batch {
 
 impl Batch {
     fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.marks.is_empty()
+        self.records.is_empty() && self.versions.is_empty()
     }
 
     /// Puts an earlier batch under this one.
@@ -72,16 +70,16 @@ impl Batch {
         for (name, ()) in earlier.whole {
             self.whole.insert(name, ());
         }
-        for (name, version) in earlier.marks {
-            self.marks
+        for (name, version) in earlier.versions {
+            self.versions
                 .or_insert_with(name, VersionVector::new)
                 .merge(&version);
         }
     }
 
     /// The records that must be there before this is written: a document is in the list for as long as it is stored.
-    fn sought(&self) -> Vec<JsValue> {
-        let mut copies = Table::new();
+    fn required(&self) -> Vec<JsValue> {
+        let mut copies = SortedMap::new();
         for ((key, owner), bytes) in self.records.iter() {
             let is_content = matches!(key, Key::Document(_) | Key::Record(..)) && bytes.is_some();
             if is_content && !self.whole.contains(key.document()) {
@@ -96,7 +94,7 @@ impl Batch {
         self.records.retain(|(key, owner), _| {
             let is_removed = removal.covers(key.document(), owner.as_deref());
             if is_removed {
-                self.marks.remove(key.document());
+                self.versions.remove(key.document());
             }
             !is_removed
         });
@@ -112,9 +110,9 @@ pub(crate) struct Store {
     uncommitted: RefCell<Vec<Batch>>,
     is_page_closing: Cell<bool>,
     /// Whose copy of each document this store reads and writes.
-    owners: RefCell<Table<DocumentName, Owner>>,
+    owners: RefCell<SortedMap<DocumentName, Owner>>,
     /// Documents that were removed since they were opened. Their late writes are ignored.
-    removed: RefCell<Table<DocumentName, ()>>,
+    removed: RefCell<SortedMap<DocumentName, ()>>,
     /// The removal log, as far as it was applied.
     removals: RefCell<Vec<Removal>>,
     /// How many records were ever queued, and how many of the first of them are durable.
@@ -123,18 +121,21 @@ pub(crate) struct Store {
     /// Transactions that run now.
     running: Cell<u32>,
     /// Why a write failed that has not been made up for.
-    trouble: RefCell<Option<Failure>>,
-    /// How many writes have failed, or were in vain. A transaction that began before the last failure holds less than
-    /// its marks say, even when it completes.
+    last_failure: RefCell<Option<Failure>>,
+    /// The number of failed writes. A transaction that started before the last failure cannot vouch for its versions.
     failures: Cell<u32>,
     delay_ms: Cell<f64>,
     retry: Timer,
-    tell: Box<dyn Fn(News)>,
+    emit: Box<dyn Fn(StoreEvent)>,
 }
 
 impl Store {
-    /// A store that writes to `database` and tells its news to `tell`.
-    pub(crate) fn new(name: &str, database: Database, tell: impl Fn(News) + 'static) -> Rc<Self> {
+    /// A store that writes to `database` and reports to `emit`.
+    pub(crate) fn new(
+        name: &str,
+        database: Database,
+        emit: impl Fn(StoreEvent) + 'static,
+    ) -> Rc<Self> {
         Rc::new_cyclic(|weak: &std::rc::Weak<Self>| {
             let weak = weak.clone();
             Self {
@@ -149,7 +150,7 @@ impl Store {
                 queued: Cell::new(0),
                 written: Cell::new(0),
                 running: Cell::new(0),
-                trouble: RefCell::default(),
+                last_failure: RefCell::default(),
                 failures: Cell::new(0),
                 delay_ms: Cell::new(RETRY_MS_MIN),
                 retry: Timer::new(move || {
@@ -157,7 +158,7 @@ impl Store {
                         store.start();
                     }
                 }),
-                tell: Box::new(tell),
+                emit: Box::new(emit),
             }
         })
     }
@@ -228,12 +229,12 @@ impl Store {
         self.written.get() >= count
     }
 
-    /// Writes and deletes records in a transaction of their own, behind all that is queued. It is for what can be done without:
-    /// it is not tried again, and its failure holds up nothing else.
+    /// Writes and deletes records in a separate transaction, after all queued ones. A failure is not retried and blocks
+    /// nothing.
     ///
     /// # Errors
     /// As [`Database::write`].
-    pub(crate) async fn rearrange(
+    pub(crate) async fn write_best_effort(
         self: &Rc<Self>,
         records: Vec<(Key, Option<Vec<u8>>)>,
     ) -> Result<(), Failure> {
@@ -251,30 +252,30 @@ impl Store {
         queued.complete().await.map(drop)
     }
 
-    /// Says what will be durable when all that is queued is.
-    pub(crate) fn mark(&self, document: &DocumentName, version: &VersionVector) {
+    /// Records the version that will be durable once the queue is written.
+    pub(crate) fn queue_version(&self, document: &DocumentName, version: &VersionVector) {
         self.next
             .borrow_mut()
-            .marks
+            .versions
             .or_insert_with(document.clone(), VersionVector::new)
             .merge(version);
     }
 
     /// What will be durable of a document when all that is queued is.
     #[cfg(test)]
-    pub(crate) fn marked(&self, document: &DocumentName) -> Option<VersionVector> {
-        self.next.borrow().marks.get(document).cloned()
+    pub(crate) fn queued_version(&self, document: &DocumentName) -> Option<VersionVector> {
+        self.next.borrow().versions.get(document).cloned()
     }
 
     /// Begins a transaction with what is queued, unless one is running or a retry is due: then it
     /// goes along with that.
     pub(crate) fn commit(self: &Rc<Self>) {
-        if self.running.get() == 0 && self.trouble.borrow().is_none() {
+        if self.running.get() == 0 && self.last_failure.borrow().is_none() {
             self.start();
         }
     }
 
-    /// Begins a transaction at once, as a page must that is about to be put away.
+    /// Starts a transaction at once, even if another is running.
     pub(crate) fn commit_now(self: &Rc<Self>) {
         self.start();
     }
@@ -291,7 +292,7 @@ impl Store {
     /// Begins the next try at once, where a write has failed. Returns how many have, before it.
     pub(crate) fn try_again(self: &Rc<Self>) -> u32 {
         let failures = self.failures.get();
-        if self.trouble.borrow().is_some() {
+        if self.last_failure.borrow().is_some() {
             self.start();
         }
         failures
@@ -299,7 +300,7 @@ impl Store {
 
     /// Why the last write failed, until one succeeds again.
     pub(crate) fn failure(&self) -> Option<Failure> {
-        self.trouble.borrow().clone()
+        self.last_failure.borrow().clone()
     }
 
     /// The same, unless no more writes have failed than there were at [`Self::try_again`].
@@ -314,7 +315,7 @@ impl Store {
 
     fn start(self: &Rc<Self>) {
         // What failed may have been to connect, with nothing to write.
-        if self.next.borrow().is_empty() && self.trouble.borrow().is_none() {
+        if self.next.borrow().is_empty() && self.last_failure.borrow().is_none() {
             return;
         }
         let Some(database) = self.database() else {
@@ -332,7 +333,7 @@ impl Store {
             .collect();
         let failures = self.failures.get();
         let fence = (!self.is_page_closing.get() || !Fence::delays_commit()).then(|| self.fence());
-        match database.write_fenced(&operations, &batch.sought(), fence.as_ref()) {
+        match database.write_fenced(&operations, &batch.required(), fence.as_ref()) {
             Ok(queued) => {
                 if fence.is_some() && Fence::delays_commit() {
                     self.uncommitted.borrow_mut().push(batch.clone());
@@ -340,7 +341,7 @@ impl Store {
                 self.running.set(self.running.get() + 1);
                 let store = self.clone();
                 host::spawn(async move {
-                    let result = queued.complete_patiently(extra_ms).await;
+                    let result = queued.complete_with_extra_time(extra_ms).await;
                     store
                         .uncommitted
                         .borrow_mut()
@@ -359,25 +360,25 @@ impl Store {
         }
         match result {
             Ok(is_whole) if failures == self.failures.get() => {
-                if self.trouble.take().is_some() {
+                if self.last_failure.take().is_some() {
                     self.delay_ms.set(RETRY_MS_MIN);
-                    (self.tell)(News::Recovered);
+                    (self.emit)(StoreEvent::Recovered);
                 }
                 self.written.set(batch.count);
-                (self.tell)(if is_whole {
-                    News::Flushed(batch.marks)
+                (self.emit)(if is_whole {
+                    StoreEvent::Flushed(batch.versions)
                 } else {
                     self.failures.set(failures + 1);
-                    News::Emptied
+                    StoreEvent::Emptied
                 });
             }
             Ok(_) => {
-                let marks = Batch {
-                    marks: batch.marks,
+                let versions = Batch {
+                    versions: batch.versions,
                     ..Batch::default()
                 };
-                self.next.borrow_mut().put_before(marks);
-                if self.trouble.borrow().is_some() {
+                self.next.borrow_mut().put_before(versions);
+                if self.last_failure.borrow().is_some() {
                     // The last try may have come to nothing, as this was still running.
                     self.retry.set(self.delay_ms.get());
                 }
@@ -404,7 +405,7 @@ impl Store {
                 Ok(_) => {
                     store.start();
                     // There may be nothing left to write.
-                    (store.tell)(News::Flushed(Table::new()));
+                    (store.emit)(StoreEvent::Flushed(SortedMap::new()));
                 }
                 Err(failure) => store.fail(failure),
             }
@@ -412,12 +413,12 @@ impl Store {
     }
 
     fn fail(&self, failure: Failure) {
-        *self.trouble.borrow_mut() = Some(failure.clone());
+        *self.last_failure.borrow_mut() = Some(failure.clone());
         self.failures.set(self.failures.get() + 1);
         let delay = self.delay_ms.get();
         self.delay_ms.set((delay * 2.0).min(RETRY_MS_MAX));
         self.retry.set(delay);
-        (self.tell)(News::Failed(failure));
+        (self.emit)(StoreEvent::Failed(failure));
     }
 
     /// Gets a new connection, then has everything written again: the database may be another one.
@@ -437,7 +438,7 @@ impl Store {
                     // A database that the browser cleared has a shorter log.
                     store.removals.borrow_mut().truncate(log.len());
                     store.apply_removals(&log);
-                    (store.tell)(News::Emptied);
+                    (store.emit)(StoreEvent::Emptied);
                     store.start();
                 }
                 Err(failure) => store.fail(failure),
@@ -446,7 +447,7 @@ impl Store {
     }
 
     async fn reconnect(&self) -> Result<(Database, Rows), Failure> {
-        let database = Database::open_patiently(&self.name, self.delay_ms.get()).await?;
+        let database = Database::open_with_extra_time(&self.name, self.delay_ms.get()).await?;
         let log = database.read(&[removal::range_from(0)?]).await?;
         Ok((database, log))
     }
@@ -484,7 +485,7 @@ impl Store {
                     self.removed.borrow_mut().insert(name.clone(), ());
                 }
             }
-            (self.tell)(News::Removed(removal));
+            (self.emit)(StoreEvent::Removed(removal));
         }
     }
 
@@ -521,7 +522,7 @@ impl Store {
         name: &DocumentName,
     ) -> Result<(Option<Vec<u8>>, Records), Failure> {
         let copy = self.read_copy(name, self.owner(name)).await?;
-        Ok((copy.about, copy.records))
+        Ok((copy.metadata, copy.records))
     }
 }
 

@@ -34,10 +34,10 @@ fn values_survive_the_way_there_and_back() {
         ),
     ];
     for expected in values {
-        let crossed = to_js(&expected);
-        assert_eq!(value(&crossed), Ok(expected.clone()), "{expected:?}");
+        let from_js = to_js(&expected);
+        assert_eq!(value(&from_js), Ok(expected.clone()), "{expected:?}");
         if matches!(expected, Value::List(_) | Value::Map(_)) {
-            let object: &js_sys::Object = crossed.unchecked_ref();
+            let object: &js_sys::Object = from_js.unchecked_ref();
             assert!(js_sys::Object::is_frozen(object), "{expected:?}");
         }
     }

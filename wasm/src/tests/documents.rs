@@ -120,13 +120,13 @@ async fn a_large_document_is_written_anew_less_often() {
     for i in 0..300 {
         put(format!("d{i}"), 50);
     }
-    assert!(document.is_scattered());
+    assert!(document.needs_compaction());
     put("a".into(), 1 << 20);
-    assert!(!document.is_scattered());
+    assert!(!document.needs_compaction());
     for i in 300..2_100 {
         put(format!("d{i}"), 50);
     }
-    assert!(document.is_scattered());
+    assert!(document.needs_compaction());
     close(&document).await;
 }
 
@@ -147,7 +147,7 @@ async fn what_a_keystroke_stores_names_nobody_but_its_author() {
     write(&document, "b");
     document.commit();
     let store = document.client.store().expect("there is IndexedDB");
-    let marked = store.marked(&document.name).expect("it is queued");
+    let marked = store.queued_version(&document.name).expect("it is queued");
     assert_eq!(marked.len(), 1);
     stored(&document).await;
     close(&document).await;
@@ -161,7 +161,7 @@ async fn a_document_opened_while_the_last_one_is_closed_is_stored() {
     let client = Client::get(setup(&[])).await.expect("it begins");
     close(&first).await;
     let opened = DocumentName::new(&name).expect("a good name");
-    let second = client.open(opened, Heard::default().face()).await;
+    let second = client.open(opened, Heard::default().sink()).await;
     let second = second.expect("it opens");
     write(&second, "b");
     stored(&second).await;
@@ -324,7 +324,7 @@ async fn what_was_exported_can_be_merged_into_a_document_begun_anew() {
         .await
         .expect("destroyed");
     // As a page that comes later, and remembers nothing.
-    let _forgotten = crate::runtime::identity::Left::take(&setup(&[]), None, &id);
+    let _forgotten = crate::runtime::identity::PreviousIds::take(&setup(&[]), None, &id);
     let again = open_plain(&name).await;
     write(&again, "new");
     again.import(&backup).expect("it can be merged");

@@ -64,7 +64,7 @@ async fn what_was_let_go_of_is_not_stored() {
     // What is left was typed before the first of them, and hangs on it.
     assert_eq!(document.reclaim(0), 4_999);
     assert_ne!(document.doc.borrow().save(), before);
-    document.put_whole();
+    document.put_snapshot();
     stored(&document).await;
     document.compact();
     until("it is compacted", || !document.compacting.get()).await;

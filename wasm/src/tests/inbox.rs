@@ -7,16 +7,16 @@ use super::*;
 const MESSAGES: usize = 100;
 
 /// A face that takes five milliseconds over every change, and counts them.
-fn slow_face(told: &Rc<Cell<usize>>) -> Face {
+fn slow_face(told: &Rc<Cell<usize>>) -> Sink {
     let told = told.clone();
-    let face = Closure::<dyn FnMut(f64)>::new(move |event: f64| {
+    let sink = Closure::<dyn FnMut(f64)>::new(move |event: f64| {
         if event == 0.0 {
             told.set(told.get() + 1);
             let begun = host::now_ms();
             while host::now_ms() < begun + 5 {}
         }
     });
-    face_of(&face.into_js_value())
+    sink_of(&sink.into_js_value())
 }
 
 #[wasm_bindgen_test]

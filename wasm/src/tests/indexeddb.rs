@@ -12,7 +12,7 @@ use super::{sleep, unique, until};
 use crate::platform::host;
 use crate::storage::indexeddb::{prefix, while_busy, Database};
 use crate::storage::layout::Key;
-use crate::storage::store::{News, Store};
+use crate::storage::store::{Store, StoreEvent};
 
 fn key(parts: &[&str]) -> JsValue {
     parts
@@ -127,18 +127,18 @@ async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
         let told = told.clone();
         move |news| {
             told.borrow_mut().push(match news {
-                News::Flushed(marks) => {
-                    let last = marks
+                StoreEvent::Flushed(versions) => {
+                    let last = versions
                         .values()
                         .flat_map(VersionVector::iter)
                         .map(|(_, seq)| seq)
                         .max();
                     format!("flushed {}", last.unwrap_or(0))
                 }
-                News::Failed(failure) => format!("failed {}", failure.code),
-                News::Recovered => "recovered".to_owned(),
-                News::Removed(_) => "removed".to_owned(),
-                News::Emptied => "emptied".to_owned(),
+                StoreEvent::Failed(failure) => format!("failed {}", failure.code),
+                StoreEvent::Recovered => "recovered".to_owned(),
+                StoreEvent::Removed(_) => "removed".to_owned(),
+                StoreEvent::Emptied => "emptied".to_owned(),
             });
         }
     });
@@ -152,7 +152,7 @@ fn put(store: &Rc<Store>, document: &DocumentName, seq: u64) {
         Key::Record(document.clone(), seq.to_string().into()),
         vec![1, 2, 3],
     );
-    store.mark(document, &[(ReplicaId::new(1), seq)].into_iter().collect());
+    store.queue_version(document, &[(ReplicaId::new(1), seq)].into_iter().collect());
 }
 
 #[wasm_bindgen_test]

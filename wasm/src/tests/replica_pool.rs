@@ -1,20 +1,20 @@
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique};
-use crate::platform::locks::{try_lock, Answer};
+use crate::platform::locks::{try_lock, LockResult};
 use crate::storage::indexeddb::Database;
 use crate::storage::replica_pool::{ids, lease, retire};
 
 #[wasm_bindgen_test]
 async fn a_lock_has_one_holder() {
     let name = unique("lock");
-    let Answer::Held(lock) = try_lock(&name).await else {
+    let LockResult::Held(lock) = try_lock(&name).await else {
         panic!("nobody holds it")
     };
-    assert!(matches!(try_lock(&name).await, Answer::Busy));
+    assert!(matches!(try_lock(&name).await, LockResult::Busy));
     drop(lock);
     for _ in 0..100 {
-        if let Answer::Held(_) = try_lock(&name).await {
+        if let LockResult::Held(_) = try_lock(&name).await {
             return;
         }
         sleep(5.0).await;

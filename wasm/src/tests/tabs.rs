@@ -29,7 +29,7 @@ async fn siblings_see_each_other_without_a_relay() {
     write(&there, "two ");
     until("it arrives", || body(&here) == "two one ").await;
     assert_eq!(
-        here.client.reach(),
+        here.client.connectivity(),
         (crate::runtime::status::State::Local, 1)
     );
     stored(&here).await;
@@ -40,7 +40,7 @@ async fn siblings_see_each_other_without_a_relay() {
         "what both store is stored once"
     );
     close(&here).await;
-    until("the other is told", || there.client.reach().1 == 0).await;
+    until("the other is told", || there.client.connectivity().1 == 0).await;
     close(&there).await;
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "two one ");

@@ -1,19 +1,18 @@
 //! A small ordered map.
 //!
-//! What a page holds of each thing is few: a sorted vector is as quick as a tree there, and a tenth of
-//! the code. Each use of `BTreeMap` costs 9 KB of WebAssembly.
+//! It is a sorted vector, because each instantiation of `BTreeMap` adds about 9 KB of WebAssembly. Insertion is O(n).
 
 /// Pairs in the order of their keys, each key once.
 #[derive(Clone, Debug)]
-pub(crate) struct Table<K, V>(Vec<(K, V)>);
+pub(crate) struct SortedMap<K, V>(Vec<(K, V)>);
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V> Default for SortedMap<K, V> {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl<K, V> Table<K, V> {
+impl<K, V> SortedMap<K, V> {
     pub(crate) const fn new() -> Self {
         Self(Vec::new())
     }
@@ -40,7 +39,7 @@ impl<K, V> Table<K, V> {
     }
 }
 
-impl<K: Ord, V> Table<K, V> {
+impl<K: Ord, V> SortedMap<K, V> {
     fn find(&self, key: &K) -> Result<usize, usize> {
         self.0.binary_search_by(|(other, _)| other.cmp(key))
     }
@@ -81,7 +80,7 @@ impl<K: Ord, V> Table<K, V> {
     }
 }
 
-impl<K, V> IntoIterator for Table<K, V> {
+impl<K, V> IntoIterator for SortedMap<K, V> {
     type Item = (K, V);
     type IntoIter = std::vec::IntoIter<(K, V)>;
 

@@ -63,7 +63,7 @@ impl Client {
         let is_other_user = before.user() != login.user.as_deref();
         if is_other_user {
             self.all_documents().iter().for_each(|it| it.commit());
-            self.hang_up();
+            self.disconnect_relays();
         }
         let (token, identity) = (
             Token(login.token.clone().into_bytes()),
@@ -71,7 +71,7 @@ impl Client {
         );
         self.setup.borrow_mut().login = Some(login);
         if identity != before.identity() {
-            self.tell_all(&|| Event::Identity(identity.clone()));
+            self.emit_all(&|| Event::Identity(identity.clone()));
         }
         let owner = self.setup.borrow().owner();
         if owner != before.owner() {
@@ -122,11 +122,11 @@ impl Client {
         if self.ended.get() {
             return;
         }
-        let login = login.map_err(|error| Failure::crossed(&error));
+        let login = login.map_err(|error| Failure::from_js(&error));
         let login = login.and_then(convert::deserialize);
         match login.and_then(|login| self.check_same_account(login)) {
             Ok(login) => self.set_login(login),
-            Err(failure) => self.tell_all(&|| Event::Error(failure.clone())),
+            Err(failure) => self.emit_all(&|| Event::Error(failure.clone())),
         }
         self.schedule_renewal();
     }
@@ -227,12 +227,12 @@ impl Client {
             let _ = layout::adopt(&database, &document.name, user.clone());
         }
         store.set_owner(&document.name, Some(user));
-        document.take_replica(Lease::for_session().replica, true);
+        document.switch_replica(Lease::for_session().replica, true);
         document.forget_replica_ids();
-        document.put_whole();
+        document.put_snapshot();
         document.mark_all_unsent();
         self.announce(document);
-        Self::read_again(document.clone());
+        Self::spawn_merge_stored(document.clone());
     }
 
     /// All tabs without a token are linked, but they may hold copies of different users. So each one declares the owner

@@ -1,4 +1,4 @@
-//! Carries out what the node says, and tells it what happens on the links.
+//! Drives the protocol node: feeds it inputs and executes its outputs in order.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use wasm_bindgen::JsValue;
 
 use crate::platform::error::refusal_code;
 use crate::platform::host;
-use crate::runtime::client::{Client, Far};
+use crate::runtime::client::{Client, Endpoint};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::storage::record::Kind;
 use crate::storage::replica_pool::{self, Lease};
 
-/// What somebody asked for: see [`Output::Load`].
+/// A peer's catch-up request; see [`Output::Load`].
 pub(crate) struct Load {
     document: DocumentName,
     link: LinkId,
@@ -36,11 +36,11 @@ impl Load {
 const ACKS_MS: f64 = 1_000.0;
 
 impl Client {
-    /// Tells the node something and does what it answers.
+    /// Feeds an input to the node and executes the outputs.
     pub(crate) fn input(&self, input: Input) {
         self.inputs.borrow_mut().push(input);
         if self.pumping.replace(true) {
-            // Whoever is at it takes this too: outputs are carried out before the next input.
+            // A re-entrant call. The outer loop handles this input after the current outputs.
             return;
         }
         loop {
@@ -56,7 +56,7 @@ impl Client {
                     self.node_event(event);
                 }
                 for output in outputs {
-                    self.carry_out(output);
+                    self.execute(output);
                 }
             }
         }
@@ -66,23 +66,22 @@ impl Client {
         }
         if let Some(store) = self.store() {
             if self.suspended.get() && store.failure().is_none() {
-                // The page may write while it goes, and there may be no later for it. Where the disk is full that was tried.
+                // A closing page may never run another task.
                 store.commit_now();
             } else {
                 store.commit();
             }
         }
         self.set_timer();
-        self.publish_reach();
+        self.publish_connectivity();
         self.wake();
     }
 
-    /// The node's time. When the computer's clock is set back it goes on, an eighth slower, until that has caught up:
-    /// whatever waits for a deadline would wait for as long.
+    /// The node's monotonic time. After the system clock is set back, this runs an eighth slower until the two agree.
     #[allow(clippy::cast_sign_loss, reason = "it begins at 0")]
     pub(crate) fn now(&self) -> Time {
         let (last, before) = self.clock.get();
-        let moment = host::run_ms();
+        let moment = host::monotonic_ms();
         let now = (host::now_ms() as f64).max(last + (moment - before) * 0.875);
         self.clock.set((now, moment));
         Time::from_millis(now as u64)
@@ -103,41 +102,41 @@ impl Client {
         }
     }
 
-    /// Hands on a local change: to be stored, then sent.
-    pub(crate) fn local(&self, document: &DocumentName, delta: &Delta) {
+    /// Submits a local delta to be stored and then sent.
+    pub(crate) fn submit(&self, document: &DocumentName, delta: &Delta) {
         if delta.is_empty() {
             return;
         }
-        self.local_bytes(document, delta.encode().into());
+        self.submit_encoded(document, delta.encode().into());
     }
 
-    /// As [`Self::local`], of a delta that is encoded.
-    pub(crate) fn local_bytes(&self, document: &DocumentName, delta: Arc<[u8]>) {
+    /// As [`Self::submit`], for an encoded delta.
+    pub(crate) fn submit_encoded(&self, document: &DocumentName, delta: Arc<[u8]>) {
         self.input(Input::Local {
             document: document.clone(),
             delta,
         });
         if self.suspended.get() {
-            self.leave_to_siblings(document);
+            self.hand_over_to_tabs(document);
         }
     }
 
-    /// Whether nobody would read the bytes of a local change: there is no store for the document, and no link.
-    pub(crate) fn is_alone_with(&self, document: &Document) -> bool {
+    /// Whether a local delta need not be encoded, because there is no store and no link.
+    pub(crate) fn can_skip_encoding(&self, document: &Document) -> bool {
         !document.persistent.get() && self.links.borrow().is_empty()
     }
 
-    /// Tells the node how far such a document has come. Who is linked later asks for what it lacks.
-    pub(crate) fn hold(&self, document: &Document) {
+    /// Reports the version of such a document to the node. Peers that connect later request the changes.
+    pub(crate) fn advance_version(&self, document: &Document) {
         let version = document.doc.borrow().version().clone();
         document.saved.borrow_mut().queued.merge(&version);
         document.mark_unsent(&version);
-        document.tell(Event::Status);
+        document.emit(Event::Status);
         let document = document.name.clone();
         self.input(Input::Flushed { document, version });
     }
 
-    fn carry_out(&self, output: Output) {
+    fn execute(&self, output: Output) {
         match output {
             Output::Send { link, frame, .. } => self.send(link, &frame),
             Output::Store {
@@ -147,7 +146,7 @@ impl Client {
                 to,
                 origin,
             } => {
-                self.take_in(&document, &delta, &from, &to, origin);
+                self.store_delta(&document, &delta, &from, &to, origin);
             }
             Output::Load {
                 link,
@@ -178,27 +177,27 @@ impl Client {
                 if let Some(document) = self.document(&document) {
                     let state =
                         state.map_or(JsValue::UNDEFINED, |state| Uint8Array::from(&*state).into());
-                    document.tell(Event::Presence(peer.to_string(), state));
+                    document.emit(Event::Presence(peer.to_string(), state));
                 }
             }
             Output::Synced { document, link } => {
-                let from_relay = matches!(self.links.borrow().get(&link), Some(Far::Relay(_)));
+                let from_relay = matches!(self.links.borrow().get(&link), Some(Endpoint::Relay(_)));
                 if let Some(document) = self.document(&document) {
                     if from_relay {
                         document.sync.borrow_mut().is_loaded = true;
                         document.forget_damaged();
-                        self.relay_told(&document);
+                        self.verify_leased_id(&document);
                     }
-                    document.tell(Event::Status);
+                    document.emit(Event::Status);
                 }
             }
             Output::Forked { document, replica } => {
                 if let Some(document) = self.document(&document) {
-                    self.take_new_id(&document);
+                    self.switch_to_private_id(&document);
                     self.retire(document.salted(replica));
                 }
             }
-            // Only relays ask who somebody is, and purge.
+            // Only relays produce these outputs.
             Output::Login { .. }
             | Output::Bind { .. }
             | Output::Mark { .. }
@@ -215,8 +214,8 @@ impl Client {
         self.documents.borrow().get(name).cloned()
     }
 
-    /// Merges what came from elsewhere, and stores it.
-    fn take_in(
+    /// Stores a delta, after merging it if it came from a peer.
+    fn store_delta(
         &self,
         name: &DocumentName,
         bytes: &[u8],
@@ -243,7 +242,7 @@ impl Client {
             }
         }
         document.saved.borrow_mut().queued.merge(to);
-        document.tell(Event::Status);
+        document.emit(Event::Status);
         if document.persistent.get() {
             document.put(Kind::Delta, from, to, bytes);
         }
@@ -256,7 +255,8 @@ impl Client {
         }
     }
 
-    /// Whether changes leave that are not stored: there is no store, or it fails and our id is nobody else's.
+    /// Whether changes are sent without being stored: there is no store, or it is failing and the replica ID cannot be
+    /// reused.
     fn sends_unstored(&self, document: &Document) -> bool {
         let fails = self.store().is_none_or(|store| store.failure().is_some());
         let lease = self.lease.borrow();
@@ -276,11 +276,11 @@ impl Client {
                 let held =
                     |(replica, seq): (_, u64)| (replica, seq.min(doc.version().get(replica)));
                 version = version.iter().map(held).collect();
-                Self::read_again(document.clone());
+                Self::spawn_merge_stored(document.clone());
             }
         }
         document.saved.borrow_mut().local.merge(&version);
-        document.tell(Event::Status);
+        document.emit(Event::Status);
         self.input(Input::Flushed {
             document: name.clone(),
             version,
@@ -289,9 +289,9 @@ impl Client {
         document.schedule_compaction();
     }
 
-    /// Answers those who asked for what they lack, where all of it is durable. Nothing else may leave:
-    /// should this page end now, another would give the same names to other changes. An answer is made when it is asked
-    /// for, since with somebody writing on and on there is no moment at which the whole document is durable.
+    /// Answers catch-up requests once the answer is durable. Otherwise the next holder of the replica ID could reuse
+    /// dots that were already sent. The answer is fixed on request, because a busy document may never be durable as a
+    /// whole.
     fn answer_loads(&self) {
         let loads = self.loads.take();
         for mut load in loads {
@@ -336,11 +336,11 @@ impl Client {
         if document.persistent.get() && !document.acks_due.replace(true) {
             self.acks.set(ACKS_MS);
         }
-        document.tell(Event::Status);
+        document.emit(Event::Status);
     }
 
-    /// Takes an id out of the pool: it was used twice, or the store fails, and what is written under it is to reach others
-    /// all the same. Once nobody can go on under it, changes need not be stored before they leave.
+    /// Removes a replica ID from the pool, because it forked or the store is failing. Its changes may then be sent
+    /// unstored.
     pub(crate) fn retire(&self, replica: ReplicaId) {
         let Some(database) = self.store().and_then(|store| store.database()) else {
             return;
@@ -369,7 +369,7 @@ impl Client {
     }
 }
 
-/// What a peer is told when its delta is refused, and what the delta hangs on that is not here.
+/// The error code for a refused delta, and the missing parents that it references.
 fn refusal(error: ImportError) -> (ErrorCode, Vec<Dot>) {
     match error {
         ImportError::Merge(MergeError::MissingAnchors { anchors }) => {

@@ -8,7 +8,7 @@ use driftwood_sync::DocumentName;
 use crate::net::tabs::{self, Notice};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{Client, Far};
+use crate::runtime::client::{Client, Endpoint};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::retained;
@@ -23,7 +23,7 @@ impl Client {
         self.detach(document);
         document.persistent.set(false);
         document.commit();
-        document.tell(Event::Evicted(reason));
+        document.emit(Event::Evicted(reason));
     }
 
     /// Applies a removal to the open documents that are stored, or to those that are in memory only.
@@ -66,7 +66,7 @@ impl Client {
             tabs.leave();
         }
         self.inbox.forget_tabs();
-        self.drop_links(&|far| matches!(far, Far::Tab(_)));
+        self.drop_links(&|endpoint| matches!(endpoint, Endpoint::Tab(_)));
         let client = self.shared();
         host::spawn(async move {
             if let Some(store) = client.store() {
@@ -87,7 +87,7 @@ impl Client {
                 "discardUnsent() needs a relay connection; nothing was discarded",
             )
         };
-        match self.reach().0 {
+        match self.connectivity().0 {
             State::Local => {
                 return Err(Failure::new(
                     "NO_RELAY",
@@ -108,14 +108,14 @@ impl Client {
             if copy.sync.borrow().is_loaded {
                 break Ok(copy.doc.borrow().encode_whole());
             }
-            match (copy.refusal(), client.reach().0) {
+            match (copy.refusal(), client.connectivity().0) {
                 (Some(refusal), _) => break Err(refusal),
-                (None, State::Connecting | State::Online) => client.store_has_news().await,
+                (None, State::Connecting | State::Online) => client.next_activity().await,
                 (None, _) => break Err(client.refusal().unwrap_or_else(offline)),
             }
         };
         client.detach(&copy);
-        client.let_go();
+        client.release();
         state
     }
 
@@ -150,11 +150,11 @@ impl Client {
         let name = document.name.clone();
         self.detach(document);
         document.commit();
-        document.tell(Event::Resetting);
+        document.emit(Event::Resetting);
         document.undo.clear_all();
         document.doc.replace(Doc::new(document.replica()));
         // Another copy may have seen the discarded dots, so their replica IDs must not write again.
-        document.take_replica(Lease::for_session().replica, true);
+        document.switch_replica(Lease::for_session().replica, true);
         document.forget_replica_ids();
         document.stored.take();
         document.saved.take();
@@ -176,10 +176,10 @@ impl Client {
         self.documents.borrow_mut().insert(name, document.clone());
         if let Some(store) = self.store().filter(|_| document.persistent.get()) {
             store.set_owner(&document.name, document.owner.borrow().clone());
-            document.put_whole();
+            document.put_snapshot();
         }
         self.announce(document);
-        document.tell(Event::Status);
+        document.emit(Event::Status);
     }
 }
 

@@ -1,25 +1,24 @@
-//! What came on the links and waits for its turn. A flood of messages, each of them told and drawn by
-//! itself, would keep a page from doing anything else: what arrives while the page is busy with the
-//! last ones is taken in together, and the page rests for as long as it worked.
+//! Paces incoming messages. They are merged in batches of at most 8 ms with a pause between batches, so that the UI
+//! stays responsive.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use crate::platform::host::{self, Timer};
-use crate::runtime::client::{Client, Far};
+use crate::runtime::client::{Client, Endpoint};
 
-/// For how long messages are taken in before the page has its turn.
+/// The time budget of one batch.
 const WORK_MS: u64 = 8;
-/// For how long it rests at most.
+/// The longest pause between batches.
 const REST_MS: u64 = 100;
 
-/// What one message holds; none is a text message, which nobody may send.
+/// A binary message, or `None` for a text message, which the protocol forbids.
 pub(crate) type Message = Option<Vec<u8>>;
 
 /// See the [module](self).
 pub(crate) struct Inbox {
-    waiting: RefCell<VecDeque<(Far, Message)>>,
-    /// When the last ones were taken in, unless all that came of it is done.
+    waiting: RefCell<VecDeque<(Endpoint, Message)>>,
+    /// When the last batch started, unless the inbox is idle.
     working: Cell<Option<u64>>,
     resting: Cell<bool>,
     turn: Timer,
@@ -40,20 +39,20 @@ impl Inbox {
     pub(crate) fn forget_tabs(&self) {
         self.waiting
             .borrow_mut()
-            .retain(|(from, _)| !matches!(from, Far::Tab(_)));
+            .retain(|(from, _)| !matches!(from, Endpoint::Tab(_)));
     }
 }
 
 impl Client {
     /// A message came.
-    pub(crate) fn arrived(&self, from: Far, message: Message) {
+    pub(crate) fn arrived(&self, from: Endpoint, message: Message) {
         self.inbox.waiting.borrow_mut().push_back((from, message));
         if self.inbox.working.get().is_none() || is_hidden() {
-            self.take_from_inbox();
+            self.process_batch();
         }
     }
 
-    /// What was taken in last has been told and, as far as the page was in a hurry, drawn.
+    /// Runs after a batch and its subscribers, and pauses or starts the next batch.
     pub(crate) fn inbox_turn(&self) {
         let inbox = &self.inbox;
         let Some(since) = inbox.working.get() else {
@@ -67,26 +66,26 @@ impl Client {
         if worked > WORK_MS && !inbox.resting.replace(true) {
             inbox.turn.set(worked.min(REST_MS) as f64);
         } else {
-            self.take_from_inbox();
+            self.process_batch();
         }
     }
 
-    fn take_from_inbox(&self) {
+    fn process_batch(&self) {
         let since = host::now_ms();
         self.inbox.working.set(Some(since));
         self.inbox.resting.set(false);
         // It is called after what follows from this: the subscribers, and messages that came meanwhile.
         self.inbox.turn.set(0.0);
-        // Timers of a page that nobody sees are late by seconds.
+        // Browsers delay the timers of hidden tabs by seconds.
         let patient = is_hidden();
-        while self.take_one() {
+        while self.process_next() {
             if !patient && host::now_ms().saturating_sub(since) > WORK_MS {
                 break;
             }
         }
     }
 
-    fn take_one(&self) -> bool {
+    fn process_next(&self) -> bool {
         let Some((from, message)) = self.inbox.waiting.borrow_mut().pop_front() else {
             return false;
         };
@@ -94,9 +93,9 @@ impl Client {
         true
     }
 
-    /// Takes in everything that waits: links are about to end or to begin.
-    pub(crate) fn empty_inbox(&self) {
-        while self.take_one() {}
+    /// Processes all queued messages, before a link ends or begins.
+    pub(crate) fn drain_inbox(&self) {
+        while self.process_next() {}
     }
 }
 

@@ -1,4 +1,4 @@
-//! Documents come, are stored, and go.
+//! Opens and closes documents, and handles the store's events.
 
 use std::rc::Rc;
 
@@ -10,14 +10,14 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::account::account_changed;
 use crate::runtime::client::Client;
-use crate::runtime::document::events::{Event, Face};
+use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::Document;
-use crate::runtime::identity::Left;
+use crate::runtime::identity::PreviousIds;
 use crate::runtime::retained;
 use crate::storage::layout::StoredCopy;
-use crate::storage::loading::{self, About};
+use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool::{self, Lease};
-use crate::storage::store::{News, Store};
+use crate::storage::store::{Store, StoreEvent};
 
 /// How long `close` waits for a stalled upload of a document that is not stored.
 const CLOSE_UPLOAD_MS: f64 = 5_000.0;
@@ -27,47 +27,54 @@ impl Client {
     pub(crate) async fn open(
         self: &Rc<Self>,
         name: DocumentName,
-        face: Face,
+        sink: Sink,
     ) -> Result<Rc<Document>, Failure> {
-        self.load_document(name, Some(face)).await
+        self.load_document(name, Some(sink)).await
     }
 
-    /// Opens a document for the app, or without a `face` for a background upload.
+    /// Opens a document for the app, or without a `sink` for a background upload.
     pub(crate) async fn load_document(
         self: &Rc<Self>,
         name: DocumentName,
-        face: Option<Face>,
+        sink: Option<Sink>,
     ) -> Result<Rc<Document>, Failure> {
-        let (copy, trouble) = self.find_copy(&name).await?;
+        let (copy, last_failure) = self.find_copy(&name).await?;
         match self.document(&name) {
-            Some(open) if open.is_background() && face.is_some() => self.detach(&open),
+            Some(open) if open.is_background() && sink.is_some() => self.detach(&open),
             Some(_) => return Err(Failure::argument("the document is already open")),
             None => {}
         }
-        let store = self.store().filter(|_| trouble.is_none());
+        let store = self.store().filter(|_| last_failure.is_none());
         let persistent = store.is_some();
-        let about = About::decode(copy.about.as_deref());
+        let metadata = Metadata::decode(copy.metadata.as_deref());
         // An id of the pool may have been used before, by records that could not be read here.
-        let leased = self.leased(about.salt);
+        let leased = self.leased(metadata.salt);
         let own = Lease::for_session().replica;
         let mut loaded =
             loading::load(leased.filter(|_| persistent).unwrap_or(own), &copy.records)?;
         let (damaged, version) = (loaded.damaged.len(), loaded.doc.version().clone());
-        let left = match face {
-            Some(_) => Left::take(&self.setup.borrow(), copy.owner.as_deref(), &name),
-            None => Left::default(),
+        let previous = match sink {
+            Some(_) => PreviousIds::take(&self.setup.borrow(), copy.owner.as_deref(), &name),
+            None => PreviousIds::default(),
         };
-        if damaged > 0 || !left.is_within(&version) {
+        if damaged > 0 || !previous.is_within(&version) {
             loaded = loading::load(own, &copy.records)?;
         }
         let has_erased = loaded.has_erased;
-        let is_loaded = about
+        let is_loaded = metadata
             .acks
             .as_ref()
             .is_some_and(|acks| acks.shows_content_of(&version));
-        let document = Document::new(name.clone(), self.clone(), loaded, about, persistent, face);
+        let document = Document::new(
+            name.clone(),
+            self.clone(),
+            loaded,
+            metadata,
+            persistent,
+            sink,
+        );
         document.sync.borrow_mut().is_loaded = is_loaded;
-        document.take_up(&left);
+        document.restore_ids(&previous);
         document.owner.replace(copy.owner.clone());
         if let Some(store) = store {
             store.set_owner(&name, copy.owner);
@@ -77,15 +84,15 @@ impl Client {
         self.declare_owner(&document);
         self.announce(&document);
         retained::restore(&document);
-        if let Some(failure) = trouble {
-            document.tell(Event::Storage(failure));
+        if let Some(failure) = last_failure {
+            document.emit(Event::Storage(failure));
             self.schedule_recovery();
         }
         if let Some(failure) = self.refusal() {
-            document.tell(Event::Error(failure));
+            document.emit(Event::Error(failure));
         }
         if damaged > 0 {
-            document.tell(Event::Storage(corrupt(damaged)));
+            document.emit(Event::Storage(corrupt(damaged)));
         }
         if has_erased {
             document.note_erasure();
@@ -106,7 +113,7 @@ impl Client {
                 ..StoredCopy::default()
             };
             let Some(store) = self.store() else {
-                return Ok((empty, self.storeless.borrow().clone()));
+                return Ok((empty, self.store_failure.borrow().clone()));
             };
             let read = self.read(&store, name).await;
             if owner == self.setup.borrow().owner() {
@@ -135,18 +142,18 @@ impl Client {
             let failures = *failures.insert(store.try_again());
             while store.database().is_none() && store.failure_since(failures).is_none() {
                 store.reopen();
-                self.store_has_news().await;
+                self.next_activity().await;
             }
         }
     }
 
-    /// Has a document that is open take in what is stored of it, where that is more than it has and nobody else will tell.
-    pub(crate) fn read_again(document: Rc<Document>) {
-        host::spawn(async move { _ = document.client.take_stored(&document).await });
+    /// Runs [`Self::merge_stored`] in the background.
+    pub(crate) fn spawn_merge_stored(document: Rc<Document>) {
+        host::spawn(async move { _ = document.client.merge_stored(&document).await });
     }
 
-    /// The same; whether it did.
-    pub(crate) async fn take_stored(&self, document: &Document) -> bool {
+    /// Merges the stored copy into an open document. Returns whether it succeeded.
+    pub(crate) async fn merge_stored(&self, document: &Document) -> bool {
         let Some(store) = self.store().filter(|_| document.persistent.get()) else {
             return false;
         };
@@ -158,7 +165,7 @@ impl Client {
             return false;
         };
         let version = loaded.doc.version().clone();
-        let is_taken = self.has_open(document) && document.absorb(loaded);
+        let is_taken = self.has_open(document) && document.merge_loaded(loaded);
         if is_taken {
             document.inherit_outbox(copy.outbox, &version);
             self.flushed(&document.name, &version);
@@ -172,7 +179,7 @@ impl Client {
             .is_some_and(|open| std::ptr::eq(&raw const *open, document))
     }
 
-    /// Tells the node how far a document is and who writes it.
+    /// Gives the node a document's version and replica ID.
     pub(crate) fn announce(&self, document: &Document) {
         let version = if document.persistent.get() {
             document.saved.borrow().local.clone()
@@ -187,7 +194,7 @@ impl Client {
         });
     }
 
-    /// Stores what is left of a document and lets go of it.
+    /// Stores a document's pending changes and closes it.
     pub(crate) async fn close(self: &Rc<Self>, document: &Rc<Document>) -> Result<(), Failure> {
         document.commit();
         if document.unsaved(Level::Local) > 0 {
@@ -206,11 +213,11 @@ impl Client {
         }
         self.put_acks();
         if let Some(store) = store.filter(|store| store.failure().is_none()) {
-            // What came from others meanwhile: who opens it next reads behind this.
+            // Remote changes may have arrived meanwhile. The next open reads after this transaction.
             store.commit_now();
         }
         if self.has_open(document) {
-            document.leave();
+            document.remember_ids();
             if is_unstored {
                 retained::keep(document);
             }
@@ -221,7 +228,7 @@ impl Client {
                 self.upload_outbox();
             }
         }
-        self.let_go();
+        self.release();
         result
     }
 
@@ -237,7 +244,7 @@ impl Client {
         });
     }
 
-    /// Waits until a document is stored as it is now: others may go on writing for ever.
+    /// Waits until the current version is stored. Later remote changes do not extend the wait.
     async fn finish_storing(&self, store: &Rc<Store>, document: &Document) -> Result<(), Failure> {
         document.put_journal();
         let version = document.doc.borrow().version().clone();
@@ -256,7 +263,7 @@ impl Client {
             if let Some(failure) = store.failure_since(failures) {
                 return Err(failure);
             }
-            self.store_has_news().await;
+            self.next_activity().await;
         }
         document.finish_collection().await;
         if document.stored.borrow().has_erased {
@@ -275,23 +282,23 @@ impl Client {
         store.commit();
     }
 
-    pub(crate) async fn store_has_news(&self) {
+    pub(crate) async fn next_activity(&self) {
         let news = Promise::new(&mut |resolve, _| self.waiting.borrow_mut().push(resolve));
         // It is never rejected.
         let _ = JsFuture::from(news).await;
     }
 
-    pub(crate) fn store_news(&self, news: News) {
+    pub(crate) fn on_store_event(&self, news: StoreEvent) {
         match news {
-            News::Flushed(marks) => {
-                for (name, version) in marks {
+            StoreEvent::Flushed(versions) => {
+                for (name, version) in versions {
                     self.flushed(&name, &version);
                 }
             }
-            News::Failed(failure) => {
-                self.tell_all(&|| Event::Storage(failure.clone()));
+            StoreEvent::Failed(failure) => {
+                self.emit_all(&|| Event::Storage(failure.clone()));
                 let replica = self.lease.borrow().as_ref().map(|lease| lease.replica);
-                // Where nobody is there, nothing can leave. It is tried again with the next failure.
+                // Without links there is no reason to retire the ID yet.
                 if let Some(replica) = replica.filter(|_| !self.links.borrow().is_empty()) {
                     self.retire(replica);
                 }
@@ -303,23 +310,23 @@ impl Client {
                     }
                 }
             }
-            News::Removed(removal) => self.apply_removal(&removal, true),
-            News::Recovered => {
+            StoreEvent::Removed(removal) => self.apply_removal(&removal, true),
+            StoreEvent::Recovered => {
                 let recovered = Failure::new(
                     "STORAGE_RECOVERED",
                     "storage works again, and all pending changes are stored",
                 );
-                self.tell_all(&|| Event::Storage(recovered.clone()));
+                self.emit_all(&|| Event::Storage(recovered.clone()));
             }
-            News::Emptied => {
+            StoreEvent::Emptied => {
                 self.remember_user();
                 let mut documents = self.all_documents();
                 documents.retain(|document| document.persistent.get());
                 for document in &documents {
-                    document.put_whole();
+                    document.put_snapshot();
                     document.mark_all_unsent();
                 }
-                // This begins a transaction, in which no change may be without what it follows.
+                // This starts a transaction, so all snapshots must be queued first.
                 for document in &documents {
                     document.put_journal();
                 }
@@ -330,7 +337,7 @@ impl Client {
     }
 }
 
-/// What to say about records that could not be read.
+/// The failure that reports damaged records.
 pub(crate) fn corrupt(count: usize) -> Failure {
     let mut message = count.to_string();
     message.push_str(" stored records of this document are damaged and were skipped");

@@ -1,9 +1,8 @@
-//! The page's life: put away by the browser, taken out again, gone.
+//! Handles `pagehide`, `pageshow` and network events.
 //!
-//! A page in the back/forward cache must hold no lock and no connection, and its id may be used by
-//! another page meanwhile. So a page that is put away stores what it has, lets go of all, and a page
-//! that returns takes an id anew, reads what was stored in between, and only then writes under it. An
-//! edit that does not wait for that gets an id of its own.
+//! A page in the back/forward cache must hold no lock or connection, so another tab may use its replica ID meanwhile. A
+//! suspended page stores its changes and releases the ID. On resuming it leases an ID and rereads the store before
+//! writing under it. Earlier edits use a private ID.
 
 use std::rc::Rc;
 
@@ -12,9 +11,9 @@ use driftwood_sync::{DocumentName, Level};
 use crate::net::socket::Socket;
 use crate::net::tabs;
 use crate::platform::host::{self, Listener};
-use crate::runtime::client::{Client, Far};
+use crate::runtime::client::{Client, Endpoint};
 use crate::runtime::identity::salted;
-use crate::storage::loading::{self, About};
+use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool;
 
 impl Client {
@@ -36,10 +35,18 @@ impl Client {
                 }
             }),
             listen("offline", |client, _| {
-                client.sockets.borrow().iter().for_each(Socket::lose);
+                client
+                    .sockets
+                    .borrow()
+                    .iter()
+                    .for_each(Socket::drop_connection);
             }),
             listen("online", |client, _| {
-                client.sockets.borrow().iter().for_each(Socket::hurry);
+                client
+                    .sockets
+                    .borrow()
+                    .iter()
+                    .for_each(Socket::reconnect_now);
             }),
         ];
         self.listeners
@@ -55,33 +62,33 @@ impl Client {
         self.put_acks();
         if let Some(store) = self.store() {
             store.set_page_closing(true);
-            // Whoever leases our id next reads behind this transaction.
+            // The next holder of the replica ID reads after this transaction.
             store.commit_now();
         }
         self.suspended.set(true);
-        self.hang_up();
+        self.disconnect_relays();
         for document in self.all_documents() {
-            self.leave_to_siblings(&document.name);
+            self.hand_over_to_tabs(&document.name);
         }
         if let Some(tabs) = self.tabs.take() {
             tabs.leave();
         }
-        self.drop_links(&|far| matches!(far, Far::Tab(_)));
+        self.drop_links(&|endpoint| matches!(endpoint, Endpoint::Tab(_)));
         self.settle_suspension();
     }
 
-    /// Has the other tabs read what is on its way to the store of a document: this one will not be there to send it.
-    pub(crate) fn leave_to_siblings(&self, name: &DocumentName) {
+    /// Asks the other tabs to reread a document, because this tab will close before it can send its changes.
+    pub(crate) fn hand_over_to_tabs(&self, name: &DocumentName) {
         let document = self
             .document(name)
             .filter(|document| document.persistent.get());
         if document.is_some_and(|document| document.unsaved(Level::Local) > 0) {
             let setup = self.setup.borrow();
-            tabs::tell_stored(&setup.database(), setup.owner().as_deref(), name.as_str());
+            tabs::broadcast_stored(&setup.database(), setup.owner().as_deref(), name.as_str());
         }
     }
 
-    /// Lets go of the id once everything written under it is stored.
+    /// Releases the replica ID once all of its changes are stored.
     pub(crate) fn settle_suspension(&self) {
         if self.suspended.get() && self.store().is_none_or(|store| store.is_idle()) {
             self.lease.take();
@@ -104,11 +111,11 @@ impl Client {
         // It may not have come to letting go.
         if self.lease.borrow().is_none() {
             let client = self.clone();
-            host::spawn(async move { client.take_id_again().await });
+            host::spawn(async move { client.renew_lease().await });
         }
     }
 
-    async fn take_id_again(self: &Rc<Self>) {
+    async fn renew_lease(self: &Rc<Self>) {
         let Some(store) = self.store() else { return };
         let Some(database) = store.database() else {
             return;
@@ -122,11 +129,11 @@ impl Client {
             .iter()
             .filter(|document| document.persistent.get())
         {
-            let Ok((about, records)) = store.read(&document.name).await else {
+            let Ok((metadata, records)) = store.read(&document.name).await else {
                 continue;
             };
             // It may have been deleted since, and begun anew.
-            let About { salt, .. } = About::decode(about.as_deref());
+            let Metadata { salt, .. } = Metadata::decode(metadata.as_deref());
             let Ok(loaded) = loading::load(salted(lease.replica, salt), &records) else {
                 continue;
             };
@@ -141,9 +148,9 @@ impl Client {
         let replica = lease.replica;
         *self.lease.borrow_mut() = Some(lease);
         for (document, salt, loaded) in loads {
-            if self.has_open(document) && document.absorb(loaded) {
+            if self.has_open(document) && document.merge_loaded(loaded) {
                 document.salt.set(salt);
-                document.take_replica(document.salted(replica), false);
+                document.switch_replica(document.salted(replica), false);
                 self.announce(document);
             }
         }

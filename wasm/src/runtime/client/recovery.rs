@@ -12,7 +12,7 @@ use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::storage::indexeddb::{self, Database};
 use crate::storage::layout::Key;
-use crate::storage::loading::{self, About};
+use crate::storage::loading::{self, Metadata};
 use crate::storage::store::Store;
 
 const RETRY_MIN_MS: f64 = 500.0;
@@ -27,14 +27,14 @@ impl Client {
             return Ok(store);
         }
         let name = self.setup.borrow().database();
-        let database = Database::open_patiently(&name, extra_ms).await?;
+        let database = Database::open_with_extra_time(&name, extra_ms).await?;
         let weak = self.weak();
         let store = Store::new(&name, database, move |news| {
             if let Some(client) = weak.upgrade() {
-                client.store_news(news);
+                client.on_store_event(news);
             }
         });
-        self.storeless.take();
+        self.store_failure.take();
         Ok(self.store.borrow_mut().get_or_insert(store).clone())
     }
 
@@ -63,7 +63,7 @@ impl Client {
             self.is_recovering.set(false);
             match result {
                 Err(failure) if failure.code == "FORMAT_TOO_NEW" => {
-                    self.tell_all(&|| Event::Error(failure.clone()));
+                    self.emit_all(&|| Event::Error(failure.clone()));
                 }
                 Ok(())
                     if !self
@@ -100,14 +100,14 @@ impl Client {
         }
         let loaded = loading::load(document.replica(), &copy.records)?;
         let (version, damaged) = (loaded.doc.version().clone(), loaded.damaged.clone());
-        if !document.absorb(loaded) {
+        if !document.merge_loaded(loaded) {
             let message = "the stored copy cannot be merged with the copy in memory";
             return Err(Failure::new("STORE_CORRUPT", message));
         }
         if let Some(bytes) = journal.filter(|_| document.journal.borrow().is_some()) {
             document.start_journal(Some(&bytes))?;
         }
-        let About { acks, salt } = About::decode(copy.about.as_deref());
+        let Metadata { acks, salt } = Metadata::decode(copy.metadata.as_deref());
         if let Some(acks) = acks {
             document.sync.borrow_mut().is_loaded |= acks.shows_content_of(&version);
             let known = &mut document.saved.borrow_mut().acks;
@@ -117,16 +117,16 @@ impl Client {
         document.salt.set(salt);
         document.persistent.set(true);
         store.set_owner(&document.name, copy.owner);
-        document.put_whole();
+        document.put_snapshot();
         document.inherit_outbox(copy.outbox, &version);
         document.mark_all_unsent();
         document.put_journal();
         self.declare_owner(document);
         self.flushed(&document.name, &version);
         let message = "IndexedDB is available; the stored copy was merged";
-        document.tell(Event::Storage(Failure::new("STORAGE_RECOVERED", message)));
+        document.emit(Event::Storage(Failure::new("STORAGE_RECOVERED", message)));
         if !damaged.is_empty() {
-            document.tell(Event::Storage(crate::runtime::client::opening::corrupt(
+            document.emit(Event::Storage(crate::runtime::client::opening::corrupt(
                 damaged.len(),
             )));
         }

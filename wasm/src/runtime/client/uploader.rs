@@ -14,7 +14,7 @@ use crate::runtime::retained;
 use crate::runtime::status::State;
 use crate::storage::layout;
 use crate::storage::outbox_entry::Entry;
-use crate::util::sorted_map::Table;
+use crate::util::sorted_map::SortedMap;
 
 /// How many documents are in memory for uploading at one time.
 const BATCH: usize = 16;
@@ -26,7 +26,7 @@ pub(crate) struct Uploader {
     is_running: Cell<bool>,
     is_due: Cell<bool>,
     /// Documents that the relay refused. They are tried again with the next connection or token.
-    pub(crate) refused: RefCell<Table<DocumentName, ()>>,
+    pub(crate) refused: RefCell<SortedMap<DocumentName, ()>>,
     pub(crate) rescan: Timer,
 }
 
@@ -43,7 +43,7 @@ impl Uploader {
 
 impl Client {
     fn may_reach_relay(&self) -> bool {
-        matches!(self.reach().0, State::Connecting | State::Online)
+        matches!(self.connectivity().0, State::Connecting | State::Online)
     }
 
     /// Starts uploading if a relay is reachable. The connection stays open meanwhile, even without open documents.
@@ -57,7 +57,7 @@ impl Client {
         }
         let client = self.retain();
         host::spawn(async move {
-            while client.reach().0 == State::Connecting {
+            while client.connectivity().0 == State::Connecting {
                 client.activity(RESCAN_MS).await;
             }
             while client.uploader.is_due.take() {
@@ -69,7 +69,7 @@ impl Client {
             }
             client.uploader.is_running.set(false);
             client.uploader.rescan.set(RESCAN_MS);
-            client.let_go();
+            client.release();
         });
     }
 
@@ -82,7 +82,7 @@ impl Client {
                 Err(failure) => self.report_upload("the outbox could not be read", &failure),
             }
         }
-        let mut pending = Table::new();
+        let mut pending = SortedMap::new();
         for (name, entry) in entries {
             if entry.is_for(&setup) && !self.uploader.refused.borrow().contains(&name) {
                 pending.insert(name, entry);
@@ -101,7 +101,7 @@ impl Client {
             if let Some(document) = self.document(name) {
                 // An open document uploads by itself. The entry may be that of a tab which has closed since.
                 if !document.has_outbox_entry() {
-                    self.take_stored(&document).await;
+                    self.merge_stored(&document).await;
                 }
                 continue;
             }
@@ -145,12 +145,12 @@ impl Client {
                 .map(|it| self.node.borrow().sending(&it.name))
                 .collect();
             if progress != last {
-                (last, deadline) = (progress, host::run_ms() + stall_ms);
+                (last, deadline) = (progress, host::monotonic_ms() + stall_ms);
             }
-            if last.is_empty() || host::run_ms() >= deadline {
+            if last.is_empty() || host::monotonic_ms() >= deadline {
                 return;
             }
-            self.activity(deadline - host::run_ms()).await;
+            self.activity(deadline - host::monotonic_ms()).await;
         }
     }
 
@@ -165,6 +165,6 @@ impl Client {
 
     fn report_upload(&self, what: &str, cause: &Failure) {
         let message = format!("{what}: {} ({})", cause.message, cause.code);
-        self.tell_all(&|| Event::Error(Failure::new("UPLOAD_FAILED", message.clone())));
+        self.emit_all(&|| Event::Error(Failure::new("UPLOAD_FAILED", message.clone())));
     }
 }

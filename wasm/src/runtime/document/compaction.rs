@@ -1,34 +1,33 @@
-//! How a document's records are written, and how many become one.
+//! Writes a document's records and compacts them into a snapshot.
 //!
-//! Compaction writes a snapshot and deletes only the records that the snapshot contains, in one
-//! transaction. It may happen at any time in any tab: what another tab writes meanwhile stays, and
-//! records overlap harmlessly. The lock only saves work.
+//! Compaction writes a snapshot and deletes the records that it contains, in one transaction. Any tab may compact at
+//! any time, because other tabs' records remain and overlapping records merge. The lock only avoids duplicate work.
 //!
-//! It follows every erasure too, for older records have what was erased.
+//! Every erasure triggers a compaction, because older records hold the erased content.
 
 use std::rc::Rc;
 
 use driftwood_crdt::{Delta, VersionVector};
 
 use crate::platform::host;
-use crate::platform::locks::{try_lock, Answer};
+use crate::platform::locks::{try_lock, LockResult};
 use crate::runtime::document::{Document, Stored};
 use crate::storage::layout::Key;
-use crate::storage::loading::About;
+use crate::storage::loading::Metadata;
 use crate::storage::record::{self, Kind};
 use crate::storage::store::Store;
 
-/// More records than this are made one, ...
+/// The record count that triggers compaction of a small document.
 const RECORDS_MAX: usize = 256;
-/// ... or than one for so many bytes of the snapshot: writing a large one keeps the page from its work.
+/// A large document may have one record per this many snapshot bytes, because writing its snapshot blocks the page.
 const BYTES_PER_RECORD: usize = 512;
-/// So are fewer ones, when those beside the snapshot are longer than this and than the snapshot.
+/// Compaction also starts when the deltas exceed both this size and the snapshot's.
 const BYTES_MAX: usize = 128 << 10;
 /// Compaction waits for a quiet moment this long, after the document was opened or written.
 const DELAY_MS: f64 = 2_000.0;
-/// But where many write there may be none for hours: with more records than this it does not wait.
+/// Above this record count, compaction does not wait for a pause in the edits.
 const RECORDS_PATIENT_MAX: usize = 4_096;
-/// A compaction that is for an erasure and came to nothing is tried again after this.
+/// The retry delay when the compaction after an erasure fails.
 const AGAIN_MS: f64 = 300_000.0;
 
 impl Document {
@@ -42,7 +41,7 @@ impl Document {
             self.put_tombstones(&store);
         }
         self.put_initial_progress(&store);
-        store.mark(&self.name, to);
+        store.queue_version(&self.name, to);
         let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
         if may_erase && Delta::is_erasing(payload) {
             self.note_erasure();
@@ -88,15 +87,15 @@ impl Document {
     /// Queues what relays have acknowledged, if that is due.
     pub(crate) fn put_acks(&self) {
         if let Some(store) = self.client.store().filter(|_| self.acks_due.replace(false)) {
-            store.put(Key::Document(self.name.clone()), self.about());
+            store.put(Key::Document(self.name.clone()), self.metadata());
             if !std::mem::replace(&mut self.stored.borrow_mut().listed, true) {
                 store.note_whole(&self.name);
             }
         }
     }
 
-    fn about(&self) -> Vec<u8> {
-        About::encode(&self.saved.borrow().acks, self.salt.get())
+    fn metadata(&self) -> Vec<u8> {
+        Metadata::encode(&self.saved.borrow().acks, self.salt.get())
     }
 
     /// The whole document and its version, unless it is empty. What was written offline can be sent by itself from it.
@@ -108,7 +107,7 @@ impl Document {
     }
 
     /// Queues all of the document, for a store that may have lost it.
-    pub(crate) fn put_whole(&self) {
+    pub(crate) fn put_snapshot(&self) {
         let snapshot = self.snapshot();
         self.stored.borrow_mut().listed = false;
         if let Some((snapshot, version)) = snapshot {
@@ -116,29 +115,29 @@ impl Document {
         }
     }
 
-    /// A relay gave us what it had: damaged records that it made up for may go.
+    /// Allows compaction to delete the damaged records that a relay has replaced.
     pub(crate) fn forget_damaged(&self) {
         self.stored.borrow_mut().repaired = true;
         self.schedule_compaction();
     }
 
-    /// Has the records made one soon, whatever is written meanwhile: they may have what was erased.
+    /// Schedules a compaction that further edits cannot postpone.
     pub(crate) fn note_erasure(&self) {
         if !std::mem::replace(&mut self.stored.borrow_mut().has_erased, true) {
             self.compaction.set(DELAY_MS);
         }
     }
 
-    /// Has the records made one soon, if they are too many.
+    /// Schedules a compaction if one is needed.
     pub(crate) fn schedule_compaction(&self) {
         let is_seen_to = self.compacting.get() || self.stored.borrow().has_erased;
-        if self.persistent.get() && !is_seen_to && self.is_scattered() {
+        if self.persistent.get() && !is_seen_to && self.needs_compaction() {
             let is_late = self.stored.borrow().records.len() > RECORDS_PATIENT_MAX;
             self.compaction.set(if is_late { 0.0 } else { DELAY_MS });
         }
     }
 
-    pub(crate) fn is_scattered(&self) -> bool {
+    pub(crate) fn needs_compaction(&self) -> bool {
         let stored = self.stored.borrow();
         let is_snapshot = |key: &str| key.starts_with(record::SNAPSHOT);
         let size = |snapshots: bool| -> usize {
@@ -156,7 +155,7 @@ impl Document {
         are_many && stored.records.len() > 2 * stored.refused_at
     }
 
-    /// Makes the records one, if no other tab is at it.
+    /// Compacts the records, unless another tab is doing so.
     pub(crate) fn compact(self: &Rc<Self>) {
         if self.compacting.replace(true) {
             return;
@@ -167,7 +166,7 @@ impl Document {
             let name = format!("dw-compact:{database}:{}", document.name);
             let lock = try_lock(&name).await;
             // The other tab may not know of the erasure yet.
-            let is_due = !matches!(lock, Answer::Busy) || document.stored.borrow().has_erased;
+            let is_due = !matches!(lock, LockResult::Busy) || document.stored.borrow().has_erased;
             if is_due && document.client.has_open(&document) {
                 document.replace_records().await;
             }
@@ -194,7 +193,7 @@ impl Document {
         }
         // Records of other tabs may have what was erased, or hang on it.
         let has_erased = self.stored.borrow().has_erased;
-        if has_erased && !self.client.take_stored(self).await {
+        if has_erased && !self.client.merge_stored(self).await {
             let mut stored = self.stored.borrow_mut();
             stored.refused_at = stored.records.len();
             return;
@@ -225,7 +224,7 @@ impl Document {
             .borrow_mut()
             .replace(key.clone(), bytes.len(), &version);
         let mut records = vec![
-            (Key::Document(self.name.clone()), Some(self.about())),
+            (Key::Document(self.name.clone()), Some(self.metadata())),
             (Key::Record(self.name.clone(), key.clone()), Some(bytes)),
         ];
         let whole = gone.records.iter().map(|(old, _)| old);
@@ -238,16 +237,16 @@ impl Document {
         for (key, bytes) in backups {
             records.push((Key::Record(self.name.clone(), key), bytes));
         }
-        let is_written = store.rearrange(records).await.is_ok();
+        let is_written = store.write_best_effort(records).await.is_ok();
         if !is_written {
-            self.stored.borrow_mut().take_back(&key, gone);
+            self.stored.borrow_mut().roll_back(&key, gone);
         }
         is_written
     }
 }
 
 impl Stored {
-    /// Notes that there is only a snapshot of this size and version; gives what goes for it.
+    /// Replaces the known records with one snapshot. Returns the records to delete.
     fn replace(&mut self, snapshot: Rc<str>, size: usize, version: &VersionVector) -> Self {
         let mut gone = Self {
             records: std::mem::take(&mut self.records),
@@ -268,8 +267,8 @@ impl Stored {
         gone
     }
 
-    /// Nothing came of [`Self::replace`].
-    fn take_back(&mut self, snapshot: &Rc<str>, gone: Self) {
+    /// Reverts [`Self::replace`] after a failed write.
+    fn roll_back(&mut self, snapshot: &Rc<str>, gone: Self) {
         self.records.remove(snapshot);
         for (key, size) in gone.records {
             self.records.insert(key, size);

@@ -1,35 +1,35 @@
-//! What a document tells its face.
+//! The events that a document sends to its TypeScript wrapper.
 
 use driftwood_crdt::{ChangeKind, Changes, Doc, Key, Kind, NodeRef, Path, Step, TextStroke};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
-use crate::platform::shared_buffer::{self, Told};
+use crate::platform::shared_buffer::{self, Patch};
 use crate::runtime::document::handles::Handle;
 use crate::runtime::document::Document;
 
 #[wasm_bindgen]
 extern "C" {
-    /// What a document tells of itself: `Sink` in `ts/core.d.ts`. It queues what it hears, and does not throw.
-    pub type Face;
+    /// The receiver of a document's events; see `Sink` in `ts/core.d.ts`. It queues them and never throws.
+    pub type Sink;
     #[wasm_bindgen(method)]
-    fn tell(this: &Face, event: u8, a: &JsValue, b: &JsValue);
+    fn tell(this: &Sink, event: u8, a: &JsValue, b: &JsValue);
     #[wasm_bindgen(method)]
-    fn changed(this: &Face, handle: Handle);
+    fn changed(this: &Sink, handle: Handle);
     #[wasm_bindgen(method)]
-    pub(crate) fn listens(this: &Face) -> u8;
+    pub(crate) fn listens(this: &Sink) -> u8;
 }
 
-/// What a keystroke of somebody else did.
-pub(crate) enum Struck {
-    /// It was in this container: what it did is in the hatch.
+/// The result of merging a remote keystroke.
+pub(crate) enum KeystrokeChange {
+    /// This text changed, and the patch is in the shared buffer.
     One(Handle),
-    /// This.
+    /// Changes that do not fit the shared buffer.
     Other(Changes),
 }
 
-/// What the face is told; the numbers are those of `Sink` in `ts/core.d.ts`.
+/// An event for the [`Sink`].
 pub(crate) enum Event {
     /// Changes from elsewhere.
     Changes(Array),
@@ -54,8 +54,8 @@ pub(crate) enum Event {
 }
 
 impl Document {
-    /// Tells the face. Nothing may be borrowed: it asks `describe` back.
-    pub(crate) fn tell(&self, event: Event) {
+    /// Emits an event. No `RefCell` may be borrowed, because the sink calls `describe`.
+    pub(crate) fn emit(&self, event: Event) {
         let (number, a, b) = match event {
             Event::Changes(changes) => (0, changes.into(), JsValue::UNDEFINED),
             Event::Status => (1, JsValue::UNDEFINED, JsValue::UNDEFINED),
@@ -68,64 +68,64 @@ impl Document {
             Event::Resetting => (8, JsValue::UNDEFINED, JsValue::UNDEFINED),
             Event::Identity(identity) => (9, identity.into(), JsValue::UNDEFINED),
         };
-        if let Some(face) = &self.face {
-            face.tell(number, &a, &b);
+        if let Some(sink) = &self.sink {
+            sink.tell(number, &a, &b);
         }
     }
 
     pub(crate) fn is_background(&self) -> bool {
-        self.face.is_none()
+        self.sink.is_none()
     }
 
     pub(crate) fn listens(&self) -> u8 {
-        self.face.as_ref().map_or(0, Face::listens)
+        self.sink.as_ref().map_or(0, Sink::listens)
     }
 
     fn changed(&self, handle: Handle) {
-        if let Some(face) = &self.face {
-            face.changed(handle);
+        if let Some(sink) = &self.sink {
+            sink.changed(handle);
         }
     }
 
-    /// Tells of changes from elsewhere; also if there are none: a root that came is none, and the document shows it.
-    pub(crate) fn tell_changes(&self, changes: &Changes) {
-        if self.tell_one(changes).is_some() {
+    /// Emits remote changes, even if the list is empty: a new empty root container changes the snapshot too.
+    pub(crate) fn emit_changes(&self, changes: &Changes) {
+        if self.emit_single(changes).is_some() {
             return;
         }
         let changes = self.changes_to_js(changes);
-        self.tell(Event::Changes(changes));
+        self.emit(Event::Changes(changes));
     }
 
-    /// Tells of what a keystroke of somebody else did.
-    pub(crate) fn tell_struck(&self, struck: &Struck) {
-        match struck {
-            Struck::One(handle) => self.changed(*handle),
-            Struck::Other(changes) => self.tell_changes(changes),
+    pub(crate) fn emit_keystroke(&self, change: &KeystrokeChange) {
+        match change {
+            KeystrokeChange::One(handle) => self.changed(*handle),
+            KeystrokeChange::Other(changes) => self.emit_changes(changes),
         }
     }
 
-    /// Puts what a keystroke did into the hatch, and gives in which container it was; `None` if that cannot be told so.
-    pub(crate) fn put_stroke(&self, stroke: &TextStroke<'_>, told: &mut Told) -> Option<Handle> {
-        let handle = self.handles.borrow_mut().struck(stroke)?;
-        let fits = told.put_str(stroke.at.utf16, stroke.deleted.utf16, stroke.inserted);
+    /// Writes a keystroke's patch to the shared buffer and returns the text's handle. `None` if it has no handle or
+    /// does not fit.
+    pub(crate) fn write_patch(&self, stroke: &TextStroke<'_>, patch: &mut Patch) -> Option<Handle> {
+        let handle = self.handles.borrow_mut().keystroke_target(stroke)?;
+        let fits = patch.put_str(stroke.at.utf16, stroke.deleted.utf16, stroke.inserted);
         fits.then_some(handle)
     }
 
-    /// Tells of a single small change: what it did is in the hatch. `None` if it is anything else.
-    fn tell_one(&self, changes: &Changes) -> Option<()> {
+    /// Emits a single small change through the shared buffer. Returns `None` for any other change.
+    fn emit_single(&self, changes: &Changes) -> Option<()> {
         let (path, kind) = only(changes.iter())?;
         let handle = self.handles.borrow().described(&path)?;
-        let fits = shared_buffer::with_hatch(0, |_, told| {
+        let fits = shared_buffer::with_buffer(0, |_, patch| {
             match kind {
                 ChangeKind::Text(patches) => {
                     let one = only(patches)?;
-                    return Some(told.put_str(one.at.utf16, one.deleted.utf16, &one.inserted));
+                    return Some(patch.put_str(one.at.utf16, one.deleted.utf16, &one.inserted));
                 }
                 ChangeKind::List(patches) => {
                     let one = only(patches)?;
-                    told.put([one.at, one.deleted, one.inserted]);
+                    patch.put([one.at, one.deleted, one.inserted]);
                 }
-                ChangeKind::Map(keys) => return Some(told.put_str(0, 0, only(keys)?)),
+                ChangeKind::Map(keys) => return Some(patch.put_str(0, 0, only(keys)?)),
                 ChangeKind::Set | ChangeKind::Counter => {}
                 ChangeKind::Tree(_) => return None,
             }
@@ -143,7 +143,7 @@ impl Document {
         let mut handles = self.handles.borrow_mut();
         let mut last = None;
         for (path, kind) in changes.iter() {
-            let Some((around, step)) = handles.around_unseen(&path) else {
+            let Some((around, step)) = handles.known_ancestor(&path) else {
                 known.push(&handles.of(&path).into());
                 known.push(&detail(kind));
                 continue;
@@ -211,7 +211,7 @@ impl<'d> Paths<'d> {
     }
 }
 
-/// What there is one of.
+/// The item of a collection with exactly one.
 fn only<T>(all: impl IntoIterator<Item = T>) -> Option<T> {
     let mut all = all.into_iter();
     all.next().filter(|_| all.next().is_none())

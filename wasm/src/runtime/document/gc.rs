@@ -61,7 +61,7 @@ impl Collector {
             let document = document.clone();
             let timer = Timer::new(move || {
                 if let Some(document) = document.upgrade() {
-                    document.reclaim_sometimes();
+                    document.collect_garbage_if_due();
                 }
             });
             timer.set(START_DELAY_MS);
@@ -140,7 +140,7 @@ impl Progress {
 
 impl Document {
     /// Starts garbage collection if a check is due. Called after every change.
-    pub(crate) fn reclaim_sometimes(&self) {
+    pub(crate) fn collect_garbage_if_due(&self) {
         let collector = &self.collector;
         let (now_ms, due_ms) = (host::now_ms(), collector.due_ms.get());
         if now_ms < due_ms || collector.running.borrow().is_some() {
@@ -165,7 +165,7 @@ impl Document {
 
     /// Completes a due collection, so that documents which are only open briefly are collected too.
     pub(crate) async fn finish_collection(&self) {
-        self.reclaim_sometimes();
+        self.collect_garbage_if_due();
         let running = self.collector.running.borrow().clone();
         if let Some(running) = running {
             let _ = JsFuture::from(running).await;
@@ -257,7 +257,10 @@ impl Document {
         }
         let after = progress.encode();
         if after != before && self.client.has_open(self) {
-            store.rearrange(vec![(key, Some(after))]).await.ok()?;
+            store
+                .write_best_effort(vec![(key, Some(after))])
+                .await
+                .ok()?;
         }
         Some(())
     }
@@ -273,7 +276,7 @@ impl Document {
         if has_live_backup() {
             return Some(());
         }
-        self.client.take_stored(self).await.then_some(())?;
+        self.client.merge_stored(self).await.then_some(())?;
         if has_live_backup() || self.stored.borrow().has_erased {
             return Some(());
         }

@@ -1,40 +1,39 @@
-//! Containers by number: what crosses to JavaScript instead of a path.
+//! Integer handles, which JavaScript uses in place of container paths.
 
 use driftwood_crdt::{Key, Kind, Path, Step, TextStroke};
 use js_sys::Array;
 use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
-use crate::util::sorted_map::Table;
+use crate::util::sorted_map::SortedMap;
 
-/// The number of a container of one open document. Numbers are given out once and never taken back:
-/// their count is bounded by that of the containers which were ever looked at.
+/// Identifies a container of an open document. Handles are allocated on first access and never reused.
 pub(crate) type Handle = u32;
 
-/// The containers that have a number.
+/// The handle table of a document.
 #[derive(Default)]
 pub(crate) struct Handles {
     known: Vec<Known>,
-    roots: Table<Step, Handle>,
-    /// The text in which somebody else typed last.
-    struck: Option<Handle>,
-    /// Whether the face may hold anything that was in the document.
+    roots: SortedMap<Step, Handle>,
+    /// The text that received the last remote keystroke.
+    keystroke_target: Option<Handle>,
+    /// Whether the wrapper may hold anything that was in the document.
     seen: bool,
 }
 
-/// A container with a number.
+/// A container with a handle.
 struct Known {
     path: Path,
     parent: Option<Handle>,
-    children: Table<Step, Handle>,
-    /// Whether the face has asked about it.
+    children: SortedMap<Step, Handle>,
+    /// Whether the wrapper has asked about it.
     described: bool,
-    /// Whether the face has taken a snapshot of it, with all that is in it.
+    /// Whether the wrapper has taken a snapshot of it, with all that is in it.
     taken: bool,
 }
 
 impl Handles {
-    /// The number of a container, a new one if need be. What it lies in gets one too.
+    /// The handle of a container. Allocates handles for it and its ancestors as needed.
     pub(crate) fn of(&mut self, path: &Path) -> Handle {
         self.down(path.steps())
     }
@@ -54,7 +53,7 @@ impl Handles {
         }
     }
 
-    /// The number of a container in another of this kind, for the face, which knows of it from then on.
+    /// The handle of a child of `parent`, which must be of this kind. The wrapper knows the child from now on.
     pub(crate) fn inside(
         &mut self,
         parent: Handle,
@@ -67,7 +66,7 @@ impl Handles {
         Ok(handle)
     }
 
-    fn children(&self, parent: Option<Handle>) -> &Table<Step, Handle> {
+    fn children(&self, parent: Option<Handle>) -> &SortedMap<Step, Handle> {
         parent.map_or(&self.roots, |parent| &self.known[parent as usize].children)
     }
 
@@ -79,7 +78,7 @@ impl Handles {
         self.known.push(Known {
             path,
             parent,
-            children: Table::new(),
+            children: SortedMap::new(),
             described: false,
             taken: false,
         });
@@ -91,25 +90,25 @@ impl Handles {
         handle
     }
 
-    /// Whether any container in this one has a number.
+    /// Whether any child has a handle.
     pub(crate) fn has_children(&self, handle: Handle) -> bool {
         !self.children(Some(handle)).is_empty()
     }
 
-    /// The container in another, if the face knows it.
+    /// The container in another, if the wrapper knows it.
     pub(crate) fn child(&self, parent: Handle, step: &Step) -> Option<Handle> {
         let handle = *self.children(Some(parent)).get(step)?;
         self.known[handle as usize].described.then_some(handle)
     }
 
-    /// Notes that the face takes a snapshot of a container; whether that is the first.
+    /// Notes that the wrapper takes a snapshot of a container; whether that is the first.
     pub(crate) fn take_snapshot(&mut self, handle: Handle) -> bool {
         self.see();
         let known = self.known.get_mut(handle as usize);
         known.is_some_and(|known| !std::mem::replace(&mut known.taken, true))
     }
 
-    /// Notes that the face looks at the document, and may remember what it sees.
+    /// Notes that the wrapper looks at the document, and may remember what it sees.
     pub(crate) fn see(&mut self) {
         self.seen = true;
     }
@@ -119,8 +118,8 @@ impl Handles {
         self.seen
     }
 
-    /// The containers on the way to one, and that itself, as far as they have numbers.
-    fn way<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Known> {
+    /// The containers along a path, as far as they have handles.
+    fn ancestors<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Known> {
         let mut at = None;
         path.steps().iter().map_while(move |step| {
             at = self.children(at).get(step).copied();
@@ -128,23 +127,26 @@ impl Handles {
         })
     }
 
-    /// Whether the face may have a snapshot in which this container is.
+    /// Whether the wrapper may have a snapshot in which this container is.
     pub(crate) fn is_taken(&self, path: &Path) -> bool {
-        self.way(path).any(|known| known.taken)
+        self.ancestors(path).any(|known| known.taken)
     }
 
-    /// What stands for a container that nobody has seen: the one around it that the face knows, or the one at the top, with
-    /// the step down from there. `None` for what is known, and for what is at the top.
-    pub(crate) fn around_unseen<'p>(&mut self, path: &'p Path) -> Option<(Handle, &'p Step)> {
+    /// For a nested container that the wrapper has never seen: its nearest known ancestor or its root, and the next
+    /// path segment.
+    pub(crate) fn known_ancestor<'p>(&mut self, path: &'p Path) -> Option<(Handle, &'p Step)> {
         if self.is_taken(path) || self.described(path).is_some() {
             return None;
         }
-        let known = self.way(path).take_while(|known| known.described).count();
+        let known = self
+            .ancestors(path)
+            .take_while(|known| known.described)
+            .count();
         let step = path.steps().get(known.max(1))?;
         Some((self.down(&path.steps()[..known.max(1)]), step))
     }
 
-    /// How the face names a place in a container: by a key or the id of a node; elements have no names.
+    /// How the wrapper names a place in a container: by a key or the id of a node; elements have no names.
     pub(crate) fn key_of(&self, around: Option<Handle>, step: &Step) -> Option<JsValue> {
         match &step.key {
             Key::Name(name) => Some(JsValue::from_str(name)),
@@ -156,7 +158,6 @@ impl Handles {
         }
     }
 
-    /// The container of a number.
     pub(crate) fn path(&self, handle: Handle) -> Result<&Path, Failure> {
         let known = self.known.get(handle as usize);
         known
@@ -164,7 +165,7 @@ impl Handles {
             .ok_or_else(|| Failure::argument("the container does not belong to this document"))
     }
 
-    /// The container of a number, which must be of this kind.
+    /// The path of a container, which must be of this kind.
     pub(crate) fn path_of(&self, handle: Handle, kind: Kind) -> Result<&Path, Failure> {
         let path = self.path(handle)?;
         if path.kind() == kind {
@@ -174,7 +175,6 @@ impl Handles {
         }
     }
 
-    /// The number of what a container lies in.
     pub(crate) fn parent(&self, handle: Handle) -> Result<Handle, Failure> {
         let known = self.known.get(handle as usize);
         known
@@ -182,7 +182,7 @@ impl Handles {
             .ok_or_else(|| Failure::argument("the container has no parent"))
     }
 
-    /// The number of a container that the face knows.
+    /// The handle of a container that the wrapper knows.
     pub(crate) fn described(&self, path: &Path) -> Option<Handle> {
         let mut at = None;
         for step in path.steps() {
@@ -191,13 +191,17 @@ impl Handles {
         at.filter(|&handle| self.known[handle as usize].described)
     }
 
-    /// The number of the text of a keystroke, if the face knows it.
-    pub(crate) fn struck(&mut self, stroke: &TextStroke<'_>) -> Option<Handle> {
+    /// The handle of a keystroke's text, if the wrapper knows it.
+    pub(crate) fn keystroke_target(&mut self, stroke: &TextStroke<'_>) -> Option<Handle> {
         let is_in = |last: &Handle| stroke.is_in(&self.known[*last as usize].path);
-        if self.struck.as_ref().is_none_or(|last| !is_in(last)) {
-            self.struck = self.described(&stroke.path());
+        if self
+            .keystroke_target
+            .as_ref()
+            .is_none_or(|last| !is_in(last))
+        {
+            self.keystroke_target = self.described(&stroke.path());
         }
-        self.struck
+        self.keystroke_target
     }
 
     /// `[kind, parent or -1, key or undefined]`

@@ -1,8 +1,7 @@
-//! The journal of a document that keeps one: its past, with names for some versions.
+//! A document's optional journal, which records its history and named versions.
 //!
-//! It is one record beside the document's own. It is written when a version is named, when something
-//! was erased, with every compaction and at the end; what it misses after a crash it catches up with as
-//! one step.
+//! The journal is one record. It is written when a version is named, after an erasure, with each compaction and on
+//! close. Changes that it missed in a crash are added as one step.
 
 use driftwood_crdt::{Delta, Doc, Journal, JournalError, VersionVector};
 
@@ -48,13 +47,13 @@ impl Document {
         let journal = journal.unwrap_or_else(|| Journal::new(&self.doc.borrow()));
         *self.journal.borrow_mut() = Some(journal);
         if let Some(failure) = damaged {
-            self.tell(Event::Storage(failure));
+            self.emit(Event::Storage(failure));
         }
         Ok(())
     }
 
-    /// Takes a delta down that is in the document already.
-    pub(crate) fn note(&self, delta: &Delta) {
+    /// Records a delta that is already applied.
+    pub(crate) fn record_in_journal(&self, delta: &Delta) {
         let mut journal = self.journal.borrow_mut();
         let Some(journal) = journal.as_mut() else {
             return;

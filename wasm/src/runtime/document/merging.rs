@@ -1,20 +1,20 @@
-//! What comes from elsewhere: imported by the app, or sent by a peer.
+//! Merges deltas that the app imports or a peer sends.
 
 use driftwood_crdt::{Delta, ImportError, MergeError};
 
 use super::Document;
-use crate::platform::shared_buffer::{self, Told};
-use crate::runtime::document::events::Struck;
+use crate::platform::shared_buffer::{self, Patch};
+use crate::runtime::document::events::KeystrokeChange;
 
 impl Document {
-    /// Merges what the app got by ways of its own.
+    /// Merges a delta from a custom transport.
     ///
     /// # Errors
     /// As [`Self::merge_bytes`].
     pub(crate) fn import(&self, bytes: &[u8]) -> Result<(), ImportError> {
-        if let Some(begun) = self.begin(bytes) {
+        if let Some(begun) = self.merge_initial(bytes) {
             begun?;
-            self.hand_on(bytes, true);
+            self.queue_import(bytes, true);
             return Ok(());
         }
         let delta = &Delta::decode(bytes)?;
@@ -23,8 +23,8 @@ impl Document {
             self.commit();
         }
         let is_first = !self.doc.borrow().has_uncommitted();
-        self.join(delta)?;
-        self.hand_on(bytes, is_first);
+        self.apply(delta)?;
+        self.queue_import(bytes, is_first);
         if self.behind.get() && delta.from().is_empty() {
             // A whole state can restore collected tombstones, which the task's combined delta omits.
             self.collector.verified_ms.set(0);
@@ -32,19 +32,19 @@ impl Document {
         Ok(())
     }
 
-    /// As [`Self::import`], of a keystroke of somebody else in the hatch; what it did, which is not told yet. `None`,
-    /// with nothing done, if it is none.
-    pub(crate) fn import_keystroke(&self, len: usize) -> Option<Struck> {
+    /// The fast path of [`Self::import`], for a keystroke in the shared buffer. The caller emits the result. Returns
+    /// `None`, with nothing changed, for any other delta.
+    pub(crate) fn import_keystroke(&self, len: usize) -> Option<KeystrokeChange> {
         let is_first = !self.doc.borrow().has_uncommitted();
-        shared_buffer::with_hatch(len, |bytes, told| {
-            let struck = self.join_keystroke(bytes, told)?;
-            self.hand_on(bytes, is_first);
-            Some(struck)
+        shared_buffer::with_buffer(len, |bytes, patch| {
+            let change = self.apply_keystroke(bytes, patch)?;
+            self.queue_import(bytes, is_first);
+            Some(change)
         })
     }
 
-    /// Has what was imported go along with what the task makes. Time is asked for once, at its end.
-    fn hand_on(&self, bytes: &[u8], is_first: bool) {
+    /// Queues an imported delta to be submitted with the task's edits.
+    fn queue_import(&self, bytes: &[u8], is_first: bool) {
         self.collector.note_custom_transport();
         let mut imported = self.imported.borrow_mut();
         if self.behind.get() || !is_first || imported.is_some() {
@@ -56,9 +56,8 @@ impl Document {
         self.commit_soon();
     }
 
-    /// Joins what begins a document of which nothing is here yet, and tells the face if it has looked or wants to hear of
-    /// what comes. `None`, with nothing done, of any other; and where a journal wants to see the delta.
-    fn begin(&self, bytes: &[u8]) -> Option<Result<(), ImportError>> {
+    /// The fast path for the first delta of an empty document without a journal. Returns `None` in any other case.
+    fn merge_initial(&self, bytes: &[u8]) -> Option<Result<(), ImportError>> {
         let is_new = self.doc.borrow().version().is_empty() && self.journal.borrow().is_none();
         is_new.then(|| {
             let is_seen = self.handles.borrow().are_seen() || self.listens() > 0;
@@ -68,43 +67,43 @@ impl Document {
             }
             let changes = doc.merge_encoded(bytes)?;
             drop(doc);
-            self.tell_changes(&changes);
+            self.emit_changes(&changes);
             Ok(())
         })
     }
 
-    /// Joins a delta from its bytes and tells the face, if there is anything to tell.
+    /// Merges an encoded delta and emits its changes.
     ///
     /// # Errors
     /// When they are none, or the document refuses it; nothing has changed then.
     pub(crate) fn merge_bytes(&self, bytes: &[u8]) -> Result<(), ImportError> {
-        self.begin(bytes).unwrap_or_else(|| {
+        self.merge_initial(bytes).unwrap_or_else(|| {
             self.merge(&Delta::decode(bytes)?)?;
             Ok(())
         })
     }
 
-    /// Joins a delta and tells the face.
+    /// Merges a delta and emits its changes.
     ///
     /// # Errors
     /// When the document refuses it; nothing has changed then.
     pub(super) fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
-        self.join(delta)?;
-        self.reclaim_sometimes();
+        self.apply(delta)?;
+        self.collect_garbage_if_due();
         Ok(())
     }
 
-    /// As [`Self::merge`], of a keystroke of somebody else; whether it was one. Else nothing is done.
+    /// The fast path for a remote keystroke. Returns `false`, with nothing changed, for any other delta.
     pub(crate) fn merge_keystroke(&self, bytes: &[u8]) -> bool {
-        let struck = shared_buffer::with_hatch(0, |_, told| self.join_keystroke(bytes, told));
-        if let Some(struck) = &struck {
-            self.tell_struck(struck);
-            self.reclaim_sometimes();
+        let change = shared_buffer::with_buffer(0, |_, patch| self.apply_keystroke(bytes, patch));
+        if let Some(change) = &change {
+            self.emit_keystroke(change);
+            self.collect_garbage_if_due();
         }
-        struck.is_some()
+        change.is_some()
     }
 
-    fn join_keystroke(&self, bytes: &[u8], told: &mut Told) -> Option<Struck> {
+    fn apply_keystroke(&self, bytes: &[u8], patch: &mut Patch) -> Option<KeystrokeChange> {
         // A journal wants to see each delta.
         if self.journal.borrow().is_some() {
             return None;
@@ -112,17 +111,17 @@ impl Document {
         let mut put = None;
         let mut doc = self.doc.borrow_mut();
         let changes = doc.merge_keystroke(bytes, |stroke| {
-            put = self.put_stroke(stroke, told);
+            put = self.write_patch(stroke, patch);
             put.is_some()
         });
         let changes = changes.or_else(|| doc.merge_step(bytes))?;
-        Some(put.map_or(Struck::Other(changes), Struck::One))
+        Some(put.map_or(KeystrokeChange::Other(changes), KeystrokeChange::One))
     }
 
-    fn join(&self, delta: &Delta) -> Result<(), MergeError> {
+    fn apply(&self, delta: &Delta) -> Result<(), MergeError> {
         let changes = self.doc.borrow_mut().merge(delta)?;
-        self.tell_changes(&changes);
-        self.note(delta);
+        self.emit_changes(&changes);
+        self.record_in_journal(delta);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Undo managers.
+//! The undo managers of a document, and the grouping of edits into steps.
 
 use std::cell::{Cell, RefCell, RefMut};
 
@@ -73,7 +73,7 @@ impl Undo {
         }
         let manager = UndoManager::new(UndoOptions {
             scopes: scopes.clone(),
-            // It is said here when a step begins.
+            // `manager_for` decides when a step ends.
             group_ms: u64::MAX,
             depth,
         });
@@ -100,7 +100,7 @@ impl Undo {
         }
     }
 
-    /// Who records what is written in a container now, if anybody does; its last step is ended if that is due.
+    /// The manager that records edits at `path`, if any. Ends its current step if that is due.
     pub(crate) fn manager_for(&self, path: &Path, now_ms: u64) -> Option<RefMut<'_, UndoManager>> {
         let recorders = self.recorders.borrow_mut();
         if recorders.is_empty() || self.paused.get() {
@@ -156,7 +156,7 @@ impl Document {
         }
     }
 
-    /// Has a manager take a step back or forth: `[data, changes]`.
+    /// Runs an undo or redo and returns `[data, changes]`.
     pub(crate) fn step(
         &self,
         number: usize,
@@ -175,7 +175,7 @@ impl Document {
         else {
             return Ok(None);
         };
-        self.local(&delta);
+        self.submit(&delta);
         let data = String::from_utf8(data).unwrap_or_default();
         Ok(Some(Array::of2(
             &data.into(),

@@ -1,4 +1,4 @@
-//! The store is full, lost, emptied or never at rest.
+//! Storage that is full, disconnected, cleared or constantly busy.
 
 use std::cell::Cell;
 
@@ -118,7 +118,7 @@ async fn a_document_that_is_never_at_rest_is_sent_and_closed() {
             while goes_on.get() && document.client.has_open(&document) {
                 write(&document, "x");
                 document.commit();
-                document.client.store_has_news().await;
+                document.client.next_activity().await;
             }
         }
     });
@@ -195,7 +195,7 @@ async fn a_busy_page_does_not_take_the_database_for_silent() {
     JsFuture::from(Promise::resolve(&JsValue::NULL))
         .await
         .expect("it is there");
-    let begun = host::run_ms();
-    while host::run_ms() < begun + 4_100.0 {}
+    let begun = host::monotonic_ms();
+    while host::monotonic_ms() < begun + 4_100.0 {}
     assert_eq!(JsFuture::from(opening).await, Ok(JsValue::TRUE));
 }
