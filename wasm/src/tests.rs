@@ -65,7 +65,7 @@ async fn database() -> Database {
     Database::open(DATABASE).await.expect("there is IndexedDB")
 }
 
-/// What a document told its face.
+/// The events that a document emitted.
 #[derive(Clone, Default)]
 struct Heard(Rc<RefCell<Vec<(String, String)>>>);
 

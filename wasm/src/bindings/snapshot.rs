@@ -12,7 +12,7 @@ use crate::platform::error::Failure;
 use crate::platform::shared_buffer;
 use crate::runtime::document::handles::{Handle, Handles};
 
-/// What a word stands for; `ts/snapshot.ts` has the same numbers.
+/// The type of a word. The numbers must match `ts/snapshot.ts`.
 #[derive(Clone, Copy)]
 enum Tag {
     Nothing,
@@ -131,7 +131,7 @@ impl Snapshot<'_> {
         }
     }
 
-    /// What a part of a text inserts, and its attributes.
+    /// Writes a text segment's content and attributes.
     fn segment(&mut self, Segment { text, embed, marks }: &Segment) {
         match embed {
             None => self.string(text),

@@ -42,7 +42,7 @@ pub(crate) enum LockResult {
     Unsupported,
 }
 
-/// Takes the lock `name` if nobody holds it. Does not wait for a holder.
+/// Takes the lock `name` if it is free, without waiting.
 pub(crate) async fn try_lock(name: &str) -> LockResult {
     let manager = host::member(&host::global("navigator"), "locks");
     if !host::member(&manager, "request").is_function() {

@@ -22,8 +22,9 @@ use crate::net::socket::Socket;
 use crate::net::tabs::Tabs;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener, Timer};
-use crate::runtime::client::driver::Load;
+use crate::runtime::client::driver::{Clock, Load};
 use crate::runtime::client::inbox::Inbox;
+use crate::runtime::client::recovery::Recovery;
 use crate::runtime::client::uploader::Uploader;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
@@ -54,7 +55,7 @@ pub(crate) struct Client {
     pub(crate) documents: RefCell<SortedMap<DocumentName, Rc<Document>>>,
     pub(crate) inputs: RefCell<Vec<Input>>,
     pub(crate) pumping: Cell<bool>,
-    pub(crate) clock: Cell<(f64, f64)>,
+    pub(crate) clock: Clock,
     pub(crate) deadline: Cell<Option<Time>>,
     pub(crate) timer: Timer,
     pub(crate) links: RefCell<SortedMap<LinkId, Endpoint>>,
@@ -84,10 +85,7 @@ pub(crate) struct Client {
     /// Returns a promise of a `Login`.
     pub(crate) token_provider: RefCell<Option<Function>>,
     pub(crate) renewal: Timer,
-    /// See [`crate::runtime::client::recovery`].
-    pub(crate) recovery: Timer,
-    pub(crate) recovery_delay_ms: Cell<f64>,
-    pub(crate) is_recovering: Cell<bool>,
+    pub(crate) recovery: Recovery,
     /// To be called after the next event of the store or the node.
     pub(crate) waiting: RefCell<Vec<Function>>,
     pub(crate) listeners: RefCell<Vec<Listener>>,
@@ -159,7 +157,7 @@ impl Client {
                 documents: RefCell::default(),
                 inputs: RefCell::default(),
                 pumping: Cell::new(false),
-                clock: Cell::new((0.0, 0.0)),
+                clock: Clock::default(),
                 deadline: Cell::new(None),
                 timer: Timer::new(callback(|client| {
                     client.deadline.set(None);
@@ -185,9 +183,7 @@ impl Client {
                 renewal: Timer::new(callback(|client| {
                     host::spawn(async move { client.renew_token().await });
                 })),
-                recovery: Timer::new(callback(Self::recover)),
-                recovery_delay_ms: Cell::new(0.0),
-                is_recovering: Cell::new(false),
+                recovery: Recovery::new(Timer::new(callback(Self::recover))),
                 waiting: RefCell::default(),
                 listeners: RefCell::default(),
                 ready: RefCell::default(),
@@ -347,7 +343,7 @@ impl Client {
         self.acks.cancel();
         self.uploader.rescan.cancel();
         self.renewal.cancel();
-        self.recovery.cancel();
+        self.recovery.timer.cancel();
         if let Some((name, _)) = retained::unsent_for(&self.setup.borrow()).first() {
             // No document is left to emit an event.
             host::warn(&format!(

@@ -14,7 +14,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use driftwood_crdt::{
-    Delta, Doc, Dot, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId, VersionVector,
+    Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId, VersionVector,
 };
 use driftwood_sync::{DocumentName, Level};
 use js_sys::Array;
@@ -29,7 +29,7 @@ use crate::runtime::document::gc::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::outbox::Outbox;
 use crate::runtime::document::undo::Undo;
-use crate::runtime::identity::salted;
+use crate::runtime::identity::{salted, ReplicaIds};
 use crate::runtime::status::SyncState;
 use crate::setup::Owner;
 use crate::storage::loading::{Acks, Loaded, Metadata};
@@ -53,7 +53,7 @@ thread_local! {
     }));
 }
 
-/// What is stored of a document.
+/// The state of a document's stored records.
 #[derive(Default)]
 pub(crate) struct Stored {
     /// The records that the document in memory contains, and their sizes.
@@ -75,7 +75,7 @@ pub(crate) struct Stored {
 pub(crate) struct Saved {
     /// Everything that was handed to the store, without a gap.
     pub(crate) queued: VersionVector,
-    /// What is durable on this device.
+    /// The version that is durable on this device.
     pub(crate) local: VersionVector,
     pub(crate) acks: Acks,
 }
@@ -90,22 +90,7 @@ pub(crate) struct Document {
     pub(crate) saved: RefCell<Saved>,
     /// Whether it is stored on this device, or lives in memory only.
     pub(crate) persistent: Cell<bool>,
-    /// See [`salted`].
-    pub(crate) salt: Cell<u64>,
-    /// The IDs used since the document was opened.
-    replicas: RefCell<Vec<ReplicaId>>,
-    /// Whether the current ID is private to this session, rather than leased from the pool.
-    private_id: Cell<bool>,
-    /// Whether the leased ID is known not to have been used elsewhere.
-    pub(crate) is_lease_trusted: Cell<bool>,
-    /// The leased ID and its sequence number, while a private ID replaces it pending verification.
-    pub(crate) left_leased_at: Cell<Option<(ReplicaId, u64)>>,
-    /// A private ID that this tab created for the document and is not using.
-    pub(crate) made_id: Cell<Option<ReplicaId>>,
-    /// The last change of the ID that wrote this unstored document when it was open before.
-    pub(crate) resumable: Cell<Option<Dot>>,
-    /// Whether the app wrote too early to resume that ID; see [`crate::runtime::retained`].
-    pub(crate) writes_before_sync: Cell<bool>,
+    pub(crate) ids: ReplicaIds,
     pub(crate) owner: RefCell<Owner>,
     pub(crate) outbox: RefCell<Outbox>,
     pub(crate) sync: RefCell<SyncState>,
@@ -116,7 +101,7 @@ pub(crate) struct Document {
     edited_at: Cell<u64>,
     /// Whether there are unsubmitted changes besides `imported` and the uncommitted edits.
     behind: Cell<bool>,
-    /// What was imported before these edits.
+    /// A delta imported before the uncommitted edits.
     imported: RefCell<Option<Arc<[u8]>>>,
     /// Whether the wrapper listens for local deltas.
     emits_deltas: Cell<bool>,
@@ -137,7 +122,7 @@ pub(crate) struct Document {
     pub(crate) sink: Option<Sink>,
 }
 
-/// What is done in an edit.
+/// A type-erased edit.
 type AnyEdit<'a> = &'a mut dyn FnMut(&mut Edit<'_>, &Path) -> Result<(), Failure>;
 
 impl Document {
@@ -176,8 +161,7 @@ impl Document {
         Rc::new_cyclic(|weak: &Weak<Self>| Self {
             name,
             client,
-            salt: Cell::new(salt),
-            replicas: RefCell::new(vec![doc.replica()]),
+            ids: ReplicaIds::new(doc.replica(), salt, private_id, is_lease_trusted),
             doc: RefCell::new(doc),
             handles: RefCell::default(),
             stored: RefCell::new(stored),
@@ -187,12 +171,6 @@ impl Document {
                 acks: acks.unwrap_or_default(),
             }),
             persistent: Cell::new(persistent),
-            private_id: Cell::new(private_id),
-            is_lease_trusted: Cell::new(is_lease_trusted),
-            left_leased_at: Cell::new(None),
-            made_id: Cell::new(None),
-            resumable: Cell::new(None),
-            writes_before_sync: Cell::new(false),
             owner: RefCell::default(),
             outbox: RefCell::default(),
             sync: RefCell::default(),
@@ -223,7 +201,7 @@ impl Document {
 
     /// Converts between a pool ID and this document's ID, in either direction.
     pub(crate) fn salted(&self, replica: ReplicaId) -> ReplicaId {
-        salted(replica, self.salt.get())
+        salted(replica, self.ids.salt.get())
     }
 
     /// The id that it writes under now.
@@ -306,7 +284,7 @@ impl Document {
         }
         memory::grow_ahead();
         let seq = doc.version().get(doc.replica());
-        let index = self.replicas.borrow().len() - 1;
+        let index = self.ids.used.borrow().len() - 1;
         let unchanged = if seq == before {
             RECEIPT_UNCHANGED
         } else {
@@ -446,33 +424,6 @@ impl Document {
         Ok(Some(self.changes_to_js(&changes)))
     }
 
-    /// Whether no other session can write under the current replica ID.
-    pub(crate) fn has_private_id(&self) -> bool {
-        self.private_id.get()
-    }
-
-    /// How far it was written, under each id that it has or had here.
-    pub(crate) fn written(&self) -> VersionVector {
-        let doc = self.doc.borrow();
-        let ids = self.replicas.borrow();
-        let ids = ids.iter().copied().chain(self.made_id.get());
-        ids.map(|id| (id, doc.version().get(id))).collect()
-    }
-
-    /// Switches to another replica ID.
-    pub(crate) fn switch_replica(&self, replica: ReplicaId, private: bool) {
-        self.commit();
-        if self.private_id.replace(private) && !private {
-            self.made_id.set(Some(self.replica()));
-        }
-        if replica == self.replica() {
-            return;
-        }
-        let rest = self.doc.borrow_mut().set_replica(replica);
-        debug_assert!(rest.is_empty(), "everything was committed");
-        self.replicas.borrow_mut().push(replica);
-    }
-
     /// Merges a copy that was reread from the store. Returns whether it succeeded.
     pub(crate) fn merge_loaded(&self, mut loaded: Loaded) -> bool {
         self.commit();
@@ -505,7 +456,7 @@ impl Document {
         let Some((index, seq)) = parse_receipt(receipt) else {
             return false;
         };
-        let Some(&replica) = self.replicas.borrow().get(index) else {
+        let Some(&replica) = self.ids.used.borrow().get(index) else {
             return false;
         };
         self.with_saved(level, |saved| saved.get(replica) >= seq)

@@ -6,7 +6,7 @@
 //!
 //! Each document salts the pool's IDs, so that an app can merge one document into another.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
@@ -24,6 +24,44 @@ const VERIFIED_IDS_MAX: usize = 128;
 /// Converts between a pool ID and the ID in a document with this salt, in either direction.
 pub(crate) fn salted(replica: ReplicaId, salt: u64) -> ReplicaId {
     ReplicaId::new(replica.get() ^ salt)
+}
+
+/// The replica IDs of an open document.
+#[derive(Default)]
+pub(crate) struct ReplicaIds {
+    /// See [`salted`].
+    pub(crate) salt: Cell<u64>,
+    /// The IDs used since the document was opened.
+    pub(crate) used: RefCell<Vec<ReplicaId>>,
+    /// Whether the current ID is private to this session, rather than leased from the pool.
+    pub(crate) is_private: Cell<bool>,
+    /// Whether the leased ID is known not to have been used elsewhere.
+    pub(crate) is_lease_trusted: Cell<bool>,
+    /// The leased ID and its sequence number, while a private ID replaces it pending verification.
+    pub(crate) unverified_lease: Cell<Option<(ReplicaId, u64)>>,
+    /// A private ID that this tab created for the document and is not using.
+    pub(crate) spare: Cell<Option<ReplicaId>>,
+    /// The last change of the ID that wrote this unstored document when it was open before.
+    pub(crate) resumable: Cell<Option<Dot>>,
+    /// Whether the app wrote too early to resume that ID; see [`crate::runtime::retained`].
+    pub(crate) writes_before_sync: Cell<bool>,
+}
+
+impl ReplicaIds {
+    pub(crate) fn new(
+        current: ReplicaId,
+        salt: u64,
+        is_private: bool,
+        is_lease_trusted: bool,
+    ) -> Self {
+        Self {
+            salt: Cell::new(salt),
+            used: RefCell::new(vec![current]),
+            is_private: Cell::new(is_private),
+            is_lease_trusted: Cell::new(is_lease_trusted),
+            ..Self::default()
+        }
+    }
 }
 
 thread_local! {
@@ -66,6 +104,33 @@ impl PreviousIds {
 }
 
 impl Document {
+    /// Whether no other session can write under the current replica ID.
+    pub(crate) fn has_private_id(&self) -> bool {
+        self.ids.is_private.get()
+    }
+
+    /// How far it was written, under each id that it has or had here.
+    pub(crate) fn written(&self) -> VersionVector {
+        let doc = self.doc.borrow();
+        let ids = self.ids.used.borrow();
+        let ids = ids.iter().copied().chain(self.ids.spare.get());
+        ids.map(|id| (id, doc.version().get(id))).collect()
+    }
+
+    /// Switches to another replica ID.
+    pub(crate) fn switch_replica(&self, replica: ReplicaId, private: bool) {
+        self.commit();
+        if self.ids.is_private.replace(private) && !private {
+            self.ids.spare.set(Some(self.replica()));
+        }
+        if replica == self.replica() {
+            return;
+        }
+        let rest = self.doc.borrow_mut().set_replica(replica);
+        debug_assert!(rest.is_empty(), "everything was committed");
+        self.ids.used.borrow_mut().push(replica);
+    }
+
     /// Remembers the replica IDs of a closing document.
     pub(crate) fn remember_ids(&self) {
         let own = Some(self.replica());
@@ -73,10 +138,13 @@ impl Document {
         let asks = !self.client.setup.borrow().relays.is_empty();
         let mut previous = PreviousIds {
             wrote: self.written(),
-            verified: own.filter(|_| asks && !self.has_private_id() && self.is_lease_trusted.get()),
-            private: own.filter(|_| self.has_private_id()).or(self.made_id.get()),
+            verified: own
+                .filter(|_| asks && !self.has_private_id() && self.ids.is_lease_trusted.get()),
+            private: own
+                .filter(|_| self.has_private_id())
+                .or(self.ids.spare.get()),
         };
-        if let Some(last) = self.resumable.get() {
+        if let Some(last) = self.ids.resumable.get() {
             // Nothing was written this time.
             previous.wrote = [(last.replica, last.seq)].into_iter().collect();
             previous.private = Some(last.replica);
@@ -91,10 +159,10 @@ impl Document {
 
     /// Makes sure that no ID of the pool, and no earlier private ID, continues in this copy.
     pub(crate) fn forget_replica_ids(&self) {
-        self.salt.set(host::random_u64());
-        self.made_id.set(None);
-        self.left_leased_at.set(None);
-        self.resumable.set(None);
+        self.ids.salt.set(host::random_u64());
+        self.ids.spare.set(None);
+        self.ids.unverified_lease.set(None);
+        self.ids.resumable.set(None);
     }
 
     /// Restores the replica IDs of an earlier open.
@@ -102,15 +170,16 @@ impl Document {
         if !self.persistent.get() {
             let used = previous.private.filter(|&id| previous.wrote.get(id) > 0);
             return self
+                .ids
                 .resumable
                 .set(used.map(|id| Dot::new(id, previous.wrote.get(id))));
         }
         if !previous.is_within(self.doc.borrow().version()) {
             return;
         }
-        self.made_id.set(previous.private);
+        self.ids.spare.set(previous.private);
         if previous.verified == Some(self.replica()) {
-            self.is_lease_trusted.set(true);
+            self.ids.is_lease_trusted.set(true);
         }
     }
 }
@@ -133,15 +202,15 @@ impl Client {
     /// Switches to a safe replica ID if necessary.
     pub(crate) fn before_edit(&self, document: &Document) {
         if document.has_private_id() {
-            if let Some(last) = document.resumable.take() {
+            if let Some(last) = document.ids.resumable.take() {
                 self.resume_id(document, last);
             }
             return;
         }
-        let leased = self.leased(document.salt.get());
-        if leased.is_none() || !document.is_lease_trusted.get() {
+        let leased = self.leased(document.ids.salt.get());
+        if leased.is_none() || !document.ids.is_lease_trusted.get() {
             let seen = |leased| (leased, document.doc.borrow().version().get(leased));
-            document.left_leased_at.set(leased.map(seen));
+            document.ids.unverified_lease.set(leased.map(seen));
             self.switch_to_private_id(document);
         }
     }
@@ -152,13 +221,13 @@ impl Client {
             document.switch_replica(last.replica, true);
             self.announce(document);
         } else {
-            document.writes_before_sync.set(true);
+            document.ids.writes_before_sync.set(true);
         }
     }
 
     /// Switches to a private replica ID.
     pub(crate) fn switch_to_private_id(&self, document: &Document) {
-        let private = document.made_id.take();
+        let private = document.ids.spare.take();
         document.switch_replica(
             private.unwrap_or_else(|| Lease::for_session().replica),
             true,
@@ -168,12 +237,12 @@ impl Client {
 
     /// After a sync with a relay, returns to the leased ID, or retires it if it was used elsewhere.
     pub(crate) fn verify_leased_id(&self, document: &Document) {
-        document.is_lease_trusted.set(true);
-        let Some((leased, seen)) = document.left_leased_at.take() else {
+        document.ids.is_lease_trusted.set(true);
+        let Some((leased, seen)) = document.ids.unverified_lease.take() else {
             return;
         };
         // A page that was suspended may hold another lease by now.
-        if self.leased(document.salt.get()) != Some(leased) {
+        if self.leased(document.ids.salt.get()) != Some(leased) {
             return;
         }
         if document.doc.borrow().version().get(leased) > seen {

@@ -59,7 +59,7 @@ pub(crate) fn keep(document: &Document) {
             false,
         )
     } else {
-        (document.has_unsent(), document.writes_before_sync.get())
+        (document.has_unsent(), document.ids.writes_before_sync.get())
     };
     if !(is_unsent || is_cached) {
         return;
@@ -98,7 +98,7 @@ pub(crate) fn restore(document: &Document) {
             return true;
         }
         document.commit();
-        document.writes_before_sync.set(it.is_cached);
+        document.ids.writes_before_sync.set(it.is_cached);
         document.is_background()
     });
     RETAINED.set(all);

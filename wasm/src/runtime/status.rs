@@ -59,7 +59,7 @@ pub(crate) struct Status {
     refusal: Option<Failure>,
 }
 
-/// What the relays have said about a document.
+/// A document's state as reported by the relays.
 #[derive(Default)]
 pub(crate) struct SyncState {
     /// Whether the document has a relay's content, from now or from an earlier visit.

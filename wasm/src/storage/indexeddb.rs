@@ -234,7 +234,7 @@ impl Database {
     }
 
     /// All records in some ranges, by key in each. They are read in a *readwrite* transaction, which queues behind
-    /// every write that was begun before, by any tab: what a closing tab still wrote is seen.
+    /// the earlier writes of all tabs, including a closing tab's last one.
     ///
     /// # Errors
     /// `STORAGE_FAILED`, also for a timeout.
@@ -249,7 +249,7 @@ impl Database {
     fn queued(&self, transaction: IdbTransaction) -> Queued {
         let done = Promise::new(&mut |resolve, reject| {
             transaction.set_oncomplete(Some(&resolve));
-            // An `error` that nobody handles aborts the transaction too.
+            // An unhandled `error` aborts the transaction too.
             transaction.set_onabort(Some(&reject));
         });
         Queued {

@@ -45,7 +45,7 @@ impl Metadata {
         record::encode(Kind::Metadata, &out.into_vec())
     }
 
-    /// What a record says, if there is one.
+    /// Decodes the record, or creates new metadata if there is none.
     pub(crate) fn decode(stored: Option<&[u8]>) -> Self {
         let metadata = stored.and_then(Self::whole);
         metadata.unwrap_or_else(|| Self {
@@ -70,7 +70,7 @@ impl Metadata {
 /// Records as they are stored: their keys, and their bytes.
 pub(crate) type Records = Vec<(Rc<str>, Vec<u8>)>;
 
-/// What came out of the records of a document.
+/// The result of loading a document's records.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     /// The document.

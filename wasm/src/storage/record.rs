@@ -15,12 +15,12 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 /// The newest format that can be read here, and the one that is written.
 const FORMAT: u8 = 1;
 const HEADER: usize = 6;
-/// What the keys of snapshots begin with. They sort before deltas: loading starts from them.
+/// The key prefix of snapshots. They sort before deltas, so they are loaded first.
 pub(crate) const SNAPSHOT: char = 'a';
 /// The key prefix of backup snapshots; see [`crate::runtime::document::gc`]. They sort first, so version 0.1.0 loads their tombstones.
 const BACKUP: char = '0';
 
-/// What a record's payload is.
+/// The type of a record's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// An encoded delta.

@@ -68,7 +68,7 @@ pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lea
     }
 }
 
-/// Takes an id out of the pool for good.
+/// Permanently removes an ID from the pool.
 ///
 /// # Errors
 /// When the pool cannot be written.

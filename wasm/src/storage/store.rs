@@ -34,7 +34,7 @@ pub(crate) enum StoreEvent {
     Flushed(SortedMap<DocumentName, VersionVector>),
     /// A write failed, and will be tried again.
     Failed(Failure),
-    /// What had failed has been written.
+    /// The failed writes have now succeeded.
     Recovered,
     /// Stored documents may be missing, because the browser cleared the database or a user adopted a guest copy.
     /// Everything must be written again.

@@ -7,7 +7,7 @@ async fn time_goes_on_when_the_computers_clock_is_set_back() {
     let document = open(&unique("doc"), in_memory(&[]), &Heard::default())
         .await
         .expect("it opens");
-    let now = || document.client.now().as_millis();
+    let now = || document.client.clock.now().as_millis();
     let (date, member) = (host::global("Date"), JsValue::from("now"));
     let right = Reflect::get(&date, &member).expect("every host has it");
     let begun = now();

@@ -1,5 +1,6 @@
 //! Drives the protocol node: feeds it inputs and executes its outputs in order.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -35,6 +36,22 @@ impl Load {
 /// How long acknowledgements of relays wait to be stored together.
 const ACKS_MS: f64 = 1_000.0;
 
+/// The last time given to the node, and the monotonic time at that moment.
+#[derive(Default)]
+pub(crate) struct Clock(Cell<(f64, f64)>);
+
+impl Clock {
+    /// The node's monotonic time. After the system clock is set back, this runs an eighth slower until the two agree.
+    #[allow(clippy::cast_sign_loss, reason = "it begins at 0")]
+    pub(crate) fn now(&self) -> Time {
+        let (last, before) = self.0.get();
+        let moment = host::monotonic_ms();
+        let now = (host::now_ms() as f64).max(last + (moment - before) * 0.875);
+        self.0.set((now, moment));
+        Time::from_millis(now as u64)
+    }
+}
+
 impl Client {
     /// Feeds an input to the node and executes the outputs.
     pub(crate) fn input(&self, input: Input) {
@@ -49,8 +66,11 @@ impl Client {
                 break;
             }
             for input in inputs {
-                let outputs: Vec<Output> =
-                    self.node.borrow_mut().handle(self.now(), input).collect();
+                let outputs: Vec<Output> = self
+                    .node
+                    .borrow_mut()
+                    .handle(self.clock.now(), input)
+                    .collect();
                 let events: Vec<_> = self.node.borrow_mut().events().collect();
                 for event in events {
                     self.node_event(event);
@@ -77,16 +97,6 @@ impl Client {
         self.wake();
     }
 
-    /// The node's monotonic time. After the system clock is set back, this runs an eighth slower until the two agree.
-    #[allow(clippy::cast_sign_loss, reason = "it begins at 0")]
-    pub(crate) fn now(&self) -> Time {
-        let (last, before) = self.clock.get();
-        let moment = host::monotonic_ms();
-        let now = (host::now_ms() as f64).max(last + (moment - before) * 0.875);
-        self.clock.set((now, moment));
-        Time::from_millis(now as u64)
-    }
-
     fn set_timer(&self) {
         let next = self.node.borrow().next_deadline();
         if next == self.deadline.get() {
@@ -95,7 +105,9 @@ impl Client {
         self.deadline.set(next);
         match next {
             Some(next) => {
-                let left = next.as_millis().saturating_sub(self.now().as_millis());
+                let left = next
+                    .as_millis()
+                    .saturating_sub(self.clock.now().as_millis());
                 self.timer.set(left as f64);
             }
             None => self.timer.cancel(),
@@ -263,7 +275,7 @@ impl Client {
         !document.persistent.get() || fails && lease.as_ref().is_some_and(Lease::is_for_session)
     }
 
-    /// What the store has made durable.
+    /// Handles a version that the store has made durable.
     pub(crate) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
         let Some(document) = self.document(name) else {
             return;

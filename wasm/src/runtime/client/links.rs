@@ -141,7 +141,11 @@ impl Client {
             None => Input::ReceivedText { link },
         });
         // Browsers delay the timers of hidden tabs by up to a minute, which would let presence expire.
-        if self.deadline.get().is_some_and(|due| due <= self.now()) {
+        if self
+            .deadline
+            .get()
+            .is_some_and(|due| due <= self.clock.now())
+        {
             self.input(Input::Tick);
         }
     }

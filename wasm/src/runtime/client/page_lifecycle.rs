@@ -132,7 +132,7 @@ impl Client {
             let Ok((metadata, records)) = store.read(&document.name).await else {
                 continue;
             };
-            // It may have been deleted since, and begun anew.
+            // The document may have been deleted and recreated with another salt.
             let Metadata { salt, .. } = Metadata::decode(metadata.as_deref());
             let Ok(loaded) = loading::load(salted(lease.replica, salt), &records) else {
                 continue;
@@ -149,7 +149,7 @@ impl Client {
         *self.lease.borrow_mut() = Some(lease);
         for (document, salt, loaded) in loads {
             if self.has_open(document) && document.merge_loaded(loaded) {
-                document.salt.set(salt);
+                document.ids.salt.set(salt);
                 document.switch_replica(document.salted(replica), false);
                 self.announce(document);
             }

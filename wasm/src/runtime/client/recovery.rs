@@ -3,10 +3,11 @@
 //! Until it answers, documents work in memory under replica IDs of their own. Then the stored copy and the copy in memory
 //! are merged.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use crate::platform::error::Failure;
-use crate::platform::host;
+use crate::platform::host::{self, Timer};
 use crate::runtime::client::Client;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
@@ -19,6 +20,23 @@ const RETRY_MIN_MS: f64 = 500.0;
 const RETRY_MAX_MS: f64 = 30_000.0;
 /// A background attempt blocks nothing, so it waits longer than `open` does.
 const EXTRA_PATIENCE_MS: f64 = 11_000.0;
+
+/// The backoff state of the attempts to reach storage.
+pub(crate) struct Recovery {
+    pub(crate) timer: Timer,
+    delay_ms: Cell<f64>,
+    is_running: Cell<bool>,
+}
+
+impl Recovery {
+    pub(crate) fn new(timer: Timer) -> Self {
+        Self {
+            timer,
+            delay_ms: Cell::new(0.0),
+            is_running: Cell::new(false),
+        }
+    }
+}
 
 impl Client {
     /// Opens the database, waiting `extra_ms` longer than usual.
@@ -44,23 +62,23 @@ impl Client {
     }
 
     pub(crate) fn schedule_recovery(&self) {
-        if indexeddb::exists() && !self.ended.get() && !self.is_recovering.replace(true) {
-            let delay = (self.recovery_delay_ms.get() * 2.0).clamp(RETRY_MIN_MS, RETRY_MAX_MS);
-            self.recovery_delay_ms.set(delay);
-            self.recovery.set(delay);
+        if indexeddb::exists() && !self.ended.get() && !self.recovery.is_running.replace(true) {
+            let delay = (self.recovery.delay_ms.get() * 2.0).clamp(RETRY_MIN_MS, RETRY_MAX_MS);
+            self.recovery.delay_ms.set(delay);
+            self.recovery.timer.set(delay);
         }
     }
 
     pub(crate) fn recover(self: Rc<Self>) {
         host::spawn(async move {
-            let patience = EXTRA_PATIENCE_MS + self.recovery_delay_ms.get();
+            let patience = EXTRA_PATIENCE_MS + self.recovery.delay_ms.get();
             let mut result = self.connect_store(patience).await.map(drop);
             for document in self.all_documents() {
                 if result.is_ok() {
                     result = self.attach_storage(&document).await;
                 }
             }
-            self.is_recovering.set(false);
+            self.recovery.is_running.set(false);
             match result {
                 Err(failure) if failure.code == "FORMAT_TOO_NEW" => {
                     self.emit_all(&|| Event::Error(failure.clone()));
@@ -114,7 +132,7 @@ impl Client {
             known.relay.merge(&acks.relay);
             known.replicated.merge(&acks.replicated);
         }
-        document.salt.set(salt);
+        document.ids.salt.set(salt);
         document.persistent.set(true);
         store.set_owner(&document.name, copy.owner);
         document.put_snapshot();

@@ -95,10 +95,10 @@ impl Document {
     }
 
     fn metadata(&self) -> Vec<u8> {
-        Metadata::encode(&self.saved.borrow().acks, self.salt.get())
+        Metadata::encode(&self.saved.borrow().acks, self.ids.salt.get())
     }
 
-    /// The whole document and its version, unless it is empty. What was written offline can be sent by itself from it.
+    /// A snapshot and its version, unless the document is empty. Unsent changes can still be exported from it as a delta.
     fn snapshot(&self) -> Option<(Vec<u8>, VersionVector)> {
         self.commit();
         let doc = self.doc.borrow();
@@ -191,7 +191,7 @@ impl Document {
         {
             return;
         }
-        // Records of other tabs may have what was erased, or hang on it.
+        // Records of other tabs may hold or reference the erased content.
         let has_erased = self.stored.borrow().has_erased;
         if has_erased && !self.client.merge_stored(self).await {
             let mut stored = self.stored.borrow_mut();

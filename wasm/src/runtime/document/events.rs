@@ -166,7 +166,7 @@ impl Document {
 /// Paths as users have them: names, keys, ids of nodes, and where elements are now.
 struct Paths<'d> {
     doc: &'d Doc,
-    /// The last one; what the next has in common with it is not looked up again.
+    /// The previous path. The next path reuses their common prefix.
     last: Vec<(Step, JsValue, NodeRef<'d>)>,
     all: Array,
 }
@@ -199,7 +199,7 @@ impl<'d> Paths<'d> {
                     let list = node.as_list();
                     let index = list.index_of(*dot);
                     let key = index.map_or(-1.0, |index| index as f64).into();
-                    // What is not there any more is nowhere.
+                    // A deleted element resolves to an empty container.
                     (key, list.child(index.unwrap_or(usize::MAX), step.kind))
                 }
                 (Key::Element(_), None) => return,

@@ -66,12 +66,12 @@ impl Document {
                 erases = true;
                 let doc = self.doc.borrow();
                 if journal.catch_up(&doc).is_err() {
-                    // It cannot go on from what it has: it begins anew with what there is.
+                    // The journal cannot catch up, so it restarts from the current state.
                     *journal = Journal::new(&doc);
                 }
             }
         }
-        // What was erased must not outlive this on the disk.
+        // Erased content must not remain in the stored journal.
         if erases {
             self.put_journal_of(journal);
         }

@@ -18,7 +18,7 @@ impl Document {
             return Ok(());
         }
         let delta = &Delta::decode(bytes)?;
-        // What was written here comes first where one could not be told from the other.
+        // Commit local edits first if they could be confused with the imported ones.
         if self.journal.borrow().is_some() || delta.to().get(self.replica()) > 0 {
             self.commit();
         }

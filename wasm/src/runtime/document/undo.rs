@@ -24,7 +24,7 @@ struct Recorder {
 #[derive(Default)]
 pub(crate) struct Undo {
     recorders: RefCell<Vec<Option<Recorder>>>,
-    /// The open transaction, and how many there have been: what is written in one is undone at once.
+    /// Whether a transaction is open, and its serial number.
     transaction: RefCell<(bool, u64)>,
     /// Whether nothing is recorded now.
     paused: Cell<bool>,
