@@ -4,7 +4,7 @@ export { DriftwoodError } from "./error.js";
 export { persist } from "./persistence.js";
 export type {
   Attributes, Blame, Change, Conflict, Container, DeltaInsert, DeltaOp, Difference, Differences, Doc, DocChange,
-  DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocText, DocTree, DriftwoodErrorShape, Expand,
+  DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, DriftwoodErrorShape, Expand,
   ExportOptions, Item, Journal, Kind, Level, ListChange, ListPatch, ListSnapshot, MapChange, MapSnapshot,
   NamedVersion, OpenOptions, Origin, Presence, Range, Seed, Side, Status, StorageOptions, StorageReport, TextChange, TextPatch, TokenProvider,
   TreeChange, TreeNode, TreeSnapshot, UndoManager, UndoOptions, UndoState, Unsubscribe, Value, Write,

@@ -2,7 +2,7 @@
  * The part of wasm-bindgen's glue (`core.js`) that the facade uses, written by hand: the generated types need a
  * newer `lib` than many users have. It must agree with `wasm/src`.
  */
-import type { Blame, Conflict, NamedVersion, Status } from "./types.js";
+import type { Blame, Conflict, DocStats, NamedVersion, Status } from "./types.js";
 
 /** An instantiable module, or where to get one. */
 export type Source = string | URL | Response | Promise<Response> | BufferSource | WebAssembly.Module;
@@ -173,6 +173,8 @@ export class RawDocument {
   treeReshuffles(handle: Handle): number;
 
   version(): Uint8Array;
+  replica(): string;
+  stats(): [storedBytes: number, traffic: DocStats["traffic"], local: Uint8Array, relay: Uint8Array, replicated: Uint8Array];
   exportChanges(version: Uint8Array): Uint8Array;
   /** Hands out the delta of what was written here since the last one, and gives its length; 0 if nothing was. */
   takeDelta(): number;

@@ -13,7 +13,7 @@ import { type Batch, Session } from "./session.js";
 import { put } from "./snapshot.js";
 import { TreeContainer } from "./tree.js";
 import type {
-  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocText, DocTree, ExportOptions, Journal, Level, Presence, Seed,
+  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Presence, Seed,
   Status, StorageReport, TokenProvider, UndoManager, UndoOptions, Unsubscribe, Value, Write,
 } from "./types.js";
 import { UndoFace } from "./undo.js";
@@ -257,6 +257,15 @@ export class DocumentFace implements Doc {
 
   version(): Uint8Array {
     return this.#session.ask((raw) => raw.version());
+  }
+
+  get replica(): string {
+    return this.#session.ask((raw) => raw.replica());
+  }
+
+  stats(): DocStats {
+    const [storedBytes, traffic, local, relay, replicated] = this.#session.ask((raw) => raw.stats());
+    return { storedBytes, traffic, saved: { local, relay, replicated } };
   }
 
   export(options?: ExportOptions): Uint8Array {

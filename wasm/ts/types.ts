@@ -307,6 +307,10 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   discardUnsent(): Promise<void>;
   /** The version vector, encoded: what to pass to `changesSince`, and to `export` of another copy. */
   version(): Uint8Array;
+  /** The replica ID that this tab currently writes under. It can change while the document is open, so read it after an edit. */
+  readonly replica: string;
+  /** Storage and traffic figures for diagnostics. No event reports their changes. */
+  stats(): DocStats;
   /**
    * Deletes a container with all in it for good: no undo brings it back, and no journal shows it any more, here or
    * where the change arrives. Containers have an `erase` for parts of them.
@@ -422,4 +426,14 @@ export interface OpenOptions<P = unknown> {
   readonly journal?: boolean;
   /** Where the WebAssembly comes from, when not from beside this package: an address, bytes or a compiled module. */
   readonly wasm?: string | URL | BufferSource | WebAssembly.Module;
+}
+
+/** The result of {@link Doc.stats}. */
+export interface DocStats {
+  /** The size of the stored snapshot and deltas. It is 0 for a document in memory. */
+  readonly storedBytes: number;
+  /** The version that is saved at each level, encoded like {@link Doc.version}. */
+  readonly saved: Readonly<Record<Level, Uint8Array>>;
+  /** Running totals for all documents that share this connection, without transport overhead and attachments. */
+  readonly traffic: Readonly<Record<"relay" | "tabs", { readonly sentBytes: number; readonly receivedBytes: number }>>;
 }

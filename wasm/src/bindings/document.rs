@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use driftwood_crdt::{Dot, Item, Kind, NodeEdit, NodeRef, Step, VersionVector};
 use driftwood_sync::{DocumentName, Input, Level};
-use js_sys::{Array, Function, Promise};
+use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::platform::convert;
@@ -212,6 +212,26 @@ impl RawDocument {
             self.0.commit();
         }
         self.0.doc.borrow().version().encode()
+    }
+
+    /// The current replica ID, as 16 hexadecimal digits.
+    pub fn replica(&self) -> String {
+        self.0.replica().to_string()
+    }
+
+    /// Diagnostics: `[stored bytes, traffic, local version, relay version, replicated version]`.
+    pub fn stats(&self) -> Array {
+        let bytes: usize = self.0.stored.borrow().records.values().sum();
+        let bytes = if self.0.persistent.get() { bytes } else { 0 };
+        let stats = Array::of2(
+            &bytes.into(),
+            &convert::serialize(&*self.0.client.traffic.borrow()),
+        );
+        let saved = self.0.saved.borrow();
+        for version in [&saved.local, &saved.acks.relay, &saved.acks.replicated] {
+            stats.push(&Uint8Array::from(&*version.encode()));
+        }
+        stats
     }
 
     /// The encoded delta from `version` to the current state.

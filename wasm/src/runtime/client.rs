@@ -61,6 +61,7 @@ pub(crate) struct Client {
     pub(crate) links: RefCell<SortedMap<LinkId, Endpoint>>,
     pub(crate) next_link: Cell<u64>,
     pub(crate) sockets: RefCell<Vec<Rc<Socket>>>,
+    pub(crate) traffic: RefCell<links::Traffic>,
     pub(crate) inbox: Inbox,
     /// Whether the app has switched the relay connections off.
     pub(crate) offline: Cell<bool>,
@@ -166,6 +167,7 @@ impl Client {
                 links: RefCell::default(),
                 next_link: Cell::new(1),
                 sockets: RefCell::default(),
+                traffic: RefCell::default(),
                 inbox: Inbox::new(callback(|client| client.inbox_turn())),
                 offline: Cell::new(false),
                 tabs: RefCell::default(),

@@ -11,6 +11,21 @@ use crate::runtime::client::inbox;
 use crate::runtime::client::{Client, Endpoint};
 use crate::runtime::document::events::Event;
 
+/// Running totals of protocol frames, without transport overhead.
+#[derive(Clone, Copy, Default, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ByteCounts {
+    sent_bytes: f64,
+    received_bytes: f64,
+}
+
+/// A client's traffic, by the kind of link.
+#[derive(Clone, Copy, Default, serde::Serialize)]
+pub(crate) struct Traffic {
+    relay: ByteCounts,
+    tabs: ByteCounts,
+}
+
 impl Client {
     /// The socket of a link to a relay.
     pub(crate) fn socket_of(&self, link: LinkId) -> Option<Rc<Socket>> {
@@ -25,11 +40,13 @@ impl Client {
             Some(Endpoint::Relay(index)) => {
                 let socket = self.sockets.borrow().get(*index).cloned();
                 if let Some(socket) = socket {
+                    self.traffic.borrow_mut().relay.sent_bytes += frame.len() as f64;
                     socket.send(frame);
                 }
             }
             Some(Endpoint::Tab(tab)) => {
                 if let Some(tabs) = &*self.tabs.borrow() {
+                    self.traffic.borrow_mut().tabs.sent_bytes += frame.len() as f64;
                     tabs.send(tab, frame);
                 }
             }
@@ -136,6 +153,11 @@ impl Client {
 
     /// Passes a dequeued message to the node.
     pub(crate) fn received(&self, from: &Endpoint, mut message: inbox::Message) {
+        let len = message.as_ref().map_or(0, Vec::len) as f64;
+        match from {
+            Endpoint::Relay(_) => self.traffic.borrow_mut().relay.received_bytes += len,
+            Endpoint::Tab(_) => self.traffic.borrow_mut().tabs.received_bytes += len,
+        }
         self.on_link(from, &mut |link| match message.take() {
             Some(bytes) => Input::Received { link, bytes },
             None => Input::ReceivedText { link },
