@@ -16,7 +16,7 @@ await copyFile(at("pkg/driftwood_wasm.js"), at("dist/core.js"));
 for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${types}`), at(`dist/${types}`));
 
 // Editors and frameworks are those of the app.
-const entries = ["index.js", "index.node.js", "codemirror.js", "prosemirror.js", "react.js"];
+const entries = ["index.js", "index.node.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js"];
 const { output } = await build({
   input: entries.map((name) => fileURLToPath(at(`dist/${name}`))),
   external: /^(node:|@codemirror\/|prosemirror-|react$)/,
