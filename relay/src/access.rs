@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use driftwood_net::clock;
 use driftwood_sync::Rights;
 use tokio::sync::{mpsc, oneshot};
 
@@ -22,7 +23,6 @@ pub(crate) use self::revocation::{Action, Revocation};
 pub(crate) use self::rules::Rule;
 pub(crate) use self::sessions::{Effect, Sessions, Update};
 use crate::auth::{Fingerprint, Keys, TokenError};
-use crate::clock;
 
 /// A user with an accepted token.
 pub(crate) struct Login {
@@ -123,7 +123,7 @@ impl Access {
     /// Keeps the keys current, and ends the sessions of removed keys. Never returns.
     pub(crate) async fn follow_keys(self: Arc<Self>) {
         let access = Arc::clone(&self);
-        let files = crate::watch::watch(self.keys.files(), async move || {
+        let files = crate::util::file_watch::watch(self.keys.files(), async move || {
             access.keys.reload();
             access.send(Update::Keys);
         });

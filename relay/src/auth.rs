@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use base64::prelude::{Engine as _, BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use driftwood_net::secret;
 use driftwood_sync::{Rights, Time};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use ring::hmac;
@@ -27,7 +28,6 @@ use self::key::Key;
 pub use self::key::KeyError;
 pub(crate) use self::key::{make as make_key, public_half, KeyKind};
 pub(crate) use self::set::KeySet;
-use crate::secret;
 
 /// Why a token is not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -1,16 +1,16 @@
 //! What `driftwood-relay` does beside running: one file a command.
 
 mod doctor;
+mod maintenance;
 mod purge;
 mod token;
-mod upkeep;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use crate::config::{Config, Options};
+use crate::settings::{Config, Options};
 
 /// What to do instead of running a relay.
 #[derive(Debug, Subcommand)]
@@ -73,13 +73,13 @@ impl Command {
     ) -> anyhow::Result<bool> {
         match self {
             Self::Token(args) => token::run(args, out).map(|()| true),
-            Self::Inspect { document } => upkeep::inspect(config, document, out),
+            Self::Inspect { document } => maintenance::inspect(config, document, out),
             Self::Doctor => doctor::run(config, options, out),
-            Self::Backup { file } => upkeep::backup(config, &file, out),
-            Self::Restore { file } => upkeep::restore(config, &file, out),
+            Self::Backup { file } => maintenance::backup(config, &file, out),
+            Self::Restore { file } => maintenance::restore(config, &file, out),
             Self::Purge(args) => purge::run(args, config, out),
-            Self::Migrate { from, to } => upkeep::migrate(config, &from, &to, out),
-            Self::Verify { file } => upkeep::verify(config, file.as_deref(), out),
+            Self::Migrate { from, to } => maintenance::migrate(config, &from, &to, out),
+            Self::Verify { file } => maintenance::verify(config, file.as_deref(), out),
         }
     }
 }

@@ -1,5 +1,10 @@
 //! The HTTP side of the port: `/healthz`, and `/sync`, which turns into a WebSocket.
 
+pub(crate) mod api;
+pub(crate) mod connection_limit;
+pub(crate) mod origin;
+pub(crate) mod proxy;
+
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,6 +16,9 @@ use axum::http::{header, HeaderMap, HeaderValue, Method, Request, Response, Stat
 use axum::middleware::{from_fn_with_state, Next};
 use axum::routing::{any, get};
 use axum::Router;
+use driftwood_net::connection::{Links, GOING_AWAY};
+use driftwood_net::tls::Acceptor;
+use driftwood_net::websocket::prepare;
 use driftwood_sync::LinkKind;
 use hyper::server::conn::http1;
 use hyper::upgrade::OnUpgrade;
@@ -24,17 +32,15 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::WebSocketStream;
 
+use self::api::Api;
+use self::connection_limit::Placed;
+use self::origin::Origins;
+use self::proxy::{Remote, TrustedProxies};
 use crate::access::Access;
-use crate::api::{self, Api};
 use crate::auth;
-use crate::connection::{prepare, Links};
-use crate::files::Placed;
-use crate::metrics::Metrics;
-use crate::origin::Origins;
-use crate::outbox::Close;
-use crate::proxy::{Remote, TrustedProxies};
-use crate::tls::Acceptor;
-use crate::traces::{Course, What, Within};
+use crate::pipeline::handle::Handle;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::traces::{Course, What, Within};
 
 /// How long the head of a request may take, and a TLS handshake before it. What comes after an upgrade has the protocol's own
 /// deadline.
@@ -51,16 +57,11 @@ const PROXY_IDLE_TIME: Duration = Duration::from_secs(620);
 /// The longest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// What a relay that ends says to those who are connected.
-pub(crate) const GOING_AWAY: Close = Close {
-    code: 1001,
-    reason: "GOING_AWAY",
-};
-
 /// What every request shares.
 #[derive(Clone)]
 pub(crate) struct Front {
     pub(crate) links: Links,
+    pub(crate) handle: Handle,
     pub(crate) origins: Arc<Origins>,
     pub(crate) proxies: Arc<TrustedProxies>,
     /// `--insecure-allow-anyone`.
@@ -220,7 +221,7 @@ async fn ready(State((front, _)): State<(Front, IpAddr)>) -> Response<Body> {
     if let Err(gone) = front.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
     }
-    match front.links.ask().await {
+    match front.handle.report().await {
         Some(_) => Response::new(Body::from("ok\n")),
         None => refuse(StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
     }
@@ -237,7 +238,7 @@ async fn metrics(
             return refusal;
         }
     }
-    let Some(report) = front.links.ask().await else {
+    let Some(report) = front.handle.report().await else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "not ready\n");
     };
     let mut response = Response::new(Body::from(front.metrics.text(&report)));

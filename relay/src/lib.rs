@@ -20,44 +20,20 @@
 
 pub mod commands;
 pub mod config;
-pub mod driver;
-pub mod json;
-mod listen;
-pub mod logging;
 pub mod server;
-pub mod store;
-pub mod text;
-pub mod tls;
 
 mod access;
 mod admin;
-mod api;
 mod auth;
-mod backup;
-mod clock;
-mod commits;
-mod committer;
-mod connection;
-mod fetch;
-mod files;
+mod compat;
 mod http;
-mod hub;
-mod inspect;
-mod metrics;
-mod origin;
-mod otlp;
-mod outbox;
-mod owner;
-mod peers;
-mod ports;
-mod proxy;
-mod purge;
-mod quic;
-mod restore;
-mod secret;
-mod traces;
-mod warnings;
-mod watch;
+mod pipeline;
+mod settings;
+mod telemetry;
+mod util;
 mod webhook;
 
-pub use clock::now;
+#[doc(hidden)]
+pub use compat::*;
+pub use telemetry::logging;
+pub use util::json;

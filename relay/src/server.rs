@@ -1,7 +1,9 @@
 //! Starting, serving and ending a relay.
 
 mod error;
+mod listeners;
 pub(crate) mod setup;
+mod tcp;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -9,38 +11,38 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use driftwood_net::connection::{Event, Links, WeakLinks, GOING_AWAY};
+use driftwood_net::dialer::{keep, Address, LinkState, Upkeep, QUIC_PAUSE};
+use driftwood_net::quic::Endpoint;
+use driftwood_net::tls::{Identity, Trust};
+use driftwood_net::{quic, random};
+use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Input, LinkKind, Node, NodeId, RelayId, Role, Token};
-use quinn::Endpoint;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch as signal, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::error::ServeError;
+use self::listeners::{local, Ports};
 use crate::access::{Access, Sessions};
-use crate::api::Api;
 pub use crate::auth::KeyError;
-use crate::committer::{Committer, Done};
-use crate::config::{Config, Options};
-use crate::connection::{Event, Links, WeakLinks};
-use crate::files;
-use crate::http::{Front, GOING_AWAY};
-use crate::hub::Hub;
-use crate::metrics::Metrics;
-pub use crate::origin::OriginError;
-use crate::origin::Origins;
-use crate::otlp::Exporter;
-pub use crate::otlp::OtlpError;
-use crate::peers::{keep, random, Address, LinkState, Upkeep, QUIC_PAUSE};
-use crate::ports::{local, Ports};
-use crate::proxy::TrustedProxies;
-use crate::purge::Dialled;
-use crate::quic;
-use crate::restore::restore;
-use crate::store::{self, Store, StoreError};
-use crate::tls::{Identity, Trust};
-use crate::traces::Traces;
-use crate::watch::{gone, watch};
+use crate::http::api::Api;
+pub use crate::http::origin::OriginError;
+use crate::http::origin::Origins;
+use crate::http::proxy::TrustedProxies;
+use crate::http::{connection_limit, Front};
+use crate::pipeline::committer::{Committer, Done};
+use crate::pipeline::event_loop::Hub;
+use crate::pipeline::handle::{Handle, Request};
+use crate::pipeline::purge_status::Dialled;
+use crate::pipeline::startup::restore;
+use crate::settings::{Config, Options};
+use crate::telemetry::metrics::Metrics;
+pub use crate::telemetry::otlp::OtlpError;
+use crate::telemetry::otlp::{Exporter, ReportSource};
+use crate::telemetry::traces::Traces;
+use crate::util::file_watch::{gone, watch};
 pub use crate::webhook::WebhookError;
 use crate::webhook::{Changed, Webhook};
 
@@ -75,6 +77,8 @@ pub struct Server {
     peer_token: Option<PathBuf>,
     links: Links,
     events: mpsc::Receiver<Event>,
+    handle: Handle,
+    requests: mpsc::Receiver<Request>,
     committer: Committer,
     sessions: Option<Sessions>,
     metrics: Arc<Metrics>,
@@ -117,11 +121,11 @@ impl Server {
             return Self::bind_as(config, options, store, RelayId(random()), None).await;
         }
         let (data, kind) = (config.data.clone(), config.store);
-        let store = tokio::task::spawn_blocking(move || store::open(&data, kind))
+        let store = tokio::task::spawn_blocking(move || driftwood_store::open(&data, kind))
             .await
             .map_err(|_panic| ServeError::Opening)??;
         let store: Arc<dyn Store> = store.into();
-        let relay = store::relay_id(&config.data);
+        let relay = driftwood_store::relay_id(&config.data);
         let relay = relay.map_err(|error| StoreError::Io(error).opening(&config.data))?;
         let server = Self::bind_as(
             config,
@@ -133,7 +137,7 @@ impl Server {
         .await?;
         #[cfg(unix)]
         let server = Self {
-            door: crate::admin::Door::open(&config.data, store, server.links.downgrade()),
+            door: crate::admin::Door::open(&config.data, store, server.handle.clone()),
             ..server
         };
         Ok(server)
@@ -186,15 +190,8 @@ impl Server {
             address,
             quic,
         } = Ports::open(config, identity.as_ref()).await?;
-        let everywhere = [Some(address), quic.as_ref().and_then(local)];
-        for address in everywhere.into_iter().flatten() {
-            if sessions.is_some() || address.ip().is_loopback() {
-                continue;
-            }
-            if !config.insecure_allow_anyone {
-                return Err(ServeError::Open { address });
-            }
-            tracing::warn!(%address, "authentication is off: anyone who can connect has full access");
+        if sessions.is_none() {
+            check_exposure(config, [Some(address), quic.as_ref().and_then(local)])?;
         }
 
         let settings = driftwood_sync::Config {
@@ -207,10 +204,17 @@ impl Server {
             ..driftwood_sync::Config::new(Role::Relay, NodeId(random()))
         };
         let (mut links, events) = Links::new(settings.limits.clone());
-        links.traces = traces;
+        links.on_close(move |link, kind, transport, ended| {
+            traces.connection(link, kind, transport, ended);
+        });
+        let (handle, requests) = Handle::new();
         let exporter = collector.map(|collector| {
-            let (metrics, links) = (Arc::clone(&metrics), links.downgrade());
-            Exporter::new(collector, relay, metrics, links)
+            Exporter::new(
+                collector,
+                relay,
+                Arc::clone(&metrics),
+                report_source(handle.clone()),
+            )
         });
         let mut node = Node::new(settings);
         let capacity = setup::capacity(options)?;
@@ -227,7 +231,7 @@ impl Server {
         }
         Ok(Self {
             listener,
-            places: files::places(),
+            places: connection_limit::places(),
             address,
             quic,
             origins,
@@ -239,6 +243,8 @@ impl Server {
             peer_token: config.peer_token.clone(),
             links,
             events,
+            handle,
+            requests,
             committer,
             sessions,
             metrics,
@@ -295,6 +301,7 @@ impl Server {
         let store = self.api.store();
         let front = Front {
             links: self.links.clone(),
+            handle: self.handle,
             origins: self.origins,
             proxies: self.proxies,
             allow_anyone: self.allow_anyone,
@@ -342,7 +349,7 @@ impl Server {
         drop(self.links);
 
         let served = tokio::select! {
-            broken = hub.run(&mut events, &mut done) => Err(broken),
+            broken = hub.run(&mut events, self.requests, &mut done) => Err(broken),
             gone = gone(&*store) => Err(gone),
             () = shutdown => Ok(()),
         };
@@ -377,6 +384,28 @@ impl Server {
     }
 }
 
+/// Without authentication, a non-loopback address needs `--insecure-allow-anyone`.
+fn check_exposure(config: &Config, addresses: [Option<SocketAddr>; 2]) -> Result<(), ServeError> {
+    for address in addresses
+        .into_iter()
+        .flatten()
+        .filter(|it| !it.ip().is_loopback())
+    {
+        if !config.insecure_allow_anyone {
+            return Err(ServeError::Open { address });
+        }
+        tracing::warn!(%address, "authentication is off: anyone who can connect has full access");
+    }
+    Ok(())
+}
+
+fn report_source(handle: Handle) -> ReportSource {
+    Box::new(move || {
+        let handle = handle.clone();
+        Box::pin(async move { handle.report().await })
+    })
+}
+
 /// Keeps the keys of logins and the relay's certificate as their sources have them.
 fn follow_keys(
     tasks: &mut JoinSet<()>,
@@ -394,7 +423,7 @@ fn follow_keys(
 
 /// A token, without the line break that most files end with.
 fn read_token(path: &Path) -> Result<Vec<u8>, ServeError> {
-    let text = crate::secret::read(path).map_err(|error| ServeError::PeerToken {
+    let text = driftwood_net::secret::read(path).map_err(|error| ServeError::PeerToken {
         path: path.to_owned(),
         error,
     })?;

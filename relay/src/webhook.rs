@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use driftwood_net::{clock, random};
 use driftwood_sync::{Backoff, DocumentName};
 use reqwest::{header, Method, RequestBuilder};
 use serde_json::json;
@@ -18,11 +19,9 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::auth::{KeyError, Signer};
-use crate::clock;
-use crate::fetch::{self, Endpoint, FetchError, Outbound};
-use crate::metrics::Metrics;
-use crate::peers::random;
-use crate::traces::{Course, What, Within};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::traces::{Course, What, Within};
+use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
 /// So long names are gathered.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -77,7 +76,7 @@ impl Changed {
 pub(crate) struct Webhook {
     url: Endpoint,
     key_file: PathBuf,
-    key_stamp: Option<crate::watch::Stamp>,
+    key_stamp: Option<crate::util::file_watch::Stamp>,
     /// Never empty.
     signers: Vec<Signer>,
 }
@@ -109,7 +108,7 @@ impl Webhook {
         let address = || WebhookError::Address(url.to_owned());
         let url = outbound.endpoint(Method::POST, url).ok_or_else(address)?;
         let key_file = key.ok_or(WebhookError::NoKey)?.to_owned();
-        let key_stamp = crate::watch::stamp(&key_file);
+        let key_stamp = crate::util::file_watch::stamp(&key_file);
         let signers = Signer::read_for_webhooks(&key_file).map_err(WebhookError::Key)?;
         Ok(Self {
             url,
@@ -120,7 +119,7 @@ impl Webhook {
     }
 
     fn reload_keys(&mut self) {
-        let stamp = crate::watch::stamp(&self.key_file);
+        let stamp = crate::util::file_watch::stamp(&self.key_file);
         if std::mem::replace(&mut self.key_stamp, stamp) == stamp {
             return;
         }
@@ -173,7 +172,10 @@ impl Webhook {
                 .send()
                 .await
                 .map_err(FetchError::from);
-            let wait = answer.as_ref().map(fetch::retry_after).unwrap_or_default();
+            let wait = answer
+                .as_ref()
+                .map(http_client::retry_after)
+                .unwrap_or_default();
             let status = answer.as_ref().map_or(0, |it| it.status().as_u16());
             let course = Course::since(begun).failed(!(200..300).contains(&status));
             let traces = metrics.traces();

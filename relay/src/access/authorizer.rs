@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{lock, Login, Revocation};
 use crate::auth::Fingerprint;
-use crate::fetch::{self, Endpoint, FetchError};
+use crate::util::http_client::{self, Endpoint, FetchError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -249,8 +249,8 @@ impl Authorizer {
         }
         let invalid =
             || FetchError("expected JSON whose `right` is none, read, write or admin".into());
-        let body = fetch::body(response).await?;
-        let text = crate::text::decode(&body).map_err(|_| invalid())?;
+        let body = http_client::body(response).await?;
+        let text = driftwood_net::text::decode(&body).map_err(|_| invalid())?;
         let Reply { right, prefix } = serde_json::from_str(&text).map_err(|_| invalid())?;
         if prefix
             .as_ref()

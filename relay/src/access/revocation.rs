@@ -112,7 +112,7 @@ pub(super) struct Denylist {
 
 impl Denylist {
     pub(super) fn load(folder: Option<&Path>) -> io::Result<Self> {
-        let stored = match folder.map(|folder| crate::text::read(folder.join(FILE_NAME))) {
+        let stored = match folder.map(|folder| driftwood_net::text::read(folder.join(FILE_NAME))) {
             Some(Ok(text)) => serde_json::from_str(&text)?,
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => Self::default(),
@@ -131,11 +131,11 @@ impl Denylist {
         let path = folder.join(FILE_NAME);
         let partial = path.with_extension("partial");
         let _ = fs::remove_file(&partial);
-        let mut file = crate::files::make_private(&partial)?;
+        let mut file = driftwood_store::files::make_private(&partial)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.sync_all()?;
         fs::rename(partial, path)?;
-        crate::store::sync_folder(folder)
+        driftwood_store::sync_folder(folder)
     }
 
     pub(super) fn check(&self, login: &Login) -> Result<(), TokenError> {

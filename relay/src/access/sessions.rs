@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_net::clock;
 use driftwood_sync::{Denial, DocumentName, LinkId, Node, Rights};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -20,7 +21,6 @@ use super::authorizer::{Decision, Unavailable};
 use super::revocation::Notice;
 use super::{Access, Action, Login, Revocation, Target};
 use crate::auth::{Fingerprint, TokenError};
-use crate::clock;
 
 /// Access is suspended when a routine check, queueing included, takes longer than this.
 const CHECK_GRACE: Duration = Duration::from_secs(10);
@@ -93,7 +93,7 @@ impl Sessions {
             updates,
             links: BTreeMap::new(),
             checks_started: 0,
-            started_ms: crate::now().as_millis(),
+            started_ms: driftwood_net::clock::now().as_millis(),
         }
     }
 
@@ -125,7 +125,7 @@ impl Sessions {
         // The node's clock is monotonic and may be ahead of the system clock.
         rights.expires = rights
             .expires
-            .map(|at| crate::now() + (at - clock::system()));
+            .map(|at| driftwood_net::clock::now() + (at - clock::system()));
         Ok(rights)
     }
 
@@ -316,7 +316,7 @@ impl Sessions {
     fn keys_reloaded(&mut self) -> Vec<Effect> {
         let keys = &self.access.keys;
         let (local, published) = (keys.local_fingerprints(), keys.published_fingerprints());
-        let time_ms = crate::now().as_millis();
+        let time_ms = driftwood_net::clock::now().as_millis();
         let mut effects = Vec::new();
         for &key in local.symmetric_difference(&self.local_keys) {
             let removed = !local.contains(&key) && !published.contains(&key);

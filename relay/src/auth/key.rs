@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
+use driftwood_store::files::make_private;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
 
 use super::Fingerprint;
-use crate::files::make_private;
 
 /// A shared secret may not be shorter than what it makes (RFC 7518 §3.2).
 const SECRET_BYTES_MIN: usize = 32;
@@ -141,8 +141,8 @@ pub(super) fn read_set(path: &Path) -> Result<Vec<Key>, KeyError> {
         path: path.to_owned(),
         problem,
     };
-    let text =
-        crate::secret::read(path).map_err(|error| wrong(format!("cannot be read: {error}")))?;
+    let text = driftwood_net::secret::read(path)
+        .map_err(|error| wrong(format!("cannot be read: {error}")))?;
     let jwks = match serde_json::from_str(&text) {
         Ok(File::Set { keys }) => keys,
         Ok(File::One(jwk)) => vec![jwk],
@@ -181,7 +181,7 @@ pub(super) fn public_set(text: &[u8]) -> Result<Vec<Key>, &'static str> {
 
 /// Makes a key and puts it into a new file that only its owner can read.
 pub(crate) fn make(kind: KeyKind, path: &Path) -> Result<(), KeyError> {
-    let id = Some(format!("{:016x}", crate::peers::random()));
+    let id = Some(format!("{:016x}", driftwood_net::random()));
     let mut bytes = [0; SEED_BYTES];
     getrandom::fill(&mut bytes).expect("the operating system has randomness");
     let secret = URL_SAFE_NO_PAD.encode(bytes);

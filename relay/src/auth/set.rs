@@ -10,7 +10,7 @@ use tokio::sync::{watch, Notify};
 use tokio::time::{sleep, timeout};
 
 use super::key::{self, Key, KeyError};
-use crate::fetch::{self, Endpoint, FetchError, Outbound};
+use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
 const REFRESH_PERIOD: Duration = Duration::from_secs(5 * 60);
 
@@ -182,7 +182,7 @@ pub(super) fn same_issuer(one: &str, other: &str) -> bool {
 }
 
 async fn get(endpoint: &Endpoint) -> Result<Vec<u8>, FetchError> {
-    let body = fetch::body(endpoint.request().send().await?).await?;
+    let body = http_client::body(endpoint.request().send().await?).await?;
     Ok(body
         .strip_prefix("\u{feff}".as_bytes())
         .unwrap_or(&body)

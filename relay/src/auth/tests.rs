@@ -418,7 +418,7 @@ fn of_a_published_set_only_public_keys_of_our_kind_are_taken() {
     let error = KeySet::new(
         Some("login.example"),
         None,
-        &crate::fetch::Outbound::default(),
+        &crate::util::http_client::Outbound::default(),
     )
     .err()
     .expect("no address");

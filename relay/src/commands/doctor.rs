@@ -6,18 +6,19 @@ mod web;
 use std::io::Write;
 use std::net::ToSocketAddrs as _;
 
-use super::{say, upkeep};
+use driftwood_net::dialer::Address;
+use driftwood_net::secret;
+use driftwood_net::tls::{Identity, Trust};
+use driftwood_store::Kind;
+
+use super::{maintenance, say};
 use crate::admin::Request;
 use crate::auth::{self, Keys, TokenError};
-use crate::config::{capacity, Config, Options, QUIC_OFF};
-use crate::fetch::Outbound;
-use crate::logging;
-use crate::origin::Origins;
-use crate::peers::Address;
-use crate::secret;
+use crate::http::origin::Origins;
 use crate::server::setup;
-use crate::store::{self, Kind};
-use crate::tls::{Identity, Trust};
+use crate::settings::{capacity, Config, Options, QUIC_OFF};
+use crate::telemetry::logging;
+use crate::util::http_client::Outbound;
 
 /// Less room than this on the disk is worth a word.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -85,11 +86,11 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
         ));
     }
     let mut said = Vec::new();
-    match upkeep::inspect(config, None, &mut said) {
+    match maintenance::inspect(config, None, &mut said) {
         Ok(whole) => {
             let said = String::from_utf8_lossy(&said);
             let sum = said.lines().last().unwrap_or_default().trim();
-            let kind = store::kind_of(&config.data)?.map_or("none", Kind::name);
+            let kind = driftwood_store::kind_of(&config.data)?.map_or("none", Kind::name);
             findings.good(&format!("{path}: {sum}, backend `{kind}`"))?;
             near_limits(config, options, findings)?;
             let is_hurt = |line: &&str| line.ends_with("DAMAGED") || line.ends_with("HEALING");
@@ -124,7 +125,7 @@ fn near_limits(
         return Ok(());
     };
     let mut warnings = Vec::new();
-    match upkeep::answer(
+    match maintenance::answer(
         config,
         Request::NearLimits { document_bytes },
         &mut warnings,
@@ -181,7 +182,7 @@ fn peer_token(
         Err(error) => return findings.wrong(&format!("{flag}: {error}")),
     };
     let remedy = "create one with `driftwood-relay token --relay`";
-    let now = crate::clock::system();
+    let now = driftwood_net::clock::system();
     match auth::unverified_rights(&token, now) {
         Ok(rights) if rights.relay => {}
         Ok(_) => return findings.wrong(&format!("{flag} is not a peer token; {remedy}")),

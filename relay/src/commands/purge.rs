@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::{bail, ensure};
+use driftwood_store::Store;
 use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
 
 use super::say;
+use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request};
-use crate::config::Config;
-use crate::owner::AsOwner;
-use crate::purge::{self, Purge};
-use crate::store::{self, Store};
+use crate::pipeline::purge_status::{self, Purge};
+use crate::settings::Config;
 
 /// What to purge.
 #[derive(Debug, clap::Args)]
@@ -48,10 +48,10 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
             data.display()
         );
         let _owner = AsOwner::of(data)?;
-        let store = store::open(data, config.store)?;
-        let own = store::relay_id(data)?;
+        let store = driftwood_store::open(data, config.store)?;
+        let own = driftwood_store::relay_id(data)?;
         if !lift {
-            purge::tell_unknown(&*store, &name, out)?;
+            purge_status::tell_unknown(&*store, &name, out)?;
         }
         let mut purge = at_rest(&*store, own, &name, lift, &config.peers)?;
         purge.leave_out(&args.gone);
@@ -84,7 +84,7 @@ fn at_rest(
     let id = MarkId::of(name);
     let known = store.marks()?.into_iter().find(|mark| mark.id == id);
     let count = known.as_ref().map_or(0, |mark| mark.count);
-    let time = crate::now();
+    let time = driftwood_net::clock::now();
     let mut mark = match known {
         Some(mark) if mark.is_purged() != lift => mark,
         None if lift => bail!("`{name}` was not purged"),

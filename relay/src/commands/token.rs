@@ -62,7 +62,7 @@ pub(super) fn run(args: Args, out: &mut dyn Write) -> anyhow::Result<()> {
         args.relay || !args.docs.is_empty(),
         "the token would grant nothing; pass --doc NAME:RIGHT or --relay"
     );
-    let now = crate::now();
+    let now = driftwood_net::clock::now();
     let claims = Claims {
         sub: args.sub.context("--sub NAME is required")?,
         exp: Seconds(now.as_millis() / 1_000 + args.expires.as_secs()),

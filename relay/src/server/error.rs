@@ -4,10 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use driftwood_net::dialer::DialError;
+use driftwood_net::tls::TlsError;
+use driftwood_store::StoreError;
+
 use super::{KeyError, OriginError, OtlpError, WebhookError};
-use crate::peers::DialError;
-use crate::store::StoreError;
-use crate::tls::TlsError;
 
 /// Why a relay did not start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +18,7 @@ pub enum ServeError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The address cannot be listened on.
-    #[error("cannot listen on {listen}: {error}; {}", crate::listen::advice(error))]
+    #[error("cannot listen on {listen}: {error}; {}", super::tcp::advice(error))]
     Listen {
         /// The address.
         listen: String,

@@ -6,16 +6,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_net::tls::Identity;
 use driftwood_sync::Capacity;
 
 use super::ServeError;
 use crate::access::{Access, Authorizer, Sessions};
 use crate::auth::{KeySet, Keys};
-use crate::config::{capacity, Config, Options};
-use crate::fetch::Outbound;
-use crate::otlp::Collector;
-use crate::proxy::TrustedProxies;
-use crate::tls::Identity;
+use crate::http::proxy::TrustedProxies;
+use crate::settings::{capacity, Config, Options};
+use crate::telemetry::otlp::Collector;
+use crate::util::http_client::Outbound;
 
 const AUTHORIZE_CACHE_SECONDS: u32 = 60;
 

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_client::driver::{Client, Host, LinkState, Notice, Refusal};
 use driftwood_crdt::{Dot, VersionVector};
+use driftwood_net::random;
+use driftwood_net::tls::Trust;
 use driftwood_sync::{Config, DocumentName, ErrorCode, Input, LinkId, NodeId, Role};
-
-use crate::driver::{Client, Host, LinkState, Notice, Refusal};
-use crate::peers::random;
-use crate::tls::Trust;
 
 /// Who has said nothing for so long is not there.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -5,9 +5,9 @@ use std::future::Future;
 use super::Findings;
 use crate::access::Authorizer;
 use crate::auth::Keys;
-use crate::config::{Config, Options};
-use crate::fetch::Outbound;
-use crate::otlp::Collector;
+use crate::settings::{Config, Options};
+use crate::telemetry::otlp::Collector;
+use crate::util::http_client::Outbound;
 use crate::webhook::Webhook;
 
 /// Waits for an answer from elsewhere. On a thread of its own, wherever that is called from.

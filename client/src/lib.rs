@@ -1,0 +1,6 @@
+//! A native client for Driftwood relays.
+
+pub mod driver;
+
+pub use driftwood_net::clock::now;
+pub use driftwood_net::tls::{TlsError, Trust};

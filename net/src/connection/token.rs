@@ -1,0 +1,83 @@
+//! A client's token callback: called before each connection attempt and before the token expires.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::Engine as _;
+use driftwood_sync::{Input, Time, Token};
+use futures_util::future::BoxFuture;
+use tokio::time::{sleep, timeout};
+
+use super::Links;
+
+const CALLBACK_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// A token is renewed this long before it expires, or halfway through a shorter remaining lifetime.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
+
+/// The least time between renewals, for a callback that fails or returns a cached token.
+const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
+
+/// The renewal period when this device's clock says that the token has already expired.
+const RENEWAL_PAUSE_SKEWED: Duration = Duration::from_secs(30);
+
+/// A callback that supplies access tokens.
+#[derive(Clone)]
+pub struct TokenSource(Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>);
+
+impl TokenSource {
+    /// Wraps an asynchronous callback. A call may take up to 30 seconds.
+    pub fn new<F, E>(callback: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: std::fmt::Display,
+    {
+        Self(Arc::new(move || {
+            let token = callback();
+            Box::pin(async { token.await.map_err(|error| error.to_string()) })
+        }))
+    }
+
+    /// Gives the node a fresh token. Returns its expiry if it is a JWT that has one.
+    pub(crate) async fn refresh(&self, links: &Links) -> Result<Option<Time>, String> {
+        let token = timeout(CALLBACK_TIME_MAX, (self.0)())
+            .await
+            .map_err(|_| "the token callback timed out".to_owned())?
+            .map_err(|error| format!("the token callback failed: {error}"))?;
+        let expires = expiry(&token);
+        let token = Token(token.into_bytes());
+        links.downgrade().tell(Input::Token { token }).await;
+        Ok(expires)
+    }
+
+    /// Renews the token before each expiry. If that keeps failing, the relay closes the connection
+    /// and the next connection attempt reports the callback's error.
+    pub(crate) async fn keep_fresh(&self, links: &Links, mut expires: Option<Time>) {
+        while let Some(at) = expires {
+            let left = at - crate::util::clock::system();
+            let pause = left
+                .saturating_sub(RENEWAL_MARGIN)
+                .max(left / 2)
+                .max(RENEWAL_PAUSE_MIN);
+            sleep(if left.is_zero() {
+                RENEWAL_PAUSE_SKEWED
+            } else {
+                pause
+            })
+            .await;
+            match self.refresh(links).await {
+                Ok(next) => expires = next,
+                Err(error) => tracing::warn!(error, "token renewal failed; retrying"),
+            }
+        }
+    }
+}
+
+/// Reads `exp` without verifying the token: only the relay needs to trust it.
+fn expiry(token: &str) -> Option<Time> {
+    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    let claims: serde_json::Value = serde_json::from_slice(&payload).ok()?;
+    Some(Time::default() + Duration::try_from_secs_f64(claims.get("exp")?.as_f64()?).ok()?)
+}

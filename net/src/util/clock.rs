@@ -1,0 +1,69 @@
+//! The one place that reads the system's clock.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use driftwood_sync::Time;
+
+/// What [`now`] answered last, since 1970, and when that was.
+static LATEST: Mutex<Option<(Duration, Instant)>> = Mutex::new(None);
+
+/// The present time. It never goes back and never stands still, also when the system's clock is set
+/// back: whatever waits for a deadline would wait for as long.
+pub fn now() -> Time {
+    let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
+    let moment = Instant::now();
+    let time = match *latest {
+        Some((last, at)) => go_on(last, moment - at, since_epoch()),
+        None => since_epoch(),
+    };
+    *latest = Some((time, moment));
+    millis(time)
+}
+
+/// The system's clock, which can be set back: for what others compare with theirs.
+pub fn system() -> Time {
+    millis(since_epoch())
+}
+
+/// The system's clock in nanoseconds since 1970, for what is only to be looked at.
+pub fn unix_nanos() -> u64 {
+    u64::try_from(since_epoch().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// The time so long after it was `last`. One that is ahead of the clock goes an eighth slower, until the
+/// clock has caught up.
+fn go_on(last: Duration, passed: Duration, clock: Duration) -> Duration {
+    clock.max(last + passed / 8 * 7)
+}
+
+fn since_epoch() -> Duration {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    since_epoch.unwrap_or(Duration::ZERO)
+}
+
+fn millis(since_epoch: Duration) -> Time {
+    Time::from_millis(since_epoch.as_millis() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_goes_on_when_the_clock_is_set_back_and_meets_it_again() {
+        let hour = Duration::from_secs(3_600);
+        let mut clock = hour * 100;
+        let mut time = go_on(clock, hour, clock + hour);
+        clock += hour;
+        assert_eq!(time, clock);
+        clock -= hour * 2;
+        for _ in 0..16 {
+            clock += hour;
+            let next = go_on(time, hour, clock);
+            assert!(next >= time + hour / 2, "it does not wait for the clock");
+            time = next;
+        }
+        assert_eq!(time, clock);
+    }
+}

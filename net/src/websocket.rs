@@ -1,0 +1,244 @@
+//! One WebSocket, whoever dialled it: messages in become events, queued frames go out.
+
+use std::future::Future;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use driftwood_sync::{Input, LinkId, LinkKind};
+use futures_util::stream::{SplitSink, SplitStream};
+use futures_util::{SinkExt as _, StreamExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{timeout, Instant};
+use tokio_tungstenite::tungstenite::error::ProtocolError;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::WebSocketStream;
+
+use crate::connection::outbox::{Close, Next, Outbox, Transport};
+use crate::connection::{Ended, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
+
+/// Beyond the protocol's own limit, so that a message which is a little too long is answered by the
+/// protocol.
+const SLACK_BYTES: usize = 4 << 10;
+
+/// The library's default is 128 KiB, for each connection.
+const READ_BUFFER_BYTES: usize = 4 << 10;
+
+/// Frames are gathered here before they are written.
+const WRITE_BUFFER_BYTES: usize = 64 << 10;
+
+/// The kernel takes so much of what the other side is not ready for; by itself it would take up to 4 MiB
+/// for each connection, and what is there cannot be taken back.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+/// Sets a socket up for frames: small ones do not wait for company, and few wait in the kernel. A socket
+/// that refuses is one that has ended.
+pub fn prepare(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+}
+
+impl Links {
+    /// The limits that sockets keep by themselves.
+    pub fn socket_config(&self) -> WebSocketConfig {
+        let message_bytes = self.limits.message_bytes + SLACK_BYTES;
+        WebSocketConfig::default()
+            .max_message_size(Some(message_bytes))
+            .max_frame_size(Some(message_bytes))
+            .read_buffer_size(READ_BUFFER_BYTES)
+            .write_buffer_size(WRITE_BUFFER_BYTES)
+            .max_write_buffer_size(WRITE_BUFFER_BYTES + 2 * message_bytes)
+    }
+
+    /// Runs a socket until either side ends it, or `stop` resolves and names how to.
+    // What an `async fn` is given it holds twice, and for each connection this is the largest thing there is.
+    #[allow(clippy::manual_async_fn)]
+    pub fn drive<S>(
+        self,
+        socket: WebSocketStream<S>,
+        kind: LinkKind,
+        address: Option<IpAddr>,
+        stop: impl Future<Output = Close>,
+    ) -> impl Future<Output = Ended>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let started = Instant::now();
+        let (mut sink, mut stream) = socket.split();
+        async move {
+            let Some((link, outbox)) = self.begin(kind, address, Transport::WebSocket).await else {
+                return Ended::at_once();
+            };
+
+            let (mut close, mut their_code) = (None, None);
+            {
+                let closing = async {
+                    let close = outbox.closing().await;
+                    tokio::time::sleep(CLOSE_GRACE).await;
+                    close
+                };
+                let stopped = async {
+                    outbox.close(stop.await);
+                    std::future::pending::<()>().await;
+                };
+                tokio::select! {
+                    code = self.read(link, &mut stream) => their_code = code,
+                    sent = self.write(link, &outbox, &mut sink) => close = sent,
+                    late = closing => close = Some(late),
+                    () = stopped => {}
+                }
+            }
+            // In a box, for most connections are far from their end.
+            if let Some(ending) = end_of(sink, stream, close.is_some()) {
+                ending.await;
+            }
+            let ended = Ended {
+                lasted: started.elapsed(),
+                close,
+                their_code,
+            };
+            self.end(link, kind, Transport::WebSocket, ended).await
+        }
+    }
+
+    /// Turns what comes in into events, until the other side is gone; gives the code that it closed with.
+    async fn read<S>(
+        &self,
+        link: LinkId,
+        stream: &mut SplitStream<WebSocketStream<S>>,
+    ) -> Option<u16>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        loop {
+            let mut permit = None;
+            let mut lost = false;
+            let input = match stream.next().await {
+                Some(Ok(Message::Binary(bytes))) => {
+                    if let Some(dialer) = &self.dialer {
+                        dialer.observe(&bytes);
+                    }
+                    let weight = bytes.len().clamp(1, INCOMING_BYTES_MAX) as u32;
+                    let incoming = Arc::clone(&self.incoming);
+                    let acquired = incoming.acquire_many_owned(weight).await;
+                    permit = Some(acquired.expect("nobody closes the semaphore"));
+                    Input::Received {
+                        link,
+                        bytes: bytes.into(),
+                    }
+                }
+                Some(Ok(Message::Text(_))) => Input::ReceivedText { link },
+                Some(Err(Error::Protocol(ProtocolError::ResetWithoutClosingHandshake))) => {
+                    return None
+                }
+                // No frame of a WebSocket's: as little of this protocol as text is.
+                Some(Err(Error::Utf8(_) | Error::Protocol(_))) => {
+                    lost = true;
+                    Input::ReceivedText { link }
+                }
+                Some(Err(Error::Capacity(_))) => {
+                    lost = true;
+                    // The node answers by the length alone, and any that is too much will do.
+                    Input::Received {
+                        link,
+                        bytes: vec![0; self.limits.message_bytes + 1],
+                    }
+                }
+                // The library answers pings and close frames by itself.
+                Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => continue,
+                Some(Ok(Message::Close(frame))) => return frame.map(|frame| frame.code.into()),
+                Some(Err(_)) | None => return None,
+            };
+            let event = Event::Happened { input, permit };
+            self.events.send(event).await.ok()?;
+            if lost {
+                // Where the next message begins, nobody knows. The node closes the link now.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Sends what is queued, until the queue says how to close or the socket fails.
+    async fn write<S>(
+        &self,
+        link: LinkId,
+        outbox: &Outbox,
+        sink: &mut SplitSink<WebSocketStream<S>, Message>,
+    ) -> Option<Close>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        loop {
+            match outbox.next().await {
+                Next::Frames(frames) => {
+                    let mut bytes = 0;
+                    for (_, frame) in frames {
+                        bytes += frame.len();
+                        sink.feed(Message::Binary(Bytes::from_owner(frame)))
+                            .await
+                            .ok()?;
+                    }
+                    sink.flush().await.ok()?;
+                    if outbox.sent(bytes) {
+                        let input = Input::Drained { link };
+                        self.events
+                            .send(Event::Happened {
+                                input,
+                                permit: None,
+                            })
+                            .await
+                            .ok()?;
+                    }
+                }
+                Next::Close(close) => {
+                    let frame = CloseFrame {
+                        code: CloseCode::from(close.code),
+                        reason: close.reason.into(),
+                    };
+                    // A socket that fails here is as closed as it can be.
+                    let _ = sink.send(Message::Close(Some(frame))).await;
+                    return Some(close);
+                }
+            }
+        }
+    }
+}
+
+/// What [`end`] does, for a socket in two halves.
+fn end_of<S>(
+    sink: SplitSink<WebSocketStream<S>, Message>,
+    stream: SplitStream<WebSocketStream<S>>,
+    said_goodbye: bool,
+) -> Option<Pin<Box<impl Future<Output = ()>>>>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let socket = sink.reunite(stream).ok()?;
+    Some(Box::pin(end(socket, said_goodbye)))
+}
+
+/// Ends a socket such that what was sent arrives: a socket that is dropped while bytes wait to be
+/// read resets the connection, and the other side may lose our last words.
+async fn end<S>(mut socket: WebSocketStream<S>, said_goodbye: bool)
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let farewell = async {
+        if !said_goodbye {
+            // Completes the answer to the other side's close frame.
+            let _ = socket.close(None).await;
+        }
+        let raw = socket.get_mut();
+        let _ = raw.shutdown().await;
+        let mut rest = [0; 1024];
+        while matches!(raw.read(&mut rest).await, Ok(read) if read > 0) {}
+    };
+    // Whoever does not hang up in time has had their chance.
+    let _ = timeout(CLOSE_GRACE, farewell).await;
+}

@@ -1,0 +1,144 @@
+//! Commands that root runs on the store of somebody else, mostly of the user that the relay runs as. What root made
+//! there the relay could not open afterwards; so the command acts as the store's owner while it works on it.
+
+#[cfg(target_os = "linux")]
+pub(crate) use self::thread::{give, AsOwner};
+
+#[cfg(target_os = "linux")]
+mod thread {
+    use std::fs;
+    use std::io;
+    use std::marker::PhantomData;
+    use std::os::unix::fs::{chown, MetadataExt as _};
+    use std::path::Path;
+
+    use rustix::process::{getegid, geteuid, Gid, Uid};
+    use rustix::thread::{
+        capabilities, set_capabilities, set_thread_res_gid, set_thread_res_uid, CapabilitySet,
+    };
+
+    use driftwood_store::{make_folder, MARK};
+
+    /// As long as it is there, this thread, and those that it starts, act as the owner of a store.
+    pub(crate) struct AsOwner {
+        /// The group from before, if anything was changed.
+        before: Option<Gid>,
+        /// It is this thread's alone.
+        _here: PhantomData<*const ()>,
+    }
+
+    impl AsOwner {
+        /// Begins it, if root asks and the store in this folder is somebody else's. Where there is none yet, the owner
+        /// of the folder counts, or of the one that it is to be made in.
+        ///
+        /// # Errors
+        /// When the system does not let this be.
+        pub(crate) fn of(folder: &Path) -> io::Result<Self> {
+            let mut owner = Self {
+                before: None,
+                _here: PhantomData,
+            };
+            let Some((user, group)) = other(folder).filter(|_| geteuid().is_root()) else {
+                return Ok(owner);
+            };
+            owner.before = Some(getegid());
+            set_thread_res_gid(None, Gid::from_raw(group), None)?;
+            set_thread_res_uid(None, Uid::from_raw(user), None)?;
+            // The way to the folder may lead through some that only root may pass, as to a container's volume.
+            let mut sets = capabilities(None)?;
+            sets.effective |= sets.permitted & CapabilitySet::DAC_READ_SEARCH;
+            set_capabilities(None, sets)?;
+            Ok(owner)
+        }
+    }
+
+    impl Drop for AsOwner {
+        fn drop(&mut self) {
+            if let Some(group) = self.before {
+                // Both were this thread's before, so that nobody can refuse them.
+                let _ = set_thread_res_uid(None, Uid::ROOT, None);
+                let _ = set_thread_res_gid(None, group, None);
+            }
+        }
+    }
+
+    /// Makes a folder that belongs to whom the store in another one does, if root asks. So does one that is there, if it is root's
+    /// and empty.
+    ///
+    /// # Errors
+    /// When it cannot be made or given away.
+    pub(crate) fn give(new: &Path, like: &Path) -> io::Result<()> {
+        let Some((user, group)) = other(like).filter(|_| geteuid().is_root()) else {
+            return Ok(());
+        };
+        let missing = new.ancestors().take_while(|it| !is_there(it));
+        let mut given: Vec<&Path> = missing.collect();
+        make_folder(new)?;
+        let is_new = fs::metadata(new)?.uid() == 0
+            && fs::read_dir(new)?.all(|entry| {
+                entry.is_ok_and(|it| driftwood_store::files::is_system_entry(&it.file_name()))
+            });
+        if given.is_empty() && is_new {
+            given.push(new);
+        }
+        let mut given = given.into_iter();
+        given.try_for_each(|folder| chown(folder, Some(user), Some(group)))
+    }
+
+    /// Whose a store is or would be, and which group's; none if it is root.
+    fn other(folder: &Path) -> Option<(u32, u32)> {
+        // A relay may run as root on a folder that is somebody else's.
+        let meta = fs::metadata(folder.join(MARK)).or_else(|_| {
+            let mut folders = folder.ancestors();
+            let there = folders.find(|it| is_there(it)).unwrap_or(folder);
+            fs::metadata(there.join("."))
+        });
+        let meta = meta.ok()?;
+        (meta.uid() != 0).then_some((meta.uid(), meta.gid()))
+    }
+
+    /// The last of the folders above a relative path has no name: it is the one that we are in.
+    fn is_there(folder: &Path) -> bool {
+        folder.as_os_str().is_empty() || folder.exists()
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) use self::process::{give, AsOwner};
+
+/// Elsewhere a thread cannot be somebody else.
+#[cfg(not(target_os = "linux"))]
+mod process {
+    use std::io;
+    use std::path::Path;
+
+    pub(crate) struct AsOwner;
+
+    impl AsOwner {
+        #[cfg(unix)]
+        pub(crate) fn of(folder: &Path) -> io::Result<Self> {
+            use std::os::unix::fs::MetadataExt as _;
+            let owner =
+                std::fs::metadata(folder.join(driftwood_store::MARK)).map_or(0, |meta| meta.uid());
+            if owner == 0 || !rustix::process::geteuid().is_root() {
+                return Ok(Self);
+            }
+            Err(io::Error::other(format!(
+                "the store in {} is not root's, and its relay could not open what root makes there; run this as its owner, with \
+                 `sudo -u '#{owner}'`",
+                folder.display()
+            )))
+        }
+
+        #[cfg(not(unix))]
+        #[allow(clippy::unnecessary_wraps)]
+        pub(crate) fn of(_: &Path) -> io::Result<Self> {
+            Ok(Self)
+        }
+    }
+
+    #[allow(clippy::unnecessary_wraps)]
+    pub(crate) fn give(_: &Path, _: &Path) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,224 @@
+//! The Unix socket through which commands reach a running relay. Only the data folder's owner can open it.
+
+use std::fs;
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write};
+use std::os::unix::fs::{symlink, PermissionsExt as _};
+use std::os::unix::net::{SocketAddr, UnixStream};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use driftwood_net::random;
+use driftwood_store::Store;
+use driftwood_sync::DocumentName;
+use tokio::net::UnixListener;
+
+use super::{carry_out, Request};
+use crate::pipeline::handle::Handle;
+use crate::pipeline::purge_status::{tell_unknown, Lift};
+
+/// Follows the text of an answer and comes before what became of it.
+const MARK: u8 = 0;
+
+/// What became of it when it could not be done; why follows.
+const FAILED: &str = "failed ";
+
+const NAME: &str = "relay.sock";
+
+/// Whoever asks and then does not listen is not waited for.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Does something with the socket of a folder. An address has room for about 100 bytes; where the path is longer, a
+/// link to the folder stands for it meanwhile.
+fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    let path = data.join(NAME);
+    if SocketAddr::from_pathname(&path).is_ok() {
+        return act(&path);
+    }
+    let link = std::env::temp_dir().join(format!("driftwood-{:016x}", random()));
+    symlink(std::path::absolute(data)?, &link)?;
+    let done = act(&link.join(NAME));
+    let _ = fs::remove_file(&link);
+    done
+}
+
+/// The socket of a relay that runs.
+pub(crate) struct Door {
+    listener: UnixListener,
+    path: PathBuf,
+    store: Arc<dyn Store>,
+    handle: Handle,
+    stop: Arc<AtomicBool>,
+}
+
+impl Door {
+    /// Opens it; there is none where the system does not let it be. The store is ours, so what lies there is
+    /// of a process that is gone.
+    pub(crate) fn open(data: &Path, store: Arc<dyn Store>, handle: Handle) -> Option<Self> {
+        let path = data.join(NAME);
+        let _ = fs::remove_file(&path);
+        let bound = at(data, |path| UnixListener::bind(path)).and_then(|listener| {
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
+            Ok(listener)
+        });
+        match bound {
+            Ok(listener) => Some(Self {
+                listener,
+                path,
+                store,
+                handle,
+                stop: Arc::default(),
+            }),
+            Err(error) => {
+                let path = path.display();
+                tracing::warn!(%path, %error, "cannot open the admin socket; commands will not reach this relay");
+                None
+            }
+        }
+    }
+
+    /// Answers until it is dropped.
+    pub(crate) async fn serve(self) {
+        loop {
+            let Ok((stream, _)) = self.listener.accept().await else {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            };
+            let (store, stop) = (Arc::clone(&self.store), Arc::clone(&self.stop));
+            let handle = self.handle.clone();
+            tokio::task::spawn_blocking(move || {
+                let answered = stream.into_std().map_err(anyhow::Error::from);
+                let answered =
+                    answered.and_then(|stream| answer(&stream, (&*store, &handle), &stop));
+                if let Err(error) = answered {
+                    tracing::info!(%error, "admin command failed");
+                }
+            });
+        }
+    }
+}
+
+impl Drop for Door {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+/// Purges a document or lifts that.
+fn purge(
+    (store, handle): (&dyn Store, &Handle),
+    document: &str,
+    what: Lift,
+    (wait, gone): (Duration, &[String]),
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
+    let document = DocumentName::new(document)?;
+    if !what.0 {
+        tell_unknown(store, &document, out)?;
+    }
+    let done = tokio::runtime::Handle::current().block_on(handle.purge(
+        document.clone(),
+        Some(what),
+        wait,
+    ));
+    let done = done.context("the relay is shutting down")?;
+    let mut done = done.with_context(|| format!("`{document}` was not purged"))?;
+    done.leave_out(gone);
+    done.tell(out)?;
+    Ok(done.is_done())
+}
+
+fn answer(
+    stream: &UnixStream,
+    (store, handle): (&dyn Store, &Handle),
+    stop: &AtomicBool,
+) -> anyhow::Result<()> {
+    stream.set_nonblocking(false)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    let mut line = String::new();
+    BufReader::new(stream).take(4 << 10).read_line(&mut line)?;
+    let request = serde_json::from_str(&line)?;
+    let binary = matches!(request, Request::Backup);
+    let mut out = std::io::BufWriter::new(stream);
+    let done = match request {
+        Request::Purge {
+            document,
+            lift,
+            wait,
+            gone,
+        } => {
+            let wait = Duration::from_secs(wait);
+            purge(
+                (store, handle),
+                &document,
+                Lift(lift),
+                (wait, &gone),
+                &mut out,
+            )
+        }
+        request => carry_out(request, store, &mut out, stop),
+    };
+    if !binary {
+        out.write_all(&[MARK])?;
+        match &done {
+            Ok(true) => out.write_all(b"ok")?,
+            Ok(false) => out.write_all(b"wrong")?,
+            Err(error) => write!(out, "{FAILED}{error:#}")?,
+        }
+        out.flush()?;
+    }
+    done.map(drop)
+}
+
+/// Asks the relay that runs on this folder; `None` if none does.
+pub(crate) fn ask(
+    data: &Path,
+    request: &Request,
+    out: &mut dyn Write,
+) -> anyhow::Result<Option<bool>> {
+    let mut stream = match at(data, |path| UnixStream::connect(path)) {
+        Ok(stream) => stream,
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::ConnectionRefused
+            ) =>
+        {
+            return Ok(None);
+        }
+        Err(error) => {
+            let data = data.display();
+            return Err(error).with_context(|| {
+                format!("cannot connect to the admin socket in {data}; run this command as the relay's user")
+            });
+        }
+    };
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    stream.write_all(&line)?;
+    let mut input = BufReader::new(stream);
+    if matches!(request, Request::Backup) {
+        std::io::copy(&mut input, out)?;
+        return Ok(Some(true));
+    }
+    let mut text = Vec::new();
+    input.read_until(MARK, &mut text)?;
+    if text.pop_if(|last| *last == MARK).is_none() {
+        anyhow::bail!("the relay exited before responding");
+    }
+    out.write_all(&text)?;
+    let mut word = String::new();
+    input.read_to_string(&mut word)?;
+    match &word[..] {
+        "ok" => Ok(Some(true)),
+        "wrong" => Ok(Some(false)),
+        word => match word.strip_prefix(FAILED) {
+            Some(why) if !why.is_empty() => anyhow::bail!("{why}"),
+            _ => anyhow::bail!("the command failed; see the relay's log"),
+        },
+    }
+}

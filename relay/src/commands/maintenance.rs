@@ -1,0 +1,177 @@
+//! `inspect`, `backup`, `restore` and `verify`: on a folder, or with the relay that runs on it.
+
+use std::fs::{self, File};
+use std::io::{BufReader, BufWriter, Write};
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+
+use anyhow::{bail, ensure, Context as _};
+use driftwood_store::files::make_private;
+
+use super::say;
+use crate::admin::drop_privileges::{self, AsOwner};
+use crate::admin::{self, backup, Request};
+use crate::settings::Config;
+
+pub(super) fn inspect(
+    config: &Config,
+    document: Option<String>,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
+    answer(config, Request::Inspect { document }, out)
+}
+
+pub(super) fn verify(
+    config: &Config,
+    file: Option<&Path>,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
+    let Some(file) = file else {
+        return answer(config, Request::Verify, out);
+    };
+    let opened = File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let summary = backup::verify(BufReader::new(opened));
+    let summary = summary.with_context(|| format!("{} cannot be used", file.display()))?;
+    say(out, &told(&summary))?;
+    Ok(true)
+}
+
+/// Writes beside the file first: what has its name is whole.
+pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyhow::Result<bool> {
+    ensure!(
+        !file.exists(),
+        "{} already exists; choose another name",
+        file.display()
+    );
+    let mut partial = file.as_os_str().to_owned();
+    partial.push(".partial");
+    let partial = Path::new(&partial);
+    // One that was cut off may have left it, and it would stay as open to others as it is.
+    let _ = fs::remove_file(partial);
+    let made = make_private(partial);
+    let made = made.with_context(|| format!("cannot create {}", partial.display()))?;
+    let written = write_backup(config, &made, partial).and_then(|summary| {
+        fs::rename(partial, file)?;
+        // Else its name might be gone after a power cut, and what it is a backup of by then too.
+        driftwood_store::sync_folder(&file.with_file_name("."))?;
+        Ok(summary)
+    });
+    let summary = written.inspect_err(|_| {
+        let _ = fs::remove_file(partial);
+    })?;
+    say(out, &told(&summary))?;
+    if summary.left_out > 0 {
+        say(
+            out,
+            "run `driftwood-relay verify` to list the damaged documents",
+        )?;
+    }
+    Ok(summary.left_out == 0)
+}
+
+/// Writes a backup and reads it again.
+fn write_backup(config: &Config, made: &File, path: &Path) -> anyhow::Result<backup::Summary> {
+    let mut writer = BufWriter::new(made);
+    answer(config, Request::Backup, &mut writer)?;
+    writer.flush()?;
+    drop(writer);
+    made.sync_all()?;
+    let written = File::open(path)?;
+    let summary = backup::read(BufReader::new(written), |_| Ok(()));
+    summary.context("the backup is incomplete; try again")
+}
+
+pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyhow::Result<bool> {
+    let open = || File::open(file).with_context(|| format!("cannot read {}", file.display()));
+    // First all of it is looked at: half a backup is not restored.
+    let checked = backup::verify(BufReader::new(open()?));
+    checked.with_context(|| format!("{} cannot be used", file.display()))?;
+    let input = BufReader::new(open()?);
+    let data = &config.data;
+    let _owner = AsOwner::of(data)?;
+    let store = driftwood_store::open(data, config.store)?;
+    if !store.documents()?.is_empty() {
+        bail!(
+            "{} has documents; restore into a new folder (--data)",
+            data.display()
+        );
+    }
+    let summary = driftwood_store::fill(data, || backup::restore(input, &*store))?;
+    say(out, &told(&summary))?;
+    Ok(true)
+}
+
+/// Puts all documents, and whose the replica ids are, into a new folder.
+pub(super) fn migrate(
+    config: &Config,
+    from: &Path,
+    to: &Path,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
+    let is_there = driftwood_store::kind_of(from)?.is_some();
+    ensure!(is_there, "there is no store in {}", from.display());
+    let is_same =
+        fs::canonicalize(to).is_ok_and(|to| fs::canonicalize(from).is_ok_and(|it| it == to));
+    ensure!(
+        !is_same,
+        "{} is the source folder; choose a new one (--to)",
+        to.display()
+    );
+    drop_privileges::give(to, from).with_context(|| format!("cannot create {}", to.display()))?;
+    let _owner = AsOwner::of(from)?;
+    let old = driftwood_store::open_there(from)?.context("the source store no longer exists")?;
+    let new = driftwood_store::open(to, config.store)?;
+    ensure!(
+        new.documents()?.is_empty(),
+        "{} has documents; choose a new folder (--to)",
+        to.display()
+    );
+    let summary = driftwood_store::fill(to, || {
+        driftwood_store::pass_relay_id(from, to)?;
+        backup::copy(&*old, &*new, |name, why| {
+            say(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
+        })
+    })?;
+    say(out, &told(&summary))?;
+    Ok(summary.left_out == 0)
+}
+
+fn told(summary: &backup::Summary) -> String {
+    let backup::Summary {
+        documents,
+        deltas,
+        left_out,
+    } = summary;
+    let damaged = if *left_out > 0 {
+        format!(", {left_out} damaged documents skipped")
+    } else {
+        String::new()
+    };
+    format!("{documents} documents in {deltas} deltas{damaged}")
+}
+
+/// The answer of the relay that runs on this folder, or else of the folder.
+pub(super) fn answer(
+    config: &Config,
+    request: Request,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
+    let data = &config.data;
+    if let Some(answer) = admin::ask(data, &request, out)? {
+        return Ok(answer);
+    }
+    ensure!(
+        data.exists(),
+        "there is no data folder {}; check --data",
+        data.display()
+    );
+    let _owner = AsOwner::of(data)?;
+    // As where a disk was not mounted: a backup of nothing would pass for one.
+    ensure!(
+        !matches!(request, Request::Backup) || driftwood_store::kind_of(data)?.is_some(),
+        "there is no store in {}; check --data",
+        data.display()
+    );
+    let store = driftwood_store::open(data, config.store)?;
+    admin::carry_out(request, &*store, out, &AtomicBool::new(false))
+}

@@ -1,0 +1,476 @@
+//! Documents over plain HTTP, for servers and scripts: to list them, read one as JSON, change one.
+//!
+//! A change is written under a replica id that this process drew for the document, so that nothing that
+//! was lost or purged can be named twice; it is answered when it is on disk, and from there goes the way of all
+//! changes. Documents are put together from the store for each request and not kept.
+
+mod caller;
+mod change;
+mod etag;
+mod problem;
+mod response_budget;
+pub(crate) mod revocations;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
+
+use axum::body::{to_bytes, Body};
+use axum::extract::{Extension, Path, Query, State};
+use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
+use axum::routing::{get, MethodRouter};
+use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
+use driftwood_net::{clock, random};
+use driftwood_store::{blank, Store, StoreError, Stored};
+use driftwood_sync::{DocumentName, ErrorCode, Limits, MarkId, Meters, Right};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use self::caller::Caller;
+use self::change::Changes;
+use self::etag::Tags;
+use self::problem::Problem;
+use self::response_budget::Unsent;
+use super::proxy::Remote;
+use super::Front;
+use crate::pipeline::handle::Commit;
+use crate::pipeline::purge_status::Lift;
+use crate::util::merge;
+
+/// The largest body of a request.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// Who sends slower than this is not waited for.
+const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Documents that are put together at a time: each may take much memory.
+const READERS_MAX: usize = 2;
+
+/// Documents that were put together and not fetched yet take so much; one that is larger goes by itself.
+const UNSENT_BYTES_MAX: usize = 256 << 20;
+
+/// Who waits longer for a turn is told to come again.
+const TURN_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Relays that have not purged a document after this are said not to have.
+const PURGE_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Documents on one page of the list, when nobody says.
+const PAGE: usize = 1_000;
+
+/// And at most.
+const PAGE_MAX: usize = 10_000;
+
+type Answer = Response<Body>;
+
+/// What all requests share.
+pub(crate) struct Api {
+    store: Arc<dyn Store>,
+    document_bytes_max: u64,
+    /// The last change that was made here, of each document.
+    last: std::sync::Mutex<BTreeMap<MarkId, Dot>>,
+    readers: Arc<Semaphore>,
+    unsent: Unsent,
+    /// The changes of a document are made one after the other: each needs to know what the one before took. Here
+    /// are those that are written to.
+    writers: std::sync::Mutex<BTreeMap<DocumentName, Weak<Mutex<()>>>>,
+    meters: std::sync::Mutex<Meters>,
+}
+
+/// `/api/documents`
+pub(crate) fn all() -> MethodRouter<(Front, IpAddr)> {
+    get(list).fallback(async || Problem::Method.answer())
+}
+
+/// `/api/documents/NAME`
+pub(crate) fn one() -> MethodRouter<(Front, IpAddr)> {
+    get(read)
+        .post(write)
+        .delete(purge)
+        .fallback(async || Problem::Method.answer())
+}
+
+/// Where nothing is.
+pub(crate) async fn nowhere() -> Answer {
+    Problem::Nowhere.answer()
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Page {
+    #[serde(default)]
+    prefix: String,
+    after: Option<String>,
+    limit: Option<usize>,
+}
+
+impl Page {
+    /// The first `max` names on it that the caller may read. What there is before and behind them is not looked at.
+    fn names(
+        &self,
+        store: &dyn Store,
+        caller: &Caller,
+        max: usize,
+    ) -> Result<Vec<DocumentName>, StoreError> {
+        // Nothing comes between a text and the same with a zero behind it.
+        let behind = |name: &str| format!("{name}\0");
+        let mut from = self.after.as_deref().map(behind).unwrap_or_default();
+        from = from.max(self.prefix.clone());
+        let mut names = Vec::new();
+        while names.len() < max {
+            let some = store.names(&from, max)?;
+            let Some(last) = some.last() else {
+                break;
+            };
+            from = behind(last.as_str());
+            for name in some {
+                if !name.as_str().starts_with(&self.prefix) || names.len() == max {
+                    return Ok(names);
+                }
+                names.extend(caller.may(&name, Right::Read).then_some(name));
+            }
+        }
+        Ok(names)
+    }
+}
+
+async fn list(
+    State((front, _)): State<(Front, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    page: Result<Query<Page>, axum::extract::rejection::QueryRejection>,
+    headers: HeaderMap,
+) -> Answer {
+    let listed = async {
+        let mut caller = Caller::authenticate(&front, remote, &headers)?;
+        let Query(page) = page.map_err(|bad| Problem::Bad(bad.body_text()))?;
+        caller.add_prefix(&front, &page.prefix).await?;
+        let api = Arc::clone(&front.api);
+        let limit = page.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
+        let read = api.read(move |store| {
+            let mut names = page.names(store, &caller, limit + 1)?;
+            let more = names.len() > limit;
+            names.truncate(limit);
+            let next = names.last().filter(|_| more).map(DocumentName::as_str);
+            let mut documents = Vec::with_capacity(names.len());
+            for name in &names {
+                // One may have been purged since.
+                documents.extend(store.document(name)?.as_ref().map(entry));
+            }
+            Ok(say(&json!({ "documents": documents, "next": next }), None))
+        });
+        read.await
+    };
+    listed
+        .await
+        .unwrap_or_else(|problem: Problem| problem.answer())
+}
+
+fn entry(stored: &Stored) -> serde_json::Value {
+    json!({
+        "name": stored.name.as_str(),
+        "version": digest(stored.version.digest()),
+        "bytes": stored.bytes,
+        "damaged": stored.damaged,
+    })
+}
+
+async fn read(
+    State((front, _)): State<(Front, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Answer {
+    let read = async {
+        let caller = Caller::authenticate(&front, remote, &headers)?;
+        let name = document(&name)?;
+        caller.require(&front, &name, Right::Read).await?;
+        let api = Arc::clone(&front.api);
+        let known = Tags::read(&headers, &header::IF_NONE_MATCH);
+        let (document, unsent) = (name.clone(), api.unsent.clone());
+        let read = api.read(move |store| {
+            let version = store
+                .version(&document)?
+                .filter(|version| !version.is_empty());
+            let now = tag(&version.ok_or(Problem::Unknown)?);
+            if known.is_some_and(|known| known.name(Some(&now))) {
+                let mut answer = Response::new(Body::empty());
+                *answer.status_mut() = StatusCode::NOT_MODIFIED;
+                answer.headers_mut().insert(header::ETAG, now);
+                return Ok(answer);
+            }
+            let doc = open(store, &document)?.ok_or(Problem::Unknown)?;
+            let body = unsent.hold(crate::util::json::document(&doc));
+            let body = body.ok_or(Problem::Busy)?;
+            Ok(in_json(body.into(), Some(tag(doc.version()))))
+        });
+        match read.await {
+            Err(Problem::Unknown) => {
+                let asked = front.handle.purge(name, None, Duration::ZERO).await;
+                let purged = asked.flatten().is_some_and(|known| known.purged);
+                Err(if purged {
+                    Problem::Gone
+                } else {
+                    Problem::Unknown
+                })
+            }
+            read => read,
+        }
+    };
+    read.await
+        .unwrap_or_else(|problem: Problem| problem.answer())
+}
+
+async fn write(
+    State((front, _)): State<(Front, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    Path(name): Path<String>,
+    request: Request<Body>,
+) -> Answer {
+    let (head, body) = request.into_parts();
+    let written = async {
+        let caller = Caller::authenticate(&front, remote, &head.headers)?;
+        let name = document(&name)?;
+        caller.require(&front, &name, Right::Write).await?;
+        let kind = head.headers.get(header::CONTENT_TYPE);
+        let kind = kind.and_then(|kind| kind.to_str().ok()?.split(';').next());
+        if kind.map(str::trim) != Some("application/json") {
+            return Err(Problem::Type);
+        }
+        let body = timeout(BODY_TIME_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
+        let body = body
+            .map_err(|_| Problem::Body)?
+            .map_err(|_| Problem::Body)?;
+        let principal = caller.principal();
+        front
+            .api
+            .count((remote.address, principal), body.len(), &front.links.limits)?;
+        let body =
+            driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+        let changes: Changes =
+            serde_json::from_str(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+        let seen = Tags::read(&head.headers, &header::IF_MATCH);
+        let known = Tags::read(&head.headers, &header::IF_NONE_MATCH);
+        // Whoever asked may hang up: what was begun is brought to its end all the same.
+        let task = tokio::spawn(make(front, name, changes, (seen, known)));
+        task.await.map_err(|_| Problem::Busy)?
+    };
+    written
+        .await
+        .unwrap_or_else(|problem: Problem| problem.answer())
+}
+
+/// Deletes a document for good, on all relays; says which have done it.
+async fn purge(
+    State((front, _)): State<(Front, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Answer {
+    let purged = async {
+        let caller = Caller::authenticate(&front, remote, &headers)?;
+        let name = document(&name)?;
+        caller.require(&front, &name, Right::Admin).await?;
+        let purge = front.handle.purge(name, Some(Lift(false)), PURGE_TIME_MAX);
+        let purge = purge.await.flatten().ok_or(Problem::Busy)?;
+        let mut answer = say(&purge.to_json(), None);
+        if !purge.is_done() {
+            *answer.status_mut() = StatusCode::ACCEPTED;
+        }
+        Ok(answer)
+    };
+    purged
+        .await
+        .unwrap_or_else(|problem: Problem| problem.answer())
+}
+
+/// Makes changes and waits until they are on disk.
+async fn make(
+    front: Front,
+    name: DocumentName,
+    changes: Changes,
+    (seen, known): (Option<Tags>, Option<Tags>),
+) -> Result<Answer, Problem> {
+    let api = Arc::clone(&front.api);
+    let _turn = api.turn(&name).await?;
+    let document = name.clone();
+    let id = MarkId::of(&name);
+    let before = api.last().get(&id).copied();
+    // Clients and other relays do not wait for their turn.
+    let is_exact = seen.as_ref().is_some_and(|seen| !seen.are_all())
+        || known.as_ref().is_some_and(Tags::are_all);
+    let (delta, last, only_at, tag) = api
+        .read(move |store| {
+            let doc = open(store, &document)?;
+            let now = doc.as_ref().map(Doc::version).map(tag);
+            let now = now.as_ref();
+            if seen.is_some_and(|seen| !seen.name(now))
+                || known.is_some_and(|known| known.name(now))
+            {
+                return Err(Problem::Changed);
+            }
+            let mut doc = doc.unwrap_or_else(blank);
+            let only_at = is_exact.then(|| doc.version().clone());
+            // Others may have what the store has not any more.
+            let before = before.filter(|&last| doc.version().contains(last));
+            let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
+            let _nothing = doc.set_replica(replica);
+            let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
+            let last = Dot::new(replica, doc.version().get(replica));
+            Ok((delta, last, only_at, tag(doc.version())))
+        })
+        .await?;
+    if !delta.is_empty() {
+        // What is not stored may have been told all the same: the next change has another id then.
+        api.last().remove(&id);
+        let commit = Commit {
+            document: name.clone(),
+            delta: delta.encode().into(),
+            last,
+            only_at,
+        };
+        match front.handle.commit(commit).await.ok_or(Problem::Busy)? {
+            Ok(()) => api.last().insert(id, last),
+            Err(error) if error.code == ErrorCode::Gap => {
+                // Nobody has heard of it.
+                api.last().extend(before.map(|before| (id, before)));
+                return Err(Problem::Changed);
+            }
+            Err(error) if error.code == ErrorCode::Purged => return Err(Problem::Gone),
+            Err(error) => {
+                // A change refused for its size reached nobody, so its replica ID stays usable.
+                if matches!(
+                    error.code,
+                    ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
+                ) {
+                    api.last().extend(before.map(|before| (id, before)));
+                }
+                return Err(Problem::NotStored(error));
+            }
+        };
+    }
+    let mut body = json!({ "changed": !delta.is_empty() });
+    // The change is stored, so a failure to measure the document must not fail the request.
+    let store = api.store();
+    if let Ok(Ok(Some(stored))) = tokio::task::spawn_blocking(move || store.document(&name)).await {
+        let warnings = crate::util::limit_warnings::near_limits(&stored, api.document_bytes_max);
+        if !warnings.is_empty() {
+            body["warnings"] = json!(warnings);
+        }
+    }
+    Ok(say(&body, Some(tag)))
+}
+
+impl Api {
+    pub(crate) fn new(store: Arc<dyn Store>, document_bytes_max: u64) -> Self {
+        Self {
+            store,
+            document_bytes_max,
+            last: std::sync::Mutex::default(),
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            unsent: Unsent::new(UNSENT_BYTES_MAX),
+            writers: std::sync::Mutex::default(),
+            meters: std::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        Arc::clone(&self.store)
+    }
+
+    fn last(&self) -> std::sync::MutexGuard<'_, BTreeMap<MarkId, Dot>> {
+        // Nothing panics between two writes.
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a change of so many bytes, if they may still write.
+    fn count(
+        &self,
+        who: (IpAddr, Option<&Arc<str>>),
+        bytes: usize,
+        limits: &Limits,
+    ) -> Result<(), Problem> {
+        // Nothing panics between two writes.
+        let mut meters = self.meters.lock().unwrap_or_else(PoisonError::into_inner);
+        let admitted = meters.admit(who, (1, bytes as u64), clock::now(), limits);
+        admitted.map_err(Problem::TooMuch)
+    }
+
+    /// Waits until nobody else writes to the document.
+    async fn turn(&self, document: &DocumentName) -> Result<OwnedMutexGuard<()>, Problem> {
+        let writer = {
+            // Nothing panics between two writes.
+            let mut writers = self.writers.lock().unwrap_or_else(PoisonError::into_inner);
+            writers.retain(|_, writer| writer.strong_count() > 0);
+            let known = writers.get(document).and_then(Weak::upgrade);
+            known.unwrap_or_else(|| {
+                let writer = Arc::default();
+                writers.insert(document.clone(), Arc::downgrade(&writer));
+                writer
+            })
+        };
+        let turn = timeout(TURN_TIME_MAX, writer.lock_owned()).await;
+        turn.map_err(|_| Problem::Busy)
+    }
+
+    /// Does something with the store, which blocks.
+    async fn read<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Store) -> Result<R, Problem> + Send + 'static,
+    ) -> Result<R, Problem> {
+        let turn = timeout(TURN_TIME_MAX, Arc::clone(&self.readers).acquire_owned()).await;
+        let turn: OwnedSemaphorePermit = turn
+            .map_err(|_| Problem::Busy)?
+            .expect("nobody closes the readers");
+        let store = self.store();
+        let done = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            work(&*store)
+        });
+        done.await.map_err(|_| Problem::Busy)?
+    }
+}
+
+fn document(name: &str) -> Result<DocumentName, Problem> {
+    DocumentName::new(name).map_err(|error| Problem::Bad(error.to_string()))
+}
+
+/// The document as it is stored; none if it is unknown.
+fn open(store: &dyn Store, name: &DocumentName) -> Result<Option<Doc>, Problem> {
+    let deltas = store.load(name)?;
+    if deltas.is_empty() {
+        return Ok(None);
+    }
+    let mut doc = blank();
+    for delta in deltas {
+        merge(&mut doc, &delta).map_err(Problem::Damaged)?;
+    }
+    Ok(Some(doc))
+}
+
+fn digest(digest: u64) -> String {
+    format!("{digest:016x}")
+}
+
+fn tag(version: &VersionVector) -> HeaderValue {
+    let tag = format!("\"{}\"", digest(version.digest()));
+    HeaderValue::from_str(&tag).expect("digits and quotes")
+}
+
+fn say(body: &serde_json::Value, tag: Option<HeaderValue>) -> Answer {
+    in_json(format!("{body}\n").into(), tag)
+}
+
+fn in_json(body: Body, tag: Option<HeaderValue>) -> Answer {
+    let mut answer = Response::new(body);
+    let headers = answer.headers_mut();
+    let kind = HeaderValue::from_static("application/json");
+    headers.insert(header::CONTENT_TYPE, kind);
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if let Some(tag) = tag {
+        headers.insert(header::ETAG, tag);
+    }
+    answer
+}

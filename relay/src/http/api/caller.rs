@@ -1,0 +1,98 @@
+//! Authenticates and authorizes the caller of an HTTP request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{header, HeaderMap};
+use driftwood_sync::{DocumentName, Grant, Right, Scope};
+use tokio::time::timeout;
+
+use super::problem::Problem;
+use crate::access::{Login, Target};
+use crate::http::proxy::Remote;
+use crate::http::{bearer, Front};
+
+/// The longest wait for the authorization endpoint, queueing included.
+const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The caller's login; `None` when authentication is off.
+pub(super) struct Caller(pub(super) Option<Login>);
+
+impl Caller {
+    pub(super) fn authenticate(
+        front: &Front,
+        remote: Remote,
+        headers: &HeaderMap,
+    ) -> Result<Self, Problem> {
+        if !front.admits_page(headers) {
+            return Err(Problem::Origin);
+        }
+        if let Some(access) = &front.access {
+            let login = access.login(bearer(headers), Some(remote.address));
+            return Ok(Self(Some(login.map_err(Problem::Login)?)));
+        }
+        // After DNS rebinding a page sends no Origin, but its own name as Host.
+        let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
+        let admits = host.is_some_and(|host| front.origins.allow_host(host));
+        admits.then_some(Self(None)).ok_or(Problem::Origin)
+    }
+
+    pub(super) fn principal(&self) -> Option<&Arc<str>> {
+        self.0.as_ref().map(|login| &login.rights.principal)
+    }
+
+    /// Whether the caller has `right` without asking the app.
+    pub(super) fn may(&self, document: &DocumentName, right: Right) -> bool {
+        self.0
+            .as_ref()
+            .is_none_or(|login| login.rights.to(document) >= Some(right))
+    }
+
+    pub(super) async fn require(
+        &self,
+        front: &Front,
+        document: &DocumentName,
+        right: Right,
+    ) -> Result<(), Problem> {
+        let allowed = self.may(document, right)
+            || self
+                .ask(front, Target::Document(document.as_str().into()))
+                .await?
+                >= Some(right);
+        allowed.then_some(()).ok_or(Problem::Forbidden)
+    }
+
+    /// Adds what the app grants on a whole prefix, for a listing.
+    pub(super) async fn add_prefix(&mut self, front: &Front, prefix: &str) -> Result<(), Problem> {
+        let covers = |grant: &Grant| matches!(&grant.scope, Scope::Prefix(ours) if prefix.starts_with(&**ours));
+        let matches_nothing = !prefix.is_empty() && DocumentName::new(prefix).is_err();
+        if matches_nothing
+            || self
+                .0
+                .iter()
+                .any(|login| login.rights.grants.iter().any(covers))
+        {
+            return Ok(());
+        }
+        let right = self.ask(front, Target::Prefix(prefix.into())).await?;
+        if let Some((login, right)) = self.0.as_mut().zip(right) {
+            login.rights.grants.push(Grant {
+                scope: Scope::Prefix(prefix.into()),
+                right,
+            });
+        }
+        Ok(())
+    }
+
+    async fn ask(&self, front: &Front, target: Target) -> Result<Option<Right>, Problem> {
+        let authorizer = front.access.as_ref().and_then(|it| it.authorizer.as_ref());
+        let Some((authorizer, login)) = authorizer.zip(self.0.as_ref()) else {
+            return Ok(None);
+        };
+        let answer = timeout(AUTHORIZE_TIMEOUT, authorizer.ask(login, &target)).await;
+        answer
+            .ok()
+            .and_then(|answer| answer.decision.ok())
+            .ok_or(Problem::Authorizer)
+    }
+}

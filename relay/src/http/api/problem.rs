@@ -1,0 +1,99 @@
+//! What goes wrong with a request, and how that is answered.
+
+use std::time::Duration;
+
+use axum::http::{header, HeaderValue, StatusCode};
+use driftwood_store::StoreError;
+use driftwood_sync::ProtocolError;
+use serde_json::json;
+
+use super::{change, say, Answer, BODY_BYTES_MAX};
+
+/// Why a request is not answered with what it asks for.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Problem {
+    #[error("origin not allowed; see --allow-origin")]
+    Origin,
+    #[error("{0}")]
+    Login(crate::auth::TokenError),
+    #[error("the token does not grant this access to the document")]
+    Forbidden,
+    #[error("{0}")]
+    Bad(String),
+    #[error("route not found; documents are at /api/documents and /api/documents/NAME")]
+    Nowhere,
+    #[error("method not allowed; see the `Allow` header")]
+    Method,
+    #[error("no such document")]
+    Unknown,
+    #[error("the document was purged")]
+    Gone,
+    #[error(
+        "the current version does not satisfy If-Match or If-None-Match; read the document again"
+    )]
+    Changed,
+    #[error("the request body is longer than {BODY_BYTES_MAX} bytes or timed out")]
+    Body,
+    #[error("the body must be JSON, sent with `Content-Type: application/json`")]
+    Type,
+    #[error("{0}")]
+    Refused(#[from] change::Refused),
+    #[error("rate limit exceeded for this user or address; retry in {} s", seconds(.0))]
+    TooMuch(Duration),
+    #[error("server overloaded; retry later")]
+    Busy,
+    #[error("the authorization endpoint is unavailable; retry later")]
+    Authorizer,
+    #[error("not stored: {}: {}", .0.code, .0.explanation())]
+    NotStored(ProtocolError),
+    #[error("{0}")]
+    Store(#[from] StoreError),
+    #[error("the document cannot be read: {0:#}")]
+    Damaged(anyhow::Error),
+}
+
+impl Problem {
+    fn status(&self) -> StatusCode {
+        match self {
+            Self::Origin | Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::Login(_) => StatusCode::UNAUTHORIZED,
+            Self::Bad(_) => StatusCode::BAD_REQUEST,
+            Self::Unknown | Self::Nowhere => StatusCode::NOT_FOUND,
+            Self::Method => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Gone => StatusCode::GONE,
+            Self::Changed => StatusCode::PRECONDITION_FAILED,
+            Self::Body => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::TooMuch(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::Busy | Self::Authorizer => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    pub(super) fn answer(&self) -> Answer {
+        let mut body = json!({ "error": self.to_string() });
+        if let Self::Refused(refused) = self {
+            body["change"] = refused.number.into();
+        }
+        let mut answer = say(&body, None);
+        *answer.status_mut() = self.status();
+        if matches!(self, Self::Login(_)) {
+            let scheme = HeaderValue::from_static("Bearer");
+            answer
+                .headers_mut()
+                .insert(header::WWW_AUTHENTICATE, scheme);
+        }
+        if let Self::TooMuch(wait) = self {
+            let headers = answer.headers_mut();
+            headers.insert(header::RETRY_AFTER, seconds(wait).into());
+        }
+        answer
+    }
+}
+
+/// In whole seconds, and none too few.
+fn seconds(wait: &Duration) -> u64 {
+    wait.as_secs() + 1
+}

@@ -1,0 +1,72 @@
+//! `POST /api/revocations`: rechecks, disconnects or revokes users and documents.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use axum::body::{to_bytes, Body};
+use axum::extract::{Extension, State};
+use axum::http::Request;
+use axum::routing::{post, MethodRouter};
+use driftwood_net::clock;
+use driftwood_store::StoreError;
+use tokio::time::{sleep, timeout};
+
+use super::{say, Answer, Caller, Problem, BODY_BYTES_MAX, BODY_TIME_MAX};
+use crate::access::{Action, Revocation};
+use crate::auth::is_everything;
+use crate::http::proxy::Remote;
+use crate::http::Front;
+
+pub(crate) fn route() -> MethodRouter<(Front, IpAddr)> {
+    post(handle).fallback(async || Problem::Method.answer())
+}
+
+async fn handle(
+    State((front, _)): State<(Front, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    request: Request<Body>,
+) -> Answer {
+    // A task of its own, so that a caller who hangs up cannot leave a revocation unsaved.
+    let done = tokio::spawn(revoke(front, remote, request)).await;
+    done.unwrap_or(Err(Problem::Busy))
+        .unwrap_or_else(|problem| problem.answer())
+}
+
+async fn revoke(front: Front, remote: Remote, request: Request<Body>) -> Result<Answer, Problem> {
+    let caller = Caller::authenticate(&front, remote, request.headers())?;
+    let Some((access, login)) = front.access.zip(caller.0) else {
+        return Err(Problem::Bad(
+            "authentication is off, so there is no access to revoke".into(),
+        ));
+    };
+    if !is_everything(&login.rights) {
+        return Err(Problem::Forbidden);
+    }
+    let Ok(Ok(body)) = timeout(BODY_TIME_MAX, to_bytes(request.into_body(), BODY_BYTES_MAX)).await
+    else {
+        return Err(Problem::Body);
+    };
+    let text =
+        driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+    let revocation = Revocation::parse(&text).map_err(Problem::Bad)?;
+    let action = revocation.action;
+    if action == Action::Recheck && access.authorizer.is_none() {
+        return Err(Problem::Bad(
+            "`recheck` needs --authorize-url; use `revoke` to refuse a user's tokens".into(),
+        ));
+    }
+    let connections = access.revoke(revocation).await.ok_or(Problem::Busy)?;
+    if action == Action::Revoke {
+        let saved = tokio::task::spawn_blocking(move || access.save_denylist()).await;
+        saved.map_err(|_| Problem::Busy)?.map_err(StoreError::Io)?;
+        // `iat` counts whole seconds. Let this one pass, so that tokens issued after our response work.
+        sleep(Duration::from_millis(
+            1_000 - clock::system().as_millis() % 1_000,
+        ))
+        .await;
+    }
+    Ok(say(
+        &serde_json::json!({ "connections": connections }),
+        None,
+    ))
+}

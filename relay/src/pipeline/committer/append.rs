@@ -1,0 +1,217 @@
+//! The thread that appends and syncs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{mpsc as blocking, Arc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use driftwood_crdt::VersionVector;
+use driftwood_store::{Store, StoreError};
+use driftwood_sync::{DocumentName, MarkId};
+
+use super::groups::Groups;
+use super::recent::Recent;
+use super::{failed, Done, Results, Task, Trial};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::traces::{Course, What, Within};
+
+/// As many deltas are appended before a sync at most.
+const GROUP_MAX: usize = 4096;
+
+/// A sync begins no sooner than this after the one before: what comes meanwhile shares it. What comes
+/// after a rest does not wait.
+const SYNC_PERIOD: Duration = Duration::from_millis(5);
+
+/// Keeps what comes, until nothing more does or the store is broken.
+pub(super) fn append(
+    (store, recent): (&dyn Store, &Recent),
+    tasks: &blocking::Receiver<Task>,
+    (loads, trials): (&blocking::Sender<Task>, &blocking::Sender<Box<Trial>>),
+    wake: &blocking::SyncSender<()>,
+    (done, metrics, groups): (&Results, &Metrics, &Groups),
+) -> Result<(), StoreError> {
+    let mut last_sync: Option<Instant> = None;
+    while let Ok(first) = tasks.recv() {
+        let early = last_sync.and_then(|at| SYNC_PERIOD.checked_sub(at.elapsed()));
+        if let (Some(wait), Task::Append { .. }) = (early, &first) {
+            thread::sleep(wait);
+        }
+        groups.change(|counts| counts.begun += 1);
+        let started = Instant::now();
+        let mut versions: BTreeMap<DocumentName, VersionVector> = BTreeMap::new();
+        let mut reads = Vec::new();
+        let mut bytes = 0;
+        let mut moments = Vec::new();
+        let mut marked = false;
+        let mut deleted = Vec::new();
+        for task in std::iter::once(first).chain(tasks.try_iter().take(GROUP_MAX - 1)) {
+            let (document, kept) = match task {
+                Task::Append {
+                    document,
+                    delta,
+                    from,
+                    to,
+                    taken,
+                } => {
+                    bytes += delta.len();
+                    let kept = keep(store, recent, &document, &delta, &from, &to);
+                    if let Ok(true) = kept {
+                        moments.push(taken);
+                    }
+                    (document, kept.map(|kept| kept.then_some(to)))
+                }
+                Task::Bind {
+                    document,
+                    replica,
+                    principal,
+                } => {
+                    let bound = store.bind(&document, replica, &principal);
+                    (document, bound.map(|()| None))
+                }
+                Task::Mark { mark } => {
+                    marked = true;
+                    store.mark(&mark)?;
+                    continue;
+                }
+                Task::Purge { ref ids } => {
+                    marked = true;
+                    deleted.extend(purge(store, ids)?);
+                    recent.forget();
+                    versions.retain(|document, _| !ids.contains(&MarkId::of(document)));
+                    // Behind what is to be read before.
+                    reads.push(task);
+                    continue;
+                }
+                Task::Sizes { documents, trial } => {
+                    report_sizes(store, documents, trial, done)?;
+                    continue;
+                }
+                Task::Load { .. } | Task::Try(_) => {
+                    reads.push(task);
+                    continue;
+                }
+            };
+            match kept {
+                Ok(Some(to)) => versions.entry(document).or_default().merge(&to),
+                Ok(None) => {}
+                Err(error) => {
+                    let Some(code) = error.code() else {
+                        return Err(error);
+                    };
+                    tracing::warn!(document = document.as_str(), %code, "a change was not stored");
+                    let _ = done.send(failed(store, recent, document, code));
+                }
+            }
+        }
+        if !versions.is_empty() || marked {
+            let begun = Instant::now();
+            last_sync = Some(begun);
+            store.flush()?;
+            let group = (versions.len(), moments.len(), bytes);
+            synced(metrics, started, begun, group);
+        }
+        groups.change(|counts| counts.synced = counts.begun);
+        if !deleted.is_empty() {
+            // Before what was written after that under their names.
+            let _ = done.send(Done::Deleted { documents: deleted });
+        }
+        if bytes > 0 {
+            let _ = done.send(Done::Flushed {
+                versions: versions.into_iter().collect(),
+                bytes,
+                taken: moments,
+            });
+            if store.is_untidy() || !store.due().is_empty() {
+                // Full means that it is awake.
+                let _ = wake.try_send(());
+            }
+        }
+        hand_over(reads, loads, trials);
+    }
+    Ok(())
+}
+
+/// Passes reads to their threads, now that the appends before them are durable.
+fn hand_over(
+    reads: Vec<Task>,
+    loads: &blocking::Sender<Task>,
+    trials: &blocking::Sender<Box<Trial>>,
+) {
+    for read in reads {
+        match read {
+            Task::Try(trial) => drop(trials.send(trial)),
+            read => drop(loads.send(read)),
+        }
+    }
+}
+
+fn report_sizes(
+    store: &dyn Store,
+    documents: Vec<DocumentName>,
+    trial: Option<Box<Trial>>,
+    done: &Results,
+) -> Result<(), StoreError> {
+    let mut sizes = Vec::new();
+    for document in documents {
+        let stored = store.document(&document)?.filter(|it| !it.damaged);
+        sizes.push((document, stored.map_or(0, |it| it.bytes)));
+    }
+    let _ = done.send(Done::Sizes { sizes, trial });
+    Ok(())
+}
+
+/// Deletes documents for good; gives the names of those that were there.
+fn purge(store: &dyn Store, ids: &[MarkId]) -> Result<Vec<DocumentName>, StoreError> {
+    let ids: BTreeSet<MarkId> = ids.iter().copied().collect();
+    let names = store.documents()?.into_iter().map(|stored| stored.name);
+    let names = names.filter(|name| ids.contains(&MarkId::of(name)));
+    let names = names.collect();
+    store.purge(&ids)?;
+    Ok(names)
+}
+
+/// Counts and notes the sync of a group of so many documents, changes and bytes.
+fn synced(
+    metrics: &Metrics,
+    started: Instant,
+    begun: Instant,
+    (documents, changes, bytes): (usize, usize, usize),
+) {
+    let sync = Course::since(begun);
+    metrics.synced(sync.lasted());
+    let (traces, group) = (metrics.traces(), Course::since(started));
+    let noted = traces.note(What::Commit, Within::Nothing, group, || {
+        [
+            ("driftwood.documents", documents.into()),
+            ("driftwood.changes", changes.into()),
+            ("driftwood.bytes", bytes.into()),
+        ]
+    });
+    if let Some(group) = noted {
+        traces.note(What::Fsync, Within::Span(group), sync, || []);
+    }
+}
+
+/// Appends a delta if it follows what is held. It does not when one before it could not be kept;
+/// the node learns of that and asks for both again.
+fn keep(
+    store: &dyn Store,
+    recent: &Recent,
+    document: &DocumentName,
+    delta: &Arc<[u8]>,
+    from: &VersionVector,
+    to: &VersionVector,
+) -> Result<bool, StoreError> {
+    let held = match store.version(document) {
+        // Whoever knows that it is begun anew sends what begins with nothing.
+        Err(StoreError::Corrupt { .. }) if store.begins_anew() && from.is_empty() => None,
+        held => held?,
+    };
+    let held = held.unwrap_or_default();
+    if !held.includes(from) {
+        return Ok(false);
+    }
+    store.append(document, delta, to)?;
+    recent.note(document, held, delta, to);
+    Ok(true)
+}

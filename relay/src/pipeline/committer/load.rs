@@ -1,0 +1,122 @@
+//! The thread that reads what links lack.
+
+use std::sync::{mpsc as blocking, Arc};
+use std::thread;
+use std::time::Duration;
+
+use driftwood_crdt::{Dot, VersionVector};
+use driftwood_store::{Store, StoreError};
+use driftwood_sync::{DocumentName, MarkId};
+
+use super::groups::Groups;
+use super::recent::Recent;
+use super::{failed, Done, Results, Task};
+
+/// As much is read for one load; the node asks again for what follows, when the link can take it.
+const LOAD_BYTES: usize = 128 << 10;
+
+/// What could not be read for want of files is tried again after this.
+const READ_AGAIN: Duration = Duration::from_millis(100);
+
+/// As much is read before one wait for the sync; what is asked for meanwhile shares the next.
+const LOADS_BYTES: usize = 4 << 20;
+
+pub(super) fn load(
+    (store, recent): (&dyn Store, &Recent),
+    loads: &blocking::Receiver<Task>,
+    groups: &Groups,
+    scrubs: &blocking::Sender<Vec<MarkId>>,
+    done: &Results,
+) {
+    while let Ok(first) = loads.recv() {
+        let mut answers = Vec::new();
+        let mut bytes_left = LOADS_BYTES;
+        let mut next = Some(first);
+        while let Some(task) = next {
+            match read((store, recent), task, groups, &mut answers) {
+                Ok(bytes) => bytes_left = bytes_left.saturating_sub(bytes),
+                Err(error) => {
+                    let _ = done.send(Done::Broken(error));
+                    return;
+                }
+            }
+            next = if bytes_left > 0 {
+                loads.try_recv().ok()
+            } else {
+                None
+            };
+        }
+        if !groups.wait() {
+            return;
+        }
+        for answer in answers {
+            let _ = match answer {
+                Done::Purged { ids } => scrubs.send(ids).map_err(drop),
+                answer => done.send(answer).map_err(drop),
+            };
+        }
+    }
+}
+
+/// Reads what one task asks for; how many bytes it came to.
+fn read(
+    (store, recent): (&dyn Store, &Recent),
+    task: Task,
+    groups: &Groups,
+    answers: &mut Vec<Done>,
+) -> Result<usize, StoreError> {
+    if let Task::Purge { ids } = task {
+        answers.push(Done::Purged { ids });
+        return Ok(0);
+    }
+    let Task::Load {
+        link,
+        document,
+        since,
+        anchors,
+    } = task
+    else {
+        return Ok(0);
+    };
+    let find = || {
+        if !anchors.is_empty() {
+            return with_anchors(store, &document, &since, &anchors);
+        }
+        match recent.since(&document, &since, LOAD_BYTES) {
+            Some(deltas) => Ok(deltas),
+            None => store.load_some(&document, &since, LOAD_BYTES),
+        }
+    };
+    let mut found = find();
+    while found.as_ref().is_err_and(StoreError::lacks_files) && !groups.have_ended() {
+        thread::sleep(READ_AGAIN);
+        found = find();
+    }
+    let deltas = match found {
+        Ok(deltas) => deltas,
+        Err(error) => {
+            let code = error.code().ok_or(error)?;
+            answers.push(failed(store, recent, document.clone(), code));
+            Vec::new()
+        }
+    };
+    let bytes = deltas.iter().map(|delta| delta.len()).sum();
+    answers.push(Done::Loaded {
+        link,
+        document,
+        deltas,
+    });
+    Ok(bytes)
+}
+
+/// What a peer lacks as one delta, with all that these elements hang on: the log's own deltas may hang
+/// on what the peer has dropped. Costs a read of the whole document.
+pub(super) fn with_anchors(
+    store: &dyn Store,
+    document: &DocumentName,
+    since: &VersionVector,
+    anchors: &[Dot],
+) -> Result<Vec<Arc<[u8]>>, StoreError> {
+    let doc = store.merged(document)?;
+    Ok(vec![doc.delta_with_anchors(since, anchors).encode().into()])
+}

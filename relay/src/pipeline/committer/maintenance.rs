@@ -1,0 +1,133 @@
+//! The threads that make checkpoints, and get rid of what was purged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc as blocking;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::{Duration, Instant};
+
+use driftwood_store::{Store, StoreError};
+use driftwood_sync::{DocumentName, ErrorCode, MarkId};
+
+use super::{Done, Results};
+
+/// A purge that found no room is tried again after this.
+const SCRUB_AGAIN: Duration = Duration::from_secs(10);
+
+/// After a checkpoint a document has none for so many times as long as that took: each erasure calls for one.
+const REST: u32 = 20;
+
+/// But no longer than this, as it may have had to wait.
+const REST_MAX: Duration = Duration::from_secs(30);
+
+/// And after one that failed no shorter than this.
+const REST_FAILED: Duration = Duration::from_secs(1);
+
+pub(super) fn checkpoint(
+    store: &dyn Store,
+    woken: &blocking::Receiver<()>,
+    stopping: &AtomicBool,
+    done: &Results,
+) {
+    let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
+    // The log is whole without a checkpoint, but may have what was erased.
+    let mut failed: BTreeSet<DocumentName> = BTreeSet::new();
+    let mut next = (!store.due().is_empty()).then(Instant::now);
+    while wait(woken, next) {
+        let now = Instant::now();
+        rests.retain(|_, until| *until > now);
+        let mut due = failed.clone();
+        due.extend(store.due());
+        next = None;
+        for document in due {
+            if stopping.load(Ordering::Relaxed) {
+                return;
+            }
+            if !rests.contains_key(&document) {
+                let rest = make(store, &document, &mut failed);
+                let _ = done.send(Done::Checkpointed {
+                    document: document.clone(),
+                });
+                rests.insert(document.clone(), Instant::now() + rest);
+                if !failed.contains(&document) {
+                    continue;
+                }
+            }
+            next = next.into_iter().chain([rests[&document]]).min();
+        }
+        if let Err(error) = store.tidy() {
+            tracing::warn!(%error, "store maintenance failed");
+        }
+    }
+}
+
+/// Makes a checkpoint, or notes that it is to be tried again; gives how long the document rests.
+fn make(store: &dyn Store, name: &DocumentName, failed: &mut BTreeSet<DocumentName>) -> Duration {
+    let begun = Instant::now();
+    let made = store.checkpoint(name);
+    let rest = (begun.elapsed() * REST).min(REST_MAX);
+    let (document, had_failed) = (name.as_str(), failed.remove(name));
+    let Err(error) = made else {
+        tracing::debug!(document, "checkpoint written");
+        return rest;
+    };
+    if !had_failed {
+        tracing::warn!(document, %error, "checkpoint failed");
+    }
+    if error.code() == Some(ErrorCode::StorageFull) {
+        failed.insert(name.clone());
+    }
+    rest.max(REST_FAILED)
+}
+
+/// Waits to be woken, or for a moment; `false` when nobody is left to wake.
+fn wait(woken: &blocking::Receiver<()>, until: Option<Instant>) -> bool {
+    let Some(until) = until else {
+        return woken.recv().is_ok();
+    };
+    let time = until.saturating_duration_since(Instant::now());
+    woken.recv_timeout(time) != Err(RecvTimeoutError::Disconnected)
+}
+
+/// Gets rid of what was purged.
+pub(super) fn scrub(store: &dyn Store, to_scrub: &blocking::Receiver<Vec<MarkId>>, done: &Results) {
+    let mut ids = Vec::new();
+    loop {
+        let more = if ids.is_empty() {
+            to_scrub.recv().map_err(|_| RecvTimeoutError::Disconnected)
+        } else {
+            to_scrub.recv_timeout(SCRUB_AGAIN)
+        };
+        match more {
+            Ok(more) => ids.extend(more),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+        ids.extend(to_scrub.try_iter().flatten());
+        match store.scrub() {
+            Ok(true) => {
+                let ids = std::mem::take(&mut ids);
+                let _ = done.send(Done::Purged { ids });
+            }
+            Ok(false) => {
+                tracing::error!(
+                    "purged data may remain in a damaged log segment; \
+                     `driftwood-relay migrate` copies the intact documents to a new folder"
+                );
+                ids.clear();
+            }
+            Err(StoreError::Full) => {
+                tracing::warn!(
+                    "purged data stays on disk until there is enough free space to rewrite its segments"
+                );
+            }
+            Err(error) if error.lacks_files() => {
+                tracing::warn!(%error, "cannot remove purged data yet; retrying");
+            }
+            Err(error) => {
+                let _ = done.send(Done::Broken(error));
+                return;
+            }
+        }
+    }
+}

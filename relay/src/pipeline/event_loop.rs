@@ -1,0 +1,530 @@
+//! The task that owns the node: it takes events one by one, hands them to the node, and carries out
+//! what the node answers before it takes the next.
+
+mod access;
+mod sizes;
+
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_net::connection::{Event, Outboxes};
+use driftwood_store::StoreError;
+use driftwood_sync::{
+    Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node, Output,
+    ProtocolError,
+};
+use futures_util::future::Either;
+use tokio::sync::mpsc;
+use tokio::time::{sleep_until, Instant};
+
+use self::sizes::SizeQueries;
+use super::committer::{Committer, Done, Task, Trial};
+use super::handle::{Commit, Request};
+use super::pending::{refusal, Answer, Commits};
+use super::purge_status::{Dialled, Lift, Purge};
+use crate::access::Sessions;
+use crate::telemetry::metrics::{Metrics, Report, Unreplicated};
+use crate::telemetry::traces::Underway;
+use crate::webhook::{Became, Changed};
+
+/// Beyond so many bytes that wait for the disk, nothing further is taken from connections.
+const UNSTORED_BYTES_MAX: usize = 32 << 20;
+
+/// Room for so many outputs is kept.
+const OUTPUTS_KEPT: usize = 1024;
+
+/// A node with its links and its store.
+pub(crate) struct Hub {
+    node: Node,
+    links: Outboxes,
+    committer: Committer,
+    /// The logins of all connections; `None` when authentication is off.
+    sessions: Option<Sessions>,
+    metrics: Arc<Metrics>,
+    unreplicated: Unreplicated,
+    underway: Underway,
+    commits: Commits,
+    sizes: SizeQueries,
+    /// Who is told what changes, if anybody is.
+    changed: Option<Arc<Changed>>,
+    dialled: Dialled,
+    unstored_bytes: usize,
+    /// Empty; its room is used again.
+    outputs: Vec<Output>,
+}
+
+impl Hub {
+    pub(crate) fn new(
+        mut node: Node,
+        committer: Committer,
+        sessions: Option<Sessions>,
+        metrics: Arc<Metrics>,
+        changed: Option<Arc<Changed>>,
+        dialled: Dialled,
+    ) -> Self {
+        if node.capacity().is_none() {
+            node.set_capacity(Capacity::default());
+        }
+        Self {
+            node,
+            links: Outboxes::default(),
+            committer,
+            sessions,
+            underway: Underway::new(metrics.traces().clone()),
+            metrics,
+            unreplicated: Unreplicated::default(),
+            commits: Commits::default(),
+            sizes: SizeQueries::default(),
+            changed,
+            dialled,
+            unstored_bytes: 0,
+            outputs: Vec::new(),
+        }
+    }
+
+    /// Notes that other relays are dialled: what none of them has is late from now on, also if they never answer.
+    pub(crate) fn expect_relays(&mut self) {
+        self.unreplicated.expect_relays();
+    }
+
+    /// Serves until the store cannot go on, and says why. Cancelling it loses nothing that was
+    /// taken.
+    pub(crate) async fn run(
+        &mut self,
+        events: &mut mpsc::Receiver<Event>,
+        mut requests: mpsc::Receiver<Request>,
+        done: &mut mpsc::UnboundedReceiver<Done>,
+    ) -> StoreError {
+        let mut tick = pin!(sleep_until(Instant::now()));
+        let mut armed = None;
+        loop {
+            let deadline = self.node.next_deadline();
+            if let Some(at) = deadline.filter(|_| deadline != armed) {
+                tick.as_mut()
+                    .reset(Instant::now() + (at - driftwood_net::clock::now()));
+            }
+            armed = deadline;
+            let result = tokio::select! {
+                biased;
+                Some(done) = done.recv() => self.stored(done),
+                () = &mut tick, if armed.is_some() => {
+                    armed = None;
+                    self.handle(Input::Tick);
+                    Ok(())
+                }
+                Some(update) = async { self.sessions.as_mut()?.next().await } => {
+                    self.update_access(|sessions, node| sessions.apply(node, update));
+                    Ok(())
+                }
+                Some(next) = receive(events, &mut requests), if self.unstored_bytes < UNSTORED_BYTES_MAX => {
+                    match next {
+                        Either::Left(event) => self.happened(event),
+                        Either::Right(request) => self.on_request(request),
+                    }
+                    Ok(())
+                }
+            };
+            if let Err(broken) = result {
+                return broken;
+            }
+        }
+    }
+
+    /// No further tasks for the store.
+    pub(crate) fn finish(&mut self) {
+        self.committer.finish();
+    }
+
+    /// Takes what the store still has to say, until its threads are through.
+    pub(crate) async fn settle(
+        &mut self,
+        done: &mut mpsc::UnboundedReceiver<Done>,
+    ) -> Result<(), StoreError> {
+        while let Some(done) = done.recv().await {
+            self.stored(done)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn into_committer(self) -> Committer {
+        self.committer
+    }
+
+    fn on_request(&mut self, request: Request) {
+        // A send fails only if the requester has gone.
+        match request {
+            Request::Commit { commit, answer } => self.commit(commit, answer, None),
+            Request::Purge {
+                document,
+                what,
+                answer,
+            } => {
+                let _ = answer.send(self.purge(&document, what));
+            }
+            Request::Report { answer } => {
+                let _ = answer.send(self.report());
+            }
+        }
+    }
+
+    fn happened(&mut self, event: Event) {
+        let (input, permit) = self.links.note(event);
+        match &input {
+            Input::Received { link, bytes } => {
+                self.metrics.received(bytes);
+                self.underway.received(*link, bytes);
+            }
+            Input::Connected { link, .. } => tracing::debug!(link = link.0, "link up"),
+            Input::Address { link, address } => {
+                if let Some(sessions) = &mut self.sessions {
+                    sessions.connected(*link, *address);
+                }
+            }
+            Input::Disconnected { link } => {
+                self.underway.gone(*link);
+                if let Some(sessions) = &mut self.sessions {
+                    sessions.disconnected(*link);
+                }
+                tracing::debug!(link = link.0, "link down");
+            }
+            _ => {}
+        }
+        self.handle(input);
+        drop(permit);
+    }
+
+    fn stored(&mut self, done: Done) -> Result<(), StoreError> {
+        match done {
+            Done::Flushed {
+                versions,
+                bytes,
+                taken,
+            } => {
+                self.unstored_bytes -= bytes;
+                for (document, version) in versions {
+                    self.commits.flushed(&document, &version);
+                    if let Some(changed) = &self.changed {
+                        changed.note(&document, Became::New);
+                    }
+                    let flushed = self.unreplicated.is_meshed();
+                    let flushed = flushed.then(|| (document.clone(), version.clone()));
+                    self.handle(Input::Flushed { document, version });
+                    if let Some((document, version)) = flushed {
+                        let missing = self.node.unsaved(&document, Level::Replicated, &version);
+                        let metrics = &self.metrics;
+                        self.unreplicated.flushed(&document, &missing, metrics);
+                    }
+                }
+                for moment in taken {
+                    self.metrics.acknowledged(moment);
+                }
+            }
+            Done::Deleted { documents } => {
+                if let Some(changed) = &self.changed {
+                    let documents = documents.iter();
+                    documents.for_each(|document| changed.note(document, Became::Purged));
+                }
+            }
+            Done::Lost { document } => {
+                self.commits.failed(&document, ErrorCode::StoreCorrupt);
+                self.handle(Input::Lost { document });
+            }
+            Done::Failed { document, code } => {
+                self.commits.failed(&document, code);
+                self.query_sizes(vec![document.clone()], None);
+                self.handle(Input::StoreFailed { document, code });
+            }
+            Done::Loaded {
+                link,
+                document,
+                deltas,
+            } => {
+                self.underway.loaded(link, &document, &deltas);
+                self.handle(Input::Loaded {
+                    link,
+                    document,
+                    deltas,
+                });
+            }
+            Done::Purged { ids } => self.handle(Input::Purged { ids }),
+            Done::Checkpointed { document } => self.query_sizes(vec![document], None),
+            Done::Tried(mut trial) => {
+                self.query_sizes(std::mem::take(&mut trial.compact), Some(trial));
+            }
+            Done::Sizes { sizes, trial } => {
+                for (document, bytes) in sizes {
+                    self.sizes.answered(&mut self.node, document, bytes);
+                }
+                if let Some(trial) = trial {
+                    self.finish_trial(*trial);
+                }
+            }
+            Done::Broken(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.outputs
+            .extend(self.node.handle(driftwood_net::clock::now(), input));
+        self.drain();
+    }
+
+    /// Carries out `self.outputs` and the node's events, and everything that follows from them.
+    fn drain(&mut self) {
+        let mut inputs = VecDeque::new();
+        let mut events = Vec::new();
+        loop {
+            events.extend(self.node.events());
+            let mut outputs = std::mem::take(&mut self.outputs);
+            for output in outputs.drain(..) {
+                inputs.extend(self.carry_out(output));
+            }
+            // A refused login adds outputs of its own.
+            if !self.outputs.is_empty() {
+                continue;
+            }
+            outputs.shrink_to(OUTPUTS_KEPT);
+            self.outputs = outputs;
+            let Some(input) = inputs.pop_front() else {
+                break;
+            };
+            self.outputs
+                .extend(self.node.handle(driftwood_net::clock::now(), input));
+        }
+        for event in events {
+            self.node_event(event);
+        }
+    }
+
+    fn node_event(&mut self, event: NodeEvent) {
+        match event {
+            NodeEvent::Measure { document, delta } => self.start_trial(document, delta, None),
+            NodeEvent::AccessRequest { link, document } => {
+                if let Some(sessions) = &mut self.sessions {
+                    sessions.opened(&self.node, link, document);
+                }
+            }
+            NodeEvent::Notice { payload } => {
+                self.update_access(|sessions, node| sessions.notice(node, &payload));
+            }
+            NodeEvent::NearLimit {
+                document,
+                code,
+                used,
+                limit,
+            } => {
+                tracing::warn!(document = document.as_str(), %code, used, limit, "document is near a limit");
+            }
+            _ => {}
+        }
+    }
+
+    fn query_sizes(&mut self, documents: Vec<DocumentName>, trial: Option<Box<Trial>>) {
+        for document in &documents {
+            self.sizes.asked(&self.node, document);
+        }
+        self.committer.ask(Task::Sizes { documents, trial });
+    }
+
+    fn start_trial(
+        &mut self,
+        document: DocumentName,
+        delta: Arc<[u8]>,
+        request: Option<(Commit, Answer)>,
+    ) {
+        let growth = delta.len() as u64;
+        let compact = self.node.take_compactable(&document, growth);
+        self.committer.ask(Task::Try(Box::new(Trial {
+            document,
+            delta,
+            compact,
+            growth,
+            request,
+        })));
+    }
+
+    fn finish_trial(&mut self, trial: Trial) {
+        if let Some((commit, answer)) = trial.request {
+            return self.commit(commit, answer, Some(trial.growth));
+        }
+        self.outputs.extend(self.node.measured(
+            driftwood_net::clock::now(),
+            &trial.document,
+            trial.growth,
+        ));
+        self.drain();
+    }
+
+    /// Whether a change that was made here may be stored, if it adds `growth` bytes.
+    fn check_commit(&mut self, commit: &Commit, growth: u64) -> Result<(), ProtocolError> {
+        if self.node.is_purged(&commit.document) {
+            return refusal(ErrorCode::Purged);
+        }
+        let now = self.node.version(&commit.document);
+        if commit
+            .only_at
+            .as_ref()
+            .zip(now)
+            .is_some_and(|(at, now)| !at.includes(now))
+        {
+            return refusal(ErrorCode::Gap);
+        }
+        match Delta::decode(&commit.delta) {
+            Ok(delta) => self.node.admit(&commit.document, &delta, growth),
+            Err(_) => refusal(ErrorCode::BadFrame),
+        }
+    }
+
+    /// A change that was made here, who waits for it to be on disk, and its growth if a trial measured it.
+    fn commit(&mut self, commit: Commit, answer: Answer, growth: Option<u64>) {
+        let (document, delta) = (commit.document.clone(), Arc::clone(&commit.delta));
+        if let Err(error) = self.check_commit(&commit, growth.unwrap_or(delta.len() as u64)) {
+            let is_about_bytes = matches!(
+                error.code,
+                ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
+            );
+            if is_about_bytes && growth.is_none() {
+                return self.start_trial(document, delta, Some((commit, answer)));
+            }
+            let _ = answer.send(Err(error));
+            return;
+        }
+        if self.node.version(&document).is_none() {
+            self.handle(Input::Open {
+                document: document.clone(),
+                version: VersionVector::new(),
+                own: None,
+            });
+        }
+        self.commits.wait(document.clone(), commit.last, answer);
+        self.handle(Input::Local { document, delta });
+    }
+
+    /// Purges a document or lifts that, if so asked; what is known of it.
+    fn purge(&mut self, document: &DocumentName, what: Option<Lift>) -> Option<Purge> {
+        if let Some(Lift(lift)) = what {
+            tracing::info!(document = document.as_str(), lift, "purge requested");
+            let document = document.clone();
+            self.handle(Input::Purge { document, lift });
+        }
+        let mark = self.node.mark(document)?;
+        Some(Purge::of(&self.node, mark, &self.links, &self.dialled))
+    }
+
+    /// How it goes. O(links), and what other relays lack.
+    pub(crate) fn report(&self) -> Report {
+        let links = self.node.links();
+        let (relays, clients): (Vec<_>, Vec<_>) =
+            links.partition(|link| link.kind == LinkKind::Mesh);
+        let (backlog_bytes, congested) = self.links.backlog();
+        let (near_replica_limit, near_size_limit) = self.node.documents_near_limits();
+        Report {
+            near_replica_limit,
+            near_size_limit,
+            documents: self.node.document_count(),
+            clients: clients.len(),
+            relays: relays.len(),
+            over_quic: self.links.over_quic(),
+            backlog_bytes,
+            congested,
+            unstored_bytes: self.unstored_bytes,
+            gossip_lag: self.unreplicated.lag(),
+        }
+    }
+
+    /// Does what the node asks. Some of it has a consequence that the node must hear of at once.
+    fn carry_out(&mut self, output: Output) -> Option<Input> {
+        self.metrics.output(&output);
+        self.underway.output(&output);
+        match output {
+            Output::Send {
+                link,
+                channel,
+                frame,
+            } => return self.links.send(link, channel, frame),
+            Output::Login { link, token } => return self.login(link, &token),
+            Output::Bind {
+                document,
+                replica,
+                principal,
+            } => {
+                self.committer.ask(Task::Bind {
+                    document,
+                    replica,
+                    principal,
+                });
+            }
+            Output::Mark { mark } => self.committer.ask(Task::Mark { mark }),
+            Output::Purge { ids } => {
+                self.commits.purged(&ids);
+                self.unreplicated.forget(&ids);
+                self.committer.ask(Task::Purge { ids });
+            }
+            Output::Store {
+                document,
+                delta,
+                from,
+                to,
+                origin: _,
+            } => {
+                self.unstored_bytes += delta.len();
+                self.committer.ask(Task::Append {
+                    document,
+                    delta,
+                    from,
+                    to,
+                    taken: std::time::Instant::now(),
+                });
+            }
+            Output::Load {
+                link,
+                document,
+                since,
+                anchors,
+            } => {
+                self.committer.ask(Task::Load {
+                    link,
+                    document,
+                    since,
+                    anchors,
+                });
+            }
+            Output::Disconnect { link, code, reason } => {
+                tracing::info!(link = link.0, code, %reason, "disconnecting");
+                self.links.close(link, code, reason);
+            }
+            Output::Problem {
+                document,
+                link,
+                error,
+            } => {
+                let document = document.as_ref().map(AsRef::<str>::as_ref);
+                tracing::info!(document, link = link.map(|link| link.0), %error, "problem");
+            }
+            Output::Saved {
+                document, version, ..
+            } => {
+                let metrics = &self.metrics;
+                self.unreplicated.replicated(&document, &version, metrics);
+            }
+            // A relay has no documents of its own: nothing of it is to be shown to anyone.
+            Output::Presence { .. } | Output::Synced { .. } | Output::Forked { .. } => {}
+        }
+        None
+    }
+}
+
+/// The next link event or request, chosen fairly so that neither queue starves the other.
+async fn receive(
+    events: &mut mpsc::Receiver<Event>,
+    requests: &mut mpsc::Receiver<Request>,
+) -> Option<Either<Event, Request>> {
+    tokio::select! {
+        Some(event) = events.recv() => Some(Either::Left(event)),
+        Some(request) = requests.recv() => Some(Either::Right(request)),
+        else => None,
+    }
+}

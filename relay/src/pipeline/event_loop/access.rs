@@ -1,0 +1,64 @@
+//! Passes logins to the access policy, and its decisions to the node.
+
+use driftwood_net::random;
+use driftwood_sync::{Input, LinkId, Node, Token};
+
+use super::Hub;
+use crate::access::{Effect, Sessions};
+use crate::telemetry::traces::{Course, What, Within};
+
+impl Hub {
+    /// Returns the input that admits the link, or queues the outputs that refuse it.
+    pub(super) fn login(&mut self, link: LinkId, token: &Token) -> Option<Input> {
+        let Some(sessions) = &mut self.sessions else {
+            return Some(Input::Denied { link });
+        };
+        let begun = std::time::Instant::now();
+        let verified = sessions.login(link, &token.0);
+        let accepted = verified.is_ok();
+        let course = Course::since(begun).failed(!accepted);
+        let traces = self.metrics.traces();
+        traces.note(What::Login, Within::Link(link), course, || {
+            [
+                ("driftwood.link", link.0.into()),
+                ("driftwood.accepted", accepted.into()),
+            ]
+        });
+        self.metrics.login(accepted);
+        match verified {
+            Ok(rights) => Some(Input::Admitted { link, rights }),
+            Err(denial) => {
+                self.outputs
+                    .extend(self.node.deny(driftwood_net::clock::now(), link, denial));
+                None
+            }
+        }
+    }
+
+    pub(super) fn update_access(
+        &mut self,
+        update: impl FnOnce(&mut Sessions, &Node) -> Vec<Effect>,
+    ) {
+        let Some(sessions) = &mut self.sessions else {
+            return;
+        };
+        for effect in update(sessions, &self.node) {
+            let (node, outputs, now) = (
+                &mut self.node,
+                &mut self.outputs,
+                driftwood_net::clock::now(),
+            );
+            match effect {
+                Effect::Access(link, document, Ok(right)) => {
+                    outputs.extend(node.set_access(now, link, &document, right));
+                }
+                Effect::Access(link, document, Err(_)) => {
+                    outputs.extend(node.access_unavailable(now, link, &document));
+                }
+                Effect::Deny(link, denial) => outputs.extend(node.deny(now, link, denial)),
+                Effect::Publish(payload) => outputs.extend(node.publish(now, random(), &payload)),
+            }
+            self.drain();
+        }
+    }
+}

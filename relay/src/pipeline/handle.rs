@@ -1,0 +1,103 @@
+//! Requests to the event loop from HTTP handlers, the admin socket and exporters.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::{Dot, VersionVector};
+use driftwood_sync::{DocumentName, ProtocolError};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout, Instant};
+
+use super::purge_status::{Lift, Purge};
+use crate::telemetry::metrics::Report;
+
+const QUEUE_CAPACITY: usize = 1024;
+
+/// An event loop that takes longer to report counts as not ready.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+const PURGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(crate) enum Request {
+    Commit {
+        commit: Commit,
+        answer: oneshot::Sender<Result<(), ProtocolError>>,
+    },
+    Purge {
+        document: DocumentName,
+        what: Option<Lift>,
+        answer: oneshot::Sender<Option<Purge>>,
+    },
+    Report {
+        answer: oneshot::Sender<Report>,
+    },
+}
+
+/// A change made through the HTTP API.
+pub(crate) struct Commit {
+    pub(crate) document: DocumentName,
+    pub(crate) delta: Arc<[u8]>,
+    /// The delta's last dot.
+    pub(crate) last: Dot,
+    /// The commit fails with `GAP` if the document has advanced beyond this version.
+    pub(crate) only_at: Option<VersionVector>,
+}
+
+/// Sends requests to the event loop. Every method returns `None` once the relay is shutting down.
+#[derive(Clone)]
+pub(crate) struct Handle(mpsc::Sender<Request>);
+
+impl Handle {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Request>) {
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        (Self(sender), receiver)
+    }
+
+    async fn call<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        self.0.send(request(answer)).await.ok()?;
+        answered.await.ok()
+    }
+
+    /// Applies a change and waits until it is durable or refused.
+    pub(crate) async fn commit(&self, commit: Commit) -> Option<Result<(), ProtocolError>> {
+        self.call(|answer| Request::Commit { commit, answer }).await
+    }
+
+    /// The current gauges; also `None` if the event loop does not answer in time.
+    pub(crate) async fn report(&self) -> Option<Report> {
+        timeout(
+            REPORT_TIMEOUT,
+            self.call(|answer| Request::Report { answer }),
+        )
+        .await
+        .ok()?
+    }
+
+    /// Purges a document, lifts its purge, or only queries it, then waits up to `wait` for all relays
+    /// to confirm. The inner `None` means that the document was never purged.
+    pub(crate) async fn purge(
+        &self,
+        document: DocumentName,
+        mut what: Option<Lift>,
+        wait: Duration,
+    ) -> Option<Option<Purge>> {
+        // An overflow means no deadline.
+        let deadline = Instant::now().checked_add(wait);
+        loop {
+            let (document, what) = (document.clone(), what.take());
+            let status = self
+                .call(|answer| Request::Purge {
+                    document,
+                    what,
+                    answer,
+                })
+                .await?;
+            let done = status.as_ref().is_none_or(Purge::is_done);
+            if done || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Some(status);
+            }
+            sleep(PURGE_POLL_INTERVAL).await;
+        }
+    }
+}

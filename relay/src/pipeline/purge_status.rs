@@ -1,0 +1,150 @@
+//! Who has carried out a purge, for people and programs.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use driftwood_net::connection::Outboxes;
+use driftwood_store::Store;
+use driftwood_sync::{DocumentName, LinkKind, Mark, MarkId, Node, RelayId};
+use serde_json::json;
+
+/// Whether a purge is lifted, or else made.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lift(pub(crate) bool);
+
+/// What is known of a document that was purged once.
+#[derive(Debug, Clone)]
+pub(crate) struct Purge {
+    /// Whether it is, or else lifted.
+    pub(crate) purged: bool,
+    relays: Vec<Relay>,
+    /// Peers that may have it and have not said which relay they are.
+    strangers: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Relay {
+    id: RelayId,
+    done: bool,
+    place: String,
+}
+
+/// The peers that are dialled: why each is away, or nothing where it answers.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Dialled(Arc<Mutex<BTreeMap<String, Option<String>>>>);
+
+impl Dialled {
+    /// One is dialled, from whom nothing may have been heard yet.
+    pub(crate) fn begin(&self, peer: String) {
+        let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.entry(peer).or_insert_with(|| Some(String::new()));
+    }
+
+    /// What became of it; whether that is news. One that is away is dialled again every second or two.
+    pub(crate) fn note(&self, peer: String, away: Option<&str>) -> bool {
+        let away = away.map(str::to_owned);
+        let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.insert(peer, away.clone()) != Some(away)
+    }
+
+    fn away(&self) -> Vec<String> {
+        let peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let away = peers.iter().filter(|(_, away)| away.is_some());
+        away.map(|(peer, _)| peer.clone()).collect()
+    }
+}
+
+impl Purge {
+    /// As the relay that runs knows it.
+    pub(crate) fn of(node: &Node, mark: &Mark, links: &Outboxes, dialled: &Dialled) -> Self {
+        let own = node.config().relay;
+        let mut places = BTreeMap::from([(own, "this relay".to_owned())]);
+        let mut strangers = dialled.away();
+        for link in node.links().filter(|link| link.kind == LinkKind::Mesh) {
+            let place = links.address(link.link);
+            let place = place.map_or("linked".to_owned(), |address| format!("linked, {address}"));
+            match link.relay {
+                // It runs on a copy of this folder, of which the mark says nothing.
+                Some(relay) if relay == own => {}
+                Some(relay) => drop(places.insert(relay, place)),
+                None => strangers.push(place),
+            }
+        }
+        Self::new(mark, &places, strangers)
+    }
+
+    /// As a folder tells that no relay runs on.
+    pub(crate) fn at_rest(mark: &Mark, own: RelayId, peers: &[String]) -> Self {
+        let places = BTreeMap::from([(own, "this folder".to_owned())]);
+        Self::new(mark, &places, peers.to_vec())
+    }
+
+    fn new(mark: &Mark, places: &BTreeMap<RelayId, String>, strangers: Vec<String>) -> Self {
+        let relays = mark.relays.iter().map(|(&id, &done)| Relay {
+            id,
+            done,
+            place: places.get(&id).map_or("not linked", |it| it).to_owned(),
+        });
+        Self {
+            purged: mark.is_purged(),
+            relays: relays.collect(),
+            strangers,
+        }
+    }
+
+    /// Speaks of these relays no more: they are gone for good.
+    pub(crate) fn leave_out(&mut self, gone: &[String]) {
+        let is_gone = |relay: &Relay| gone.contains(&relay.id.to_string());
+        self.relays.retain(|relay| relay.done || !is_gone(relay));
+    }
+
+    /// Whether all relays that are known have carried it out.
+    pub(crate) fn is_done(&self) -> bool {
+        self.strangers.is_empty() && self.relays.iter().all(|relay| relay.done)
+    }
+
+    /// Tells people.
+    pub(crate) fn tell(&self, out: &mut dyn Write) -> std::io::Result<()> {
+        let done = if self.purged { "purged" } else { "lifted" };
+        for relay in &self.relays {
+            let state = if relay.done { done } else { "not reached yet" };
+            writeln!(out, "{state:<16} relay {}  {}", relay.id, relay.place)?;
+        }
+        for stranger in &self.strangers {
+            writeln!(out, "{:<16} {stranger}", "not reached yet")?;
+        }
+        Ok(())
+    }
+
+    /// Tells programs.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        let relays = self.relays.iter().map(|relay| {
+            json!({ "relay": relay.id.to_string(), "done": relay.done, "place": relay.place })
+        });
+        let relays: Vec<_> = relays.collect();
+        json!({
+            "purged": self.purged,
+            "done": self.is_done(),
+            "relays": relays,
+            "unreached": self.strangers,
+        })
+    }
+}
+
+/// Says so where there is nothing to purge under a name: it may be misspelt, and the right one untouched.
+pub(crate) fn tell_unknown(
+    store: &dyn Store,
+    name: &DocumentName,
+    out: &mut dyn Write,
+) -> anyhow::Result<()> {
+    let id = MarkId::of(name);
+    let is_unknown = matches!(store.version(name), Ok(None));
+    if is_unknown && !store.marks()?.iter().any(|mark| mark.id == id) {
+        writeln!(
+            out,
+            "this relay has never had a document `{name}`; if that is misspelt, `--lift` allows the name again"
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! Parses `--max-document-bytes` and `--quota`.
+
+use driftwood_sync::{Capacity, Quota};
+use serde::Deserialize;
+
+/// A size in the settings file.
+#[derive(Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected a number of bytes or a size such as \"100MiB\""
+)]
+pub(crate) enum Size {
+    Bytes(u64),
+    Text(String),
+}
+
+impl Size {
+    pub(crate) fn into_text(self) -> String {
+        match self {
+            Self::Bytes(bytes) => bytes.to_string(),
+            Self::Text(text) => text,
+        }
+    }
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    let invalid = || format!("`{text}` is not a size such as 4096, 500kB or 100MiB");
+    let text = text.trim();
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let unit: u64 = match text[number.len()..].to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "tb" => 1_000_000_000_000,
+        "kib" => 1 << 10,
+        "mib" => 1 << 20,
+        "gib" => 1 << 30,
+        "tib" => 1 << 40,
+        _ => return Err(invalid()),
+    };
+    number
+        .trim()
+        .parse()
+        .ok()
+        .and_then(|number| unit.checked_mul(number))
+        .ok_or_else(invalid)
+}
+
+pub(crate) fn document_bytes(text: Option<&str>) -> Result<u64, String> {
+    match text.map_or(Ok(Capacity::DOCUMENT_BYTES_DEFAULT), size)? {
+        bytes @ 1..=Capacity::DOCUMENT_BYTES_MAX => Ok(bytes),
+        _ => Err(format!(
+            "must be between 1 byte and {} MiB",
+            Capacity::DOCUMENT_BYTES_MAX >> 20
+        )),
+    }
+}
+
+/// Parses `PREFIX:bytes=SIZE,documents=N`; either limit may be left out.
+pub(crate) fn quota(text: &str) -> Result<Quota, String> {
+    let invalid =
+        || format!("`{text}` is not a quota such as `users/*/:bytes=100MiB,documents=500`");
+    let (prefix, limits) = text.trim().rsplit_once(':').ok_or_else(invalid)?;
+    // Grants write a prefix as `users/*` or `users/{sub}/`, which would mean something else here.
+    if prefix
+        .split_inclusive('/')
+        .any(|segment| segment != "*/" && segment.contains(['*', '{']))
+    {
+        return Err(format!(
+            "`{text}`: write `users/` for one shared quota, or `users/*/` for a quota per user"
+        ));
+    }
+    limits
+        .split(',')
+        .try_fold(Quota::new(prefix), |quota, limit| {
+            let (name, value) = limit.split_once('=').ok_or_else(invalid)?;
+            match name.trim() {
+                "bytes" => Ok(quota.with_bytes(size(value)?)),
+                "documents" => {
+                    Ok(quota.with_documents(value.trim().parse().map_err(|_| invalid())?))
+                }
+                _ => Err(invalid()),
+            }
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_decimal_and_binary_units() {
+        assert_eq!(
+            ["7", "2kB", " 3 MiB"].map(size),
+            [7, 2_000, 3 << 20].map(Ok)
+        );
+        for text in ["", "MiB", "-1", "1.5GB", "5M", "99999999999TiB"] {
+            assert!(size(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Logs, metrics and traces, and their export to Prometheus and OTLP collectors.
+
+pub mod logging;
+pub(crate) mod metrics;
+pub(crate) mod otlp;
+pub(crate) mod traces;

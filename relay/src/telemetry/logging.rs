@@ -1,0 +1,93 @@
+//! Logs: for people on a terminal, as JSON lines elsewhere. Always on the error stream; never
+//! content or tokens.
+
+use std::io::{stderr, IsTerminal as _};
+
+use tracing_subscriber::filter::{LevelFilter, ParseError};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{fmt, EnvFilter};
+
+/// What is no level.
+#[derive(Debug, thiserror::Error)]
+pub enum LevelError {
+    /// A word that would be taken for a module, of which there would be nothing to log.
+    #[error(
+        "`{0}` is not a log level; expected error, warn, info, debug, trace, off, or a filter such as \
+         driftwood_relay=debug"
+    )]
+    Unknown(String),
+    /// It is malformed.
+    #[error(transparent)]
+    Malformed(#[from] ParseError),
+}
+
+/// Starts logging what `filter` lets through, for the whole process.
+///
+/// # Errors
+/// When the filter cannot be understood.
+///
+/// # Panics
+/// When called twice.
+pub fn start(filter: &str) -> Result<(), LevelError> {
+    let filter = parse(filter)?;
+    let registry = tracing_subscriber::registry().with(filter);
+    if stderr().is_terminal() {
+        registry
+            .with(fmt::layer().with_writer(stderr).with_target(false))
+            .init();
+    } else {
+        registry
+            .with(fmt::layer().json().flatten_event(true).with_writer(stderr))
+            .init();
+    }
+    Ok(())
+}
+
+/// Levels, and those of modules.
+pub(crate) fn parse(filter: &str) -> Result<EnvFilter, LevelError> {
+    let mut words = filter.split(',');
+    let unknown = |word: &&str| {
+        !word.is_empty() && !word.contains(['=', '[', ']']) && word.parse::<LevelFilter>().is_err()
+    };
+    if let Some(word) = words.find(unknown) {
+        return Err(LevelError::Unknown(word.to_owned()));
+    }
+    // A level for the relay also covers its transport and store, unless they have their own.
+    let levels = filter
+        .split(',')
+        .filter_map(|word| word.strip_prefix("driftwood_relay="));
+    let mut directives: Vec<_> = levels.map(|level| format!("driftwood={level}")).collect();
+    directives.push(filter.to_owned());
+    Ok(EnvFilter::try_new(directives.join(","))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_level_for_the_relay_covers_its_crates() {
+        let filter = parse("driftwood_relay=debug").expect("a filter");
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
+            assert!(tracing::enabled!(target: "driftwood_store::backend", tracing::Level::DEBUG));
+            assert!(!tracing::enabled!(target: "hyper", tracing::Level::DEBUG));
+        });
+    }
+
+    #[test]
+    fn a_word_that_is_no_level_is_refused() {
+        for good in [
+            "info",
+            "WARN",
+            "off",
+            "driftwood_relay=debug",
+            "warn,hyper=trace",
+        ] {
+            assert!(parse(good).is_ok(), "{good}");
+        }
+        for bad in ["nonsense", "info,nonsense", "driftwood_relay=nonsense"] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
+    }
+}

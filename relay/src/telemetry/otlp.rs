@@ -1,0 +1,314 @@
+//! Numbers and traces for a collector: OTLP over HTTP, as protobuf.
+//!
+//! The messages are few and only written, so `protobuf` writes them and `fetch` carries them; tests read them
+//! with the schema's own types. A collector that is away costs the spans that have no room, and nothing else.
+
+mod collector;
+mod metrics;
+mod protobuf;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_net::clock::unix_nanos;
+use driftwood_net::random;
+use driftwood_sync::{Backoff, RelayId};
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, sleep_until, timeout, Instant};
+
+pub(crate) use self::collector::Collector;
+use self::protobuf::Message;
+use super::metrics::{Metrics, Report};
+use super::traces::{Span, Traces, Value, What};
+
+/// Fetches the event loop's gauges.
+pub(crate) type ReportSource = Box<dyn Fn() -> BoxFuture<'static, Option<Report>> + Send + Sync>;
+
+/// So long spans are gathered.
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// Spans in one request, at most.
+const BATCH_MAX: usize = 512;
+
+/// What is left when the relay ends has so long to go out.
+const LAST_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The kinds of spans in OTLP, and the status of one that failed.
+const INTERNAL: u64 = 1;
+const SERVER: u64 = 2;
+const CLIENT: u64 = 3;
+const FAILED: u64 = 2;
+
+/// Why nothing can be exported.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OtlpError {
+    /// It is no address on the web.
+    #[error("--otlp-endpoint `{0}` is not an address such as http://localhost:4318")]
+    Address(String),
+    /// An `OTEL_*` environment variable is invalid.
+    #[error("{name}: {problem}")]
+    Variable {
+        /// The variable.
+        name: String,
+        /// What is wrong with its value.
+        problem: String,
+    },
+}
+
+/// What was exported was not taken.
+struct Refusal {
+    reason: String,
+    /// It may be taken another time.
+    again: bool,
+    /// From `Retry-After`.
+    wait: Duration,
+}
+
+/// An exporter at work; dropped, it stops.
+pub(crate) struct Running {
+    end: oneshot::Sender<Report>,
+    task: JoinHandle<()>,
+}
+
+impl Running {
+    /// Sends how it went at the last, and what is left, in [`LAST_TIME_MAX`].
+    pub(crate) async fn finish(self, last: Report) {
+        let _ = self.end.send(last);
+        if self.task.await.is_err() {
+            tracing::error!("the export of metrics and traces panicked");
+        }
+    }
+}
+
+/// Sends what there is, for as long as the relay runs.
+pub(crate) struct Exporter {
+    collector: Collector,
+    resource: Message,
+    metrics: Arc<Metrics>,
+    traces: Traces,
+    report: ReportSource,
+    begun: u64,
+    /// When numbers go out next.
+    due: Instant,
+    /// These are being sent, or could not be.
+    sending: Vec<Span>,
+    /// The collector did not take what it was sent last.
+    away: Option<Backoff>,
+}
+
+impl Exporter {
+    pub(crate) fn new(
+        collector: Collector,
+        relay: RelayId,
+        metrics: Arc<Metrics>,
+        report: ReportSource,
+    ) -> Self {
+        let mut said = std::collections::BTreeMap::from([
+            ("service.name".to_owned(), env!("CARGO_PKG_NAME").to_owned()),
+            ("service.version".into(), env!("CARGO_PKG_VERSION").into()),
+            ("service.instance.id".into(), relay.to_string()),
+        ]);
+        said.extend(collector.resource.clone());
+        let said = said.into_iter();
+        let resource = said.fold(Message::new(), |resource, (key, value)| {
+            resource.message(1, &attribute(&key, &Value::Text(value)))
+        });
+        Self {
+            collector,
+            resource,
+            traces: metrics.traces().clone(),
+            metrics,
+            report,
+            begun: unix_nanos(),
+            due: Instant::now(),
+            sending: Vec::new(),
+            away: None,
+        }
+    }
+
+    /// Exports from now on, in a task of its own.
+    pub(crate) fn start(self) -> Running {
+        let (end, ended) = oneshot::channel();
+        let task = tokio::spawn(self.run(ended));
+        Running { end, task }
+    }
+
+    /// Exports until `end` says how it went at the last.
+    async fn run(mut self, mut end: oneshot::Receiver<Report>) {
+        let last = loop {
+            tokio::select! {
+                last = &mut end => break last,
+                () = self.round() => {}
+            }
+        };
+        // Without a word, whoever ran the relay has dropped it.
+        let Ok(last) = last else { return };
+        let sent = timeout(LAST_TIME_MAX, self.send(&last)).await;
+        if sent.is_err() || self.away.is_some() {
+            tracing::warn!("final OTLP export failed");
+        }
+    }
+
+    /// Waits until there is something to do, and does it. Cancelling it loses nothing.
+    async fn round(&mut self) {
+        let gathered = async {
+            self.traces.news().await;
+            sleep(WINDOW).await;
+        };
+        tokio::select! {
+            () = sleep_until(self.due) => {}
+            () = gathered, if self.away.is_none() => {}
+        }
+        if self.due > Instant::now() {
+            let taken = self.send_spans().await;
+            return self.note(taken);
+        }
+        self.due = Instant::now() + self.collector.period;
+        // It says nothing where it is in trouble, or ends.
+        if let Some(report) = (self.report)().await {
+            self.send(&report).await;
+        }
+    }
+
+    async fn send(&mut self, report: &Report) {
+        let numbers = self.send_numbers(report).await;
+        // There are collectors that take only spans.
+        let spans = match numbers {
+            Err(Refusal { again: true, .. }) => Ok(()),
+            _ => self.send_spans().await,
+        };
+        self.note(numbers.and(spans));
+    }
+
+    /// They need not be kept: the next ones say all of it again.
+    async fn send_numbers(&mut self, report: &Report) -> Result<(), Refusal> {
+        let Some(destination) = &self.collector.metrics else {
+            return Ok(());
+        };
+        let span = metrics::Span {
+            start: self.begun,
+            end: unix_nanos(),
+        };
+        let metrics = metrics::metrics(&self.metrics.text(report), span);
+        let message = self.wrap(&metrics);
+        destination.post(message).await
+    }
+
+    /// Those that may be taken another time are kept.
+    async fn send_spans(&mut self) -> Result<(), Refusal> {
+        let Some(destination) = &self.collector.traces else {
+            return Ok(());
+        };
+        loop {
+            if self.sending.is_empty() {
+                self.sending = self.traces.take(BATCH_MAX);
+            }
+            if self.sending.is_empty() {
+                return Ok(());
+            }
+            let spans: Vec<Message> = self.sending.iter().map(span).collect();
+            let message = self.wrap(&spans);
+            let taken = destination.post(message).await;
+            if !matches!(taken, Err(Refusal { again: true, .. })) {
+                let sent = std::mem::take(&mut self.sending);
+                if taken.is_err() {
+                    self.traces.lose(sent.len());
+                }
+            }
+            taken?;
+        }
+    }
+
+    /// Says once that the collector is away, and once that it is back.
+    fn note(&mut self, taken: Result<(), Refusal>) {
+        match taken {
+            Ok(()) => {
+                if self.away.take().is_some() {
+                    let lost_spans = self.traces.take_lost();
+                    tracing::info!(lost_spans, "OTLP export recovered");
+                }
+            }
+            Err(Refusal { reason, wait, .. }) => {
+                if self.away.is_none() {
+                    tracing::warn!(reason, "OTLP export failed; retrying");
+                }
+                let away = self.away.get_or_insert_with(|| Backoff::new(random()));
+                self.due = Instant::now() + away.next_delay().max(wait);
+            }
+        }
+    }
+
+    /// A request with these metrics or spans: one resource with one scope, which both kinds number alike.
+    fn wrap(&self, items: &[Message]) -> Message {
+        let scope = Message::new().text(1, env!("CARGO_PKG_NAME"));
+        let scoped = Message::new().message(1, &scope);
+        let scoped = items.iter().fold(scoped, |all, item| all.message(2, item));
+        let all = Message::new()
+            .message(1, &self.resource)
+            .message(2, &scoped);
+        Message::new().message(1, &all)
+    }
+}
+
+/// A `KeyValue`.
+fn attribute(key: &str, value: &Value) -> Message {
+    let value = match value {
+        Value::Text(text) => Message::new().text(1, text),
+        Value::Is(is) => Message::new().varint(2, u64::from(*is)),
+        Value::Number(number) => Message::new().varint(3, *number),
+    };
+    Message::new().text(1, key).message(2, &value)
+}
+
+/// A `Span`.
+fn span(span: &Span) -> Message {
+    let kind = match span.what {
+        What::Connection | What::Request => SERVER,
+        What::Gossip | What::Survey | What::Webhook => CLIENT,
+        What::Login | What::Commit | What::Fsync | What::Load => INTERNAL,
+    };
+    let message = Message::new()
+        .bytes(1, &span.id.trace.to_be_bytes())
+        .bytes(2, &span.id.span.to_be_bytes());
+    let message = match span.parent {
+        Some(parent) => message.bytes(4, &parent.to_be_bytes()),
+        None => message,
+    };
+    let message = message
+        .text(5, span.what.name())
+        .varint(6, kind)
+        .fixed(7, span.start)
+        .fixed(8, span.end);
+    let said = span.attributes.iter();
+    let message = said.fold(message, |message, (key, value)| {
+        message.message(9, &attribute(key, value))
+    });
+    if span.failed {
+        message.message(15, &Message::new().varint(3, FAILED))
+    } else {
+        message
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_is_an_address_to_which_paths_are_added() {
+        let options = crate::settings::Options::default();
+        for good in ["http://localhost:4318", " https://otel.example/tenant/ "] {
+            assert!(Collector::new(Some(good), &options).is_ok(), "{good}");
+        }
+        for bad in ["", "localhost:4318", "grpc://localhost:4317", "http://x/?y"] {
+            let error = Collector::new(Some(bad), &options)
+                .err()
+                .expect(bad)
+                .to_string();
+            assert!(error.contains("--otlp-endpoint"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Files that are replaced while the relay runs: certificates, tokens. And a data folder that is taken away.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use driftwood_store::{Store, StoreError};
+use tokio::time::{interval, Interval, MissedTickBehavior};
+
+/// How often to look. A look at a file costs microseconds, and works wherever the file lies.
+const LOOK_PERIOD: Duration = Duration::from_millis(400);
+
+/// A file that is away is being replaced, unless it still is after so many looks.
+const LOOKS_AWAY: u32 = 3;
+
+/// A file's modification time and length.
+pub(crate) type Stamp = (SystemTime, u64);
+
+pub(crate) fn stamp(file: &Path) -> Option<Stamp> {
+    let meta = std::fs::metadata(file).ok()?;
+    Some((meta.modified().ok()?, meta.len()))
+}
+
+/// Calls `changed` whenever one of the files is another one than before, or gone. Never ends.
+pub(crate) async fn watch(files: Vec<PathBuf>, mut changed: impl AsyncFnMut()) {
+    let stamps = || -> Vec<_> { files.iter().map(|file| stamp(file)).collect() };
+    let mut known = stamps();
+    let mut look = looks();
+    let mut looks_away = 0;
+    loop {
+        look.tick().await;
+        let now = stamps();
+        let pairs = files.iter().zip(known.iter().zip(&now));
+        let went = pairs.filter(|(_, (known, now))| known.is_some() && now.is_none());
+        let went: Vec<&PathBuf> = went.map(|(file, _)| file).collect();
+        looks_away = if went.is_empty() { 0 } else { looks_away + 1 };
+        if now == known || (1..LOOKS_AWAY).contains(&looks_away) {
+            continue;
+        }
+        for file in went {
+            tracing::warn!(file = %file.display(), "watched file was deleted");
+        }
+        known = now;
+        changed().await;
+    }
+}
+
+/// Resolves when the store is no longer where it was opened, also if nothing is written to it.
+pub(crate) async fn gone(store: &dyn Store) -> StoreError {
+    let mut look = looks();
+    loop {
+        look.tick().await;
+        if let Err(gone) = store.check_place() {
+            return gone;
+        }
+    }
+}
+
+fn looks() -> Interval {
+    let mut looks = interval(LOOK_PERIOD);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    looks
+}

@@ -1,0 +1,8 @@
+//! The implementations of [`Store`](crate::Store).
+
+pub(crate) mod log;
+pub(crate) mod memory;
+#[cfg(feature = "redb")]
+pub(crate) mod redb;
+#[cfg(feature = "legacy-sled")]
+pub(crate) mod sled;

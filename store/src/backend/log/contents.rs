@@ -1,0 +1,100 @@
+//! A document as it is in the log, read from its newest record back to its base.
+
+use std::collections::BTreeMap;
+
+use driftwood_crdt::{Delta as Change, VersionVector};
+
+use super::documents::Entry;
+use super::frame::What;
+use super::read_range::Lacked;
+use super::LogStore;
+use crate::base::error::StoreError;
+use crate::base::lock;
+use crate::checkpoint::Piece;
+
+/// A document as it is in the log: what its records hold, and where they are.
+pub(super) struct Contents {
+    pub(super) pieces: Vec<Piece>,
+    /// The first piece is a state that a checkpoint made.
+    pub(super) merged: bool,
+    /// The last record that it covers.
+    pub(super) at: u64,
+    /// The bytes of unmerged deltas that the head counted at that record.
+    pub(super) counted_bytes: u64,
+    /// Segments, and how many bytes of it are in each.
+    pub(super) places: BTreeMap<u64, u64>,
+}
+
+impl Contents {
+    fn add(&mut self, segment: u64, bytes: u64) {
+        *self.places.entry(segment).or_default() += bytes;
+    }
+}
+
+impl LogStore {
+    /// Everything of a document, in order. Its gate is held, or nobody else gives it a new base.
+    pub(super) fn contents(&self, entry: &Entry) -> Result<Contents, StoreError> {
+        self.contents_beyond(entry, &VersionVector::new())
+    }
+
+    /// The same without the older part that whoever holds this has no use for.
+    pub(super) fn contents_beyond(
+        &self,
+        entry: &Entry,
+        version: &VersionVector,
+    ) -> Result<Contents, StoreError> {
+        let head = {
+            let state = lock(&entry.state);
+            state.check(&entry.name)?;
+            state.head.clone()
+        };
+        // Who holds nothing gets all that there is, and upkeep wants it.
+        let mut wanted = (!version.is_empty()).then(|| Lacked::new(version, &head.version));
+        let mut contents = Contents {
+            pieces: Vec::new(),
+            merged: false,
+            at: head.last,
+            counted_bytes: head.bytes,
+            places: BTreeMap::new(),
+        };
+        let mut place = head.last_place;
+        for at in (head.base + 1..=head.last).rev() {
+            if wanted.as_ref().is_some_and(Lacked::is_nothing) {
+                break;
+            }
+            let (what, length) = self.record(entry, place)?;
+            let What::Delta(delta) = what else {
+                return Err(self.damaged(entry, "a record is missing"));
+            };
+            if delta.at != at {
+                return Err(self.damaged(entry, "a record is missing"));
+            }
+            if let Some(wanted) = &mut wanted {
+                // One that cannot be read is its reader's trouble.
+                let (from, to) = Change::span(&delta.piece.bytes).unwrap_or_default();
+                wanted.read(&from, &to);
+            }
+            contents.add(self.log.segment_of(place), length);
+            contents.pieces.push(delta.piece);
+            place = delta.before.unwrap_or(0);
+        }
+        if head.base > 0 && !wanted.is_some_and(|wanted| wanted.is_nothing()) {
+            let (what, length) = self.record(entry, head.base_place)?;
+            let What::Base(base) = what else {
+                return Err(self.damaged(entry, "a record is missing"));
+            };
+            contents.add(self.log.segment_of(head.base_place), length);
+            contents.merged = base.merged;
+            contents.pieces.extend(base.pieces.into_iter().rev());
+        }
+        contents.pieces.reverse();
+        Ok(contents)
+    }
+
+    fn record(&self, entry: &Entry, place: u64) -> Result<(What, u64), StoreError> {
+        match self.log.read(place)? {
+            Some((record, length)) if record.document == entry.number => Ok((record.what, length)),
+            _ => Err(self.damaged(entry, "a record cannot be read")),
+        }
+    }
+}

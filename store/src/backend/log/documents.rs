@@ -1,0 +1,88 @@
+//! What is known of each document of the log without reading it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, RwLock};
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::DocumentName;
+
+use super::head::Head;
+use crate::base::error::StoreError;
+use crate::base::lock;
+use crate::store::{check_whole, Stored};
+
+#[derive(Default)]
+pub(super) struct Documents {
+    /// Of those with one name the newest: the others are damaged.
+    pub(super) by_name: BTreeMap<DocumentName, Arc<Entry>>,
+    pub(super) by_number: BTreeMap<u32, Arc<Entry>>,
+    /// What those held that were damaged and begun anew.
+    pub(super) before: BTreeMap<DocumentName, VersionVector>,
+    /// The number of the last one.
+    pub(super) last: u32,
+}
+
+/// One document of the store.
+pub(super) struct Entry {
+    pub(super) number: u32,
+    pub(super) name: DocumentName,
+    /// Held shared while the log is read, and exclusively at the moment when a new base takes over.
+    pub(super) gate: RwLock<()>,
+    pub(super) state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) head: Head,
+    /// Why the document is refused, if it is.
+    pub(super) damaged: Option<&'static str>,
+    /// The checksum of its entry in the index.
+    pub(super) indexed: Option<u32>,
+    /// Whether that is no longer true.
+    pub(super) changed: bool,
+    /// Whether it was purged.
+    pub(super) gone: bool,
+}
+
+impl Entry {
+    pub(super) fn is_whole(&self) -> bool {
+        lock(&self.state).damaged.is_none()
+    }
+}
+
+impl State {
+    pub(super) fn check(&self, document: &DocumentName) -> Result<(), StoreError> {
+        check_whole(self.damaged, document)
+    }
+}
+
+impl Documents {
+    /// Adds a document, in place of one of that name.
+    pub(super) fn add(&mut self, number: u32, name: DocumentName, state: State) -> Arc<Entry> {
+        let entry = Arc::new(Entry {
+            number,
+            name: name.clone(),
+            gate: RwLock::default(),
+            state: Mutex::new(state),
+        });
+        if let Some(old) = self.by_name.insert(name.clone(), Arc::clone(&entry)) {
+            let held = lock(&old.state).head.version.clone();
+            self.before.entry(name).or_default().merge(&held);
+        }
+        self.by_number.insert(number, Arc::clone(&entry));
+        self.last = self.last.max(number);
+        entry
+    }
+
+    pub(super) fn stored(&self, entry: &Entry) -> Stored {
+        let state = lock(&entry.state);
+        let before = self.before.get(&entry.name);
+        Stored {
+            name: entry.name.clone(),
+            version: state.head.version.clone(),
+            bytes: state.head.bytes + state.head.state_bytes,
+            damaged: state.damaged.is_some(),
+            healing: before.is_some_and(|held| !state.head.version.includes(held)),
+        }
+    }
+}

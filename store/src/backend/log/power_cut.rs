@@ -1,0 +1,158 @@
+//! The log on disks that lose power at any moment, or are filled by others.
+
+use std::io;
+use std::sync::Arc;
+
+use super::disk::DiskFile;
+use super::*;
+use crate::testing::fault_disk::{Entries, Op, World};
+use crate::testing::power_cut::cut_at_every_moment;
+
+/// So small that every few records something is ended, moved, given back or indexed.
+const SIZES: Sizes = Sizes {
+    segment_min: 1_500,
+    segment_max: 12_000,
+    slack: 1_500,
+    index_step: 3_000,
+};
+
+struct FakeFile(World, usize);
+
+impl Disk for World {
+    fn names(&self) -> io::Result<Vec<String>> {
+        Ok(self.names())
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.check_crowd()?;
+        let file = self.find(name).ok_or(io::ErrorKind::NotFound)?;
+        Ok(Arc::new(FakeFile(self.clone(), file)))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.check_crowd()?;
+        let file = World::create(self, name);
+        Ok(Arc::new(FakeFile(self.clone(), file)))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        World::remove(self, name);
+        Ok(())
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        self.act(Op::SyncNames);
+        Ok(())
+    }
+
+    fn available_bytes(&self) -> io::Result<u64> {
+        Ok(self.available_bytes())
+    }
+}
+
+impl DiskFile for FakeFile {
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.0.length(self.1))
+    }
+
+    fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize> {
+        Ok(self.0.read(self.1, bytes, at))
+    }
+
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.0.act(Op::Write(self.1, at, bytes.into()));
+        Ok(())
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.0.act(Op::Truncate(self.1, length));
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.0.act(Op::Sync(self.1));
+        Ok(())
+    }
+}
+
+struct FakeTable(World);
+
+impl Table for FakeTable {
+    fn read(&mut self) -> Option<Entries> {
+        self.0.table().map(|entries| (*entries).clone())
+    }
+
+    fn write(&mut self, entries: Vec<(Vec<u8>, Vec<u8>)>, alone: bool) -> Result<(), String> {
+        let mut all = match self.0.table() {
+            Some(all) if !alone => (*all).clone(),
+            _ => Entries::new(),
+        };
+        all.extend(entries);
+        self.0.act(Op::Table(Arc::new(all)));
+        Ok(())
+    }
+}
+
+fn open(world: &World) -> Box<dyn Store> {
+    let table = Box::new(FakeTable(world.clone()));
+    let store = LogStore::on(Box::new(world.clone()), table, SIZES, 0, None);
+    Box::new(store.expect("it opens, whatever was lost"))
+}
+
+#[test]
+fn a_power_cut_at_any_moment_leaves_the_old_or_the_new_state() {
+    let images = cut_at_every_moment(open, 420, 5);
+    assert!(images > 1_000, "{images} images");
+}
+
+#[test]
+fn a_disk_that_others_fill_is_noticed_before_a_write_fails() {
+    let world = World::default();
+    let store = open(&world);
+    let document = DocumentName::new("trip").expect("a good name");
+    let mut doc = driftwood_crdt::Doc::new(ReplicaId::new(1));
+    let mut write = || {
+        let mut edit = doc.edit(1);
+        edit.text("body").insert(0, "x").expect("fits");
+        let delta = edit.commit();
+        store.append(&document, &delta.encode(), delta.to())
+    };
+    write().expect("there is room");
+    store.flush().expect("there is room");
+    world.fill();
+    assert!(matches!(write(), Err(StoreError::Full)));
+}
+
+#[cfg(unix)]
+#[test]
+fn the_log_goes_on_while_no_file_can_be_opened() {
+    let world = World::default();
+    let store = open(&world);
+    let document = DocumentName::new("trip").expect("a good name");
+    let mut doc = driftwood_crdt::Doc::new(ReplicaId::new(1));
+    let mut write = |times: usize| {
+        for _ in 0..times {
+            let mut edit = doc.edit(1);
+            edit.text("body").insert(0, "boots").expect("fits");
+            let delta = edit.commit();
+            let appended = store.append(&document, &delta.encode(), delta.to());
+            appended.expect("there is room");
+        }
+        store.flush().expect("there is room");
+    };
+    write(100);
+    let files = Disk::names(&world).expect("names").len();
+    world.crowd(true);
+    write(100);
+    assert_eq!(Disk::names(&world).expect("names").len(), files);
+    let nothing = VersionVector::new();
+    let error = store.load_since(&document, &nothing).expect_err("closed");
+    assert!(error.lacks_files() && !error.is_fatal(), "{error}");
+    world.crowd(false);
+    write(100);
+    assert!(Disk::names(&world).expect("names").len() > files);
+    for store in [store, open(&world)] {
+        let whole = store.load_since(&document, &nothing).expect("readable");
+        assert_eq!(whole.len(), 300);
+    }
+}

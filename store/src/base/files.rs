@@ -1,0 +1,60 @@
+//! File system helpers that hide differences between platforms.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+/// Whether the file system or a file manager creates this directory entry by itself. A folder with only such entries,
+/// like the root of a new volume, counts as empty.
+pub fn is_system_entry(name: &std::ffi::OsStr) -> bool {
+    [
+        "lost+found",
+        ".snapshot",
+        ".zfs",
+        ".DS_Store",
+        ".fseventsd",
+        ".Spotlight-V100",
+        ".Trashes",
+        "System Volume Information",
+        "$RECYCLE.BIN",
+        "desktop.ini",
+        "Thumbs.db",
+    ]
+    .iter()
+    .any(|entry| name == *entry)
+}
+
+/// Makes a file that only its owner can read.
+///
+/// # Errors
+/// When it is there already, or the operating system does not let it be made.
+pub fn make_private(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.open(path)
+}
+
+/// Opens a file to sync what is written to it by another handle. Windows lets only those do that who may write.
+///
+/// # Errors
+/// As [`File::open`].
+pub fn open_to_sync(path: &Path) -> io::Result<File> {
+    File::options().write(true).open(path)
+}
+
+/// Whether a file could not be opened because too many are: that passes.
+#[cfg(unix)]
+pub(crate) fn are_used_up(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let code = error.raw_os_error();
+    [Errno::MFILE, Errno::NFILE]
+        .map(|it| Some(it.raw_os_error()))
+        .contains(&code)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn are_used_up(_: &io::Error) -> bool {
+    false
+}

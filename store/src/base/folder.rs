@@ -1,0 +1,357 @@
+//! What a data folder says of itself, and who may use it.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use driftwood_sync::RelayId;
+use fs4::fs_std::FileExt as _;
+use serde::{Deserialize, Serialize};
+
+use super::error::StoreError;
+use super::files::is_system_entry;
+
+/// The file that says what the folder is: the first that is made there.
+pub const MARK: &str = "FORMAT";
+const MARK_NEW: &str = "FORMAT.new";
+const MARK_TEXT: &str = "driftwood-store ";
+
+/// The file that says that the folder is in use.
+const LOCK: &str = "LOCK";
+
+/// The file that says that not all is in the folder yet that is being put there.
+const UNFINISHED: &str = "UNFINISHED";
+
+/// The file with the number of the relay whose folder it is.
+const RELAY: &str = "relay-id";
+
+/// The folder of a log's index, which is of no use without the log.
+pub(crate) const INDEX: &str = "index";
+
+/// The newest format that this program knows.
+pub(crate) const NEWEST: u8 = 5;
+
+/// How a data folder keeps its documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// In sled alone, as the first relays did; it is only read, to be put elsewhere.
+    #[cfg_attr(feature = "clap", value(skip))]
+    Sled,
+    /// In a log of their own, with an index in sled.
+    Log,
+    /// In redb.
+    Redb,
+}
+
+impl Kind {
+    const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
+
+    /// The format that is written, and the one of before checkpoints had bridges.
+    fn formats(self) -> [u8; 2] {
+        match self {
+            Self::Sled => [1, 1],
+            Self::Log => [4, 2],
+            Self::Redb => [5, 3],
+        }
+    }
+
+    /// Its name in settings.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Sled => "sled",
+            Self::Log => "log",
+            Self::Redb => "redb",
+        }
+    }
+}
+
+/// How the folder keeps its documents; `None` if it is missing or empty.
+///
+/// # Errors
+/// When the folder holds something else, or what only a newer program can read.
+pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
+    let foreign = || StoreError::Foreign {
+        path: path.to_owned(),
+    };
+    match read_ascii(&path.join(MARK)) {
+        Ok(mark) => {
+            let found = mark.trim().strip_prefix(MARK_TEXT.trim());
+            let found = found.map(str::trim).ok_or_else(foreign)?;
+            let mut kinds = Kind::ALL.into_iter();
+            let kind = kinds.find(|kind| kind.formats().iter().any(|it| found == it.to_string()));
+            let too_new = || StoreError::FormatTooNew {
+                path: path.to_owned(),
+                found: found.to_owned(),
+            };
+            Ok(Some(kind.ok_or_else(too_new)?))
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let entries = match fs::read_dir(path) {
+                Ok(entries) => entries,
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+                Err(error) => return Err(error.into()),
+            };
+            for entry in entries {
+                // What a process leaves that stopped while it made the mark is no one else's, nor is what
+                // one left whose folder was deleted under it.
+                let name = entry?.file_name();
+                if name != MARK_NEW
+                    && !is_system_entry(&name)
+                    && !(name == INDEX && is_index(&path.join(INDEX)))
+                {
+                    return Err(foreign());
+                }
+            }
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Reads a file of ASCII text, which an editor may have saved with a byte order mark or as UTF-16.
+fn read_ascii(path: &Path) -> std::io::Result<String> {
+    let bytes = fs::read(path)?.into_iter().filter(|&byte| byte != 0);
+    Ok(bytes
+        .skip_while(|byte| !byte.is_ascii())
+        .map(char::from)
+        .collect())
+}
+
+/// Sees that the folder is of this kind, or makes it so if it is missing or empty.
+pub(crate) fn make_or_check(path: &Path, kind: Kind) -> Result<(), StoreError> {
+    match kind_of(path)? {
+        Some(_) if path.join(UNFINISHED).exists() => Err(StoreError::Unfinished {
+            path: path.to_owned(),
+        }),
+        Some(found) if found == kind => Ok(()),
+        Some(found) => Err(StoreError::OtherKind {
+            path: path.to_owned(),
+            found,
+            wanted: kind,
+        }),
+        None => make(path, kind),
+    }
+}
+
+/// Fills the store in a folder, which whoever calls has open. Unless that comes to its end, nobody opens it again.
+///
+/// # Errors
+/// If a file operation fails.
+pub fn fill<T, E: From<std::io::Error>>(
+    path: &Path,
+    fill: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    File::create(path.join(UNFINISHED))?;
+    sync_folder(path)?;
+    let filled = fill()?;
+    fs::remove_file(path.join(UNFINISHED))?;
+    sync_folder(path)?;
+    Ok(filled)
+}
+
+/// Whether a folder is one that the index's engine makes.
+fn is_index(path: &Path) -> bool {
+    ["conf", "db"].iter().all(|name| path.join(name).is_file())
+}
+
+/// Makes a folder that only its owner can look into, and so those above it that are missing. One that is there stays
+/// as it is.
+///
+/// # Errors
+/// When the operating system does not let it be made.
+pub fn make_folder(path: &Path) -> std::io::Result<()> {
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(path)
+}
+
+/// Marks an empty folder as ours, before anything else is put there.
+fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
+    make_folder(path)?;
+    let left_over = path.join(INDEX);
+    if left_over.exists() {
+        fs::remove_dir_all(left_over)?;
+    }
+    write_mark(path, kind)
+}
+
+fn mark_of(kind: Kind) -> String {
+    format!("{MARK_TEXT}{}\n", kind.formats()[0])
+}
+
+fn write_mark(path: &Path, kind: Kind) -> Result<(), StoreError> {
+    let new = path.join(MARK_NEW);
+    let mut file = File::create(&new)?;
+    file.write_all(mark_of(kind).as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&new, path.join(MARK))?;
+    Ok(sync_folder(path)?)
+}
+
+/// Which relay's the folder is: a number that is drawn once. Whoever calls has the folder open.
+///
+/// # Errors
+/// If a file operation fails.
+pub fn relay_id(path: &Path) -> std::io::Result<RelayId> {
+    if let Some(relay) = read_relay_id(path) {
+        return Ok(relay);
+    }
+    let relay = RelayId(getrandom::u64().map_err(std::io::Error::other)?);
+    write_relay_id(path, relay)?;
+    Ok(relay)
+}
+
+/// Makes a folder that of the relay whose another one was: others wait for that to do their purges.
+///
+/// # Errors
+/// If a file operation fails.
+pub fn pass_relay_id(from: &Path, to: &Path) -> std::io::Result<()> {
+    read_relay_id(from).map_or(Ok(()), |relay| write_relay_id(to, relay))
+}
+
+fn read_relay_id(path: &Path) -> Option<RelayId> {
+    let text = read_ascii(&path.join(RELAY)).ok()?;
+    u64::from_str_radix(text.trim(), 16).ok().map(RelayId)
+}
+
+fn write_relay_id(path: &Path, relay: RelayId) -> std::io::Result<()> {
+    let new = path.join("relay-id.new");
+    let mut made = File::create(&new)?;
+    writeln!(made, "{relay}")?;
+    made.sync_all()?;
+    fs::rename(&new, path.join(RELAY))?;
+    sync_folder(path)
+}
+
+/// Makes names that were added to a folder durable.
+///
+/// # Errors
+/// If a file operation fails.
+pub fn sync_folder(path: &Path) -> std::io::Result<()> {
+    // Only Unix lets a folder be opened; elsewhere names are durable by themselves.
+    if cfg!(unix) {
+        File::open(path)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// A folder that is in use, which keeps other processes out.
+pub(crate) struct Hold {
+    folder: PathBuf,
+    file: File,
+    /// Whether this file system says of an open file that it was deleted.
+    tells: bool,
+}
+
+impl Hold {
+    /// Keeps earlier programs out, before a checkpoint is written that they would take for damage.
+    pub(crate) fn renew(&self, kind: Kind) -> Result<(), StoreError> {
+        if read_ascii(&self.folder.join(MARK))? == mark_of(kind) {
+            return Ok(());
+        }
+        write_mark(&self.folder, kind)
+    }
+
+    /// Whether the folder is still there: who deletes it under a process does not stop that from writing
+    /// to the files that it has open. Takes a few microseconds.
+    pub(crate) fn check(&self) -> Result<(), StoreError> {
+        let there = fs::metadata(self.folder.join(LOCK));
+        let gone = |error: std::io::Error| {
+            matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+        };
+        // Another one may be in its place by now.
+        if there.is_err_and(gone) || (self.tells && is_deleted(&self.file)) {
+            return Err(StoreError::Gone {
+                path: self.folder.clone(),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// How many bytes can still be written in a folder. One that is gone does not count as full: the next
+/// flush says what it is.
+pub(crate) fn available_bytes(folder: &Path) -> std::io::Result<u64> {
+    match fs4::available_space(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(u64::MAX),
+        available => available,
+    }
+}
+
+#[cfg(unix)]
+fn is_deleted(file: &File) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    file.metadata().is_ok_and(|meta| meta.nlink() == 0)
+}
+
+/// Elsewhere a file that is open cannot be deleted.
+#[cfg(not(unix))]
+fn is_deleted(_: &File) -> bool {
+    false
+}
+
+/// Keeps other processes out of a folder as long as what it gives is there.
+pub(crate) fn lock(path: &Path, wait: Duration) -> Result<Hold, StoreError> {
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path.join(LOCK))?;
+    let give_up = Instant::now() + wait;
+    while !file.try_lock_exclusive()? {
+        // The lock of a process that was killed can outlive it for a moment.
+        if Instant::now() >= give_up {
+            return Err(StoreError::InUse {
+                path: path.to_owned(),
+            });
+        }
+        thread::sleep(Duration::from_millis(25));
+    }
+    Ok(Hold {
+        folder: path.to_owned(),
+        tells: !is_deleted(&file),
+        file,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_root_of_a_new_volume_counts_as_empty() -> Result<(), StoreError> {
+        for kind in [
+            Kind::Log,
+            #[cfg(feature = "redb")]
+            Kind::Redb,
+        ] {
+            let folder = tempfile::tempdir()?;
+            let path = folder.path();
+            fs::create_dir(path.join("lost+found"))?;
+            fs::write(path.join("thesis.txt"), "")?;
+            assert!(matches!(kind_of(path), Err(StoreError::Foreign { .. })));
+            fs::rename(path.join("thesis.txt"), path.join(".DS_Store"))?;
+            drop(crate::open::open(path, Some(kind))?);
+            assert_eq!(crate::open::open(path, None)?.documents()?, []);
+            assert!(path.join("lost+found").is_dir());
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_folder_that_was_not_filled_to_its_end_is_refused() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let path = folder.path();
+        make_or_check(path, Kind::Log).expect("made");
+        fill(path, || Ok::<_, StoreError>(())).expect("filled");
+        make_or_check(path, Kind::Log).expect("it is whole");
+        fill(path, || Err::<(), _>(StoreError::Full)).expect_err("no room");
+        let refused = make_or_check(path, Kind::Log);
+        assert!(matches!(refused, Err(StoreError::Unfinished { .. })));
+    }
+}

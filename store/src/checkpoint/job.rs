@@ -1,0 +1,40 @@
+//! How much of a log a checkpoint merges.
+
+use super::catch_up::Bridged;
+use super::Piece;
+use crate::checkpoint;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Compaction {
+    /// Keeps the newest records and catch-up deltas, so that a lagging reader downloads little.
+    Routine,
+    /// Keeps only the current state, so that deleted content no longer counts towards a limit.
+    Full,
+}
+
+impl Compaction {
+    /// How many of the newest deltas stay unmerged.
+    pub(crate) fn tail<'a>(self, deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usize {
+        match self {
+            Self::Routine => checkpoint::tail(deltas),
+            Self::Full => 0,
+        }
+    }
+
+    pub(crate) fn merge<'a>(
+        self,
+        log: impl IntoIterator<Item = &'a [u8]>,
+    ) -> Result<Piece, &'static str> {
+        let mut piece = checkpoint::merge(log)?;
+        if self.shrinks(Some(&piece)) {
+            piece.bytes = Bridged::read(&piece.bytes).delta.into();
+        }
+        Ok(piece)
+    }
+
+    /// Whether a checkpoint gets smaller even without new records.
+    pub(crate) fn shrinks(self, checkpoint: Option<&Piece>) -> bool {
+        self == Self::Full
+            && checkpoint.is_some_and(|it| Bridged::read(&it.bytes).delta.len() < it.bytes.len())
+    }
+}

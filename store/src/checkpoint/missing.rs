@@ -1,0 +1,68 @@
+//! Selects the records of a log that a reader lacks.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+
+use driftwood_crdt::VersionVector;
+
+use super::catch_up::Bridged;
+use super::Piece;
+
+/// Gathers what a reader lacks, up to a number of bytes.
+pub(crate) struct Missing<'a> {
+    held: &'a VersionVector,
+    bytes_left: usize,
+    pub(crate) deltas: Vec<Arc<[u8]>>,
+}
+
+impl<'a> Missing<'a> {
+    pub(crate) fn new(held: &'a VersionVector, bytes_max: usize) -> Self {
+        Self {
+            held,
+            bytes_left: bytes_max,
+            deltas: Vec::new(),
+        }
+    }
+
+    /// What a reader lacks of a log.
+    pub(crate) fn of<P: Borrow<Piece>>(
+        held: &'a VersionVector,
+        bytes_max: usize,
+        pieces: impl IntoIterator<Item = P>,
+    ) -> Vec<Arc<[u8]>> {
+        let mut missing = Self::new(held, bytes_max);
+        for piece in pieces {
+            if missing.is_full() {
+                break;
+            }
+            let piece = piece.borrow();
+            missing.take(&piece.to, Arc::clone(&piece.bytes));
+        }
+        missing.deltas
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes_left == 0
+    }
+
+    /// Takes the next record of the log.
+    pub(crate) fn take(&mut self, to: &VersionVector, record: impl AsRef<[u8]> + Into<Arc<[u8]>>) {
+        if self.held.includes(to) {
+            return;
+        }
+        let bridged = Bridged::read(record.as_ref());
+        if bridged.delta.len() == record.as_ref().len() {
+            return self.push(record.into());
+        }
+        let deltas = bridged.from(self.held);
+        // All at once: to ask for the rest would read the state again.
+        for delta in deltas.unwrap_or_else(|| vec![bridged.delta]) {
+            self.push(delta.into());
+        }
+    }
+
+    fn push(&mut self, delta: Arc<[u8]>) {
+        self.bytes_left = self.bytes_left.saturating_sub(delta.len());
+        self.deltas.push(delta);
+    }
+}
