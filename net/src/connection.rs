@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, OwnedSemaphorePermit, Semaphore};
 
 pub use self::outbox::{Close, Outbox, Transport, GOING_AWAY};
 pub use self::outboxes::Outboxes;
-use self::redial::Dialer;
+use self::redial::RedialState;
 pub use self::token::TokenSource;
 
 /// Messages that came in and were not handled yet may hold so many bytes, of all links together.
@@ -40,7 +40,7 @@ pub enum Event {
         outbox: Outbox,
     },
     /// Something for the node. The permit is to be dropped when it has been handled.
-    Happened {
+    Input {
         /// The input for the node.
         input: Input,
         /// Its share of the receive budget.
@@ -53,7 +53,7 @@ pub enum Event {
     },
 }
 
-type CloseObserver = dyn Fn(LinkId, LinkKind, Transport, Ended) + Send + Sync;
+type CloseObserver = dyn Fn(LinkId, LinkKind, Transport, Closed) + Send + Sync;
 
 /// The connections' side of a node: numbers links and carries their events.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ pub struct Links {
     pub limits: Arc<Limits>,
     on_close: Option<Arc<CloseObserver>>,
     /// Set on the copy that one of a client's relay addresses uses.
-    pub(crate) dialer: Option<Arc<Dialer>>,
+    pub(crate) redial: Option<Arc<RedialState>>,
 }
 
 /// A way to tell the node something while it runs.
@@ -74,41 +74,41 @@ pub struct WeakLinks(mpsc::WeakSender<Event>);
 
 impl WeakLinks {
     /// Sends an input to the node, unless the node has stopped.
-    pub async fn tell(&self, input: Input) {
+    pub async fn send(&self, input: Input) {
         if let Some(events) = self.0.upgrade() {
             let permit = None;
             // Nobody listens any more when the node is being shut down.
-            let _ = events.send(Event::Happened { input, permit }).await;
+            let _ = events.send(Event::Input { input, permit }).await;
         }
     }
 }
 
 /// How a connection went.
 #[derive(Debug, Clone, Copy)]
-pub struct Ended {
+pub struct Closed {
     /// How long it was up.
-    pub lasted: Duration,
+    pub duration: Duration,
     /// How this side closed it, if it did.
     pub close: Option<Close>,
     /// The code that the other side closed it with, if it did.
-    pub their_code: Option<u16>,
+    pub remote_code: Option<u16>,
 }
 
-impl Ended {
+impl Closed {
     /// The node was gone already.
-    pub(crate) fn at_once() -> Self {
+    pub(crate) fn immediately() -> Self {
         Self {
-            lasted: Duration::ZERO,
+            duration: Duration::ZERO,
             close: None,
-            their_code: None,
+            remote_code: None,
         }
     }
 
     /// Whether one of the two sides closed it for this.
-    pub(crate) fn is_for(&self, code: ErrorCode) -> bool {
+    pub(crate) fn has_code(&self, code: ErrorCode) -> bool {
         let ours = self.close.map(|close| close.code);
         code.close_code()
-            .is_some_and(|code| [ours, self.their_code].contains(&Some(code)))
+            .is_some_and(|code| [ours, self.remote_code].contains(&Some(code)))
     }
 }
 
@@ -122,7 +122,7 @@ impl Links {
             incoming: Arc::new(Semaphore::new(INCOMING_BYTES_MAX)),
             limits: Arc::new(limits),
             on_close: None,
-            dialer: None,
+            redial: None,
         };
         (links, receiver)
     }
@@ -130,7 +130,7 @@ impl Links {
     /// Calls `observer` whenever a link ends. Applies to clones made afterwards.
     pub fn on_close(
         &mut self,
-        observer: impl Fn(LinkId, LinkKind, Transport, Ended) + Send + Sync + 'static,
+        observer: impl Fn(LinkId, LinkKind, Transport, Closed) + Send + Sync + 'static,
     ) {
         self.on_close = Some(Arc::new(observer));
     }
@@ -139,7 +139,7 @@ impl Links {
     #[must_use]
     pub fn for_relay(&self, tokens: Option<TokenSource>) -> Self {
         Self {
-            dialer: Some(Arc::new(Dialer::new(tokens))),
+            redial: Some(Arc::new(RedialState::new(tokens))),
             ..self.clone()
         }
     }
@@ -155,8 +155,8 @@ impl Links {
         link: LinkId,
         kind: LinkKind,
         transport: Transport,
-        ended: Ended,
-    ) -> Ended {
+        ended: Closed,
+    ) -> Closed {
         if let Some(observer) = &self.on_close {
             observer(link, kind, transport, ended);
         }
@@ -183,7 +183,7 @@ impl Links {
         if let Some(address) = address {
             let input = Input::Address { link, address };
             let permit = None;
-            let _ = self.events.send(Event::Happened { input, permit }).await;
+            let _ = self.events.send(Event::Input { input, permit }).await;
         }
         Some((link, outbox))
     }

@@ -17,8 +17,8 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{client_async_with_config, WebSocketStream};
 
 use crate::connection::outbox::{Close, Transport, GOING_AWAY};
-use crate::connection::{Ended, Links};
-use crate::quic::{self, Dialled};
+use crate::connection::{Closed, Links};
+use crate::quic::{self, OutgoingConnection};
 use crate::tls::Trust;
 use crate::util::random;
 use crate::websocket::prepare;
@@ -30,7 +30,7 @@ const DIAL_TIME_MAX: Duration = Duration::from_secs(10);
 const QUIC_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Where QUIC did not get through, it is tried again after so long.
-pub const QUIC_PAUSE: Duration = Duration::from_secs(300);
+pub const QUIC_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// What a link over a WebSocket is closed with when QUIC gets through after all.
 const MOVED: Close = Close {
@@ -40,7 +40,7 @@ const MOVED: Close = Close {
 
 /// A connection that lasted this long was a good one: the next attempt starts at the shortest delay
 /// again.
-const HELD_TIME_MIN: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A relay that did not take a token is dialled again after so long: both of them log each attempt.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
@@ -160,7 +160,7 @@ pub enum LinkState {
 }
 
 /// How a link is kept up.
-pub struct Upkeep {
+pub struct DialOptions {
     /// The role of the link.
     pub kind: LinkKind,
     /// Whose certificates are believed, if not the public ones.
@@ -170,9 +170,9 @@ pub struct Upkeep {
 }
 
 /// A connection that was dialled.
-enum Line {
+enum Connection {
     Socket(Box<Socket>),
-    Quic(Dialled),
+    Quic(OutgoingConnection),
 }
 
 /// An address that is dialled again and again.
@@ -185,8 +185,8 @@ struct Route {
 }
 
 impl Route {
-    fn new(address: Address, upkeep: &Upkeep) -> Self {
-        let trust = upkeep.trust.clone();
+    fn new(address: Address, options: &DialOptions) -> Self {
+        let trust = options.trust.clone();
         let trust = address
             .is_secure()
             .then(|| trust.unwrap_or_else(Trust::public));
@@ -194,7 +194,7 @@ impl Route {
             quic_at: (address.quic && cfg!(feature = "quic")).then(Instant::now),
             address,
             trust,
-            quic_pause: upkeep.quic_pause,
+            quic_pause: options.quic_pause,
         }
     }
 
@@ -202,18 +202,18 @@ impl Route {
     async fn dial(
         &mut self,
         config: WebSocketConfig,
-    ) -> Result<Line, Box<dyn Error + Send + Sync>> {
+    ) -> Result<Connection, Box<dyn Error + Send + Sync>> {
         if self.quic_at.is_some_and(|at| Instant::now() >= at) {
             if let Ok(dialled) = self.dial_quic().await {
-                return Ok(Line::Quic(dialled));
+                return Ok(Connection::Quic(dialled));
             }
         }
         // QUIC is put off only if it fails beside this too: the other side may have come just now.
         let socket = self.address.dial(self.trust.as_ref(), config).await?;
-        Ok(Line::Socket(Box::new(socket)))
+        Ok(Connection::Socket(Box::new(socket)))
     }
 
-    async fn dial_quic(&self) -> Result<Dialled, String> {
+    async fn dial_quic(&self) -> Result<OutgoingConnection, String> {
         let trust = self.trust.as_ref().expect("QUIC has TLS in it");
         let dialled = quic::dial(self.address.host(), self.address.port(), trust);
         match timeout(QUIC_TIME_MAX, dialled).await {
@@ -224,14 +224,14 @@ impl Route {
     }
 
     /// It goes over a WebSocket for a while.
-    fn put_off(&mut self, reason: &str) {
+    fn postpone_quic(&mut self, reason: &str) {
         let (peer, retry_s) = (&self.address, self.quic_pause.as_secs());
         tracing::info!(%peer, reason, retry_s, "QUIC connection failed; falling back to WebSocket");
         self.quic_at = Some(Instant::now() + self.quic_pause);
     }
 
     /// Waits until QUIC gets through where it did not before.
-    async fn recovered(&mut self) -> Dialled {
+    async fn retry_quic(&mut self) -> OutgoingConnection {
         loop {
             let Some(at) = self.quic_at else {
                 return std::future::pending().await;
@@ -239,7 +239,7 @@ impl Route {
             sleep_until(at).await;
             match self.dial_quic().await {
                 Ok(dialled) => return dialled,
-                Err(reason) => self.put_off(&reason),
+                Err(reason) => self.postpone_quic(&reason),
             }
         }
     }
@@ -247,20 +247,20 @@ impl Route {
     /// Runs a link to its end; the one to go on with, if there is a better one by then.
     async fn run(
         &mut self,
-        line: Line,
+        line: Connection,
         kind: LinkKind,
         links: &Links,
         stop: impl Future<Output = Close>,
-    ) -> (Ended, Option<Line>) {
+    ) -> (Closed, Option<Connection>) {
         match line {
-            Line::Quic(dialled) => (dialled.drive(links, kind, stop).await, None),
-            Line::Socket(socket) => {
+            Connection::Quic(dialled) => (dialled.drive(links, kind, stop).await, None),
+            Connection::Socket(socket) => {
                 let mut found = None;
                 let end = async {
                     tokio::select! {
                         close = stop => close,
-                        dialled = self.recovered() => {
-                            found = Some(Line::Quic(dialled));
+                        dialled = self.retry_quic() => {
+                            found = Some(Connection::Quic(dialled));
                             MOVED
                         }
                     }
@@ -273,20 +273,20 @@ impl Route {
 }
 
 /// Keeps a link to `address` until `stop` holds a value, which then says how to close.
-pub async fn keep(
+pub async fn keep_connected(
     address: Address,
-    upkeep: Upkeep,
+    options: DialOptions,
     links: Links,
     mut stop: watch::Receiver<Option<Close>>,
     report: impl Fn(LinkState),
 ) {
-    let kind = upkeep.kind;
-    let mut route = Route::new(address, &upkeep);
+    let kind = options.kind;
+    let mut route = Route::new(address, &options);
     let mut backoff = match kind {
         LinkKind::Mesh => Backoff::between_relays(random()),
         _ => Backoff::new(random()),
     };
-    let tokens = links.dialer.as_ref().and_then(|it| it.tokens.as_ref());
+    let tokens = links.redial.as_ref().and_then(|it| it.tokens.as_ref());
     let mut expires = None;
     let mut next = None;
     let mut refused = false;
@@ -316,7 +316,7 @@ pub async fn keep(
                 let online = async {
                     if was_refused {
                         // They take the connection before they look at the token.
-                        tokio::time::sleep(HELD_TIME_MIN).await;
+                        tokio::time::sleep(STABLE_AFTER).await;
                     }
                     report(LinkState::Online { over });
                     if let Some(tokens) = tokens {
@@ -329,12 +329,13 @@ pub async fn keep(
                     never = online => never,
                     ran = route.run(line, kind, &links, stopped(&mut stop)) => ran,
                 };
-                if ended.lasted >= HELD_TIME_MIN {
+                if ended.duration >= STABLE_AFTER {
                     backoff.reset();
                 }
-                if let (Some(dialer), true) = (&links.dialer, ended.is_for(ErrorCode::RateLimited))
+                if let (Some(redial), true) =
+                    (&links.redial, ended.has_code(ErrorCode::RateLimited))
                 {
-                    backoff.at_least(dialer.wait());
+                    backoff.at_least(redial.wait());
                 }
                 let ourselves = ErrorCode::NodeIdClash.as_str();
                 if ended.close.is_some_and(|close| close.reason == ourselves) {
@@ -349,7 +350,7 @@ pub async fn keep(
                     next = better;
                     continue;
                 }
-                refused = kind == LinkKind::Mesh && ended.is_for(ErrorCode::Unauthenticated);
+                refused = kind == LinkKind::Mesh && ended.has_code(ErrorCode::Unauthenticated);
                 if refused {
                     "peer authentication failed; run `driftwood-relay doctor` on both relays"
                         .to_owned()
@@ -375,7 +376,7 @@ pub async fn keep(
     }
 }
 
-impl Line {
+impl Connection {
     fn transport(&self) -> Transport {
         match self {
             Self::Socket(_) => Transport::WebSocket,

@@ -25,8 +25,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout, Instant};
 
 use crate::connection::outbox::{Close, Transport, GOING_AWAY};
-use crate::connection::{Ended, Links, CLOSE_GRACE};
-use crate::tls::{Forgotten, Identity, TlsError, Trust};
+use crate::connection::{Closed, Links, CLOSE_GRACE};
+use crate::tls::{Identity, ResetKeys, TlsError, Trust};
 
 /// Streams for documents, each way; beside them there is one for the rest.
 const LANES: u16 = 256;
@@ -52,7 +52,7 @@ const INCOMING_BYTES_MAX: u64 = 16 << 10;
 const NEXT_ADDRESS_PAUSE: Duration = Duration::from_millis(250);
 
 /// Said to somebody who stops our streams, which nobody does who speaks this protocol.
-const UNHEARD: Close = Close {
+const STREAM_STOPPED: Close = Close {
     code: 4400,
     reason: "BAD_FRAME",
 };
@@ -84,7 +84,7 @@ pub fn listen(identity: &Arc<Identity>, socket: UdpSocket) -> Result<Endpoint, L
         .max_incoming(INCOMING_MAX)
         .incoming_buffer_size(INCOMING_BYTES_MAX)
         .incoming_buffer_size_total(INCOMING_BYTES_MAX * INCOMING_MAX as u64);
-    let Forgotten { reset_key, id_key } = identity.forgotten()?;
+    let ResetKeys { reset_key, id_key } = identity.reset_keys()?;
     let mut endpoint = EndpointConfig::new(Arc::new(reset_key));
     endpoint.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(id_key)));
     let runtime = Arc::new(TokioRuntime);
@@ -146,7 +146,7 @@ async fn serve(incoming: Incoming, links: Links, mut ending: watch::Receiver<boo
 }
 
 /// A connection that was dialled, and the socket that it runs on.
-pub(crate) struct Dialled {
+pub(crate) struct OutgoingConnection {
     connection: Connection,
     endpoint: Endpoint,
 }
@@ -154,7 +154,11 @@ pub(crate) struct Dialled {
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Dials a host: the first of its addresses that answers.
-pub(crate) async fn dial(host: &str, port: u16, trust: &Trust) -> Result<Dialled, Failure> {
+pub(crate) async fn dial(
+    host: &str,
+    port: u16,
+    trust: &Trust,
+) -> Result<OutgoingConnection, Failure> {
     let addresses = tokio::net::lookup_host((host, port)).await?;
     let mut attempts: FuturesUnordered<_> = (0..)
         .zip(addresses)
@@ -173,7 +177,11 @@ pub(crate) async fn dial(host: &str, port: u16, trust: &Trust) -> Result<Dialled
     Err(failure)
 }
 
-async fn connect(address: SocketAddr, host: &str, trust: &Trust) -> Result<Dialled, Failure> {
+async fn connect(
+    address: SocketAddr,
+    host: &str,
+    trust: &Trust,
+) -> Result<OutgoingConnection, Failure> {
     let any: IpAddr = if address.is_ipv4() {
         Ipv4Addr::UNSPECIFIED.into()
     } else {
@@ -183,20 +191,20 @@ async fn connect(address: SocketAddr, host: &str, trust: &Trust) -> Result<Diall
     let mut config = ClientConfig::new(trust.quic());
     config.transport_config(transport());
     let connection = endpoint.connect_with(config, address, host)?.await?;
-    Ok(Dialled {
+    Ok(OutgoingConnection {
         connection,
         endpoint,
     })
 }
 
-impl Dialled {
+impl OutgoingConnection {
     /// Runs the link until either side ends it, or `stop` resolves and names how to.
     pub(crate) async fn drive(
         &self,
         links: &Links,
         kind: LinkKind,
         stop: impl Future<Output = Close>,
-    ) -> Ended {
+    ) -> Closed {
         let ended = links.drive_quic(&self.connection, kind, None, stop).await;
         // A process that ends now would take the last packet along.
         let _ = timeout(GOODBYE_TIME_MAX, self.endpoint.wait_idle()).await;
@@ -218,10 +226,10 @@ impl Links {
         kind: LinkKind,
         address: Option<IpAddr>,
         stop: impl Future<Output = Close>,
-    ) -> Ended {
+    ) -> Closed {
         let started = Instant::now();
         let Some((link, outbox)) = self.begin(kind, address, Transport::Quic).await else {
-            return Ended::at_once();
+            return Closed::immediately();
         };
         let mut close = None;
         {
@@ -240,7 +248,7 @@ impl Links {
                 }
                 // The connection broke, or the other side does not want to hear us. What was received before is
                 // read yet.
-                close_with(connection, UNHEARD);
+                close_with(connection, STREAM_STOPPED);
                 std::future::pending().await
             };
             tokio::select! {
@@ -250,17 +258,17 @@ impl Links {
                 () = stopped => {}
             }
         }
-        let their_code = match connection.close_reason() {
+        let remote_code = match connection.close_reason() {
             Some(ConnectionError::ApplicationClosed(theirs)) => {
                 u16::try_from(theirs.error_code.into_inner()).ok()
             }
             _ => None,
         };
         close_with(connection, close.unwrap_or(GOING_AWAY));
-        let ended = Ended {
-            lasted: started.elapsed(),
+        let ended = Closed {
+            duration: started.elapsed(),
             close,
-            their_code,
+            remote_code,
         };
         self.end(link, kind, Transport::Quic, ended).await
     }

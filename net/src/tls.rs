@@ -115,7 +115,7 @@ impl Identity {
     /// Those who dial see that a certificate is of no use, and nobody here would.
     fn warn(&self) {
         let left = self.seconds_left();
-        if left.is_some_and(|(from, upto)| from > 0 || upto <= 0) || self.is_an_authoritys() {
+        if left.is_some_and(|(from, upto)| from > 0 || upto <= 0) || self.is_ca_certificate() {
             tracing::warn!(
                 "clients will reject this certificate; run `driftwood-relay doctor` for details"
             );
@@ -150,7 +150,7 @@ impl Identity {
 
     /// Whether the certificate is one to sign others with, as `openssl req -x509` makes them: who dials refuses
     /// a server that shows such a one.
-    pub fn is_an_authoritys(&self) -> bool {
+    pub fn is_ca_certificate(&self) -> bool {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let Some(Ok(own)) = current.cert.first().map(ParsedCertificate::try_from) else {
             return false;
@@ -187,7 +187,7 @@ impl Identity {
 
     /// How to tell the other ends of connections from before the start that they are forgotten.
     #[cfg(feature = "quic")]
-    pub(crate) fn forgotten(&self) -> Result<Forgotten, TlsError> {
+    pub(crate) fn reset_keys(&self) -> Result<ResetKeys, TlsError> {
         let bytes = read_pem(&self.key)?.into_bytes();
         let derive = |purpose: &[u8]| {
             let mut context = digest::Context::new(&digest::SHA256);
@@ -198,7 +198,7 @@ impl Identity {
         let id_key = derive(b"driftwood: connection ids\0");
         let id_key = id_key.as_ref().first_chunk().expect("it has 32 bytes");
         let reset_key = derive(b"driftwood: stateless resets\0");
-        Ok(Forgotten {
+        Ok(ResetKeys {
             reset_key: hmac::Key::new(hmac::HMAC_SHA256, reset_key.as_ref()),
             id_key: u64::from_le_bytes(*id_key),
         })
@@ -258,7 +258,7 @@ fn certified(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
 /// 10.3), and its id is seen to have been given out here. Both follow from the key of the certificate: so who was
 /// connected to a relay that was killed and started again knows it at once.
 #[cfg(feature = "quic")]
-pub(crate) struct Forgotten {
+pub(crate) struct ResetKeys {
     pub(crate) reset_key: hmac::Key,
     pub(crate) id_key: u64,
 }

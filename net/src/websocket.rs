@@ -19,7 +19,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::WebSocketStream;
 
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
-use crate::connection::{Ended, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
+use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
 
 /// Beyond the protocol's own limit, so that a message which is a little too long is answered by the
 /// protocol.
@@ -65,7 +65,7 @@ impl Links {
         kind: LinkKind,
         address: Option<IpAddr>,
         stop: impl Future<Output = Close>,
-    ) -> impl Future<Output = Ended>
+    ) -> impl Future<Output = Closed>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -73,10 +73,10 @@ impl Links {
         let (mut sink, mut stream) = socket.split();
         async move {
             let Some((link, outbox)) = self.begin(kind, address, Transport::WebSocket).await else {
-                return Ended::at_once();
+                return Closed::immediately();
             };
 
-            let (mut close, mut their_code) = (None, None);
+            let (mut close, mut remote_code) = (None, None);
             {
                 let closing = async {
                     let close = outbox.closing().await;
@@ -88,20 +88,20 @@ impl Links {
                     std::future::pending::<()>().await;
                 };
                 tokio::select! {
-                    code = self.read(link, &mut stream) => their_code = code,
+                    code = self.read(link, &mut stream) => remote_code = code,
                     sent = self.write(link, &outbox, &mut sink) => close = sent,
                     late = closing => close = Some(late),
                     () = stopped => {}
                 }
             }
             // In a box, for most connections are far from their end.
-            if let Some(ending) = end_of(sink, stream, close.is_some()) {
+            if let Some(ending) = shut_down_halves(sink, stream, close.is_some()) {
                 ending.await;
             }
-            let ended = Ended {
-                lasted: started.elapsed(),
+            let ended = Closed {
+                duration: started.elapsed(),
                 close,
-                their_code,
+                remote_code,
             };
             self.end(link, kind, Transport::WebSocket, ended).await
         }
@@ -121,8 +121,8 @@ impl Links {
             let mut lost = false;
             let input = match stream.next().await {
                 Some(Ok(Message::Binary(bytes))) => {
-                    if let Some(dialer) = &self.dialer {
-                        dialer.observe(&bytes);
+                    if let Some(redial) = &self.redial {
+                        redial.observe(&bytes);
                     }
                     let weight = bytes.len().clamp(1, INCOMING_BYTES_MAX) as u32;
                     let incoming = Arc::clone(&self.incoming);
@@ -155,7 +155,7 @@ impl Links {
                 Some(Ok(Message::Close(frame))) => return frame.map(|frame| frame.code.into()),
                 Some(Err(_)) | None => return None,
             };
-            let event = Event::Happened { input, permit };
+            let event = Event::Input { input, permit };
             self.events.send(event).await.ok()?;
             if lost {
                 // Where the next message begins, nobody knows. The node closes the link now.
@@ -188,7 +188,7 @@ impl Links {
                     if outbox.sent(bytes) {
                         let input = Input::Drained { link };
                         self.events
-                            .send(Event::Happened {
+                            .send(Event::Input {
                                 input,
                                 permit: None,
                             })
@@ -211,26 +211,26 @@ impl Links {
 }
 
 /// What [`end`] does, for a socket in two halves.
-fn end_of<S>(
+fn shut_down_halves<S>(
     sink: SplitSink<WebSocketStream<S>, Message>,
     stream: SplitStream<WebSocketStream<S>>,
-    said_goodbye: bool,
+    sent_close: bool,
 ) -> Option<Pin<Box<impl Future<Output = ()>>>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let socket = sink.reunite(stream).ok()?;
-    Some(Box::pin(end(socket, said_goodbye)))
+    Some(Box::pin(end(socket, sent_close)))
 }
 
 /// Ends a socket such that what was sent arrives: a socket that is dropped while bytes wait to be
 /// read resets the connection, and the other side may lose our last words.
-async fn end<S>(mut socket: WebSocketStream<S>, said_goodbye: bool)
+async fn end<S>(mut socket: WebSocketStream<S>, sent_close: bool)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let farewell = async {
-        if !said_goodbye {
+        if !sent_close {
             // Completes the answer to the other side's close frame.
             let _ = socket.close(None).await;
         }

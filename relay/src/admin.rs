@@ -35,7 +35,7 @@ pub(crate) enum Request {
 }
 
 /// Does what is asked, wherever the store is. `false` when something was found to be wrong.
-pub(crate) fn carry_out(
+pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
     out: &mut dyn Write,
@@ -61,7 +61,7 @@ fn near_limits(store: &dyn Store, bytes_max: u64, out: &mut dyn Write) -> anyhow
 }
 
 #[cfg(unix)]
-pub(crate) use self::socket::{ask, Door};
+pub(crate) use self::socket::{ask, AdminSocket};
 
 /// Asks the relay that runs on this folder; here, none can be asked.
 #[cfg(not(unix))]

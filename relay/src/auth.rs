@@ -22,11 +22,11 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(crate) use self::claims::{is_everything, Claims, DocClaim, Seconds};
+pub(crate) use self::claims::{is_global_admin, Claims, DocClaim, Seconds};
 use self::jwt::Jwt;
 use self::key::Key;
 pub use self::key::KeyError;
-pub(crate) use self::key::{make as make_key, public_half, KeyKind};
+pub(crate) use self::key::{make as make_key, public_key, KeyKind};
 pub(crate) use self::set::KeySet;
 
 /// Why a token is not accepted.

@@ -85,7 +85,7 @@ impl Command {
 }
 
 /// Writes a line, unless nobody reads any more.
-fn say(out: &mut dyn Write, line: &str) -> anyhow::Result<()> {
+fn print_line(out: &mut dyn Write, line: &str) -> anyhow::Result<()> {
     match writeln!(out, "{line}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => Ok(written?),

@@ -33,14 +33,14 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::WebSocketStream;
 
 use self::api::Api;
-use self::connection_limit::Placed;
+use self::connection_limit::LimitedStream;
 use self::origin::Origins;
 use self::proxy::{Remote, TrustedProxies};
 use crate::access::Access;
 use crate::auth;
 use crate::pipeline::handle::Handle;
 use crate::telemetry::metrics::Metrics;
-use crate::telemetry::traces::{Course, What, Within};
+use crate::telemetry::traces::{Operation, Parent, Timing};
 
 /// How long the head of a request may take, and a TLS handshake before it. What comes after an upgrade has the protocol's own
 /// deadline.
@@ -59,7 +59,7 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// What every request shares.
 #[derive(Clone)]
-pub(crate) struct Front {
+pub(crate) struct HttpState {
     pub(crate) links: Links,
     pub(crate) handle: Handle,
     pub(crate) origins: Arc<Origins>,
@@ -75,9 +75,9 @@ pub(crate) struct Front {
     pub(crate) ending: watch::Receiver<bool>,
 }
 
-impl Front {
+impl HttpState {
     /// Whether a request comes from a page that may connect, or from no page.
-    pub(crate) fn admits_page(&self, headers: &HeaderMap) -> bool {
+    pub(crate) fn allows_origin(&self, headers: &HeaderMap) -> bool {
         let Some(origin) = headers.get(header::ORIGIN) else {
             return true;
         };
@@ -96,7 +96,7 @@ impl Front {
         address: IpAddr,
     ) {
         prepare(&stream);
-        let stream = Placed::new(stream, place);
+        let stream = LimitedStream::new(stream, place);
         let Some(acceptor) = self.acceptor.clone() else {
             return self.serve_on(stream, address).await;
         };
@@ -122,13 +122,13 @@ impl Front {
             .route("/readyz", get(ready))
             .route("/metrics", get(metrics))
             .route("/sync", any(sync))
-            .route("/api/documents", api::all())
-            .route("/api/documents/{*name}", api::one())
+            .route("/api/documents", api::list_route())
+            .route("/api/documents/{*name}", api::document_route())
             .route("/api/revocations", api::revocations::route())
-            .fallback(api::nowhere)
+            .fallback(api::not_found)
             .layer(from_fn_with_state((self.clone(), address), identify));
-        let router = if self.metrics.traces().are_wanted() {
-            router.layer(from_fn_with_state(Arc::clone(&self.metrics), note))
+        let router = if self.metrics.traces().is_enabled() {
+            router.layer(from_fn_with_state(Arc::clone(&self.metrics), trace_request))
         } else {
             router
         };
@@ -164,13 +164,13 @@ impl Front {
 
 /// Attaches the [`Remote`] to a request. Without authentication, only local clients get further.
 async fn identify(
-    State((front, peer)): State<(Front, IpAddr)>,
+    State((state, peer)): State<(HttpState, IpAddr)>,
     mut request: Request<Body>,
     next: Next,
 ) -> Response<Body> {
-    let remote = front.proxies.remote(peer, request.headers());
+    let remote = state.proxies.remote(peer, request.headers());
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz");
-    if remote.forwarded && front.access.is_none() && !front.allow_anyone && !is_probe {
+    if remote.forwarded && state.access.is_none() && !state.allow_anyone && !is_probe {
         let message = "forwarded request refused because authentication is off; start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
         tracing::warn!(address = %remote.address, "{message}");
         return public_error(StatusCode::FORBIDDEN, "REMOTE_REFUSED", message);
@@ -180,7 +180,7 @@ async fn identify(
 }
 
 /// Notes a request, but those that only ask how it goes. Its path may have a name in it.
-async fn note(
+async fn trace_request(
     State(metrics): State<Arc<Metrics>>,
     request: Request<Body>,
     next: Next,
@@ -200,10 +200,10 @@ async fn note(
     let begun = Instant::now();
     let response = next.run(request).await;
     let status = response.status();
-    let course = Course::since(begun).failed(status.is_server_error());
+    let timing = Timing::since(begun).failed(status.is_server_error());
     metrics
         .traces()
-        .note(What::Request, Within::Nothing, course, || {
+        .record(Operation::Request, Parent::Root, timing, || {
             [
                 ("http.request.method", method.into()),
                 ("http.route", route.into()),
@@ -217,11 +217,11 @@ async fn note(
 }
 
 /// Whether it does its work: its data folder is there, and the task that owns the documents answers in time.
-async fn ready(State((front, _)): State<(Front, IpAddr)>) -> Response<Body> {
-    if let Err(gone) = front.api.store().check_place() {
+async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> {
+    if let Err(gone) = state.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
     }
-    match front.handle.report().await {
+    match state.handle.report().await {
         Some(_) => Response::new(Body::from("ok\n")),
         None => refuse(StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
     }
@@ -229,19 +229,19 @@ async fn ready(State((front, _)): State<(Front, IpAddr)>) -> Response<Body> {
 
 /// What it counts, for whoever runs it.
 async fn metrics(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Response<Body> {
-    if let Some(access) = front.access.as_deref().filter(|_| !remote.is_local()) {
+    if let Some(access) = state.access.as_deref().filter(|_| !remote.is_local()) {
         if let Some(refusal) = refuse_unless_admin(access, remote, request.headers()) {
             return refusal;
         }
     }
-    let Some(report) = front.handle.report().await else {
+    let Some(report) = state.handle.report().await else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "not ready\n");
     };
-    let mut response = Response::new(Body::from(front.metrics.text(&report)));
+    let mut response = Response::new(Body::from(state.metrics.text(&report)));
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -255,7 +255,7 @@ fn refuse_unless_admin(
     headers: &HeaderMap,
 ) -> Option<Response<Body>> {
     let reason = match access.login(bearer(headers), Some(remote.address)) {
-        Ok(login) if auth::is_everything(&login.rights) => return None,
+        Ok(login) if auth::is_global_admin(&login.rights) => return None,
         Ok(_) => {
             let reason = "token needs `admin` on every document";
             tracing::info!(address = %remote.address, reason, "refused a token");
@@ -280,12 +280,12 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
 /// Checks a WebSocket handshake (RFC 6455 §4.2.1), answers it and runs the link in a task of its
 /// own.
 async fn sync(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     mut request: Request<Body>,
 ) -> Response<Body> {
     let headers = request.headers();
-    if !front.admits_page(headers) {
+    if !state.allows_origin(headers) {
         let message = "origin not allowed; see --allow-origin";
         return public_error(StatusCode::FORBIDDEN, "ORIGIN_REFUSED", message);
     }
@@ -325,7 +325,7 @@ async fn sync(
             "this connection cannot be upgraded\n",
         );
     };
-    tokio::spawn(link(front.links, front.ending, upgrade, remote.address));
+    tokio::spawn(link(state.links, state.ending, upgrade, remote.address));
 
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;

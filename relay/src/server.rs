@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use driftwood_net::connection::{Event, Links, WeakLinks, GOING_AWAY};
-use driftwood_net::dialer::{keep, Address, LinkState, Upkeep, QUIC_PAUSE};
+use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
 use driftwood_net::quic::Endpoint;
 use driftwood_net::tls::{Identity, Trust};
 use driftwood_net::{quic, random};
@@ -24,25 +24,25 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::error::ServeError;
-use self::listeners::{local, Ports};
+use self::listeners::{local, Listeners};
 use crate::access::{Access, Sessions};
 pub use crate::auth::KeyError;
 use crate::http::api::Api;
 pub use crate::http::origin::OriginError;
 use crate::http::origin::Origins;
 use crate::http::proxy::TrustedProxies;
-use crate::http::{connection_limit, Front};
+use crate::http::{connection_limit, HttpState};
 use crate::pipeline::committer::{Committer, Done};
-use crate::pipeline::event_loop::Hub;
+use crate::pipeline::event_loop::EventLoop;
 use crate::pipeline::handle::{Handle, Request};
-use crate::pipeline::purge_status::Dialled;
+use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::startup::restore;
 use crate::settings::{Config, Options};
 use crate::telemetry::metrics::Metrics;
 pub use crate::telemetry::otlp::OtlpError;
 use crate::telemetry::otlp::{Exporter, ReportSource};
 use crate::telemetry::traces::Traces;
-use crate::util::file_watch::{gone, watch};
+use crate::util::file_watch::{folder_removed, watch};
 pub use crate::webhook::WebhookError;
 use crate::webhook::{Changed, Webhook};
 
@@ -65,7 +65,7 @@ const KEY_SET_WAIT_MAX: Duration = Duration::from_secs(3);
 /// A relay that listens, and serves once [`serve`](Server::serve) is awaited.
 pub struct Server {
     listener: TcpListener,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     address: SocketAddr,
     quic: Option<Endpoint>,
     origins: Arc<Origins>,
@@ -86,7 +86,7 @@ pub struct Server {
     webhook: Option<Webhook>,
     exporter: Option<Exporter>,
     #[cfg(unix)]
-    door: Option<crate::admin::Door>,
+    admin_socket: Option<crate::admin::AdminSocket>,
     done: mpsc::UnboundedReceiver<Done>,
     node: Node,
 }
@@ -126,7 +126,7 @@ impl Server {
             .map_err(|_panic| ServeError::Opening)??;
         let store: Arc<dyn Store> = store.into();
         let relay = driftwood_store::relay_id(&config.data);
-        let relay = relay.map_err(|error| StoreError::Io(error).opening(&config.data))?;
+        let relay = relay.map_err(|error| StoreError::Io(error).in_folder(&config.data))?;
         let server = Self::bind_as(
             config,
             options,
@@ -137,7 +137,11 @@ impl Server {
         .await?;
         #[cfg(unix)]
         let server = Self {
-            door: crate::admin::Door::open(&config.data, store, server.handle.clone()),
+            admin_socket: crate::admin::AdminSocket::open(
+                &config.data,
+                store,
+                server.handle.clone(),
+            ),
             ..server
         };
         Ok(server)
@@ -170,7 +174,7 @@ impl Server {
         let sessions = setup::sessions(config, options, &outbound, data)?;
         let collector = setup::collector(config, options)?;
         let traces = match &collector {
-            Some(collector) if collector.wants_traces() => Traces::wanted(),
+            Some(collector) if collector.wants_traces() => Traces::enabled(),
             _ => Traces::default(),
         };
         let metrics = Arc::new(Metrics::traced(traces.clone()));
@@ -185,11 +189,11 @@ impl Server {
         let webhook =
             webhook.map(|url| Webhook::new(url, config.webhook_key.as_deref(), &outbound));
         let webhook = webhook.transpose()?;
-        let Ports {
+        let Listeners {
             listener,
             address,
             quic,
-        } = Ports::open(config, identity.as_ref()).await?;
+        } = Listeners::open(config, identity.as_ref()).await?;
         if sessions.is_none() {
             check_exposure(config, [Some(address), quic.as_ref().and_then(local)])?;
         }
@@ -231,7 +235,7 @@ impl Server {
         }
         Ok(Self {
             listener,
-            places: connection_limit::places(),
+            permits: connection_limit::permits(),
             address,
             quic,
             origins,
@@ -252,7 +256,7 @@ impl Server {
             webhook,
             exporter,
             #[cfg(unix)]
-            door: None,
+            admin_socket: None,
             done,
             node,
         })
@@ -283,23 +287,23 @@ impl Server {
         let (stop_dialling, stopped) = signal::channel(None);
         let metrics = self.metrics;
         let access = self.sessions.as_ref().map(|it| Arc::clone(&it.access));
-        let dialled = Dialled::default();
+        let peer_states = PeerStates::default();
         let changed = self.webhook.is_some().then(Arc::<Changed>::default);
-        let mut hub = Hub::new(
+        let mut event_loop = EventLoop::new(
             self.node,
             self.committer,
             self.sessions,
             Arc::clone(&metrics),
             changed.clone(),
-            dialled.clone(),
+            peer_states.clone(),
         );
         if !self.peers.is_empty() {
-            hub.expect_relays();
+            event_loop.expect_relays();
         }
         let (mut events, mut done) = (self.events, self.done);
 
         let store = self.api.store();
-        let front = Front {
+        let state = HttpState {
             links: self.links.clone(),
             handle: self.handle,
             origins: self.origins,
@@ -314,29 +318,30 @@ impl Server {
         let mut tasks = JoinSet::new();
         let goodbyes = self.quic.clone();
         if let Some(endpoint) = self.quic {
-            let ending = front.ending.clone();
+            let ending = state.ending.clone();
             tasks.spawn(quic::accept(endpoint, self.links.clone(), ending));
         }
         #[cfg(unix)]
-        if let Some(door) = self.door {
-            tasks.spawn(door.serve());
+        if let Some(admin_socket) = self.admin_socket {
+            tasks.spawn(admin_socket.serve());
         }
         if let (Some(webhook), Some(changed)) = (self.webhook, changed) {
             tasks.spawn(async move { webhook.run(&changed, &metrics).await });
         }
         // Beside the tasks that end with the last connection: it says how that went.
         let exporter = self.exporter.map(Exporter::start);
-        tasks.spawn(accept(self.listener, self.places, front));
+        tasks.spawn(accept(self.listener, self.permits, state));
         for peer in self.peers {
-            let (links, stop, dialled) = (self.links.clone(), stopped.clone(), dialled.clone());
-            let upkeep = Upkeep {
+            let (links, stop, peer_states) =
+                (self.links.clone(), stopped.clone(), peer_states.clone());
+            let options = DialOptions {
                 kind: LinkKind::Mesh,
                 trust: self.trust.clone(),
-                quic_pause: QUIC_PAUSE,
+                quic_pause: QUIC_RETRY_INTERVAL,
             };
             tasks.spawn(async move {
-                let report = |state| tell_of_peer(&peer, &state, &dialled);
-                keep(peer.clone(), upkeep, links, stop, report).await;
+                let report = |state| log_peer_state(&peer, &state, &peer_states);
+                keep_connected(peer.clone(), options, links, stop, report).await;
             });
         }
         follow_keys(&mut tasks, access, self.identity);
@@ -349,17 +354,17 @@ impl Server {
         drop(self.links);
 
         let served = tokio::select! {
-            broken = hub.run(&mut events, self.requests, &mut done) => Err(broken),
-            gone = gone(&*store) => Err(gone),
+            broken = event_loop.run(&mut events, self.requests, &mut done) => Err(broken),
+            gone = folder_removed(&*store) => Err(gone),
             () = shutdown => Ok(()),
         };
-        let served = served.map_err(|broken| cannot_go_on(&*store, broken));
+        let served = served.map_err(|broken| log_fatal(&*store, broken));
         tracing::info!("closing connections");
-        hub.finish();
+        event_loop.finish();
         let drained = async {
             if served.is_ok() {
                 // What was received gets its acknowledgement yet.
-                hub.settle(&mut done).await?;
+                event_loop.settle(&mut done).await?;
             }
             let _ = end.send(true);
             let _ = stop_dialling.send(Some(GOING_AWAY));
@@ -369,14 +374,14 @@ impl Server {
         let drained = timeout(DRAIN_TIME_MAX, drained).await.unwrap_or(Ok(()));
         tasks.shutdown().await;
         if let Some(exporter) = exporter {
-            exporter.finish(hub.report()).await;
+            exporter.finish(event_loop.report()).await;
         }
         if let Some(endpoint) = goodbyes {
             let _ = timeout(GOODBYE_TIME_MAX, endpoint.wait_idle()).await;
         }
         // So that the last to let go of it is a thread that may block.
         drop(store);
-        let joined = tokio::task::spawn_blocking(move || hub.into_committer().join()).await;
+        let joined = tokio::task::spawn_blocking(move || event_loop.into_committer().join()).await;
         if joined.is_err() {
             tracing::error!("storage threads did not shut down cleanly");
         }
@@ -436,7 +441,7 @@ async fn renew(path: &Path, links: &WeakLinks) {
         Ok(token) => {
             tracing::info!("reloaded the peer token");
             let token = Token(token);
-            links.tell(Input::Token { token }).await;
+            links.send(Input::Token { token }).await;
         }
         Err(error) => {
             tracing::warn!(%error, "cannot reload the peer token; keeping the previous one");
@@ -445,29 +450,29 @@ async fn renew(path: &Path, links: &WeakLinks) {
 }
 
 /// Takes connections until the relay ends. Who finds no place waits at the door until others have gone.
-async fn accept(listener: TcpListener, places: Arc<Semaphore>, front: Front) {
-    let mut ending = front.ending.clone();
-    if let Some(set) = front.access.as_ref().and_then(|it| it.keys.published()) {
+async fn accept(listener: TcpListener, permits: Arc<Semaphore>, state: HttpState) {
+    let mut ending = state.ending.clone();
+    if let Some(set) = state.access.as_ref().and_then(|it| it.keys.published()) {
         let _ = timeout(KEY_SET_WAIT_MAX, set.first_attempt()).await;
     }
     let mut said: Option<Instant> = None;
     loop {
-        if places.available_permits() == 0 && said.is_none_or(|at| at.elapsed() > FULL_AGAIN) {
+        if permits.available_permits() == 0 && said.is_none_or(|at| at.elapsed() > FULL_AGAIN) {
             tracing::warn!("connection limit reached; raise the open file limit with `ulimit -n`");
             said = Some(Instant::now());
         }
         let next = async {
-            let place = Arc::clone(&places).acquire_owned().await;
+            let permit = Arc::clone(&permits).acquire_owned().await;
             let accepted = listener.accept().await;
-            accepted.map(|it| (it, place.expect("nobody closes them")))
+            accepted.map(|it| (it, permit.expect("nobody closes them")))
         };
         let accepted = tokio::select! {
             accepted = next => accepted,
             _ = ending.wait_for(|ending| *ending) => return,
         };
         match accepted {
-            Ok(((stream, address), place)) => {
-                tokio::spawn(front.clone().serve(stream, place, address.ip()));
+            Ok(((stream, address), permit)) => {
+                tokio::spawn(state.clone().serve(stream, permit, address.ip()));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -478,26 +483,26 @@ async fn accept(listener: TcpListener, places: Arc<Semaphore>, front: Front) {
 }
 
 /// Logs why the store cannot go on.
-fn cannot_go_on(store: &dyn Store, broken: StoreError) -> StoreError {
+fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
     // Where the folder is gone, that is why whatever failed did.
     let error = store.check_place().err().unwrap_or(broken);
     tracing::error!(%error, "fatal storage error; no further writes are acknowledged");
     error
 }
 
-fn tell_of_peer(peer: &Address, state: &LinkState, dialled: &Dialled) {
+fn log_peer_state(peer: &Address, state: &LinkState, peer_states: &PeerStates) {
     let name = peer.to_string();
     match state {
         LinkState::Connecting => {
-            dialled.begin(name);
+            peer_states.begin(name);
             tracing::debug!(%peer, "connecting to peer");
         }
         LinkState::Online { over } => {
-            dialled.note(name, None);
+            peer_states.note(name, None);
             tracing::info!(%peer, %over, "linked");
         }
         LinkState::Offline { reason, retry_in } => {
-            match (dialled.note(name, Some(reason)), retry_in) {
+            match (peer_states.note(name, Some(reason)), retry_in) {
                 (_, None) => tracing::warn!(%peer, reason, "peer link failed permanently"),
                 (true, _) => tracing::warn!(%peer, reason, "peer link is down; retrying"),
                 (false, _) => tracing::debug!(%peer, reason, "peer link is still down"),

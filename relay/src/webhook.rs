@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use crate::auth::{KeyError, Signer};
 use crate::telemetry::metrics::Metrics;
-use crate::telemetry::traces::{Course, What, Within};
+use crate::telemetry::traces::{Operation, Parent, Timing};
 use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
 /// So long names are gathered.
@@ -31,7 +31,7 @@ const BATCH_MAX: usize = 1_000;
 
 /// What has become of a document: what came last counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Became {
+pub(crate) enum ChangeKind {
     /// It has changed.
     New,
     /// It was deleted for good.
@@ -41,19 +41,19 @@ pub(crate) enum Became {
 /// The documents that have changed and were not told of yet.
 #[derive(Default)]
 pub(crate) struct Changed {
-    names: Mutex<BTreeMap<DocumentName, Became>>,
+    names: Mutex<BTreeMap<DocumentName, ChangeKind>>,
     news: Notify,
 }
 
 impl Changed {
-    pub(crate) fn note(&self, document: &DocumentName, became: Became) {
+    pub(crate) fn note(&self, document: &DocumentName, became: ChangeKind) {
         if self.names().insert(document.clone(), became).is_none() {
             self.news.notify_one();
         }
     }
 
     /// The next names to be told: from the last one on, and round, so that none waits for others that change all the time.
-    fn take(&self, last: Option<&DocumentName>) -> Vec<(DocumentName, Became)> {
+    fn take(&self, last: Option<&DocumentName>) -> Vec<(DocumentName, ChangeKind)> {
         let mut names = self.names();
         let after = names.range::<DocumentName, _>((last.map_or(Unbounded, Excluded), Unbounded));
         let round = after.chain(names.iter()).take(BATCH_MAX.min(names.len()));
@@ -66,7 +66,7 @@ impl Changed {
         batch
     }
 
-    fn names(&self) -> MutexGuard<'_, BTreeMap<DocumentName, Became>> {
+    fn names(&self) -> MutexGuard<'_, BTreeMap<DocumentName, ChangeKind>> {
         // Nothing panics between two writes.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -76,7 +76,7 @@ impl Changed {
 pub(crate) struct Webhook {
     url: Endpoint,
     key_file: PathBuf,
-    key_stamp: Option<crate::util::file_watch::Stamp>,
+    key_stamp: Option<crate::util::file_watch::FileStamp>,
     /// Never empty.
     signers: Vec<Signer>,
 }
@@ -152,12 +152,12 @@ impl Webhook {
     }
 
     /// Sends one batch until it is taken.
-    async fn deliver(&mut self, batch: &[(DocumentName, Became)], metrics: &Metrics) {
+    async fn deliver(&mut self, batch: &[(DocumentName, ChangeKind)], metrics: &Metrics) {
         let documents: Vec<_> = batch
             .iter()
             .map(|(document, became)| match became {
-                Became::New => json!({ "name": document.as_str() }),
-                Became::Purged => json!({ "name": document.as_str(), "purged": true }),
+                ChangeKind::New => json!({ "name": document.as_str() }),
+                ChangeKind::Purged => json!({ "name": document.as_str(), "purged": true }),
             })
             .collect();
         let id = format!("{:016x}", random());
@@ -177,9 +177,9 @@ impl Webhook {
                 .map(http_client::retry_after)
                 .unwrap_or_default();
             let status = answer.as_ref().map_or(0, |it| it.status().as_u16());
-            let course = Course::since(begun).failed(!(200..300).contains(&status));
+            let timing = Timing::since(begun).failed(!(200..300).contains(&status));
             let traces = metrics.traces();
-            traces.note(What::Webhook, Within::Nothing, course, || {
+            traces.record(Operation::Webhook, Parent::Root, timing, || {
                 [
                     ("http.request.method", "POST".into()),
                     ("http.response.status_code", u64::from(status).into()),
@@ -237,7 +237,7 @@ mod tests {
         let changed = Changed::default();
         for number in (0..2_500).chain(0..2_500) {
             let name = DocumentName::new(&format!("{number:04}")).expect("a name");
-            changed.note(&name, Became::New);
+            changed.note(&name, ChangeKind::New);
         }
         let batches: Vec<usize> = (0..4).map(|_| changed.take(None).len()).collect();
         assert_eq!(batches, [1_000, 1_000, 500, 0]);
@@ -247,7 +247,8 @@ mod tests {
     fn no_name_waits_for_those_that_change_again_and_again() {
         let changed = Changed::default();
         let name = |number: usize| DocumentName::new(&format!("{number:04}")).expect("a name");
-        let note = |count| (0..count).for_each(|number| changed.note(&name(number), Became::New));
+        let note =
+            |count| (0..count).for_each(|number| changed.note(&name(number), ChangeKind::New));
         note(1_001);
         let first = changed.take(None);
         note(1_000);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ImportError, ReplicaId, VersionVector};
 
-use self::catch_up::{Bridged, Builder};
+use self::catch_up::{Builder, CatchUp};
 
 /// The newest records of a log that a checkpoint leaves as they are, so that someone who was away
 /// for a moment gets a few small deltas and not the whole state.
@@ -49,7 +49,7 @@ pub(crate) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
 
 /// Whether the record at this place of a log, counted from 1, makes it due however short it is: those before it may have
 /// what it erases.
-pub(crate) fn calls_for_one(at: u64, delta: &[u8]) -> bool {
+pub(crate) fn forces_checkpoint(at: u64, delta: &[u8]) -> bool {
     at > 1 && Delta::is_erasing(delta)
 }
 
@@ -67,14 +67,14 @@ pub(crate) fn tail<'a>(deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usi
 
 /// A delta or a checkpoint as the store keeps it: its bytes, and the version they lead to.
 #[derive(Debug, Clone)]
-pub(crate) struct Piece {
+pub(crate) struct StoredDelta {
     pub(crate) to: VersionVector,
     pub(crate) bytes: Arc<[u8]>,
 }
 
 /// A document to merge a log into. It keeps the names of what was erased: somebody who was away may have written there.
 /// Its id names no change: who writes in it gives it another.
-pub fn blank() -> Doc {
+pub fn empty_document() -> Doc {
     let mut doc = Doc::new(ReplicaId::new(0));
     doc.keep_skeletons(true);
     doc
@@ -86,21 +86,23 @@ pub(crate) fn document<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Do
 }
 
 /// The same, into a checkpoint: the one state they lead to, and bridges to it.
-pub(crate) fn merge<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Piece, &'static str> {
-    let mut bridges = Builder::default();
-    let doc = replay(log, |doc, record| bridges.note(doc, record))?;
-    Ok(Piece {
+pub(crate) fn merge<'a>(
+    log: impl IntoIterator<Item = &'a [u8]>,
+) -> Result<StoredDelta, &'static str> {
+    let mut spans = Builder::default();
+    let doc = replay(log, |doc, record| spans.note(doc, record))?;
+    Ok(StoredDelta {
         to: doc.version().clone(),
-        bytes: bridges.finish(&doc).into(),
+        bytes: spans.finish(&doc).into(),
     })
 }
 
 fn replay<'a>(
     log: impl IntoIterator<Item = &'a [u8]>,
-    mut after_each: impl FnMut(&Doc, &Bridged<'_>),
+    mut after_each: impl FnMut(&Doc, &CatchUp<'_>),
 ) -> Result<Doc, &'static str> {
-    let mut doc = blank();
-    for record in log.into_iter().map(Bridged::read) {
+    let mut doc = empty_document();
+    for record in log.into_iter().map(CatchUp::read) {
         let merged = doc.merge_quietly(record.delta);
         merged.map_err(|error| match error {
             ImportError::Decode(_) => "a delta in the log does not decode",

@@ -16,7 +16,9 @@ pub use backend::redb::RedbStore;
 pub use backend::sled::SledStore;
 pub use base::error::StoreError;
 pub use base::files;
-pub use base::folder::{fill, make_folder, pass_relay_id, relay_id, sync_folder, Kind, MARK};
-pub use checkpoint::{blank, CHECKPOINT_RECORDS, TAIL_RECORDS};
-pub use open::{kind_of, open, open_there};
+pub use base::folder::{
+    copy_relay_id, make_folder, populate, relay_id, sync_folder, Kind, FORMAT_FILE,
+};
+pub use checkpoint::{empty_document, CHECKPOINT_RECORDS, TAIL_RECORDS};
+pub use open::{kind_of, open, open_existing};
 pub use store::{Owner, Store, StoreOptions, Stored};

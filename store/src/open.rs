@@ -36,7 +36,7 @@ pub fn open(path: &Path, kind: Option<Kind>) -> Result<Box<dyn Store>, StoreErro
 ///
 /// # Errors
 /// As [`open`].
-pub fn open_there(path: &Path) -> Result<Option<Box<dyn Store>>, StoreError> {
+pub fn open_existing(path: &Path) -> Result<Option<Box<dyn Store>>, StoreError> {
     let kind = kind_of(path)?;
     kind.map(|kind| open_any(path, kind)).transpose()
 }
@@ -46,7 +46,7 @@ pub fn open_there(path: &Path) -> Result<Option<Box<dyn Store>>, StoreError> {
 /// # Errors
 /// When the folder holds something else, or what only a newer program can read.
 pub fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
-    folder::kind_of(path).map_err(|error| error.opening(path))
+    folder::kind_of(path).map_err(|error| error.in_folder(path))
 }
 
 fn open_any(path: &Path, kind: Kind) -> Result<Box<dyn Store>, StoreError> {
@@ -61,7 +61,7 @@ fn open_any(path: &Path, kind: Kind) -> Result<Box<dyn Store>, StoreError> {
         #[cfg(feature = "redb")]
         Kind::Redb => RedbStore::open(path).map(|store| Box::new(store) as _),
     };
-    opened.map_err(|error| error.opening(path))
+    opened.map_err(|error| error.in_folder(path))
 }
 
 #[cfg(not(all(feature = "redb", feature = "legacy-sled")))]

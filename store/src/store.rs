@@ -144,7 +144,7 @@ pub trait Store: Send + Sync {
     /// # Errors
     /// Always fatal.
     fn mark(&self, mark: &Mark) -> Result<(), StoreError> {
-        Err(no_marks(mark.id))
+        Err(purge_unsupported(mark.id))
     }
 
     /// All marks.
@@ -160,7 +160,7 @@ pub trait Store: Send + Sync {
     /// # Errors
     /// Always fatal.
     fn purge(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
-        ids.first().map_or(Ok(()), |id| Err(no_marks(*id)))
+        ids.first().map_or(Ok(()), |id| Err(purge_unsupported(*id)))
     }
 
     /// Returns when nothing of what was purged is left in any file; `false` if something may be, in a
@@ -270,14 +270,14 @@ pub trait Store: Send + Sync {
 }
 
 /// The first kind of store is only read.
-fn no_marks(id: MarkId) -> StoreError {
+fn purge_unsupported(id: MarkId) -> StoreError {
     StoreError::Engine(format!(
         "this storage engine does not support purge record {id}"
     ))
 }
 
 /// Refuses a document that is damaged, if it is.
-pub(crate) fn check_whole(
+pub(crate) fn check_intact(
     damaged: Option<&'static str>,
     document: &DocumentName,
 ) -> Result<(), StoreError> {

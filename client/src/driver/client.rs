@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{Close, Event, Links, Outboxes, TokenSource};
-use driftwood_net::dialer::{keep, Address, Upkeep, QUIC_PAUSE};
+use driftwood_net::dialer::{keep_connected, Address, DialOptions, QUIC_RETRY_INTERVAL};
 use driftwood_net::tls::Trust;
 use driftwood_sync::{Config, DocumentName, Input, LinkKind, Node, Output};
 use tokio::sync::{mpsc, watch};
@@ -74,7 +74,7 @@ impl<H: Host> Client<H> {
             dials: BTreeMap::new(),
             trust: None,
             tokens: None,
-            quic_pause: QUIC_PAUSE,
+            quic_pause: QUIC_RETRY_INTERVAL,
             unflushed: BTreeMap::new(),
             unstored: VecDeque::new(),
             retry_at: None,
@@ -124,7 +124,7 @@ impl<H: Host> Client<H> {
             self.links.for_relay(self.tokens.clone()),
             self.report.clone(),
         );
-        let upkeep = Upkeep {
+        let options = DialOptions {
             kind: LinkKind::Up,
             trust: self.trust.clone(),
             quic_pause: self.quic_pause,
@@ -133,7 +133,7 @@ impl<H: Host> Client<H> {
         let task = tokio::spawn(async move {
             // Nobody listens any more when the client is gone.
             let report = |state| drop(report.send((name.clone(), state)));
-            keep(address, upkeep, links, stopped, report).await;
+            keep_connected(address, options, links, stopped, report).await;
         });
         self.dials.insert(url.to_owned(), Dial { stop, task });
         Ok(())
@@ -257,7 +257,7 @@ impl<H: Host> Client<H> {
                 self.host.notice(Notice::Link { url, state });
             }
         }
-        let (input, permit) = self.outboxes.note(event);
+        let (input, permit) = self.outboxes.apply(event);
         self.react(input);
         drop(permit);
     }

@@ -65,26 +65,26 @@ struct Queue {
     bytes: usize,
     congested: bool,
     /// What waits of each document, where they do not wait for each other.
-    documents: BTreeMap<Channel, Waiting>,
+    documents: BTreeMap<Channel, ChannelBacklog>,
     close: Option<Close>,
 }
 
 /// What waits of a document.
 #[derive(Default)]
-struct Waiting {
+struct ChannelBacklog {
     bytes: usize,
     crowded: bool,
 }
 
 /// What a frame that was added made of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fullness {
+pub(crate) enum Backpressure {
     /// There is room.
-    Room,
+    None,
     /// The link is congested.
     Congested,
     /// Too much waits of this document.
-    Crowded(Channel),
+    ChannelCongested(Channel),
 }
 
 /// How a connection is to be ended, once everything before has been sent.
@@ -127,11 +127,11 @@ impl Outbox {
 
     /// Adds a frame. Says once when this made the link congested: from then on until
     /// [`sent`](Self::sent) says so, no document data should be added; and the same of a document, of which
-    /// [`sent_of`](Self::sent_of) says when all is gone.
-    pub(crate) fn push(&self, (channel, frame): Queued) -> Fullness {
+    /// [`sent_on_channels`](Self::sent_on_channels) says when all is gone.
+    pub(crate) fn push(&self, (channel, frame): Queued) -> Backpressure {
         let mut queue = self.queue();
         if queue.close.is_some() {
-            return Fullness::Room;
+            return Backpressure::None;
         }
         let apart = channel.filter(|_| self.shared.transport == Transport::Quic);
         let document_bytes_max = self.shared.backlog_bytes_max / DOCUMENT_PART;
@@ -153,9 +153,9 @@ impl Outbox {
             self.shared.writer.wake();
         }
         match apart.filter(|_| crowded) {
-            _ if congested => Fullness::Congested,
-            Some(channel) => Fullness::Crowded(channel),
-            None => Fullness::Room,
+            _ if congested => Backpressure::Congested,
+            Some(channel) => Backpressure::ChannelCongested(channel),
+            None => Backpressure::None,
         }
     }
 
@@ -214,7 +214,7 @@ impl Outbox {
 
     /// Counts bytes of documents as written. Those that were crowded and of which nothing waits now.
     #[cfg(any(test, feature = "quic"))]
-    pub(crate) fn sent_of(&self, documents: &[(Channel, usize)]) -> Vec<Channel> {
+    pub(crate) fn sent_on_channels(&self, documents: &[(Channel, usize)]) -> Vec<Channel> {
         let mut queue = self.queue();
         let mut cleared = Vec::new();
         for &(channel, bytes) in documents {
@@ -287,14 +287,14 @@ mod tests {
     #[tokio::test]
     async fn it_says_once_that_it_is_congested_and_once_that_it_is_empty() {
         let outbox = outbox(100);
-        assert_eq!(outbox.push(frame(60)), Fullness::Room);
-        assert_eq!(outbox.push(frame(40)), Fullness::Room);
-        assert_eq!(outbox.push(frame(1)), Fullness::Congested, "too much");
-        assert_eq!(outbox.push(frame(1)), Fullness::Room, "known by now");
+        assert_eq!(outbox.push(frame(60)), Backpressure::None);
+        assert_eq!(outbox.push(frame(40)), Backpressure::None);
+        assert_eq!(outbox.push(frame(1)), Backpressure::Congested, "too much");
+        assert_eq!(outbox.push(frame(1)), Backpressure::None, "known by now");
         assert_eq!(frames(&outbox).await, 4);
         assert!(!outbox.sent(60), "what is being written still counts");
         assert!(outbox.sent(42));
-        assert_eq!(outbox.push(frame(100)), Fullness::Room);
+        assert_eq!(outbox.push(frame(100)), Backpressure::None);
         assert_eq!(frames(&outbox).await, 1);
         assert!(!outbox.sent(100), "it was not congested again");
     }
@@ -303,16 +303,20 @@ mod tests {
     fn where_documents_do_not_wait_for_each_other_one_may_be_crowded() {
         let outbox = Outbox::new(100, Transport::Quic);
         let about = |channel, bytes| (Some(channel), frame(bytes).1);
-        assert_eq!(outbox.push(about(1, 25)), Fullness::Room);
-        assert_eq!(outbox.push(about(1, 1)), Fullness::Crowded(1));
-        assert_eq!(outbox.push(about(1, 1)), Fullness::Room, "known by now");
-        assert_eq!(outbox.push(about(2, 20)), Fullness::Room);
-        assert_eq!(outbox.push(about(2, 54)), Fullness::Congested);
-        assert!(outbox.sent_of(&[(1, 26), (2, 20)]).is_empty());
-        assert_eq!(outbox.sent_of(&[(1, 1), (2, 54)]), [1, 2]);
-        assert_eq!(outbox.push(about(1, 20)), Fullness::Room, "from the start");
-        assert_eq!(outbox.push(frame(5)), Fullness::Room, "about none");
-        assert!(outbox.sent_of(&[(1, 20)]).is_empty());
+        assert_eq!(outbox.push(about(1, 25)), Backpressure::None);
+        assert_eq!(outbox.push(about(1, 1)), Backpressure::ChannelCongested(1));
+        assert_eq!(outbox.push(about(1, 1)), Backpressure::None, "known by now");
+        assert_eq!(outbox.push(about(2, 20)), Backpressure::None);
+        assert_eq!(outbox.push(about(2, 54)), Backpressure::Congested);
+        assert!(outbox.sent_on_channels(&[(1, 26), (2, 20)]).is_empty());
+        assert_eq!(outbox.sent_on_channels(&[(1, 1), (2, 54)]), [1, 2]);
+        assert_eq!(
+            outbox.push(about(1, 20)),
+            Backpressure::None,
+            "from the start"
+        );
+        assert_eq!(outbox.push(frame(5)), Backpressure::None, "about none");
+        assert!(outbox.sent_on_channels(&[(1, 20)]).is_empty());
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use driftwood_sync::{Channel, ErrorCode, Frame, Input, LinkId};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::outbox::{Close, Fullness, Outbox, Transport};
+use super::outbox::{Backpressure, Close, Outbox, Transport};
 use super::Event;
 
 /// The queues of all links that are up, on the side of the task that owns the node.
@@ -18,13 +18,13 @@ pub struct Outboxes {
 
 impl Outboxes {
     /// Takes note of an event. What the node is to hear of it, and what to drop after that.
-    pub fn note(&mut self, event: Event) -> (Input, Option<OwnedSemaphorePermit>) {
+    pub fn apply(&mut self, event: Event) -> (Input, Option<OwnedSemaphorePermit>) {
         match event {
             Event::Up { link, kind, outbox } => {
                 self.outboxes.insert(link, outbox);
                 (Input::Connected { link, kind }, None)
             }
-            Event::Happened { input, permit } => {
+            Event::Input { input, permit } => {
                 if let Input::Address { link, address } = input {
                     self.addresses.insert(link, address);
                 }
@@ -60,9 +60,9 @@ impl Outboxes {
     /// Queues a frame. What the node must hear of it at once, if anything.
     pub fn send(&self, link: LinkId, channel: Option<Channel>, frame: Frame) -> Option<Input> {
         match self.outboxes.get(&link)?.push((channel, frame)) {
-            Fullness::Room => None,
-            Fullness::Congested => Some(Input::Congested { link }),
-            Fullness::Crowded(channel) => Some(Input::Crowded { link, channel }),
+            Backpressure::None => None,
+            Backpressure::Congested => Some(Input::Congested { link }),
+            Backpressure::ChannelCongested(channel) => Some(Input::Crowded { link, channel }),
         }
     }
 

@@ -12,12 +12,12 @@ const ERROR_TAG: u8 = 0x07;
 /// The longest wait that a relay can impose, in milliseconds.
 const WAIT_MS_MAX: u64 = 60_000;
 
-pub(crate) struct Dialer {
+pub(crate) struct RedialState {
     pub(crate) tokens: Option<TokenSource>,
     wait_ms: AtomicU64,
 }
 
-impl Dialer {
+impl RedialState {
     pub(crate) fn new(tokens: Option<TokenSource>) -> Self {
         Self {
             tokens,

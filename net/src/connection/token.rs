@@ -48,7 +48,7 @@ impl TokenSource {
             .map_err(|error| format!("the token callback failed: {error}"))?;
         let expires = expiry(&token);
         let token = Token(token.into_bytes());
-        links.downgrade().tell(Input::Token { token }).await;
+        links.downgrade().send(Input::Token { token }).await;
         Ok(expires)
     }
 

@@ -4,17 +4,17 @@ use std::future::{ready, Ready};
 
 use driftwood_sync::LinkKind;
 
-use crate::connection::{Ended, Links};
+use crate::connection::{Closed, Links};
 use crate::tls::Trust;
 
-pub(crate) enum Dialled {}
+pub(crate) enum OutgoingConnection {}
 
-pub(crate) fn dial(_: &str, _: u16, _: &Trust) -> Ready<Result<Dialled, &'static str>> {
+pub(crate) fn dial(_: &str, _: u16, _: &Trust) -> Ready<Result<OutgoingConnection, &'static str>> {
     ready(Err("built without the `quic` feature"))
 }
 
-impl Dialled {
-    pub(crate) fn drive<F>(&self, _: &Links, _: LinkKind, _: F) -> Ready<Ended> {
+impl OutgoingConnection {
+    pub(crate) fn drive<F>(&self, _: &Links, _: LinkKind, _: F) -> Ready<Closed> {
         match *self {}
     }
 }

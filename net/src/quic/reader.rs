@@ -26,14 +26,14 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// How far the common stream has come.
 #[derive(Clone, Copy)]
-struct Common {
+struct ControlStream {
     /// Messages of it that were handed to the node.
     taken: u64,
     ended: bool,
 }
 
 /// Why nothing further can be read of a stream.
-enum Broken {
+enum ReadError {
     /// The connection has ended.
     Lost,
     /// This is no message.
@@ -45,20 +45,20 @@ enum Broken {
 /// What all streams of a connection share.
 struct Shared {
     link: LinkId,
-    common: watch::Sender<Common>,
+    control: watch::Sender<ControlStream>,
     long: Semaphore,
 }
 
 impl Links {
     /// Turns what comes on any stream into events, until all have ended.
     pub(super) async fn read_streams(&self, link: LinkId, connection: &Connection) {
-        let (common, _) = watch::channel(Common {
+        let (control, _) = watch::channel(ControlStream {
             taken: 0,
             ended: false,
         });
         let shared = Shared {
             link,
-            common,
+            control,
             long: Semaphore::new(LONG_BYTES_MAX),
         };
         let mut streams = FuturesUnordered::new();
@@ -83,23 +83,23 @@ impl Links {
             stream,
             chunk: Bytes::new(),
         };
-        let mut common = is_lane.then(|| shared.common.subscribe());
+        let mut control = is_lane.then(|| shared.control.subscribe());
         let mut after = 0;
         loop {
-            let next = self.message(shared, &mut stream, common.as_mut(), &mut after);
+            let next = self.message(shared, &mut stream, control.as_mut(), &mut after);
             let link = shared.link;
             let (input, broken) = match next.await {
                 Ok(Some((bytes, _long))) => (Input::Received { link, bytes }, false),
-                Ok(None) | Err(Broken::Lost) => break,
-                Err(Broken::Malformed) => (Input::ReceivedText { link }, true),
+                Ok(None) | Err(ReadError::Lost) => break,
+                Err(ReadError::Malformed) => (Input::ReceivedText { link }, true),
                 // The node answers by the length alone, and any that is too much will do.
-                Err(Broken::TooLong) => {
+                Err(ReadError::TooLong) => {
                     let bytes = vec![0; self.limits.message_bytes + 1];
                     (Input::Received { link, bytes }, true)
                 }
             };
-            if let (Some(dialer), Input::Received { bytes, .. }) = (&self.dialer, &input) {
-                dialer.observe(bytes);
+            if let (Some(redial), Input::Received { bytes, .. }) = (&self.redial, &input) {
+                redial.observe(bytes);
             }
             let weight = match &input {
                 Input::Received { bytes, .. } => bytes.len().clamp(1, INCOMING_BYTES_MAX),
@@ -107,7 +107,7 @@ impl Links {
             };
             let acquired = Arc::clone(&self.incoming).acquire_many_owned(weight as u32);
             let permit = Some(acquired.await.expect("nobody closes the semaphore"));
-            let event = Event::Happened { input, permit };
+            let event = Event::Input { input, permit };
             if self.events.send(event).await.is_err() {
                 break;
             }
@@ -116,11 +116,11 @@ impl Links {
                 std::future::pending::<()>().await;
             }
             if !is_lane {
-                shared.common.send_modify(|common| common.taken += 1);
+                shared.control.send_modify(|control| control.taken += 1);
             }
         }
         if !is_lane {
-            shared.common.send_modify(|common| common.ended = true);
+            shared.control.send_modify(|control| control.ended = true);
         }
     }
 
@@ -129,22 +129,25 @@ impl Links {
         &self,
         shared: &'a Shared,
         stream: &mut Stream,
-        common: Option<&mut watch::Receiver<Common>>,
+        control: Option<&mut watch::Receiver<ControlStream>>,
         after: &mut u64,
-    ) -> Result<Option<(Vec<u8>, Option<SemaphorePermit<'a>>)>, Broken> {
+    ) -> Result<Option<(Vec<u8>, Option<SemaphorePermit<'a>>)>, ReadError> {
         if stream.has_ended().await? {
             return Ok(None);
         }
-        let len = usize::try_from(stream.varint().await?).map_err(|_| Broken::TooLong)?;
+        let len = usize::try_from(stream.varint().await?).map_err(|_| ReadError::TooLong)?;
         if len > self.limits.message_bytes.min(LONG_BYTES_MAX) {
-            return Err(Broken::TooLong);
+            return Err(ReadError::TooLong);
         }
-        if let Some(common) = common {
+        if let Some(control) = control {
             *after = after.saturating_add(stream.varint().await?);
-            let is_due = |common: &Common| common.taken >= *after || common.ended;
-            let reached = common.wait_for(is_due).await.map_err(|_| Broken::Lost)?;
+            let is_due = |control: &ControlStream| control.taken >= *after || control.ended;
+            let reached = control
+                .wait_for(is_due)
+                .await
+                .map_err(|_| ReadError::Lost)?;
             if reached.taken < *after {
-                return Err(Broken::Lost);
+                return Err(ReadError::Lost);
             }
         }
         let mut long = None;
@@ -164,53 +167,53 @@ struct Stream {
 
 impl Stream {
     /// Sees to it that there is something to read; `false` where the stream ends.
-    async fn fill(&mut self) -> Result<bool, Broken> {
+    async fn fill(&mut self) -> Result<bool, ReadError> {
         if self.chunk.is_empty() {
             match self.stream.read_chunk(CHUNK_BYTES, true).await {
                 Ok(Some(chunk)) => self.chunk = chunk.bytes,
                 Ok(None) => return Ok(false),
-                Err(quinn::ReadError::Reset(_)) => return Err(Broken::Malformed),
-                Err(_) => return Err(Broken::Lost),
+                Err(quinn::ReadError::Reset(_)) => return Err(ReadError::Malformed),
+                Err(_) => return Err(ReadError::Lost),
             }
         }
         Ok(true)
     }
 
-    async fn has_ended(&mut self) -> Result<bool, Broken> {
+    async fn has_ended(&mut self) -> Result<bool, ReadError> {
         Ok(!self.fill().await?)
     }
 
-    async fn byte(&mut self) -> Result<u8, Broken> {
+    async fn byte(&mut self) -> Result<u8, ReadError> {
         if self.fill().await? {
             Ok(self.chunk.get_u8())
         } else {
-            Err(Broken::Malformed)
+            Err(ReadError::Malformed)
         }
     }
 
     /// A number, in as few bytes as it takes.
-    async fn varint(&mut self) -> Result<u64, Broken> {
+    async fn varint(&mut self) -> Result<u64, ReadError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte().await?;
             let bits = u64::from(byte & 0x7f);
             if bits << shift >> shift != bits || (byte == 0 && shift > 0) {
-                return Err(Broken::Malformed);
+                return Err(ReadError::Malformed);
             }
             value |= bits << shift;
             if byte & 0x80 == 0 {
                 return Ok(value);
             }
         }
-        Err(Broken::Malformed)
+        Err(ReadError::Malformed)
     }
 
     /// So many bytes. Room is taken for what came, not for what was announced.
-    async fn bytes(&mut self, len: usize) -> Result<Vec<u8>, Broken> {
+    async fn bytes(&mut self, len: usize) -> Result<Vec<u8>, ReadError> {
         let mut bytes = Vec::new();
         while bytes.len() < len {
             if !self.fill().await? {
-                return Err(Broken::Malformed);
+                return Err(ReadError::Malformed);
             }
             let missing = len - bytes.len();
             let part = self.chunk.split_to(missing.min(self.chunk.len()));

@@ -82,7 +82,7 @@ struct Lane {
 /// The streams of a connection.
 struct Writer<'a> {
     connection: &'a Connection,
-    common: SendStream,
+    control: SendStream,
     queue: VecDeque<Frame>,
     /// How many messages the common stream was given.
     given: u64,
@@ -102,7 +102,7 @@ impl Links {
     ) -> Option<Close> {
         let mut writer = Writer {
             connection,
-            common: connection.open_uni().await.ok()?,
+            control: connection.open_uni().await.ok()?,
             queue: VecDeque::new(),
             given: 0,
             lanes: Vec::new(),
@@ -110,7 +110,7 @@ impl Links {
             assigned: Lanes::default(),
         };
         // When all is under way at once, pings are not to wait for documents.
-        let _ = writer.common.set_priority(1);
+        let _ = writer.control.set_priority(1);
         loop {
             if writer.is_idle() {
                 match outbox.next().await {
@@ -129,11 +129,11 @@ impl Links {
             let drained = outbox
                 .sent(written.bytes)
                 .then_some(Input::Drained { link });
-            let cleared = outbox.sent_of(&written.documents).into_iter();
+            let cleared = outbox.sent_on_channels(&written.documents).into_iter();
             let cleared = cleared.map(|channel| Input::Cleared { link, channel });
             for input in drained.into_iter().chain(cleared) {
                 let permit = None;
-                let event = Event::Happened { input, permit };
+                let event = Event::Input { input, permit };
                 self.events.send(event).await.ok()?;
             }
         }
@@ -171,12 +171,12 @@ impl Writer<'_> {
     /// Hands over what the common stream has, or else some of whose turn it is.
     async fn write(&mut self) -> Result<Written, WriteError> {
         if !self.queue.is_empty() {
-            let mut pieces = Pieces::default();
+            let mut pieces = WriteBatch::default();
             while let Some(frame) = self.queue.pop_front() {
                 pieces.varint(frame.len() as u64);
                 pieces.frame(None, frame);
             }
-            return pieces.write(&mut self.common).await;
+            return pieces.write(&mut self.control).await;
         }
         let Some(number) = self.turns.pop_front() else {
             return Ok(Written::default());
@@ -185,7 +185,7 @@ impl Writer<'_> {
         if lane.stream.is_none() {
             lane.stream = Some(self.connection.open_uni().await?);
         }
-        let mut pieces = Pieces::default();
+        let mut pieces = WriteBatch::default();
         while let Some((after, channel, frame)) = lane.queue.pop_front() {
             pieces.varint(frame.len() as u64);
             pieces.varint(after - lane.after);
@@ -209,7 +209,7 @@ impl Writer<'_> {
             .lanes
             .iter_mut()
             .filter_map(|lane| lane.stream.as_mut());
-        let streams = lanes.chain([&mut self.common]);
+        let streams = lanes.chain([&mut self.control]);
         let arrived = streams.map(|stream| {
             // A stream that the other side has stopped needs no end.
             let _ = stream.finish();
@@ -221,7 +221,7 @@ impl Writer<'_> {
 
 /// What is written in one go: short messages copied together, long ones as they are.
 #[derive(Default)]
-struct Pieces {
+struct WriteBatch {
     done: Vec<Bytes>,
     open: BytesMut,
     written: Written,
@@ -235,7 +235,7 @@ struct Written {
     documents: Vec<(Channel, usize)>,
 }
 
-impl Pieces {
+impl WriteBatch {
     fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.open.extend_from_slice(&[value as u8 | 0x80]);

@@ -14,7 +14,7 @@ pub fn now() -> Time {
     let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
     let moment = Instant::now();
     let time = match *latest {
-        Some((last, at)) => go_on(last, moment - at, since_epoch()),
+        Some((last, at)) => advance(last, moment - at, since_epoch()),
         None => since_epoch(),
     };
     *latest = Some((time, moment));
@@ -33,7 +33,7 @@ pub fn unix_nanos() -> u64 {
 
 /// The time so long after it was `last`. One that is ahead of the clock goes an eighth slower, until the
 /// clock has caught up.
-fn go_on(last: Duration, passed: Duration, clock: Duration) -> Duration {
+fn advance(last: Duration, passed: Duration, clock: Duration) -> Duration {
     clock.max(last + passed / 8 * 7)
 }
 
@@ -54,13 +54,13 @@ mod tests {
     fn time_goes_on_when_the_clock_is_set_back_and_meets_it_again() {
         let hour = Duration::from_secs(3_600);
         let mut clock = hour * 100;
-        let mut time = go_on(clock, hour, clock + hour);
+        let mut time = advance(clock, hour, clock + hour);
         clock += hour;
         assert_eq!(time, clock);
         clock -= hour * 2;
         for _ in 0..16 {
             clock += hour;
-            let next = go_on(time, hour, clock);
+            let next = advance(time, hour, clock);
             assert!(next >= time + hour / 2, "it does not wait for the clock");
             time = next;
         }

@@ -131,7 +131,7 @@ impl Denylist {
         let path = folder.join(FILE_NAME);
         let partial = path.with_extension("partial");
         let _ = fs::remove_file(&partial);
-        let mut file = driftwood_store::files::make_private(&partial)?;
+        let mut file = driftwood_store::files::create_private(&partial)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.sync_all()?;
         fs::rename(partial, path)?;

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{bail, ensure, Context as _};
 use driftwood_crdt::codec::{Reader as Fields, Writer as Body};
 use driftwood_crdt::{Delta, Doc};
-use driftwood_store::{blank, Store, StoreError};
+use driftwood_store::{empty_document, Store, StoreError};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
 use crate::util::merge;
@@ -35,7 +35,7 @@ pub(crate) struct Summary {
     pub(crate) documents: u64,
     pub(crate) deltas: u64,
     /// Documents that are damaged in the store and not in the backup.
-    pub(crate) left_out: u64,
+    pub(crate) skipped: u64,
 }
 
 /// Writes all documents of a store, each as it is at its moment. Takes memory for one of them.
@@ -51,7 +51,7 @@ pub(crate) fn write(
         let deltas = match store.load(&stored.name) {
             Ok(deltas) => deltas,
             Err(StoreError::Corrupt { .. }) => {
-                summary.left_out += 1;
+                summary.skipped += 1;
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -75,7 +75,7 @@ pub(crate) fn write(
     }
     let mut body = Body::new();
     body.byte(END);
-    for number in [summary.documents, summary.deltas, summary.left_out] {
+    for number in [summary.documents, summary.deltas, summary.skipped] {
         body.varint(number);
     }
     frame(out, &body.into_vec())?;
@@ -124,7 +124,7 @@ pub(crate) fn read(
             MARK => each(Part::Mark(Mark::decode(fields.raw(fields.remaining())?)?))?,
             END => {
                 let said = (fields.varint()?, fields.varint()?);
-                summary.left_out = fields.varint()?;
+                summary.skipped = fields.varint()?;
                 ensure!(
                     said == (summary.documents, summary.deltas),
                     "the backup's contents do not match its recorded totals"
@@ -166,7 +166,7 @@ pub(crate) fn verify(input: impl Read) -> anyhow::Result<Summary> {
             return Ok(());
         };
         if open.as_ref().is_none_or(|(last, _)| last != name) {
-            open = Some((name.clone(), blank()));
+            open = Some((name.clone(), empty_document()));
         }
         let (_, doc) = open.as_mut().expect("it was just made");
         merge(doc, bytes).with_context(|| format!("`{name}`"))
@@ -195,13 +195,13 @@ pub(crate) fn restore(input: impl Read, store: &dyn Store) -> anyhow::Result<Sum
         Ok(())
     })?;
     // It may have been purged while the backup was made.
-    get_rid(store, &purged)?;
+    remove_purged(store, &purged)?;
     store.flush()?;
     Ok(summary)
 }
 
 /// Deletes what was purged.
-fn get_rid(store: &dyn Store, purged: &BTreeSet<MarkId>) -> anyhow::Result<()> {
+fn remove_purged(store: &dyn Store, purged: &BTreeSet<MarkId>) -> anyhow::Result<()> {
     if !purged.is_empty() {
         store.purge(purged)?;
         store.flush()?;
@@ -229,7 +229,7 @@ pub(crate) fn copy(
         let deltas = match old.load(&stored.name) {
             Ok(deltas) => deltas,
             Err(error @ StoreError::Corrupt { .. }) => {
-                summary.left_out += 1;
+                summary.skipped += 1;
                 damaged(&stored.name, &error.to_string())?;
                 continue;
             }
@@ -265,7 +265,7 @@ pub(crate) fn verify_store(
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         let found = match store.load(&stored.name) {
             Ok(deltas) => {
-                let mut doc = blank();
+                let mut doc = empty_document();
                 let merged = deltas.iter().try_for_each(|delta| merge(&mut doc, delta));
                 summary.deltas += deltas.len() as u64;
                 merged.and_then(|()| {
@@ -282,7 +282,7 @@ pub(crate) fn verify_store(
         };
         summary.documents += 1;
         if let Err(error) = found {
-            summary.left_out += 1;
+            summary.skipped += 1;
             damaged(&stored.name, &format!("{error:#}"))?;
         }
     }
@@ -324,7 +324,7 @@ mod tests {
         let whole = Summary {
             documents: 2,
             deltas: 6,
-            left_out: 0,
+            skipped: 0,
         };
         assert_eq!(verify(&bytes[..]).expect("whole"), whole);
         assert_eq!(restore(&bytes[..], &other).expect("restored"), whole);

@@ -2,7 +2,7 @@
 //! there the relay could not open afterwards; so the command acts as the store's owner while it works on it.
 
 #[cfg(target_os = "linux")]
-pub(crate) use self::thread::{give, AsOwner};
+pub(crate) use self::thread::{create_with_owner_of, AsOwner};
 
 #[cfg(target_os = "linux")]
 mod thread {
@@ -17,7 +17,7 @@ mod thread {
         capabilities, set_capabilities, set_thread_res_gid, set_thread_res_uid, CapabilitySet,
     };
 
-    use driftwood_store::{make_folder, MARK};
+    use driftwood_store::{make_folder, FORMAT_FILE};
 
     /// As long as it is there, this thread, and those that it starts, act as the owner of a store.
     pub(crate) struct AsOwner {
@@ -38,7 +38,7 @@ mod thread {
                 before: None,
                 _here: PhantomData,
             };
-            let Some((user, group)) = other(folder).filter(|_| geteuid().is_root()) else {
+            let Some((user, group)) = non_root_owner(folder).filter(|_| geteuid().is_root()) else {
                 return Ok(owner);
             };
             owner.before = Some(getegid());
@@ -67,11 +67,11 @@ mod thread {
     ///
     /// # Errors
     /// When it cannot be made or given away.
-    pub(crate) fn give(new: &Path, like: &Path) -> io::Result<()> {
-        let Some((user, group)) = other(like).filter(|_| geteuid().is_root()) else {
+    pub(crate) fn create_with_owner_of(new: &Path, like: &Path) -> io::Result<()> {
+        let Some((user, group)) = non_root_owner(like).filter(|_| geteuid().is_root()) else {
             return Ok(());
         };
-        let missing = new.ancestors().take_while(|it| !is_there(it));
+        let missing = new.ancestors().take_while(|it| !exists(it));
         let mut given: Vec<&Path> = missing.collect();
         make_folder(new)?;
         let is_new = fs::metadata(new)?.uid() == 0
@@ -86,11 +86,11 @@ mod thread {
     }
 
     /// Whose a store is or would be, and which group's; none if it is root.
-    fn other(folder: &Path) -> Option<(u32, u32)> {
+    fn non_root_owner(folder: &Path) -> Option<(u32, u32)> {
         // A relay may run as root on a folder that is somebody else's.
-        let meta = fs::metadata(folder.join(MARK)).or_else(|_| {
+        let meta = fs::metadata(folder.join(FORMAT_FILE)).or_else(|_| {
             let mut folders = folder.ancestors();
-            let there = folders.find(|it| is_there(it)).unwrap_or(folder);
+            let there = folders.find(|it| exists(it)).unwrap_or(folder);
             fs::metadata(there.join("."))
         });
         let meta = meta.ok()?;
@@ -98,13 +98,13 @@ mod thread {
     }
 
     /// The last of the folders above a relative path has no name: it is the one that we are in.
-    fn is_there(folder: &Path) -> bool {
+    fn exists(folder: &Path) -> bool {
         folder.as_os_str().is_empty() || folder.exists()
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) use self::process::{give, AsOwner};
+pub(crate) use self::process::{create_with_owner_of, AsOwner};
 
 /// Elsewhere a thread cannot be somebody else.
 #[cfg(not(target_os = "linux"))]
@@ -118,12 +118,12 @@ mod process {
         #[cfg(unix)]
         pub(crate) fn of(folder: &Path) -> io::Result<Self> {
             use std::os::unix::fs::MetadataExt as _;
-            let owner =
-                std::fs::metadata(folder.join(driftwood_store::MARK)).map_or(0, |meta| meta.uid());
+            let owner = std::fs::metadata(folder.join(driftwood_store::FORMAT_FILE))
+                .map_or(0, |meta| meta.uid());
             if owner == 0 || !rustix::process::geteuid().is_root() {
                 return Ok(Self);
             }
-            Err(io::Error::other(format!(
+            Err(io::Error::non_root_owner(format!(
                 "the store in {} is not root's, and its relay could not open what root makes there; run this as its owner, with \
                  `sudo -u '#{owner}'`",
                 folder.display()
@@ -138,7 +138,7 @@ mod process {
     }
 
     #[allow(clippy::unnecessary_wraps)]
-    pub(crate) fn give(_: &Path, _: &Path) -> io::Result<()> {
+    pub(crate) fn create_with_owner_of(_: &Path, _: &Path) -> io::Result<()> {
         Ok(())
     }
 }

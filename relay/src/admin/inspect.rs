@@ -118,7 +118,7 @@ pub(crate) fn verify(store: &dyn Store, out: &mut dyn Write, stop: &AtomicBool) 
     writeln!(
         out,
         "{} documents in {} deltas, {} damaged",
-        summary.documents, summary.deltas, summary.left_out
+        summary.documents, summary.deltas, summary.skipped
     )?;
-    Ok(summary.left_out == 0)
+    Ok(summary.skipped == 0)
 }

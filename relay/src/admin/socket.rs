@@ -15,9 +15,9 @@ use driftwood_store::Store;
 use driftwood_sync::DocumentName;
 use tokio::net::UnixListener;
 
-use super::{carry_out, Request};
+use super::{execute, Request};
 use crate::pipeline::handle::Handle;
-use crate::pipeline::purge_status::{tell_unknown, Lift};
+use crate::pipeline::purge_status::{warn_if_unknown, Lift};
 
 /// Follows the text of an answer and comes before what became of it.
 const MARK: u8 = 0;
@@ -28,7 +28,7 @@ const FAILED: &str = "failed ";
 const NAME: &str = "relay.sock";
 
 /// Whoever asks and then does not listen is not waited for.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Does something with the socket of a folder. An address has room for about 100 bytes; where the path is longer, a
 /// link to the folder stands for it meanwhile.
@@ -45,7 +45,7 @@ fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T>
 }
 
 /// The socket of a relay that runs.
-pub(crate) struct Door {
+pub(crate) struct AdminSocket {
     listener: UnixListener,
     path: PathBuf,
     store: Arc<dyn Store>,
@@ -53,7 +53,7 @@ pub(crate) struct Door {
     stop: Arc<AtomicBool>,
 }
 
-impl Door {
+impl AdminSocket {
     /// Opens it; there is none where the system does not let it be. The store is ours, so what lies there is
     /// of a process that is gone.
     pub(crate) fn open(data: &Path, store: Arc<dyn Store>, handle: Handle) -> Option<Self> {
@@ -100,7 +100,7 @@ impl Door {
     }
 }
 
-impl Drop for Door {
+impl Drop for AdminSocket {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         let _ = fs::remove_file(&self.path);
@@ -117,7 +117,7 @@ fn purge(
 ) -> anyhow::Result<bool> {
     let document = DocumentName::new(document)?;
     if !what.0 {
-        tell_unknown(store, &document, out)?;
+        warn_if_unknown(store, &document, out)?;
     }
     let done = tokio::runtime::Handle::current().block_on(handle.purge(
         document.clone(),
@@ -126,8 +126,8 @@ fn purge(
     ));
     let done = done.context("the relay is shutting down")?;
     let mut done = done.with_context(|| format!("`{document}` was not purged"))?;
-    done.leave_out(gone);
-    done.tell(out)?;
+    done.exclude(gone);
+    done.print(out)?;
     Ok(done.is_done())
 }
 
@@ -137,8 +137,8 @@ fn answer(
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
     stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let mut line = String::new();
     BufReader::new(stream).take(4 << 10).read_line(&mut line)?;
     let request = serde_json::from_str(&line)?;
@@ -160,7 +160,7 @@ fn answer(
                 &mut out,
             )
         }
-        request => carry_out(request, store, &mut out, stop),
+        request => execute(request, store, &mut out, stop),
     };
     if !binary {
         out.write_all(&[MARK])?;

@@ -131,7 +131,7 @@ impl Claims {
             grants,
             expires: Some(expires),
         };
-        if relay && !is_everything(&rights) {
+        if relay && !is_global_admin(&rights) {
             let what = "a peer token needs `admin` for the prefix \"\"";
             return Err(TokenError::Claims(what));
         }
@@ -140,7 +140,7 @@ impl Claims {
 }
 
 /// Whether they may administer every document there is and will be.
-pub(crate) fn is_everything(rights: &Rights) -> bool {
+pub(crate) fn is_global_admin(rights: &Rights) -> bool {
     let all = |grant: &Grant| matches!(&grant.scope, Scope::Prefix(prefix) if prefix.is_empty());
     let mut grants = rights.grants.iter();
     grants.any(|grant| grant.right == Right::Admin && all(grant))

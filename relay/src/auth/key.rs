@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
-use driftwood_store::files::make_private;
+use driftwood_store::files::create_private;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
@@ -208,7 +208,7 @@ pub(crate) fn make(kind: KeyKind, path: &Path) -> Result<(), KeyError> {
 }
 
 /// The public half of the first key of a file, as JSON.
-pub(crate) fn public_half(path: &Path) -> Result<String, KeyError> {
+pub(crate) fn public_key(path: &Path) -> Result<String, KeyError> {
     let keys = read(path)?;
     let public = keys.iter().find(|key| key.algorithm == Algorithm::EdDSA);
     let public = public.ok_or_else(|| KeyError {
@@ -228,7 +228,7 @@ pub(crate) fn public_half(path: &Path) -> Result<String, KeyError> {
 }
 
 fn write(path: &Path, jwk: &Jwk) -> std::io::Result<()> {
-    let mut file = make_private(path)?;
+    let mut file = create_private(path)?;
     serde_json::to_writer(&mut file, jwk)?;
     writeln!(file)?;
     file.sync_all()

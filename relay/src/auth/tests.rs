@@ -120,8 +120,8 @@ fn the_key_id_chooses_and_a_strangers_key_is_unknown() {
         let token = sign(path, &claims(good())).expect("signed");
         assert!(all.verify(token.as_bytes(), NOW).is_ok());
     }
-    let stranger = ring.key(KeyKind::Eddsa, "d");
-    let token = sign(&stranger, &claims(good())).expect("signed");
+    let peer = ring.key(KeyKind::Eddsa, "d");
+    let token = sign(&peer, &claims(good())).expect("signed");
     assert_eq!(all.verify(token.as_bytes(), NOW), Err(TokenError::Unknown));
 }
 
@@ -161,13 +161,13 @@ fn a_relay_needs_only_the_public_half() {
     let ring = Ring::new();
     let private = ring.key(KeyKind::Eddsa, "private");
     crypto::install();
-    let public = ring.file("public", &public_half(&private).expect("it has one"));
+    let public = ring.file("public", &public_key(&private).expect("it has one"));
     let token = sign(&private, &claims(good())).expect("signed");
     let relay = keys(std::slice::from_ref(&public));
     assert!(relay.verify(token.as_bytes(), NOW).is_ok());
     let error = sign(&public, &claims(good())).expect_err("no private half");
     assert!(error.to_string().contains("private key"), "{error}");
-    assert!(public_half(&ring.key(KeyKind::Hs256, "secret")).is_err());
+    assert!(public_key(&ring.key(KeyKind::Hs256, "secret")).is_err());
 }
 
 #[test]
@@ -404,7 +404,7 @@ fn keys_that_cannot_be_used_are_said_to_be_so_and_not_shown() {
 #[test]
 fn of_a_published_set_only_public_keys_of_our_kind_are_taken() {
     let ring = Ring::new();
-    let public = public_half(&ring.key(KeyKind::Eddsa, "a")).expect("a pair");
+    let public = public_key(&ring.key(KeyKind::Eddsa, "a")).expect("a pair");
     let secret = std::fs::read_to_string(ring.key(KeyKind::Hs256, "b")).expect("a secret");
     let rsa = "{\"kty\":\"RSA\",\"n\":\"c2VzYW1l\",\"e\":\"AQAB\"}";
     let set = format!("{{\"keys\":[{rsa},{secret},{public}]}}");

@@ -11,7 +11,7 @@ use driftwood_net::secret;
 use driftwood_net::tls::{Identity, Trust};
 use driftwood_store::Kind;
 
-use super::{maintenance, say};
+use super::{maintenance, print_line};
 use crate::admin::Request;
 use crate::auth::{self, Keys, TokenError};
 use crate::http::origin::Origins;
@@ -36,17 +36,17 @@ struct Findings<'a> {
 
 impl Findings<'_> {
     fn good(&mut self, what: &str) -> anyhow::Result<()> {
-        say(self.out, &format!("ok     {what}"))
+        print_line(self.out, &format!("ok     {what}"))
     }
 
     /// Needs attention, but does not change the exit code.
     fn warn(&mut self, what: &str) -> anyhow::Result<()> {
-        say(self.out, &format!("warn   {what}"))
+        print_line(self.out, &format!("warn   {what}"))
     }
 
     fn wrong(&mut self, what: &str) -> anyhow::Result<()> {
         self.good = false;
-        say(self.out, &format!("WRONG  {what}"))
+        print_line(self.out, &format!("WRONG  {what}"))
     }
 }
 
@@ -230,7 +230,7 @@ fn reach(config: &Config, guarded: bool, findings: &mut Findings<'_>) -> anyhow:
 fn tls(config: &Config, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     match (&config.tls_cert, &config.tls_key) {
         (Some(certificate), Some(key)) => match Identity::read(certificate, key) {
-            Ok(identity) if identity.is_an_authoritys() => findings.wrong(&format!(
+            Ok(identity) if identity.is_ca_certificate() => findings.wrong(&format!(
                 "--tls-cert {} is a CA certificate (CA:TRUE), which clients reject; create one with the openssl option \
                  `-addext basicConstraints=critical,CA:FALSE`",
                 certificate.display()
@@ -297,7 +297,7 @@ fn peers(config: &Config, findings: &mut Findings<'_>) -> anyhow::Result<()> {
             .and_then(|it| secret::read(it).ok());
         let token = token.map(String::into_bytes);
         let trust = config.peer_ca.as_deref().map(Trust::from_file);
-        match web::wait(peer::visit(peer, token, trust.and_then(Result::ok)))? {
+        match web::wait(peer::probe(peer, token, trust.and_then(Result::ok)))? {
             Ok(()) => findings.good(&format!("--peer {peer} accepts this relay"))?,
             Err(why) => findings.wrong(&format!(
                 "--peer {peer}: {why}; documents will not replicate over this link"

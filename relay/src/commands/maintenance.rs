@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::{bail, ensure, Context as _};
-use driftwood_store::files::make_private;
+use driftwood_store::files::create_private;
 
-use super::say;
+use super::print_line;
 use crate::admin::drop_privileges::{self, AsOwner};
 use crate::admin::{self, backup, Request};
 use crate::settings::Config;
@@ -32,7 +32,7 @@ pub(super) fn verify(
     let opened = File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
     let summary = backup::verify(BufReader::new(opened));
     let summary = summary.with_context(|| format!("{} cannot be used", file.display()))?;
-    say(out, &told(&summary))?;
+    print_line(out, &describe(&summary))?;
     Ok(true)
 }
 
@@ -48,7 +48,7 @@ pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyho
     let partial = Path::new(&partial);
     // One that was cut off may have left it, and it would stay as open to others as it is.
     let _ = fs::remove_file(partial);
-    let made = make_private(partial);
+    let made = create_private(partial);
     let made = made.with_context(|| format!("cannot create {}", partial.display()))?;
     let written = write_backup(config, &made, partial).and_then(|summary| {
         fs::rename(partial, file)?;
@@ -59,14 +59,14 @@ pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyho
     let summary = written.inspect_err(|_| {
         let _ = fs::remove_file(partial);
     })?;
-    say(out, &told(&summary))?;
-    if summary.left_out > 0 {
-        say(
+    print_line(out, &describe(&summary))?;
+    if summary.skipped > 0 {
+        print_line(
             out,
             "run `driftwood-relay verify` to list the damaged documents",
         )?;
     }
-    Ok(summary.left_out == 0)
+    Ok(summary.skipped == 0)
 }
 
 /// Writes a backup and reads it again.
@@ -96,8 +96,8 @@ pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyh
             data.display()
         );
     }
-    let summary = driftwood_store::fill(data, || backup::restore(input, &*store))?;
-    say(out, &told(&summary))?;
+    let summary = driftwood_store::populate(data, || backup::restore(input, &*store))?;
+    print_line(out, &describe(&summary))?;
     Ok(true)
 }
 
@@ -117,33 +117,34 @@ pub(super) fn migrate(
         "{} is the source folder; choose a new one (--to)",
         to.display()
     );
-    drop_privileges::give(to, from).with_context(|| format!("cannot create {}", to.display()))?;
+    drop_privileges::create_with_owner_of(to, from)
+        .with_context(|| format!("cannot create {}", to.display()))?;
     let _owner = AsOwner::of(from)?;
-    let old = driftwood_store::open_there(from)?.context("the source store no longer exists")?;
+    let old = driftwood_store::open_existing(from)?.context("the source store no longer exists")?;
     let new = driftwood_store::open(to, config.store)?;
     ensure!(
         new.documents()?.is_empty(),
         "{} has documents; choose a new folder (--to)",
         to.display()
     );
-    let summary = driftwood_store::fill(to, || {
-        driftwood_store::pass_relay_id(from, to)?;
+    let summary = driftwood_store::populate(to, || {
+        driftwood_store::copy_relay_id(from, to)?;
         backup::copy(&*old, &*new, |name, why| {
-            say(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
+            print_line(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
         })
     })?;
-    say(out, &told(&summary))?;
-    Ok(summary.left_out == 0)
+    print_line(out, &describe(&summary))?;
+    Ok(summary.skipped == 0)
 }
 
-fn told(summary: &backup::Summary) -> String {
+fn describe(summary: &backup::Summary) -> String {
     let backup::Summary {
         documents,
         deltas,
-        left_out,
+        skipped,
     } = summary;
-    let damaged = if *left_out > 0 {
-        format!(", {left_out} damaged documents skipped")
+    let damaged = if *skipped > 0 {
+        format!(", {skipped} damaged documents skipped")
     } else {
         String::new()
     };
@@ -173,5 +174,5 @@ pub(super) fn answer(
         data.display()
     );
     let store = driftwood_store::open(data, config.store)?;
-    admin::carry_out(request, &*store, out, &AtomicBool::new(false))
+    admin::execute(request, &*store, out, &AtomicBool::new(false))
 }

@@ -7,10 +7,10 @@ use anyhow::{bail, ensure};
 use driftwood_store::Store;
 use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
 
-use super::say;
+use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request};
-use crate::pipeline::purge_status::{self, Purge};
+use crate::pipeline::purge_status::{self, PurgeStatus};
 use crate::settings::Config;
 
 /// What to purge.
@@ -51,21 +51,21 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
         let store = driftwood_store::open(data, config.store)?;
         let own = driftwood_store::relay_id(data)?;
         if !lift {
-            purge_status::tell_unknown(&*store, &name, out)?;
+            purge_status::warn_if_unknown(&*store, &name, out)?;
         }
-        let mut purge = at_rest(&*store, own, &name, lift, &config.peers)?;
-        purge.leave_out(&args.gone);
-        purge.tell(out)?;
+        let mut purge = offline(&*store, own, &name, lift, &config.peers)?;
+        purge.exclude(&args.gone);
+        purge.print(out)?;
         purge.is_done()
     };
     if !done {
-        say(
+        print_line(
             out,
             "run this command again when the remaining relays are online",
         )?;
     }
     if !lift {
-        say(
+        print_line(
             out,
             "earlier backups and copies of data folders still contain the document; a relay started from a copy deletes it after linking to these relays; clients keep their local copies but cannot upload them",
         )?;
@@ -74,13 +74,13 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
 }
 
 /// On a folder that no relay runs on. Other relays learn of it from the next that does.
-fn at_rest(
+fn offline(
     store: &dyn Store,
     own: RelayId,
     name: &DocumentName,
     lift: bool,
     peers: &[String],
-) -> anyhow::Result<Purge> {
+) -> anyhow::Result<PurgeStatus> {
     let id = MarkId::of(name);
     let known = store.marks()?.into_iter().find(|mark| mark.id == id);
     let count = known.as_ref().map_or(0, |mark| mark.count);
@@ -115,5 +115,5 @@ fn at_rest(
     mark.note(own, true);
     store.mark(&mark)?;
     store.flush()?;
-    Ok(Purge::at_rest(&mark, own, peers))
+    Ok(PurgeStatus::offline(&mark, own, peers))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{ensure, Context as _};
 
-use super::say;
+use super::print_line;
 use crate::auth::{self, Claims, DocClaim, KeyKind, Seconds};
 
 /// A token that is good for longer than this was meant otherwise.
@@ -56,7 +56,7 @@ pub(super) fn run(args: Args, out: &mut dyn Write) -> anyhow::Result<()> {
         return Ok(auth::make_key(kind, path.as_ref())?);
     }
     if let Some(path) = args.public {
-        return say(out, &auth::public_half(&path)?);
+        return print_line(out, &auth::public_key(&path)?);
     }
     ensure!(
         args.relay || !args.docs.is_empty(),
@@ -80,7 +80,7 @@ pub(super) fn run(args: Args, out: &mut dyn Write) -> anyhow::Result<()> {
     let token = auth::sign(&path, &claims)?;
     // What the relay would not take is not handed out.
     claims.rights(now)?;
-    say(out, &token)
+    print_line(out, &token)
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

@@ -22,7 +22,7 @@ use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::routing::{get, MethodRouter};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_net::{clock, random};
-use driftwood_store::{blank, Store, StoreError, Stored};
+use driftwood_store::{empty_document, Store, StoreError, Stored};
 use driftwood_sync::{DocumentName, ErrorCode, Limits, MarkId, Meters, Right};
 use serde::Deserialize;
 use serde_json::json;
@@ -31,11 +31,11 @@ use tokio::time::timeout;
 
 use self::caller::Caller;
 use self::change::Changes;
-use self::etag::Tags;
+use self::etag::EntityTags;
 use self::problem::Problem;
-use self::response_budget::Unsent;
+use self::response_budget::ResponseBudget;
 use super::proxy::Remote;
-use super::Front;
+use super::HttpState;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
 use crate::util::merge;
@@ -50,7 +50,7 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 const READERS_MAX: usize = 2;
 
 /// Documents that were put together and not fetched yet take so much; one that is larger goes by itself.
-const UNSENT_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BUDGET_BYTES: usize = 256 << 20;
 
 /// Who waits longer for a turn is told to come again.
 const TURN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -73,7 +73,7 @@ pub(crate) struct Api {
     /// The last change that was made here, of each document.
     last: std::sync::Mutex<BTreeMap<MarkId, Dot>>,
     readers: Arc<Semaphore>,
-    unsent: Unsent,
+    response_budget: ResponseBudget,
     /// The changes of a document are made one after the other: each needs to know what the one before took. Here
     /// are those that are written to.
     writers: std::sync::Mutex<BTreeMap<DocumentName, Weak<Mutex<()>>>>,
@@ -81,12 +81,12 @@ pub(crate) struct Api {
 }
 
 /// `/api/documents`
-pub(crate) fn all() -> MethodRouter<(Front, IpAddr)> {
+pub(crate) fn list_route() -> MethodRouter<(HttpState, IpAddr)> {
     get(list).fallback(async || Problem::Method.answer())
 }
 
 /// `/api/documents/NAME`
-pub(crate) fn one() -> MethodRouter<(Front, IpAddr)> {
+pub(crate) fn document_route() -> MethodRouter<(HttpState, IpAddr)> {
     get(read)
         .post(write)
         .delete(purge)
@@ -94,20 +94,20 @@ pub(crate) fn one() -> MethodRouter<(Front, IpAddr)> {
 }
 
 /// Where nothing is.
-pub(crate) async fn nowhere() -> Answer {
-    Problem::Nowhere.answer()
+pub(crate) async fn not_found() -> Answer {
+    Problem::NoRoute.answer()
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Page {
+struct ListQuery {
     #[serde(default)]
     prefix: String,
     after: Option<String>,
     limit: Option<usize>,
 }
 
-impl Page {
+impl ListQuery {
     /// The first `max` names on it that the caller may read. What there is before and behind them is not looked at.
     fn names(
         &self,
@@ -138,16 +138,16 @@ impl Page {
 }
 
 async fn list(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
-    page: Result<Query<Page>, axum::extract::rejection::QueryRejection>,
+    page: Result<Query<ListQuery>, axum::extract::rejection::QueryRejection>,
     headers: HeaderMap,
 ) -> Answer {
     let listed = async {
-        let mut caller = Caller::authenticate(&front, remote, &headers)?;
+        let mut caller = Caller::authenticate(&state, remote, &headers)?;
         let Query(page) = page.map_err(|bad| Problem::Bad(bad.body_text()))?;
-        caller.add_prefix(&front, &page.prefix).await?;
-        let api = Arc::clone(&front.api);
+        caller.add_prefix(&state, &page.prefix).await?;
+        let api = Arc::clone(&state.api);
         let limit = page.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
         let read = api.read(move |store| {
             let mut names = page.names(store, &caller, limit + 1)?;
@@ -159,7 +159,10 @@ async fn list(
                 // One may have been purged since.
                 documents.extend(store.document(name)?.as_ref().map(entry));
             }
-            Ok(say(&json!({ "documents": documents, "next": next }), None))
+            Ok(json_response(
+                &json!({ "documents": documents, "next": next }),
+                None,
+            ))
         });
         read.await
     };
@@ -178,18 +181,18 @@ fn entry(stored: &Stored) -> serde_json::Value {
 }
 
 async fn read(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Answer {
     let read = async {
-        let caller = Caller::authenticate(&front, remote, &headers)?;
+        let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
-        caller.require(&front, &name, Right::Read).await?;
-        let api = Arc::clone(&front.api);
-        let known = Tags::read(&headers, &header::IF_NONE_MATCH);
-        let (document, unsent) = (name.clone(), api.unsent.clone());
+        caller.require(&state, &name, Right::Read).await?;
+        let api = Arc::clone(&state.api);
+        let known = EntityTags::read(&headers, &header::IF_NONE_MATCH);
+        let (document, response_budget) = (name.clone(), api.response_budget.clone());
         let read = api.read(move |store| {
             let version = store
                 .version(&document)?
@@ -202,13 +205,13 @@ async fn read(
                 return Ok(answer);
             }
             let doc = open(store, &document)?.ok_or(Problem::Unknown)?;
-            let body = unsent.hold(crate::util::json::document(&doc));
+            let body = response_budget.hold(crate::util::json::document(&doc));
             let body = body.ok_or(Problem::Busy)?;
-            Ok(in_json(body.into(), Some(tag(doc.version()))))
+            Ok(json_body_response(body.into(), Some(tag(doc.version()))))
         });
         match read.await {
             Err(Problem::Unknown) => {
-                let asked = front.handle.purge(name, None, Duration::ZERO).await;
+                let asked = state.handle.purge(name, None, Duration::ZERO).await;
                 let purged = asked.flatten().is_some_and(|known| known.purged);
                 Err(if purged {
                     Problem::Gone
@@ -224,16 +227,16 @@ async fn read(
 }
 
 async fn write(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
     request: Request<Body>,
 ) -> Answer {
     let (head, body) = request.into_parts();
     let written = async {
-        let caller = Caller::authenticate(&front, remote, &head.headers)?;
+        let caller = Caller::authenticate(&state, remote, &head.headers)?;
         let name = document(&name)?;
-        caller.require(&front, &name, Right::Write).await?;
+        caller.require(&state, &name, Right::Write).await?;
         let kind = head.headers.get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()?.split(';').next());
         if kind.map(str::trim) != Some("application/json") {
@@ -244,17 +247,17 @@ async fn write(
             .map_err(|_| Problem::Body)?
             .map_err(|_| Problem::Body)?;
         let principal = caller.principal();
-        front
+        state
             .api
-            .count((remote.address, principal), body.len(), &front.links.limits)?;
+            .count((remote.address, principal), body.len(), &state.links.limits)?;
         let body =
             driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
         let changes: Changes =
             serde_json::from_str(&body).map_err(|error| Problem::Bad(error.to_string()))?;
-        let seen = Tags::read(&head.headers, &header::IF_MATCH);
-        let known = Tags::read(&head.headers, &header::IF_NONE_MATCH);
+        let seen = EntityTags::read(&head.headers, &header::IF_MATCH);
+        let known = EntityTags::read(&head.headers, &header::IF_NONE_MATCH);
         // Whoever asked may hang up: what was begun is brought to its end all the same.
-        let task = tokio::spawn(make(front, name, changes, (seen, known)));
+        let task = tokio::spawn(apply_changes(state, name, changes, (seen, known)));
         task.await.map_err(|_| Problem::Busy)?
     };
     written
@@ -264,18 +267,18 @@ async fn write(
 
 /// Deletes a document for good, on all relays; says which have done it.
 async fn purge(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Answer {
     let purged = async {
-        let caller = Caller::authenticate(&front, remote, &headers)?;
+        let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
-        caller.require(&front, &name, Right::Admin).await?;
-        let purge = front.handle.purge(name, Some(Lift(false)), PURGE_TIME_MAX);
+        caller.require(&state, &name, Right::Admin).await?;
+        let purge = state.handle.purge(name, Some(Lift(false)), PURGE_TIME_MAX);
         let purge = purge.await.flatten().ok_or(Problem::Busy)?;
-        let mut answer = say(&purge.to_json(), None);
+        let mut answer = json_response(&purge.to_json(), None);
         if !purge.is_done() {
             *answer.status_mut() = StatusCode::ACCEPTED;
         }
@@ -287,20 +290,20 @@ async fn purge(
 }
 
 /// Makes changes and waits until they are on disk.
-async fn make(
-    front: Front,
+async fn apply_changes(
+    state: HttpState,
     name: DocumentName,
     changes: Changes,
-    (seen, known): (Option<Tags>, Option<Tags>),
+    (seen, known): (Option<EntityTags>, Option<EntityTags>),
 ) -> Result<Answer, Problem> {
-    let api = Arc::clone(&front.api);
-    let _turn = api.turn(&name).await?;
+    let api = Arc::clone(&state.api);
+    let _turn = api.lock_document(&name).await?;
     let document = name.clone();
     let id = MarkId::of(&name);
     let before = api.last().get(&id).copied();
     // Clients and other relays do not wait for their turn.
-    let is_exact = seen.as_ref().is_some_and(|seen| !seen.are_all())
-        || known.as_ref().is_some_and(Tags::are_all);
+    let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
+        || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
         .read(move |store| {
             let doc = open(store, &document)?;
@@ -311,7 +314,7 @@ async fn make(
             {
                 return Err(Problem::Changed);
             }
-            let mut doc = doc.unwrap_or_else(blank);
+            let mut doc = doc.unwrap_or_else(empty_document);
             let only_at = is_exact.then(|| doc.version().clone());
             // Others may have what the store has not any more.
             let before = before.filter(|&last| doc.version().contains(last));
@@ -331,7 +334,7 @@ async fn make(
             last,
             only_at,
         };
-        match front.handle.commit(commit).await.ok_or(Problem::Busy)? {
+        match state.handle.commit(commit).await.ok_or(Problem::Busy)? {
             Ok(()) => api.last().insert(id, last),
             Err(error) if error.code == ErrorCode::Gap => {
                 // Nobody has heard of it.
@@ -360,7 +363,7 @@ async fn make(
             body["warnings"] = json!(warnings);
         }
     }
-    Ok(say(&body, Some(tag)))
+    Ok(json_response(&body, Some(tag)))
 }
 
 impl Api {
@@ -370,7 +373,7 @@ impl Api {
             document_bytes_max,
             last: std::sync::Mutex::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
-            unsent: Unsent::new(UNSENT_BYTES_MAX),
+            response_budget: ResponseBudget::new(RESPONSE_BUDGET_BYTES),
             writers: std::sync::Mutex::default(),
             meters: std::sync::Mutex::default(),
         }
@@ -395,11 +398,11 @@ impl Api {
         // Nothing panics between two writes.
         let mut meters = self.meters.lock().unwrap_or_else(PoisonError::into_inner);
         let admitted = meters.admit(who, (1, bytes as u64), clock::now(), limits);
-        admitted.map_err(Problem::TooMuch)
+        admitted.map_err(Problem::RateLimited)
     }
 
     /// Waits until nobody else writes to the document.
-    async fn turn(&self, document: &DocumentName) -> Result<OwnedMutexGuard<()>, Problem> {
+    async fn lock_document(&self, document: &DocumentName) -> Result<OwnedMutexGuard<()>, Problem> {
         let writer = {
             // Nothing panics between two writes.
             let mut writers = self.writers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -443,7 +446,7 @@ fn open(store: &dyn Store, name: &DocumentName) -> Result<Option<Doc>, Problem> 
     if deltas.is_empty() {
         return Ok(None);
     }
-    let mut doc = blank();
+    let mut doc = empty_document();
     for delta in deltas {
         merge(&mut doc, &delta).map_err(Problem::Damaged)?;
     }
@@ -459,11 +462,11 @@ fn tag(version: &VersionVector) -> HeaderValue {
     HeaderValue::from_str(&tag).expect("digits and quotes")
 }
 
-fn say(body: &serde_json::Value, tag: Option<HeaderValue>) -> Answer {
-    in_json(format!("{body}\n").into(), tag)
+fn json_response(body: &serde_json::Value, tag: Option<HeaderValue>) -> Answer {
+    json_body_response(format!("{body}\n").into(), tag)
 }
 
-fn in_json(body: Body, tag: Option<HeaderValue>) -> Answer {
+fn json_body_response(body: Body, tag: Option<HeaderValue>) -> Answer {
     let mut answer = Response::new(body);
     let headers = answer.headers_mut();
     let kind = HeaderValue::from_static("application/json");

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const RESERVE: usize = 128;
 
 /// Places for connections, after the limit was raised as far as the system lets it be.
-pub(crate) fn places() -> Arc<Semaphore> {
+pub(crate) fn permits() -> Arc<Semaphore> {
     let most = raise_limit().min(Semaphore::MAX_PERMITS);
     Arc::new(Semaphore::new(most - RESERVE.min(most / 2)))
 }
@@ -43,21 +43,21 @@ fn raise_limit() -> usize {
 }
 
 /// A connection in its place, which is free again when it is gone.
-pub(crate) struct Placed {
+pub(crate) struct LimitedStream {
     stream: TcpStream,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Placed {
-    pub(crate) fn new(stream: TcpStream, place: OwnedSemaphorePermit) -> Self {
+impl LimitedStream {
+    pub(crate) fn new(stream: TcpStream, permit: OwnedSemaphorePermit) -> Self {
         Self {
             stream,
-            _place: place,
+            _permit: permit,
         }
     }
 }
 
-impl AsyncRead for Placed {
+impl AsyncRead for LimitedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -67,7 +67,7 @@ impl AsyncRead for Placed {
     }
 }
 
-impl AsyncWrite for Placed {
+impl AsyncWrite for LimitedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -22,12 +22,12 @@ use tokio::time::{sleep_until, Instant};
 use self::sizes::SizeQueries;
 use super::committer::{Committer, Done, Task, Trial};
 use super::handle::{Commit, Request};
-use super::pending::{refusal, Answer, Commits};
-use super::purge_status::{Dialled, Lift, Purge};
+use super::pending::{refusal, Answer, PendingCommits};
+use super::purge_status::{Lift, PeerStates, PurgeStatus};
 use crate::access::Sessions;
-use crate::telemetry::metrics::{Metrics, Report, Unreplicated};
-use crate::telemetry::traces::Underway;
-use crate::webhook::{Became, Changed};
+use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
+use crate::telemetry::traces::OpenSpans;
+use crate::webhook::{ChangeKind, Changed};
 
 /// Beyond so many bytes that wait for the disk, nothing further is taken from connections.
 const UNSTORED_BYTES_MAX: usize = 32 << 20;
@@ -36,33 +36,33 @@ const UNSTORED_BYTES_MAX: usize = 32 << 20;
 const OUTPUTS_KEPT: usize = 1024;
 
 /// A node with its links and its store.
-pub(crate) struct Hub {
+pub(crate) struct EventLoop {
     node: Node,
     links: Outboxes,
     committer: Committer,
     /// The logins of all connections; `None` when authentication is off.
     sessions: Option<Sessions>,
     metrics: Arc<Metrics>,
-    unreplicated: Unreplicated,
-    underway: Underway,
-    commits: Commits,
+    unreplicated: ReplicationLag,
+    open_spans: OpenSpans,
+    commits: PendingCommits,
     sizes: SizeQueries,
     /// Who is told what changes, if anybody is.
     changed: Option<Arc<Changed>>,
-    dialled: Dialled,
+    peer_states: PeerStates,
     unstored_bytes: usize,
     /// Empty; its room is used again.
     outputs: Vec<Output>,
 }
 
-impl Hub {
+impl EventLoop {
     pub(crate) fn new(
         mut node: Node,
         committer: Committer,
         sessions: Option<Sessions>,
         metrics: Arc<Metrics>,
         changed: Option<Arc<Changed>>,
-        dialled: Dialled,
+        peer_states: PeerStates,
     ) -> Self {
         if node.capacity().is_none() {
             node.set_capacity(Capacity::default());
@@ -72,13 +72,13 @@ impl Hub {
             links: Outboxes::default(),
             committer,
             sessions,
-            underway: Underway::new(metrics.traces().clone()),
+            open_spans: OpenSpans::new(metrics.traces().clone()),
             metrics,
-            unreplicated: Unreplicated::default(),
-            commits: Commits::default(),
+            unreplicated: ReplicationLag::default(),
+            commits: PendingCommits::default(),
             sizes: SizeQueries::default(),
             changed,
-            dialled,
+            peer_states,
             unstored_bytes: 0,
             outputs: Vec::new(),
         }
@@ -120,7 +120,7 @@ impl Hub {
                 }
                 Some(next) = receive(events, &mut requests), if self.unstored_bytes < UNSTORED_BYTES_MAX => {
                     match next {
-                        Either::Left(event) => self.happened(event),
+                        Either::Left(event) => self.on_link_event(event),
                         Either::Right(request) => self.on_request(request),
                     }
                     Ok(())
@@ -169,12 +169,12 @@ impl Hub {
         }
     }
 
-    fn happened(&mut self, event: Event) {
-        let (input, permit) = self.links.note(event);
+    fn on_link_event(&mut self, event: Event) {
+        let (input, permit) = self.links.apply(event);
         match &input {
             Input::Received { link, bytes } => {
                 self.metrics.received(bytes);
-                self.underway.received(*link, bytes);
+                self.open_spans.received(*link, bytes);
             }
             Input::Connected { link, .. } => tracing::debug!(link = link.0, "link up"),
             Input::Address { link, address } => {
@@ -183,7 +183,7 @@ impl Hub {
                 }
             }
             Input::Disconnected { link } => {
-                self.underway.gone(*link);
+                self.open_spans.gone(*link);
                 if let Some(sessions) = &mut self.sessions {
                     sessions.disconnected(*link);
                 }
@@ -206,7 +206,7 @@ impl Hub {
                 for (document, version) in versions {
                     self.commits.flushed(&document, &version);
                     if let Some(changed) = &self.changed {
-                        changed.note(&document, Became::New);
+                        changed.note(&document, ChangeKind::New);
                     }
                     let flushed = self.unreplicated.is_meshed();
                     let flushed = flushed.then(|| (document.clone(), version.clone()));
@@ -224,7 +224,7 @@ impl Hub {
             Done::Deleted { documents } => {
                 if let Some(changed) = &self.changed {
                     let documents = documents.iter();
-                    documents.for_each(|document| changed.note(document, Became::Purged));
+                    documents.for_each(|document| changed.note(document, ChangeKind::Purged));
                 }
             }
             Done::Lost { document } => {
@@ -241,7 +241,7 @@ impl Hub {
                 document,
                 deltas,
             } => {
-                self.underway.loaded(link, &document, &deltas);
+                self.open_spans.loaded(link, &document, &deltas);
                 self.handle(Input::Loaded {
                     link,
                     document,
@@ -280,7 +280,7 @@ impl Hub {
             events.extend(self.node.events());
             let mut outputs = std::mem::take(&mut self.outputs);
             for output in outputs.drain(..) {
-                inputs.extend(self.carry_out(output));
+                inputs.extend(self.execute(output));
             }
             // A refused login adds outputs of its own.
             if !self.outputs.is_empty() {
@@ -404,14 +404,19 @@ impl Hub {
     }
 
     /// Purges a document or lifts that, if so asked; what is known of it.
-    fn purge(&mut self, document: &DocumentName, what: Option<Lift>) -> Option<Purge> {
+    fn purge(&mut self, document: &DocumentName, what: Option<Lift>) -> Option<PurgeStatus> {
         if let Some(Lift(lift)) = what {
             tracing::info!(document = document.as_str(), lift, "purge requested");
             let document = document.clone();
             self.handle(Input::Purge { document, lift });
         }
         let mark = self.node.mark(document)?;
-        Some(Purge::of(&self.node, mark, &self.links, &self.dialled))
+        Some(PurgeStatus::of(
+            &self.node,
+            mark,
+            &self.links,
+            &self.peer_states,
+        ))
     }
 
     /// How it goes. O(links), and what other relays lack.
@@ -436,9 +441,9 @@ impl Hub {
     }
 
     /// Does what the node asks. Some of it has a consequence that the node must hear of at once.
-    fn carry_out(&mut self, output: Output) -> Option<Input> {
+    fn execute(&mut self, output: Output) -> Option<Input> {
         self.metrics.output(&output);
-        self.underway.output(&output);
+        self.open_spans.output(&output);
         match output {
             Output::Send {
                 link,

@@ -8,7 +8,7 @@ use driftwood_sync::{DocumentName, ProtocolError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout, Instant};
 
-use super::purge_status::{Lift, Purge};
+use super::purge_status::{Lift, PurgeStatus};
 use crate::telemetry::metrics::Report;
 
 const QUEUE_CAPACITY: usize = 1024;
@@ -26,7 +26,7 @@ pub(crate) enum Request {
     Purge {
         document: DocumentName,
         what: Option<Lift>,
-        answer: oneshot::Sender<Option<Purge>>,
+        answer: oneshot::Sender<Option<PurgeStatus>>,
     },
     Report {
         answer: oneshot::Sender<Report>,
@@ -81,7 +81,7 @@ impl Handle {
         document: DocumentName,
         mut what: Option<Lift>,
         wait: Duration,
-    ) -> Option<Option<Purge>> {
+    ) -> Option<Option<PurgeStatus>> {
         // An overflow means no deadline.
         let deadline = Instant::now().checked_add(wait);
         loop {
@@ -93,7 +93,7 @@ impl Handle {
                     answer,
                 })
                 .await?;
-            let done = status.as_ref().is_none_or(Purge::is_done);
+            let done = status.as_ref().is_none_or(PurgeStatus::is_done);
             if done || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Some(status);
             }

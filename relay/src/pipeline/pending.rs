@@ -19,9 +19,9 @@ pub(crate) fn refusal(code: ErrorCode) -> Result<(), ProtocolError> {
 /// The changes, each with its last dot: one of a document at a time, as requests that change the same are carried out
 /// one after the other.
 #[derive(Default)]
-pub(crate) struct Commits(Vec<(DocumentName, Dot, Answer)>);
+pub(crate) struct PendingCommits(Vec<(DocumentName, Dot, Answer)>);
 
-impl Commits {
+impl PendingCommits {
     pub(crate) fn wait(&mut self, document: DocumentName, last: Dot, answer: Answer) {
         self.0.push((document, last, answer));
     }

@@ -15,12 +15,12 @@ pub(crate) struct Lift(pub(crate) bool);
 
 /// What is known of a document that was purged once.
 #[derive(Debug, Clone)]
-pub(crate) struct Purge {
+pub(crate) struct PurgeStatus {
     /// Whether it is, or else lifted.
     pub(crate) purged: bool,
     relays: Vec<Relay>,
     /// Peers that may have it and have not said which relay they are.
-    strangers: Vec<String>,
+    unreached: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -32,9 +32,9 @@ struct Relay {
 
 /// The peers that are dialled: why each is away, or nothing where it answers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Dialled(Arc<Mutex<BTreeMap<String, Option<String>>>>);
+pub(crate) struct PeerStates(Arc<Mutex<BTreeMap<String, Option<String>>>>);
 
-impl Dialled {
+impl PeerStates {
     /// One is dialled, from whom nothing may have been heard yet.
     pub(crate) fn begin(&self, peer: String) {
         let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -55,12 +55,12 @@ impl Dialled {
     }
 }
 
-impl Purge {
+impl PurgeStatus {
     /// As the relay that runs knows it.
-    pub(crate) fn of(node: &Node, mark: &Mark, links: &Outboxes, dialled: &Dialled) -> Self {
+    pub(crate) fn of(node: &Node, mark: &Mark, links: &Outboxes, peer_states: &PeerStates) -> Self {
         let own = node.config().relay;
         let mut places = BTreeMap::from([(own, "this relay".to_owned())]);
-        let mut strangers = dialled.away();
+        let mut unreached = peer_states.away();
         for link in node.links().filter(|link| link.kind == LinkKind::Mesh) {
             let place = links.address(link.link);
             let place = place.map_or("linked".to_owned(), |address| format!("linked, {address}"));
@@ -68,19 +68,19 @@ impl Purge {
                 // It runs on a copy of this folder, of which the mark says nothing.
                 Some(relay) if relay == own => {}
                 Some(relay) => drop(places.insert(relay, place)),
-                None => strangers.push(place),
+                None => unreached.push(place),
             }
         }
-        Self::new(mark, &places, strangers)
+        Self::new(mark, &places, unreached)
     }
 
     /// As a folder tells that no relay runs on.
-    pub(crate) fn at_rest(mark: &Mark, own: RelayId, peers: &[String]) -> Self {
+    pub(crate) fn offline(mark: &Mark, own: RelayId, peers: &[String]) -> Self {
         let places = BTreeMap::from([(own, "this folder".to_owned())]);
         Self::new(mark, &places, peers.to_vec())
     }
 
-    fn new(mark: &Mark, places: &BTreeMap<RelayId, String>, strangers: Vec<String>) -> Self {
+    fn new(mark: &Mark, places: &BTreeMap<RelayId, String>, unreached: Vec<String>) -> Self {
         let relays = mark.relays.iter().map(|(&id, &done)| Relay {
             id,
             done,
@@ -89,30 +89,30 @@ impl Purge {
         Self {
             purged: mark.is_purged(),
             relays: relays.collect(),
-            strangers,
+            unreached,
         }
     }
 
     /// Speaks of these relays no more: they are gone for good.
-    pub(crate) fn leave_out(&mut self, gone: &[String]) {
+    pub(crate) fn exclude(&mut self, gone: &[String]) {
         let is_gone = |relay: &Relay| gone.contains(&relay.id.to_string());
         self.relays.retain(|relay| relay.done || !is_gone(relay));
     }
 
     /// Whether all relays that are known have carried it out.
     pub(crate) fn is_done(&self) -> bool {
-        self.strangers.is_empty() && self.relays.iter().all(|relay| relay.done)
+        self.unreached.is_empty() && self.relays.iter().all(|relay| relay.done)
     }
 
     /// Tells people.
-    pub(crate) fn tell(&self, out: &mut dyn Write) -> std::io::Result<()> {
+    pub(crate) fn print(&self, out: &mut dyn Write) -> std::io::Result<()> {
         let done = if self.purged { "purged" } else { "lifted" };
         for relay in &self.relays {
             let state = if relay.done { done } else { "not reached yet" };
             writeln!(out, "{state:<16} relay {}  {}", relay.id, relay.place)?;
         }
-        for stranger in &self.strangers {
-            writeln!(out, "{:<16} {stranger}", "not reached yet")?;
+        for peer in &self.unreached {
+            writeln!(out, "{:<16} {peer}", "not reached yet")?;
         }
         Ok(())
     }
@@ -127,13 +127,13 @@ impl Purge {
             "purged": self.purged,
             "done": self.is_done(),
             "relays": relays,
-            "unreached": self.strangers,
+            "unreached": self.unreached,
         })
     }
 }
 
 /// Says so where there is nothing to purge under a name: it may be misspelt, and the right one untouched.
-pub(crate) fn tell_unknown(
+pub(crate) fn warn_if_unknown(
     store: &dyn Store,
     name: &DocumentName,
     out: &mut dyn Write,

@@ -17,13 +17,13 @@ use crate::settings::{Config, QUIC_OFF};
 const PORTS_TRIED_MAX: usize = 16;
 
 /// What a relay listens on.
-pub(crate) struct Ports {
+pub(crate) struct Listeners {
     pub(crate) listener: TcpListener,
     pub(crate) address: SocketAddr,
     pub(crate) quic: Option<Endpoint>,
 }
 
-impl Ports {
+impl Listeners {
     pub(crate) async fn open(
         config: &Config,
         identity: Option<&Arc<Identity>>,

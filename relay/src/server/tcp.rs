@@ -7,7 +7,7 @@ use tokio::net::{lookup_host, TcpListener, TcpSocket};
 
 /// So many connections wait to be accepted at most, if the system lets them: a crowd that comes back at
 /// once is turned away beyond that, and tries again only a second later.
-const WAITING_MAX: u32 = 4096;
+const BACKLOG: u32 = 4096;
 
 /// Listens on the first of the addresses of `host:port` that can be listened on.
 pub(crate) async fn listen(at: &str) -> io::Result<TcpListener> {
@@ -41,7 +41,7 @@ fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
     #[cfg(unix)]
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(WAITING_MAX)
+    socket.listen(BACKLOG)
 }
 
 #[cfg(test)]

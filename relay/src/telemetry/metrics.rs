@@ -267,13 +267,13 @@ fn whole(number: usize) -> i64 {
 
 /// Changes that are safe here and, as far as is known, on no other relay.
 #[derive(Default)]
-pub(crate) struct Unreplicated {
+pub(crate) struct ReplicationLag {
     /// Another relay is dialled, or has ever said that it has something. Nothing is gathered for nobody.
     meshed: bool,
     documents: BTreeMap<DocumentName, (Instant, VersionVector)>,
 }
 
-impl Unreplicated {
+impl ReplicationLag {
     /// There should be other relays.
     pub(crate) fn expect_relays(&mut self) {
         self.meshed = true;
@@ -347,7 +347,7 @@ mod tests {
             let pairs = pairs.iter();
             pairs.map(|&(id, seq)| (ReplicaId::new(id), seq)).collect()
         };
-        let mut waiting = Unreplicated::default();
+        let mut waiting = ReplicationLag::default();
         assert!(!waiting.is_meshed(), "nobody is there");
         waiting.replicated(&name, &version(&[(1, 4)]), &metrics);
         assert!(waiting.is_meshed());

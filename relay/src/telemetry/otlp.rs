@@ -21,7 +21,7 @@ use tokio::time::{sleep, sleep_until, timeout, Instant};
 pub(crate) use self::collector::Collector;
 use self::protobuf::Message;
 use super::metrics::{Metrics, Report};
-use super::traces::{Span, Traces, Value, What};
+use super::traces::{Operation, Span, Traces, Value};
 
 /// Fetches the event loop's gauges.
 pub(crate) type ReportSource = Box<dyn Fn() -> BoxFuture<'static, Option<Report>> + Send + Sync>;
@@ -59,10 +59,10 @@ pub enum OtlpError {
 }
 
 /// What was exported was not taken.
-struct Refusal {
+struct ExportError {
     reason: String,
     /// It may be taken another time.
-    again: bool,
+    retryable: bool,
     /// From `Retry-After`.
     wait: Duration,
 }
@@ -96,7 +96,7 @@ pub(crate) struct Exporter {
     /// These are being sent, or could not be.
     sending: Vec<Span>,
     /// The collector did not take what it was sent last.
-    away: Option<Backoff>,
+    backoff: Option<Backoff>,
 }
 
 impl Exporter {
@@ -125,7 +125,7 @@ impl Exporter {
             begun: unix_nanos(),
             due: Instant::now(),
             sending: Vec::new(),
-            away: None,
+            backoff: None,
         }
     }
 
@@ -147,7 +147,7 @@ impl Exporter {
         // Without a word, whoever ran the relay has dropped it.
         let Ok(last) = last else { return };
         let sent = timeout(LAST_TIME_MAX, self.send(&last)).await;
-        if sent.is_err() || self.away.is_some() {
+        if sent.is_err() || self.backoff.is_some() {
             tracing::warn!("final OTLP export failed");
         }
     }
@@ -160,7 +160,7 @@ impl Exporter {
         };
         tokio::select! {
             () = sleep_until(self.due) => {}
-            () = gathered, if self.away.is_none() => {}
+            () = gathered, if self.backoff.is_none() => {}
         }
         if self.due > Instant::now() {
             let taken = self.send_spans().await;
@@ -174,17 +174,19 @@ impl Exporter {
     }
 
     async fn send(&mut self, report: &Report) {
-        let numbers = self.send_numbers(report).await;
+        let numbers = self.send_metrics(report).await;
         // There are collectors that take only spans.
         let spans = match numbers {
-            Err(Refusal { again: true, .. }) => Ok(()),
+            Err(ExportError {
+                retryable: true, ..
+            }) => Ok(()),
             _ => self.send_spans().await,
         };
         self.note(numbers.and(spans));
     }
 
     /// They need not be kept: the next ones say all of it again.
-    async fn send_numbers(&mut self, report: &Report) -> Result<(), Refusal> {
+    async fn send_metrics(&mut self, report: &Report) -> Result<(), ExportError> {
         let Some(destination) = &self.collector.metrics else {
             return Ok(());
         };
@@ -198,7 +200,7 @@ impl Exporter {
     }
 
     /// Those that may be taken another time are kept.
-    async fn send_spans(&mut self) -> Result<(), Refusal> {
+    async fn send_spans(&mut self) -> Result<(), ExportError> {
         let Some(destination) = &self.collector.traces else {
             return Ok(());
         };
@@ -212,7 +214,13 @@ impl Exporter {
             let spans: Vec<Message> = self.sending.iter().map(span).collect();
             let message = self.wrap(&spans);
             let taken = destination.post(message).await;
-            if !matches!(taken, Err(Refusal { again: true, .. })) {
+            if !matches!(
+                taken,
+                Err(ExportError {
+                    retryable: true,
+                    ..
+                })
+            ) {
                 let sent = std::mem::take(&mut self.sending);
                 if taken.is_err() {
                     self.traces.lose(sent.len());
@@ -223,20 +231,20 @@ impl Exporter {
     }
 
     /// Says once that the collector is away, and once that it is back.
-    fn note(&mut self, taken: Result<(), Refusal>) {
+    fn note(&mut self, taken: Result<(), ExportError>) {
         match taken {
             Ok(()) => {
-                if self.away.take().is_some() {
+                if self.backoff.take().is_some() {
                     let lost_spans = self.traces.take_lost();
                     tracing::info!(lost_spans, "OTLP export recovered");
                 }
             }
-            Err(Refusal { reason, wait, .. }) => {
-                if self.away.is_none() {
+            Err(ExportError { reason, wait, .. }) => {
+                if self.backoff.is_none() {
                     tracing::warn!(reason, "OTLP export failed; retrying");
                 }
-                let away = self.away.get_or_insert_with(|| Backoff::new(random()));
-                self.due = Instant::now() + away.next_delay().max(wait);
+                let backoff = self.backoff.get_or_insert_with(|| Backoff::new(random()));
+                self.due = Instant::now() + backoff.next_delay().max(wait);
             }
         }
     }
@@ -257,7 +265,7 @@ impl Exporter {
 fn attribute(key: &str, value: &Value) -> Message {
     let value = match value {
         Value::Text(text) => Message::new().text(1, text),
-        Value::Is(is) => Message::new().varint(2, u64::from(*is)),
+        Value::Bool(is) => Message::new().varint(2, u64::from(*is)),
         Value::Number(number) => Message::new().varint(3, *number),
     };
     Message::new().text(1, key).message(2, &value)
@@ -266,9 +274,9 @@ fn attribute(key: &str, value: &Value) -> Message {
 /// A `Span`.
 fn span(span: &Span) -> Message {
     let kind = match span.what {
-        What::Connection | What::Request => SERVER,
-        What::Gossip | What::Survey | What::Webhook => CLIENT,
-        What::Login | What::Commit | What::Fsync | What::Load => INTERNAL,
+        Operation::Connection | Operation::Request => SERVER,
+        Operation::Gossip | Operation::Survey | Operation::Webhook => CLIENT,
+        Operation::Login | Operation::Commit | Operation::Fsync | Operation::Load => INTERNAL,
     };
     let message = Message::new()
         .bytes(1, &span.id.trace.to_be_bytes())

@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use driftwood_net::clock::unix_nanos;
-use driftwood_net::connection::{Ended, Transport};
+use driftwood_net::connection::{Closed, Transport};
 use driftwood_net::random;
 use driftwood_sync::{LinkId, LinkKind};
 use tokio::sync::Notify;
 
-pub(crate) use self::open_spans::Underway;
+pub(crate) use self::open_spans::OpenSpans;
 
 /// As many wait to be sent; what comes then is lost.
 pub(crate) const SPANS_MAX: usize = 2048;
@@ -30,7 +30,7 @@ const SLOW_MAX: u32 = 50;
 
 /// What is noted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum Operation {
     /// A connection, from its first to its last byte.
     Connection,
     /// A token that was looked at.
@@ -52,9 +52,9 @@ pub(crate) enum What {
 }
 
 /// How many there are.
-const KINDS: usize = What::Webhook as usize + 1;
+const KINDS: usize = Operation::Webhook as usize + 1;
 
-impl What {
+impl Operation {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Connection => "connection",
@@ -86,7 +86,7 @@ impl What {
 pub(crate) enum Value {
     Text(String),
     Number(u64),
-    Is(bool),
+    Bool(bool),
 }
 
 impl From<&str> for Value {
@@ -97,7 +97,7 @@ impl From<&str> for Value {
 
 impl From<bool> for Value {
     fn from(is: bool) -> Self {
-        Self::Is(is)
+        Self::Bool(is)
     }
 }
 
@@ -125,9 +125,9 @@ pub(crate) struct SpanId {
 
 /// What a span is part of.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Within {
+pub(crate) enum Parent {
     /// Nothing: it begins a trace.
-    Nothing,
+    Root,
     /// The connection, whose own span comes when it ends.
     Link(LinkId),
     /// Another one.
@@ -137,7 +137,7 @@ pub(crate) enum Within {
 /// Something that took its time.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
-    pub(crate) what: What,
+    pub(crate) what: Operation,
     pub(crate) id: SpanId,
     pub(crate) parent: Option<u64>,
     /// In nanoseconds since 1970.
@@ -149,13 +149,13 @@ pub(crate) struct Span {
 
 /// When something began, how long it took, and whether it went well.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Course {
+pub(crate) struct Timing {
     begun: Instant,
     lasted: Duration,
     failed: bool,
 }
 
-impl Course {
+impl Timing {
     /// It ends now, and went well.
     pub(crate) fn since(begun: Instant) -> Self {
         Self::of(begun, begun.elapsed())
@@ -187,21 +187,21 @@ struct Shared {
     seed: u64,
     next: AtomicU64,
     begun: Instant,
-    noted: Mutex<Noted>,
+    noted: Mutex<SpanBuffer>,
     news: Notify,
 }
 
 #[derive(Default)]
-struct Noted {
+struct SpanBuffer {
     spans: VecDeque<Span>,
     /// What was noted of each kind in this second, slow ones and others.
     counts: [(u64, u32, u32); KINDS],
     lost: u64,
 }
 
-impl Noted {
+impl SpanBuffer {
     /// Whether there is room for one more this second.
-    fn admits(&mut self, what: What, is_slow: bool, second: u64) -> bool {
+    fn admits(&mut self, what: Operation, is_slow: bool, second: u64) -> bool {
         let (at, others, slow) = &mut self.counts[what as usize];
         if *at != second {
             (*at, *others, *slow) = (second, 0, 0);
@@ -223,12 +223,12 @@ impl Traces {
         link: LinkId,
         kind: LinkKind,
         transport: Transport,
-        ended: Ended,
+        ended: Closed,
     ) {
         let begun = Instant::now();
-        let course = begun.checked_sub(ended.lasted).unwrap_or(begun);
-        let course = Course::of(course, ended.lasted);
-        self.note(What::Connection, Within::Link(link), course, || {
+        let timing = begun.checked_sub(ended.duration).unwrap_or(begun);
+        let timing = Timing::of(timing, ended.duration);
+        self.record(Operation::Connection, Parent::Link(link), timing, || {
             let reason = ended
                 .close
                 .map_or("closed by the other side", |it| it.reason);
@@ -246,7 +246,7 @@ impl Traces {
     }
 
     /// Notes what happens.
-    pub(crate) fn wanted() -> Self {
+    pub(crate) fn enabled() -> Self {
         Self(Some(Arc::new(Shared {
             seed: random(),
             next: AtomicU64::new(0),
@@ -256,22 +256,22 @@ impl Traces {
         })))
     }
 
-    pub(crate) fn are_wanted(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.0.is_some()
     }
 
     /// Notes one that has ended; none if there were enough of its kind.
-    pub(crate) fn note<const N: usize>(
+    pub(crate) fn record<const N: usize>(
         &self,
-        what: What,
-        within: Within,
-        course: Course,
+        what: Operation,
+        within: Parent,
+        timing: Timing,
         attributes: impl FnOnce() -> [Attribute; N],
     ) -> Option<SpanId> {
         let shared = self.0.as_ref()?;
         let second = shared.begun.elapsed().as_secs();
         let mut noted = shared.noted();
-        if !noted.admits(what, course.lasted >= SLOW, second) {
+        if !noted.admits(what, timing.lasted >= SLOW, second) {
             return None;
         }
         if noted.spans.len() >= SPANS_MAX {
@@ -279,14 +279,14 @@ impl Traces {
             return None;
         }
         let (id, parent) = shared.place(what, within);
-        let start = unix_nanos().saturating_sub(nanos(course.begun.elapsed()));
+        let start = unix_nanos().saturating_sub(nanos(timing.begun.elapsed()));
         noted.spans.push_back(Span {
             what,
             id,
             parent,
             start,
-            end: start + nanos(course.lasted),
-            failed: course.failed,
+            end: start + nanos(timing.lasted),
+            failed: timing.failed,
             attributes: attributes().into(),
         });
         drop(noted);
@@ -327,24 +327,24 @@ impl Traces {
 }
 
 impl Shared {
-    fn noted(&self) -> MutexGuard<'_, Noted> {
+    fn noted(&self) -> MutexGuard<'_, SpanBuffer> {
         // Nothing panics between two writes.
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The id of a span, and what it is part of. A connection's is known before it is noted.
-    fn place(&self, what: What, within: Within) -> (SpanId, Option<u64>) {
-        if let (What::Connection, Within::Link(link)) = (what, within) {
+    fn place(&self, what: Operation, within: Parent) -> (SpanId, Option<u64>) {
+        if let (Operation::Connection, Parent::Link(link)) = (what, within) {
             return (self.of_link(link), None);
         }
         let span = self.draw(1, self.next.fetch_add(1, Ordering::Relaxed));
         let parent = match within {
-            Within::Nothing => {
+            Parent::Root => {
                 let trace = self.trace(self.draw(2, span));
                 return (SpanId { trace, span }, None);
             }
-            Within::Link(link) => self.of_link(link),
-            Within::Span(id) => id,
+            Parent::Link(link) => self.of_link(link),
+            Parent::Span(id) => id,
         };
         let trace = parent.trace;
         (SpanId { trace, span }, Some(parent.span))
@@ -379,15 +379,15 @@ fn nanos(time: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    fn quick() -> Course {
-        Course::of(Instant::now(), Duration::ZERO)
+    fn quick() -> Timing {
+        Timing::of(Instant::now(), Duration::ZERO)
     }
 
     #[test]
     fn there_are_so_many_a_second_and_slow_ones_beside_them() {
-        let mut noted = Noted::default();
+        let mut noted = SpanBuffer::default();
         let mut count = |slow, second| {
-            let tried = (0..1_000).filter(|_| noted.admits(What::Commit, slow, second));
+            let tried = (0..1_000).filter(|_| noted.admits(Operation::Commit, slow, second));
             tried.count()
         };
         assert_eq!(count(false, 7), 1);
@@ -397,7 +397,7 @@ mod tests {
 
     #[test]
     fn what_nobody_takes_is_lost_beyond_a_bound() {
-        let traces = Traces::wanted();
+        let traces = Traces::enabled();
         let shared = traces.0.as_ref().expect("it is wanted");
         let mut noted = 0;
         while noted < SPANS_MAX {
@@ -405,13 +405,13 @@ mod tests {
             shared.noted().counts = Default::default();
             noted += usize::from(
                 traces
-                    .note(What::Load, Within::Nothing, quick(), || [])
+                    .record(Operation::Load, Parent::Root, quick(), || [])
                     .is_some(),
             );
         }
         shared.noted().counts = Default::default();
         assert_eq!(
-            traces.note(What::Load, Within::Nothing, quick(), || []),
+            traces.record(Operation::Load, Parent::Root, quick(), || []),
             None
         );
         assert_eq!((traces.take_lost(), traces.take_lost()), (1, 0));
@@ -421,11 +421,16 @@ mod tests {
 
     #[test]
     fn what_a_connection_does_is_part_of_it() {
-        let traces = Traces::wanted();
-        let link = Within::Link(LinkId(3));
-        let login = traces.note(What::Login, link, quick(), || []);
-        let own = traces.note(What::Connection, link, quick(), || []);
-        let other = traces.note(What::Connection, Within::Link(LinkId(4)), quick(), || []);
+        let traces = Traces::enabled();
+        let link = Parent::Link(LinkId(3));
+        let login = traces.record(Operation::Login, link, quick(), || []);
+        let own = traces.record(Operation::Connection, link, quick(), || []);
+        let other = traces.record(
+            Operation::Connection,
+            Parent::Link(LinkId(4)),
+            quick(),
+            || [],
+        );
         let [login, own, other] = [login, own, other].map(|id| id.expect("there is room"));
         assert_eq!(login.trace, own.trace);
         assert_ne!(own.trace, other.trace);
@@ -438,7 +443,7 @@ mod tests {
         let traces = Traces::default();
         let attributes = || -> [Attribute; 0] { panic!("nobody looks at these") };
         assert!(traces
-            .note(What::Load, Within::Nothing, quick(), attributes)
+            .record(Operation::Load, Parent::Root, quick(), attributes)
             .is_none());
     }
 }

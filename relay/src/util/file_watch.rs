@@ -7,15 +7,15 @@ use driftwood_store::{Store, StoreError};
 use tokio::time::{interval, Interval, MissedTickBehavior};
 
 /// How often to look. A look at a file costs microseconds, and works wherever the file lies.
-const LOOK_PERIOD: Duration = Duration::from_millis(400);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// A file that is away is being replaced, unless it still is after so many looks.
-const LOOKS_AWAY: u32 = 3;
+const MISSING_POLLS_MAX: u32 = 3;
 
 /// A file's modification time and length.
-pub(crate) type Stamp = (SystemTime, u64);
+pub(crate) type FileStamp = (SystemTime, u64);
 
-pub(crate) fn stamp(file: &Path) -> Option<Stamp> {
+pub(crate) fn stamp(file: &Path) -> Option<FileStamp> {
     let meta = std::fs::metadata(file).ok()?;
     Some((meta.modified().ok()?, meta.len()))
 }
@@ -24,16 +24,20 @@ pub(crate) fn stamp(file: &Path) -> Option<Stamp> {
 pub(crate) async fn watch(files: Vec<PathBuf>, mut changed: impl AsyncFnMut()) {
     let stamps = || -> Vec<_> { files.iter().map(|file| stamp(file)).collect() };
     let mut known = stamps();
-    let mut look = looks();
-    let mut looks_away = 0;
+    let mut look = poll_timer();
+    let mut missing_polls = 0;
     loop {
         look.tick().await;
         let now = stamps();
         let pairs = files.iter().zip(known.iter().zip(&now));
         let went = pairs.filter(|(_, (known, now))| known.is_some() && now.is_none());
         let went: Vec<&PathBuf> = went.map(|(file, _)| file).collect();
-        looks_away = if went.is_empty() { 0 } else { looks_away + 1 };
-        if now == known || (1..LOOKS_AWAY).contains(&looks_away) {
+        missing_polls = if went.is_empty() {
+            0
+        } else {
+            missing_polls + 1
+        };
+        if now == known || (1..MISSING_POLLS_MAX).contains(&missing_polls) {
             continue;
         }
         for file in went {
@@ -45,8 +49,8 @@ pub(crate) async fn watch(files: Vec<PathBuf>, mut changed: impl AsyncFnMut()) {
 }
 
 /// Resolves when the store is no longer where it was opened, also if nothing is written to it.
-pub(crate) async fn gone(store: &dyn Store) -> StoreError {
-    let mut look = looks();
+pub(crate) async fn folder_removed(store: &dyn Store) -> StoreError {
+    let mut look = poll_timer();
     loop {
         look.tick().await;
         if let Err(gone) = store.check_place() {
@@ -55,8 +59,8 @@ pub(crate) async fn gone(store: &dyn Store) -> StoreError {
     }
 }
 
-fn looks() -> Interval {
-    let mut looks = interval(LOOK_PERIOD);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    looks
+fn poll_timer() -> Interval {
+    let mut poll_timer = interval(POLL_INTERVAL);
+    poll_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    poll_timer
 }

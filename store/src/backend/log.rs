@@ -36,22 +36,22 @@ use self::compaction::Index;
 use self::contents::Contents;
 use self::disk::{Disk, Folder};
 use self::documents::{Documents, Entry, State};
-use self::frame::{Delta, Owned, Record, What};
+use self::frame::{Delta, OwnerRecord, Payload, Record};
 use self::head::{Binding, Purged};
 use self::index::{SledTable, Table};
 use self::recover::{recover, Indexed};
-use self::segments::{Log, Sizes};
+use self::segments::{Log, Thresholds};
 use crate::base::error::StoreError;
-use crate::base::folder::{self, Hold, Kind, INDEX};
+use crate::base::folder::{self, FolderLock, Kind, INDEX};
 use crate::base::lock;
-use crate::checkpoint::catch_up::Bridged;
+use crate::checkpoint::catch_up::CatchUp;
 use crate::checkpoint::job::Compaction;
-use crate::checkpoint::missing::Missing;
-use crate::checkpoint::Piece;
+use crate::checkpoint::missing::MissingDeltas;
+use crate::checkpoint::StoredDelta;
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
 /// How much may be appended before the disk's room is asked for again; it is after each flush too.
-const ROOM_STEP_BYTES: u64 = 4 << 20;
+const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
 /// What a record may take besides its delta.
 const RECORD_BYTES_MORE: usize = 1024;
@@ -76,8 +76,8 @@ pub struct LogStore {
     /// What may still be written before the disk is asked again.
     room: AtomicU64,
     free_bytes_min: u64,
-    sizes: Sizes,
-    hold: Option<Hold>,
+    sizes: Thresholds,
+    hold: Option<FolderLock>,
 }
 
 impl LogStore {
@@ -100,15 +100,21 @@ impl LogStore {
         let disk = Box::new(Folder::open(path)?);
         let table = Box::new(SledTable::new(&path.join(INDEX)));
         let free_bytes_min = options.free_bytes_min;
-        Self::on(disk, table, Sizes::default(), free_bytes_min, Some(hold))
+        Self::on(
+            disk,
+            table,
+            Thresholds::default(),
+            free_bytes_min,
+            Some(hold),
+        )
     }
 
     fn on(
         disk: Box<dyn Disk>,
         mut table: Box<dyn Table>,
-        sizes: Sizes,
+        sizes: Thresholds,
         free_bytes_min: u64,
-        hold: Option<Hold>,
+        hold: Option<FolderLock>,
     ) -> Result<Self, StoreError> {
         let found = recover(&*disk, &mut *table)?;
         let mut documents = Documents::default();
@@ -145,7 +151,7 @@ impl LogStore {
             disk,
             sizes.clone(),
             found.segments,
-            found.goes_on,
+            found.active_segment,
             found.end,
         )?;
         let indexed = found.meta.as_ref().map_or(0, |meta| meta.upto);
@@ -167,7 +173,7 @@ impl LogStore {
         };
         for entry in doubtful {
             match store.contents(&entry) {
-                Ok(contents) => store.take_back(&entry, contents)?,
+                Ok(contents) => store.merge_recovered(&entry, contents)?,
                 // Whoever reads it says so.
                 Err(StoreError::Corrupt { .. }) => {}
                 Err(error) => return Err(error),
@@ -177,16 +183,16 @@ impl LogStore {
     }
 
     /// Adds what could not be read for a while to the document that was begun anew in its place, if one was.
-    fn take_back(&self, entry: &Entry, contents: Contents) -> Result<(), StoreError> {
+    fn merge_recovered(&self, entry: &Entry, contents: Contents) -> Result<(), StoreError> {
         let Some(current) = self.entry(&entry.name) else {
             return Ok(());
         };
-        if current.number == entry.number || !current.is_whole() {
+        if current.number == entry.number || !current.is_intact() {
             return Ok(());
         }
-        for Piece { to, bytes } in contents.pieces {
+        for StoredDelta { to, bytes } in contents.pieces {
             let held = lock(&current.state).head.version.clone();
-            let delta = Bridged::read(&bytes).delta;
+            let delta = CatchUp::read(&bytes).delta;
             let follows = Change::span(delta).is_ok_and(|(from, _)| held.includes(&from));
             if follows && !held.includes(&to) {
                 self.append(&entry.name, delta, &to)?;
@@ -201,13 +207,13 @@ impl LogStore {
     }
 
     /// The document, begun anew if it is damaged.
-    fn whole_or_new(&self, document: &DocumentName) -> Arc<Entry> {
-        if let Some(entry) = self.entry(document).filter(|entry| entry.is_whole()) {
+    fn intact_or_new(&self, document: &DocumentName) -> Arc<Entry> {
+        if let Some(entry) = self.entry(document).filter(|entry| entry.is_intact()) {
             return entry;
         }
         let mut documents = (self.documents.write()).unwrap_or_else(PoisonError::into_inner);
         let known = documents.by_name.get(document);
-        if let Some(entry) = known.filter(|entry| entry.is_whole()) {
+        if let Some(entry) = known.filter(|entry| entry.is_intact()) {
             return Arc::clone(entry);
         }
         if known.is_some() {
@@ -221,7 +227,7 @@ impl LogStore {
     }
 
     /// Makes sure that the disk has room for so many bytes more, and that many stay free.
-    fn take_room(&self, bytes: usize, free_bytes_min: u64) -> Result<(), StoreError> {
+    fn reserve_space(&self, bytes: usize, free_bytes_min: u64) -> Result<(), StoreError> {
         let needed = bytes as u64;
         let take = |room: u64| room.checked_sub(needed);
         let order = Ordering::Relaxed;
@@ -232,7 +238,7 @@ impl LogStore {
         let spare = available.saturating_sub(free_bytes_min);
         take(spare).ok_or(StoreError::Full)?;
         let rest = available.saturating_sub(self.free_bytes_min.saturating_add(needed));
-        self.room.store(rest.min(ROOM_STEP_BYTES), order);
+        self.room.store(rest.min(SPACE_CHECK_BYTES), order);
         Ok(())
     }
 
@@ -261,7 +267,7 @@ impl LogStore {
         };
         self.hold
             .as_ref()
-            .map_or(Ok(()), |hold| hold.renew(Kind::Log))?;
+            .map_or(Ok(()), |hold| hold.upgrade_format(Kind::Log))?;
         self.merge(&entry, compaction)?;
         // What came meanwhile has asked for another one, on top of what is merged now.
         let state = lock(&entry.state);
@@ -311,25 +317,25 @@ impl Store for LogStore {
         delta: &[u8],
         to: &VersionVector,
     ) -> Result<(), StoreError> {
-        self.take_room(delta.len() + RECORD_BYTES_MORE, self.free_bytes_min)?;
-        let entry = self.whole_or_new(document);
+        self.reserve_space(delta.len() + RECORD_BYTES_MORE, self.free_bytes_min)?;
+        let entry = self.intact_or_new(document);
         let mut state = lock(&entry.state);
         let head = &mut state.head;
         let at = head.last + 1;
         let record = Record {
             document: entry.number,
-            what: What::Delta(Delta {
+            payload: Payload::Delta(Delta {
                 name: (at == 1).then(|| document.clone()),
                 at,
                 before: (at > 1).then_some(head.last_place),
-                piece: Piece {
-                    to: news(to, &head.version),
+                piece: StoredDelta {
+                    to: version_diff(to, &head.version),
                     bytes: delta.into(),
                 },
             }),
         };
         let (place, _) = self.log.append(&record)?;
-        let What::Delta(delta) = &record.what else {
+        let Payload::Delta(delta) = &record.payload else {
             unreachable!("it was made so");
         };
         head.append(place, delta);
@@ -348,8 +354,8 @@ impl Store for LogStore {
         replica: ReplicaId,
         principal: &str,
     ) -> Result<(), StoreError> {
-        self.take_room(principal.len() + RECORD_BYTES_MORE, self.free_bytes_min)?;
-        let entry = self.whole_or_new(document);
+        self.reserve_space(principal.len() + RECORD_BYTES_MORE, self.free_bytes_min)?;
+        let entry = self.intact_or_new(document);
         let mut owners = lock(&self.owners);
         let key = (entry.number, replica.get());
         if owners.contains_key(&key) {
@@ -357,7 +363,7 @@ impl Store for LogStore {
         }
         let (place, _) = self.log.append(&Record {
             document: entry.number,
-            what: What::Owner(Owned {
+            payload: Payload::Owner(OwnerRecord {
                 name: document.clone(),
                 replica,
                 principal: principal.to_owned(),
@@ -404,7 +410,7 @@ impl Store for LogStore {
     }
 
     fn check_place(&self) -> Result<(), StoreError> {
-        self.hold.as_ref().map_or(Ok(()), Hold::check)
+        self.hold.as_ref().map_or(Ok(()), FolderLock::check)
     }
 
     fn begins_anew(&self) -> bool {
@@ -421,12 +427,12 @@ impl Store for LogStore {
     }
 
     fn purge(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
-        self.take_out(ids)
+        self.remove_documents(ids)
     }
 
     fn scrub(&self) -> Result<bool, StoreError> {
         let mut index = lock(&self.index);
-        self.get_rid(&mut index)
+        self.scrub_purged(&mut index)
     }
 
     fn load_some(
@@ -440,12 +446,12 @@ impl Store for LogStore {
         };
         let _reading = read(&entry.gate);
         let contents = self.contents_beyond(&entry, version)?;
-        Ok(Missing::of(version, bytes_max, contents.pieces))
+        Ok(MissingDeltas::of(version, bytes_max, contents.pieces))
     }
 
     fn merged(&self, document: &DocumentName) -> Result<Doc, StoreError> {
         let Some(entry) = self.entry(document) else {
-            return Ok(crate::checkpoint::blank());
+            return Ok(crate::checkpoint::empty_document());
         };
         let contents = {
             let _reading = read(&entry.gate);
@@ -469,15 +475,15 @@ impl Store for LogStore {
 
     fn is_untidy(&self) -> bool {
         let end = self.log.end();
-        !self.unclean().is_empty()
+        !self.unscrubbed().is_empty()
             || end - self.indexed.load(Ordering::Relaxed) > self.sizes.index_step
             || end >= self.gave_up.load(Ordering::Relaxed) && self.log.is_untidy()
     }
 
     fn tidy(&self) -> Result<(), StoreError> {
         let mut index = lock(&self.index);
-        self.get_rid(&mut index)?;
-        self.give_back()?;
+        self.scrub_purged(&mut index)?;
+        self.compact_segments()?;
         if self.log.end() - self.indexed.load(Ordering::Relaxed) > self.sizes.index_step {
             self.write_index(&mut index)?;
         }
@@ -486,7 +492,7 @@ impl Store for LogStore {
 }
 
 /// What of a version is new.
-fn news(to: &VersionVector, held: &VersionVector) -> VersionVector {
+fn version_diff(to: &VersionVector, held: &VersionVector) -> VersionVector {
     let news = |(replica, seq): &(ReplicaId, u64)| held.get(*replica) < *seq;
     let news: VersionVector = to.iter().filter(news).collect();
     if news.is_empty() {

@@ -10,8 +10,8 @@ use driftwood_sync::{DocumentName, Mark, MarkId};
 use crate::base::error::StoreError;
 use crate::base::lock;
 use crate::checkpoint::job::Compaction;
-use crate::checkpoint::missing::Missing;
-use crate::checkpoint::{calls_for_one, is_due, Piece};
+use crate::checkpoint::missing::MissingDeltas;
+use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
 use crate::store::{Owner, Store, Stored};
 
 /// Keeps everything in memory; [`flush`](Store::flush) has nothing to do.
@@ -25,8 +25,8 @@ pub struct MemoryStore {
 #[derive(Default)]
 struct Log {
     version: VersionVector,
-    checkpoint: Option<Piece>,
-    records: Vec<Piece>,
+    checkpoint: Option<StoredDelta>,
+    records: Vec<StoredDelta>,
     bytes: u64,
     /// Whether one of the records erases.
     erases: bool,
@@ -114,12 +114,12 @@ impl Store for MemoryStore {
         let log = logs.entry(document.clone()).or_default();
         log.version.merge(to);
         log.bytes += delta.len() as u64;
-        log.records.push(Piece {
+        log.records.push(StoredDelta {
             to: to.clone(),
             bytes: delta.into(),
         });
         let at = log.records.len() + usize::from(log.checkpoint.is_some());
-        log.erases |= calls_for_one(at as u64, delta);
+        log.erases |= forces_checkpoint(at as u64, delta);
         Ok(())
     }
 
@@ -177,7 +177,7 @@ impl Store for MemoryStore {
             return Ok(Vec::new());
         };
         let pieces = log.checkpoint.iter().chain(&log.records);
-        Ok(Missing::of(version, bytes_max, pieces))
+        Ok(MissingDeltas::of(version, bytes_max, pieces))
     }
 
     fn due(&self) -> Vec<DocumentName> {

@@ -20,18 +20,18 @@ use driftwood_sync::{DocumentName, Mark, MarkId};
 
 use self::tables::{Head, Merged, Tables};
 use crate::base::error::StoreError;
-use crate::base::folder::{self, Hold, Kind};
+use crate::base::folder::{self, FolderLock, Kind};
 use crate::base::lock;
 use crate::checkpoint::job::Compaction;
-use crate::checkpoint::missing::Missing;
-use crate::checkpoint::{calls_for_one, is_due, Piece};
-use crate::store::{check_whole, Owner, Store, StoreOptions, Stored};
+use crate::checkpoint::missing::MissingDeltas;
+use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
+use crate::store::{check_intact, Owner, Store, StoreOptions, Stored};
 
 /// The database's file.
 const FILE: &str = "documents.redb";
 
 /// How much may be appended before the disk's room is asked for again; it is after each flush too.
-const ROOM_STEP_BYTES: u64 = 4 << 20;
+const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
 /// Pages that a small record takes along when it is written.
 const WRITE_BYTES_MORE: u64 = 16 << 10;
@@ -54,7 +54,7 @@ pub struct RedbStore {
     room: Mutex<u64>,
     /// The folder, and how much of its disk is kept free.
     place: Option<(PathBuf, u64)>,
-    hold: Option<Hold>,
+    hold: Option<FolderLock>,
 }
 
 #[derive(Default)]
@@ -79,7 +79,7 @@ struct Entry {
 struct State {
     head: Head,
     /// The newest records, up to `head.last`, that are not in a table yet.
-    waiting: Vec<Piece>,
+    waiting: Vec<StoredDelta>,
     damaged: Option<&'static str>,
     /// Whether it was purged.
     gone: bool,
@@ -87,7 +87,7 @@ struct State {
 
 impl State {
     fn check(&self, document: &DocumentName) -> Result<(), StoreError> {
-        check_whole(self.damaged, document)
+        check_intact(self.damaged, document)
     }
 
     /// The records up to here are in a table.
@@ -144,7 +144,7 @@ impl RedbStore {
     fn on(
         tables: Tables,
         place: Option<(PathBuf, u64)>,
-        hold: Option<Hold>,
+        hold: Option<FolderLock>,
     ) -> Result<Self, StoreError> {
         let mut documents = BTreeMap::new();
         let mut due = BTreeSet::new();
@@ -221,7 +221,7 @@ impl RedbStore {
         entry
     }
 
-    fn take_room(&self, bytes: usize) -> Result<(), StoreError> {
+    fn reserve_space(&self, bytes: usize) -> Result<(), StoreError> {
         let Some((path, free_bytes_min)) = &self.place else {
             return Ok(());
         };
@@ -230,7 +230,7 @@ impl RedbStore {
         if *room < needed {
             let available = folder::available_bytes(path)?;
             *room = available.saturating_sub(*free_bytes_min);
-            *room = (*room).min(ROOM_STEP_BYTES.max(needed));
+            *room = (*room).min(SPACE_CHECK_BYTES.max(needed));
         }
         *room = room.checked_sub(needed).ok_or(StoreError::Full)?;
         Ok(())
@@ -245,7 +245,7 @@ impl RedbStore {
     }
 
     /// The checkpoint and the records that are in tables, and those that wait.
-    fn pieces(&self, entry: &Entry) -> Result<Vec<Piece>, StoreError> {
+    fn pieces(&self, entry: &Entry) -> Result<Vec<StoredDelta>, StoreError> {
         let (waiting, written) = {
             let state = lock(&entry.state);
             state.check(&entry.name)?;
@@ -330,13 +330,13 @@ impl RedbStore {
         let state = compaction
             .merge(pieces.iter().map(|piece| &*piece.bytes))
             .map_err(|reason| self.damaged(&entry, reason))?;
-        self.take_room(state.bytes.len())?;
+        self.reserve_space(state.bytes.len())?;
 
         // Another checkpoint of it may have come first.
         let _alone = lock(&self.writing);
         self.hold
             .as_ref()
-            .map_or(Ok(()), |hold| hold.renew(Kind::Redb))?;
+            .map_or(Ok(()), |hold| hold.upgrade_format(Kind::Redb))?;
         {
             let mut now = lock(&entry.state);
             if now.head.state != old {
@@ -384,17 +384,17 @@ impl Store for RedbStore {
         delta: &[u8],
         to: &VersionVector,
     ) -> Result<(), StoreError> {
-        self.take_room(delta.len())?;
+        self.reserve_space(delta.len())?;
         let entry = self.entry_or_new(document);
         let mut state = lock(&entry.state);
         state.check(document)?;
         state.head.last += 1;
         state.head.bytes += delta.len() as u64;
         state.head.version.merge(to);
-        if calls_for_one(state.head.last, delta) {
+        if forces_checkpoint(state.head.last, delta) {
             state.head.erasing = state.head.last;
         }
-        state.waiting.push(Piece {
+        state.waiting.push(StoredDelta {
             to: to.clone(),
             bytes: delta.into(),
         });
@@ -413,7 +413,7 @@ impl Store for RedbStore {
         replica: ReplicaId,
         principal: &str,
     ) -> Result<(), StoreError> {
-        self.take_room(principal.len())?;
+        self.reserve_space(principal.len())?;
         let entry = self.entry_or_new(document);
         let mut owners = lock(&self.owners);
         let first = |name: &str| Owner {
@@ -478,10 +478,10 @@ impl Store for RedbStore {
             return Ok(true);
         };
         let _alone = lock(&self.writing);
-        if !self.tables().is_to_be_written_anew()? {
+        if !self.tables().needs_rewrite()? {
             return Ok(true);
         }
-        let tables = self.tables().write_anew(&folder.join(FILE))?;
+        let tables = self.tables().rewrite(&folder.join(FILE))?;
         *self.tables.write().unwrap_or_else(PoisonError::into_inner) = tables;
         Ok(true)
     }
@@ -500,7 +500,7 @@ impl Store for RedbStore {
     }
 
     fn check_place(&self) -> Result<(), StoreError> {
-        self.hold.as_ref().map_or(Ok(()), Hold::check)
+        self.hold.as_ref().map_or(Ok(()), FolderLock::check)
     }
 
     fn load_some(
@@ -512,7 +512,7 @@ impl Store for RedbStore {
         let Some(entry) = self.entry(document) else {
             return Ok(Vec::new());
         };
-        Ok(Missing::of(version, bytes_max, self.pieces(&entry)?))
+        Ok(MissingDeltas::of(version, bytes_max, self.pieces(&entry)?))
     }
 
     fn due(&self) -> Vec<DocumentName> {

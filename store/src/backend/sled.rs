@@ -1,6 +1,6 @@
 //! The store on disk, kept by sled.
 //!
-//! Four trees: `names` (number → name), `log` (see [`Place`]), `owners` (number, replica → principal)
+//! Four trees: `names` (number → name), `log` (see [`RecordKey`]), `owners` (number, replica → principal)
 //! and `heads` (number, position → what
 //! the log amounts to up to that position, so that opening reads the few records behind it and not
 //! the whole log). A head can be lost: then the log is read through. No key is ever written twice,
@@ -25,17 +25,17 @@ use self::folder::{engine_error, Folder};
 use self::log::Log;
 use crate::base::error::StoreError;
 use crate::base::lock;
-use crate::base::record::{seal, unseal, Place};
+use crate::base::record::{seal, unseal, RecordKey};
 use crate::checkpoint;
-use crate::checkpoint::missing::Missing;
-use crate::checkpoint::{calls_for_one, tail};
+use crate::checkpoint::missing::MissingDeltas;
+use crate::checkpoint::{forces_checkpoint, tail};
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
 /// After this many records the next head is written.
 const HEAD_RECORDS: u64 = 64;
 
 /// How much may be appended before the disk's room is asked for again.
-const ROOM_STEP_BYTES: u64 = 4 << 20;
+const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
 /// The engine writes whole pages when one of their records is added: about four times what came in,
 /// in our runs with records of 40 to 250,000 bytes.
@@ -125,7 +125,7 @@ impl SledStore {
             drop(state);
             documents.insert(name, Arc::new(entry));
         }
-        let safe = self.folder.tide()?;
+        let safe = self.folder.watermark()?;
         if records < safe {
             let reason = format!("{} of {safe} records are missing", safe - records);
             return Err(self.folder.damaged(reason));
@@ -188,7 +188,7 @@ impl SledStore {
     }
 
     /// Makes sure that the disk has room for so many bytes more.
-    fn take_room(&self, bytes: usize) -> Result<(), StoreError> {
+    fn reserve_space(&self, bytes: usize) -> Result<(), StoreError> {
         let needed = bytes as u64 * WRITE_AMPLIFICATION;
         let take = |room: u64| room.checked_sub(needed);
         if self
@@ -202,7 +202,7 @@ impl SledStore {
         let spare = available.saturating_sub(self.free_bytes_min);
         let rest = take(spare).ok_or(StoreError::Full)?;
         self.room
-            .store(rest.min(ROOM_STEP_BYTES), Ordering::Relaxed);
+            .store(rest.min(SPACE_CHECK_BYTES), Ordering::Relaxed);
         Ok(())
     }
 
@@ -253,11 +253,11 @@ impl Store for SledStore {
         delta: &[u8],
         to: &VersionVector,
     ) -> Result<(), StoreError> {
-        self.take_room(delta.len() + 1024)?;
+        self.reserve_space(delta.len() + 1024)?;
         let entry = self.entry_or_new(document)?;
         let mut state = lock(&entry.state);
         state.check(document)?;
-        let place = Place {
+        let place = RecordKey {
             document: entry.number,
             position: state.last + 1,
             checkpoint: false,
@@ -270,7 +270,7 @@ impl Store for SledStore {
         if state.last - state.head >= HEAD_RECORDS {
             self.write_head(entry.number, &mut state)?;
         }
-        if state.is_due() || calls_for_one(state.last, delta) {
+        if state.is_due() || forces_checkpoint(state.last, delta) {
             lock(&self.due).insert(document.clone());
         }
         Ok(())
@@ -282,7 +282,7 @@ impl Store for SledStore {
         replica: ReplicaId,
         principal: &str,
     ) -> Result<(), StoreError> {
-        self.take_room(principal.len() + 1024)?;
+        self.reserve_space(principal.len() + 1024)?;
         let number = self.entry_or_new(document)?.number;
         owners::bind(&self.owners, number, replica, principal)
     }
@@ -302,7 +302,7 @@ impl Store for SledStore {
     fn flush(&self) -> Result<(), StoreError> {
         let records = self.records.load(Ordering::Relaxed);
         self.folder.sync()?;
-        self.folder.set_tide(records)
+        self.folder.set_watermark(records)
     }
 
     fn load_some(
@@ -320,7 +320,7 @@ impl Store for SledStore {
             state.check(document)?;
             (state.checkpoint, state.last)
         };
-        let mut missing = Missing::new(version, bytes_max);
+        let mut missing = MissingDeltas::new(version, bytes_max);
         for record in self.log.read(entry.number, checkpoint, last) {
             if missing.is_full() {
                 break;
@@ -364,12 +364,12 @@ impl Store for SledStore {
         drop(merged);
 
         // First the new state, and it is on disk before anything that it replaces goes.
-        let place = |position, checkpoint| Place {
+        let place = |position, checkpoint| RecordKey {
             document: entry.number,
             position,
             checkpoint,
         };
-        self.take_room(whole.bytes.len() + 1024)?;
+        self.reserve_space(whole.bytes.len() + 1024)?;
         // An attempt that was interrupted here may have been longer.
         self.log.remove(place(upto, true), place(upto + 1, false))?;
         self.log.write(place(upto, true), &whole.to, &whole.bytes)?;

@@ -107,7 +107,7 @@ pub enum StoreError {
 impl StoreError {
     /// What went wrong while this folder was opened.
     #[must_use]
-    pub fn opening(self, path: &Path) -> Self {
+    pub fn in_folder(self, path: &Path) -> Self {
         match self {
             StoreError::Io(error) => StoreError::Folder {
                 path: path.to_owned(),
@@ -121,7 +121,7 @@ impl StoreError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             StoreError::Full => Some(ErrorCode::StorageFull),
-            error if error.lacks_files() => Some(ErrorCode::StorageFull),
+            error if error.is_out_of_descriptors() => Some(ErrorCode::StorageFull),
             StoreError::Corrupt { .. } => Some(ErrorCode::StoreCorrupt),
             StoreError::FormatTooNew { .. } => Some(ErrorCode::FormatTooNew),
             _ => None,
@@ -135,11 +135,11 @@ impl StoreError {
             self,
             StoreError::Io(_) | StoreError::Engine(_) | StoreError::Gone { .. }
         );
-        fatal && !self.lacks_files()
+        fatal && !self.is_out_of_descriptors()
     }
 
     /// Whether a file could not be opened because too many are. No write ends so: what is on disk is known.
-    pub fn lacks_files(&self) -> bool {
-        matches!(self, StoreError::Io(error) if files::are_used_up(error))
+    pub fn is_out_of_descriptors(&self) -> bool {
+        matches!(self, StoreError::Io(error) if files::is_out_of_descriptors(error))
     }
 }

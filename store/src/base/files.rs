@@ -28,7 +28,7 @@ pub fn is_system_entry(name: &std::ffi::OsStr) -> bool {
 ///
 /// # Errors
 /// When it is there already, or the operating system does not let it be made.
-pub fn make_private(path: &Path) -> io::Result<File> {
+pub fn create_private(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.write(true).create_new(true);
     #[cfg(unix)]
@@ -46,7 +46,7 @@ pub fn open_to_sync(path: &Path) -> io::Result<File> {
 
 /// Whether a file could not be opened because too many are: that passes.
 #[cfg(unix)]
-pub(crate) fn are_used_up(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let code = error.raw_os_error();
     [Errno::MFILE, Errno::NFILE]
@@ -55,6 +55,6 @@ pub(crate) fn are_used_up(error: &io::Error) -> bool {
 }
 
 #[cfg(not(unix))]
-pub(crate) fn are_used_up(_: &io::Error) -> bool {
+pub(crate) fn is_out_of_descriptors(_: &io::Error) -> bool {
     false
 }

@@ -14,9 +14,9 @@ use super::error::StoreError;
 use super::files::is_system_entry;
 
 /// The file that says what the folder is: the first that is made there.
-pub const MARK: &str = "FORMAT";
-const MARK_NEW: &str = "FORMAT.new";
-const MARK_TEXT: &str = "driftwood-store ";
+pub const FORMAT_FILE: &str = "FORMAT";
+const FORMAT_FILE_NEW: &str = "FORMAT.new";
+const FORMAT_PREFIX: &str = "driftwood-store ";
 
 /// The file that says that the folder is in use.
 const LOCK: &str = "LOCK";
@@ -77,9 +77,9 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
     let foreign = || StoreError::Foreign {
         path: path.to_owned(),
     };
-    match read_ascii(&path.join(MARK)) {
+    match read_ascii(&path.join(FORMAT_FILE)) {
         Ok(mark) => {
-            let found = mark.trim().strip_prefix(MARK_TEXT.trim());
+            let found = mark.trim().strip_prefix(FORMAT_PREFIX.trim());
             let found = found.map(str::trim).ok_or_else(foreign)?;
             let mut kinds = Kind::ALL.into_iter();
             let kind = kinds.find(|kind| kind.formats().iter().any(|it| found == it.to_string()));
@@ -99,7 +99,7 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
                 // What a process leaves that stopped while it made the mark is no one else's, nor is what
                 // one left whose folder was deleted under it.
                 let name = entry?.file_name();
-                if name != MARK_NEW
+                if name != FORMAT_FILE_NEW
                     && !is_system_entry(&name)
                     && !(name == INDEX && is_index(&path.join(INDEX)))
                 {
@@ -141,13 +141,13 @@ pub(crate) fn make_or_check(path: &Path, kind: Kind) -> Result<(), StoreError> {
 ///
 /// # Errors
 /// If a file operation fails.
-pub fn fill<T, E: From<std::io::Error>>(
+pub fn populate<T, E: From<std::io::Error>>(
     path: &Path,
-    fill: impl FnOnce() -> Result<T, E>,
+    populate: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
     File::create(path.join(UNFINISHED))?;
     sync_folder(path)?;
-    let filled = fill()?;
+    let filled = populate()?;
     fs::remove_file(path.join(UNFINISHED))?;
     sync_folder(path)?;
     Ok(filled)
@@ -177,19 +177,19 @@ fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
     if left_over.exists() {
         fs::remove_dir_all(left_over)?;
     }
-    write_mark(path, kind)
+    write_format(path, kind)
 }
 
-fn mark_of(kind: Kind) -> String {
-    format!("{MARK_TEXT}{}\n", kind.formats()[0])
+fn format_line(kind: Kind) -> String {
+    format!("{FORMAT_PREFIX}{}\n", kind.formats()[0])
 }
 
-fn write_mark(path: &Path, kind: Kind) -> Result<(), StoreError> {
-    let new = path.join(MARK_NEW);
+fn write_format(path: &Path, kind: Kind) -> Result<(), StoreError> {
+    let new = path.join(FORMAT_FILE_NEW);
     let mut file = File::create(&new)?;
-    file.write_all(mark_of(kind).as_bytes())?;
+    file.write_all(format_line(kind).as_bytes())?;
     file.sync_all()?;
-    fs::rename(&new, path.join(MARK))?;
+    fs::rename(&new, path.join(FORMAT_FILE))?;
     Ok(sync_folder(path)?)
 }
 
@@ -210,7 +210,7 @@ pub fn relay_id(path: &Path) -> std::io::Result<RelayId> {
 ///
 /// # Errors
 /// If a file operation fails.
-pub fn pass_relay_id(from: &Path, to: &Path) -> std::io::Result<()> {
+pub fn copy_relay_id(from: &Path, to: &Path) -> std::io::Result<()> {
     read_relay_id(from).map_or(Ok(()), |relay| write_relay_id(to, relay))
 }
 
@@ -241,20 +241,20 @@ pub fn sync_folder(path: &Path) -> std::io::Result<()> {
 }
 
 /// A folder that is in use, which keeps other processes out.
-pub(crate) struct Hold {
+pub(crate) struct FolderLock {
     folder: PathBuf,
     file: File,
     /// Whether this file system says of an open file that it was deleted.
-    tells: bool,
+    reports_deletion: bool,
 }
 
-impl Hold {
+impl FolderLock {
     /// Keeps earlier programs out, before a checkpoint is written that they would take for damage.
-    pub(crate) fn renew(&self, kind: Kind) -> Result<(), StoreError> {
-        if read_ascii(&self.folder.join(MARK))? == mark_of(kind) {
+    pub(crate) fn upgrade_format(&self, kind: Kind) -> Result<(), StoreError> {
+        if read_ascii(&self.folder.join(FORMAT_FILE))? == format_line(kind) {
             return Ok(());
         }
-        write_mark(&self.folder, kind)
+        write_format(&self.folder, kind)
     }
 
     /// Whether the folder is still there: who deletes it under a process does not stop that from writing
@@ -265,7 +265,7 @@ impl Hold {
             matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
         };
         // Another one may be in its place by now.
-        if there.is_err_and(gone) || (self.tells && is_deleted(&self.file)) {
+        if there.is_err_and(gone) || (self.reports_deletion && is_deleted(&self.file)) {
             return Err(StoreError::Gone {
                 path: self.folder.clone(),
             });
@@ -296,7 +296,7 @@ fn is_deleted(_: &File) -> bool {
 }
 
 /// Keeps other processes out of a folder as long as what it gives is there.
-pub(crate) fn lock(path: &Path, wait: Duration) -> Result<Hold, StoreError> {
+pub(crate) fn lock(path: &Path, wait: Duration) -> Result<FolderLock, StoreError> {
     let file = File::options()
         .write(true)
         .create(true)
@@ -312,9 +312,9 @@ pub(crate) fn lock(path: &Path, wait: Duration) -> Result<Hold, StoreError> {
         }
         thread::sleep(Duration::from_millis(25));
     }
-    Ok(Hold {
+    Ok(FolderLock {
         folder: path.to_owned(),
-        tells: !is_deleted(&file),
+        reports_deletion: !is_deleted(&file),
         file,
     })
 }
@@ -348,9 +348,9 @@ mod tests {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path();
         make_or_check(path, Kind::Log).expect("made");
-        fill(path, || Ok::<_, StoreError>(())).expect("filled");
+        populate(path, || Ok::<_, StoreError>(())).expect("filled");
         make_or_check(path, Kind::Log).expect("it is whole");
-        fill(path, || Err::<(), _>(StoreError::Full)).expect_err("no room");
+        populate(path, || Err::<(), _>(StoreError::Full)).expect_err("no room");
         let refused = make_or_check(path, Kind::Log);
         assert!(matches!(refused, Err(StoreError::Unfinished { .. })));
     }

@@ -29,7 +29,7 @@ pub(crate) enum Fault {
 
 /// Where a record stands in the log of its document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct RecordKey {
     /// The document's number in this store.
     pub(crate) document: u32,
     /// Counts the appended records from 1.
@@ -39,7 +39,7 @@ pub(crate) struct Place {
     pub(crate) checkpoint: bool,
 }
 
-impl Place {
+impl RecordKey {
     pub(crate) fn key(self, chunk: u16) -> [u8; 16] {
         let mut key = [0; 16];
         key[..4].copy_from_slice(&self.document.to_be_bytes());
@@ -56,7 +56,7 @@ impl Place {
         let ([0, checkpoint @ (0 | 1)], rest) = rest.split_first_chunk()? else {
             return None;
         };
-        let place = Place {
+        let place = RecordKey {
             document: u32::from_be_bytes(*document),
             position: u64::from_be_bytes(*position),
             checkpoint: *checkpoint == 1,
@@ -68,7 +68,7 @@ impl Place {
 /// A record as it was read back.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Record {
-    pub(crate) place: Place,
+    pub(crate) place: RecordKey,
     /// The version the delta leads to.
     pub(crate) to: VersionVector,
     /// The sealed bytes; the delta starts at `delta_at`.
@@ -81,8 +81,8 @@ impl Record {
         &self.bytes[self.delta_at..]
     }
 
-    /// Seals a record and cuts it into the values to be kept under [`Place::key`] 0, 1, ….
-    pub(crate) fn chunks(place: Place, to: &VersionVector, delta: &[u8]) -> Vec<Vec<u8>> {
+    /// Seals a record and cuts it into the values to be kept under [`RecordKey::key`] 0, 1, ….
+    pub(crate) fn chunks(place: RecordKey, to: &VersionVector, delta: &[u8]) -> Vec<Vec<u8>> {
         let mut body = Writer::new();
         to.write(&mut body);
         body.raw(delta);
@@ -90,7 +90,7 @@ impl Record {
         bytes.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect()
     }
 
-    fn open(place: Place, bytes: Vec<u8>) -> Result<Self, Fault> {
+    fn open(place: RecordKey, bytes: Vec<u8>) -> Result<Self, Fault> {
         let unreadable = |_| Fault::Damaged("a record's header does not decode");
         let body = unseal(&place.key(0), &bytes)?;
         let mut input = Reader::new(body);
@@ -143,7 +143,7 @@ fn checksum(key: &[u8], body: &[u8]) -> u32 {
 /// Puts the chunks of a range of keys together again.
 pub(crate) struct Records<I> {
     chunks: I,
-    next: Option<(Place, u16, Vec<u8>)>,
+    next: Option<(RecordKey, u16, Vec<u8>)>,
     failed: bool,
 }
 
@@ -163,13 +163,13 @@ where
     V: AsRef<[u8]>,
 {
     /// A record, or the place of one that is not whole; the outer error is the engine's.
-    type Item = Result<Result<Record, (Place, Fault)>, E>;
+    type Item = Result<Result<Record, (RecordKey, Fault)>, E>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
             return None;
         }
-        let mut gathered: Option<(Place, u16, Vec<u8>)> = self.next.take();
+        let mut gathered: Option<(RecordKey, u16, Vec<u8>)> = self.next.take();
         let mut orderly = gathered.as_ref().is_none_or(|(_, first, _)| *first == 0);
         loop {
             let (key, value) = match self.chunks.next() {
@@ -180,9 +180,9 @@ where
                 }
                 Some(Ok(pair)) => pair,
             };
-            let Some((place, chunk)) = Place::of(key.as_ref()) else {
+            let Some((place, chunk)) = RecordKey::of(key.as_ref()) else {
                 let place = gathered.map_or(
-                    Place {
+                    RecordKey {
                         document: 0,
                         position: 0,
                         checkpoint: false,
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
     use driftwood_crdt::ReplicaId;
 
-    const PLACE: Place = Place {
+    const PLACE: RecordKey = RecordKey {
         document: 7,
         position: 1 << 40,
         checkpoint: true,
@@ -236,7 +236,7 @@ mod tests {
 
     type Pairs = Vec<Result<(Vec<u8>, Vec<u8>), ()>>;
 
-    fn pairs(place: Place, delta: &[u8]) -> Pairs {
+    fn pairs(place: RecordKey, delta: &[u8]) -> Pairs {
         let mut to = VersionVector::new();
         to.advance(ReplicaId::new(9), 12);
         let chunks = Record::chunks(place, &to, delta);
@@ -247,7 +247,7 @@ mod tests {
             .collect()
     }
 
-    fn read(pairs: Pairs) -> Vec<Result<Record, (Place, Fault)>> {
+    fn read(pairs: Pairs) -> Vec<Result<Record, (RecordKey, Fault)>> {
         Records::new(pairs.into_iter())
             .map(|record| record.expect("no engine"))
             .collect()
@@ -255,14 +255,14 @@ mod tests {
 
     #[test]
     fn keys_sort_as_places_do_and_read_back() {
-        let later = Place {
+        let later = RecordKey {
             position: PLACE.position + 1,
             checkpoint: false,
             ..PLACE
         };
         assert!(PLACE.key(u16::MAX) < later.key(0));
-        assert_eq!(Place::of(&PLACE.key(300)), Some((PLACE, 300)));
-        assert_eq!(Place::of(&PLACE.key(0)[1..]), None);
+        assert_eq!(RecordKey::of(&PLACE.key(300)), Some((PLACE, 300)));
+        assert_eq!(RecordKey::of(&PLACE.key(0)[1..]), None);
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
             let delta: Vec<u8> = (0..length).map(|at| at as u8).collect();
             let mut all = pairs(PLACE, &delta);
             all.extend(pairs(
-                Place {
+                RecordKey {
                     position: PLACE.position + 1,
                     ..PLACE
                 },
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn a_value_under_another_key_is_damage() {
         let mut moved = pairs(PLACE, b"x");
-        moved[0].as_mut().expect("one").0 = Place {
+        moved[0].as_mut().expect("one").0 = RecordKey {
             document: 8,
             ..PLACE
         }

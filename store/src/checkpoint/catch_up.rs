@@ -14,13 +14,13 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, Delta, Doc, VersionVector};
 
 /// No delta begins with this.
-const BRIDGED: u8 = 0x3f;
+const CATCH_UP_TAG: u8 = 0x3f;
 
 /// A stretch ends with so many records, ...
-const STRETCH_RECORDS: usize = 128;
+const SPAN_RECORDS: usize = 128;
 
 /// ... or once they have so many bytes.
-const STRETCH_BYTES: usize = 16 << 10;
+const SPAN_BYTES: usize = 16 << 10;
 
 /// Bridges are the state's bytes through this at most, ...
 const SHARE: usize = 4;
@@ -32,45 +32,45 @@ const BYTES_MAX: usize = 4 << 20;
 const COUNT_MAX: usize = 1024;
 
 /// A record of a log, which may be a checkpoint with bridges.
-pub(crate) struct Bridged<'a> {
+pub(crate) struct CatchUp<'a> {
     /// What each raises, and its delta; the oldest first.
-    bridges: Vec<(VersionVector, &'a [u8])>,
+    spans: Vec<(VersionVector, &'a [u8])>,
     /// The state of a checkpoint; any other record as it is.
     pub(crate) delta: &'a [u8],
 }
 
-impl<'a> Bridged<'a> {
+impl<'a> CatchUp<'a> {
     /// What cannot be read is taken for a delta, and found to be none by who merges it.
     pub(crate) fn read(bytes: &'a [u8]) -> Self {
-        let bridged = bytes.strip_prefix(&[BRIDGED]);
-        let bridged = bridged.and_then(|rest| Self::read_parts(&mut Reader::new(rest)).ok());
-        bridged.unwrap_or(Self {
-            bridges: Vec::new(),
+        let catch_up = bytes.strip_prefix(&[CATCH_UP_TAG]);
+        let catch_up = catch_up.and_then(|rest| Self::read_parts(&mut Reader::new(rest)).ok());
+        catch_up.unwrap_or(Self {
+            spans: Vec::new(),
             delta: bytes,
         })
     }
 
     fn read_parts(input: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        let bridges = input.many(COUNT_MAX, "too many bridges", 2, |input, _| {
+        let spans = input.many(COUNT_MAX, "too many bridges", 2, |input, _| {
             Ok((VersionVector::read(input)?, input.bytes()?))
         })?;
         let delta = input.raw(input.remaining())?;
-        Ok(Self { bridges, delta })
+        Ok(Self { spans, delta })
     }
 
     /// The deltas that bring somebody from `held` to the state, if the bridges reach back so far.
     pub(crate) fn from(&self, held: &VersionVector) -> Option<Vec<&'a [u8]>> {
-        let lacked = self.bridges.iter().filter(|(to, _)| !held.includes(to));
-        let lacked: Vec<&[u8]> = lacked.map(|&(_, delta)| delta).collect();
-        let (from, _) = Delta::span(lacked.first()?).ok()?;
-        held.includes(&from).then_some(lacked)
+        let range = self.spans.iter().filter(|(to, _)| !held.includes(to));
+        let range: Vec<&[u8]> = range.map(|&(_, delta)| delta).collect();
+        let (from, _) = Delta::span(range.first()?).ok()?;
+        held.includes(&from).then_some(range)
     }
 }
 
 /// Makes the bridges of a log while it is merged.
 #[derive(Default)]
 pub(crate) struct Builder {
-    bridges: VecDeque<(VersionVector, Vec<u8>)>,
+    spans: VecDeque<(VersionVector, Vec<u8>)>,
     bytes: usize,
     /// Where the last one ends, and what was merged since.
     start: VersionVector,
@@ -80,10 +80,10 @@ pub(crate) struct Builder {
 
 impl Builder {
     /// Takes note of a record that was merged into `doc` just now.
-    pub(crate) fn note(&mut self, doc: &Doc, record: &Bridged<'_>) {
+    pub(crate) fn note(&mut self, doc: &Doc, record: &CatchUp<'_>) {
         if self.start.is_empty() {
             // The first: a checkpoint, or what only somebody lacks who has nothing.
-            for (to, delta) in &record.bridges {
+            for (to, delta) in &record.spans {
                 self.push(to.clone(), delta.to_vec());
             }
             self.start = doc.version().clone();
@@ -94,12 +94,12 @@ impl Builder {
         }
         self.stretch_records += 1;
         self.stretch_bytes += record.delta.len();
-        if self.stretch_records >= STRETCH_RECORDS || self.stretch_bytes >= STRETCH_BYTES {
-            self.end_stretch(doc);
+        if self.stretch_records >= SPAN_RECORDS || self.stretch_bytes >= SPAN_BYTES {
+            self.end_span(doc);
         }
     }
 
-    fn end_stretch(&mut self, doc: &Doc) {
+    fn end_span(&mut self, doc: &Doc) {
         let start = std::mem::replace(&mut self.start, doc.version().clone());
         let is_long = self.stretch_bytes > BYTES_MAX;
         (self.stretch_records, self.stretch_bytes) = (0, 0);
@@ -117,7 +117,7 @@ impl Builder {
 
     fn push(&mut self, to: VersionVector, delta: Vec<u8>) {
         self.bytes += delta.len();
-        self.bridges.push_back((to, delta));
+        self.spans.push_back((to, delta));
     }
 
     fn clear(&mut self) {
@@ -126,8 +126,8 @@ impl Builder {
 
     /// Drops the oldest that are more than so many bytes.
     fn keep(&mut self, bytes_max: usize) {
-        while self.bytes > bytes_max || self.bridges.len() > COUNT_MAX {
-            let (_, delta) = self.bridges.pop_front().expect("bytes are of bridges");
+        while self.bytes > bytes_max || self.spans.len() > COUNT_MAX {
+            let (_, delta) = self.spans.pop_front().expect("bytes are of bridges");
             self.bytes -= delta.len();
         }
     }
@@ -135,15 +135,15 @@ impl Builder {
     /// The checkpoint of a document into which all was merged that was noted.
     pub(crate) fn finish(mut self, doc: &Doc) -> Vec<u8> {
         let state = doc.encode_whole();
-        self.end_stretch(doc);
+        self.end_span(doc);
         self.keep(state.len() / SHARE);
-        if self.bridges.is_empty() {
+        if self.spans.is_empty() {
             return state;
         }
         let mut out = Writer::new();
-        out.byte(BRIDGED);
-        out.varint(self.bridges.len() as u64);
-        for (to, delta) in &self.bridges {
+        out.byte(CATCH_UP_TAG);
+        out.varint(self.spans.len() as u64);
+        for (to, delta) in &self.spans {
             to.write(&mut out);
             out.bytes(delta);
         }
@@ -159,7 +159,7 @@ mod tests {
     /// Else a client could have bytes of its choice taken for bridges.
     #[test]
     fn no_delta_begins_as_a_checkpoint_with_bridges_does() {
-        let error = Delta::decode(&[BRIDGED, 0, 0, 0, 0, 0, 0]).expect_err("no delta");
+        let error = Delta::decode(&[CATCH_UP_TAG, 0, 0, 0, 0, 0, 0]).expect_err("no delta");
         assert_eq!((error.offset(), error.reason()), (1, "unknown format"));
     }
 }

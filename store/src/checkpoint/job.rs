@@ -1,7 +1,7 @@
 //! How much of a log a checkpoint merges.
 
-use super::catch_up::Bridged;
-use super::Piece;
+use super::catch_up::CatchUp;
+use super::StoredDelta;
 use crate::checkpoint;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,17 +24,17 @@ impl Compaction {
     pub(crate) fn merge<'a>(
         self,
         log: impl IntoIterator<Item = &'a [u8]>,
-    ) -> Result<Piece, &'static str> {
+    ) -> Result<StoredDelta, &'static str> {
         let mut piece = checkpoint::merge(log)?;
         if self.shrinks(Some(&piece)) {
-            piece.bytes = Bridged::read(&piece.bytes).delta.into();
+            piece.bytes = CatchUp::read(&piece.bytes).delta.into();
         }
         Ok(piece)
     }
 
     /// Whether a checkpoint gets smaller even without new records.
-    pub(crate) fn shrinks(self, checkpoint: Option<&Piece>) -> bool {
+    pub(crate) fn shrinks(self, checkpoint: Option<&StoredDelta>) -> bool {
         self == Self::Full
-            && checkpoint.is_some_and(|it| Bridged::read(&it.bytes).delta.len() < it.bytes.len())
+            && checkpoint.is_some_and(|it| CatchUp::read(&it.bytes).delta.len() < it.bytes.len())
     }
 }

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use driftwood_crdt::VersionVector;
 
-use super::catch_up::Bridged;
-use super::Piece;
+use super::catch_up::CatchUp;
+use super::StoredDelta;
 
 /// Gathers what a reader lacks, up to a number of bytes.
-pub(crate) struct Missing<'a> {
+pub(crate) struct MissingDeltas<'a> {
     held: &'a VersionVector,
     bytes_left: usize,
     pub(crate) deltas: Vec<Arc<[u8]>>,
 }
 
-impl<'a> Missing<'a> {
+impl<'a> MissingDeltas<'a> {
     pub(crate) fn new(held: &'a VersionVector, bytes_max: usize) -> Self {
         Self {
             held,
@@ -25,7 +25,7 @@ impl<'a> Missing<'a> {
     }
 
     /// What a reader lacks of a log.
-    pub(crate) fn of<P: Borrow<Piece>>(
+    pub(crate) fn of<P: Borrow<StoredDelta>>(
         held: &'a VersionVector,
         bytes_max: usize,
         pieces: impl IntoIterator<Item = P>,
@@ -50,13 +50,13 @@ impl<'a> Missing<'a> {
         if self.held.includes(to) {
             return;
         }
-        let bridged = Bridged::read(record.as_ref());
-        if bridged.delta.len() == record.as_ref().len() {
+        let catch_up = CatchUp::read(record.as_ref());
+        if catch_up.delta.len() == record.as_ref().len() {
             return self.push(record.into());
         }
-        let deltas = bridged.from(self.held);
+        let deltas = catch_up.from(self.held);
         // All at once: to ask for the rest would read the state again.
-        for delta in deltas.unwrap_or_else(|| vec![bridged.delta]) {
+        for delta in deltas.unwrap_or_else(|| vec![catch_up.delta]) {
             self.push(delta.into());
         }
     }

@@ -12,7 +12,7 @@ const SECTOR: usize = 512;
 
 /// What clients were told is safe.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Promise {
+pub(crate) struct Acknowledged {
     pub(crate) versions: BTreeMap<DocumentName, VersionVector>,
     pub(crate) owners: usize,
     /// Documents that were purged, and under which replica they were written before.
@@ -32,12 +32,12 @@ pub(crate) enum Op {
     Truncate(usize, u64),
     Sync(usize),
     Table(Arc<Entries>),
-    Promise(Promise),
+    Acknowledged(Acknowledged),
 }
 
 /// Files, and what becomes of them.
 #[derive(Clone, Default)]
-pub(crate) struct World(Arc<Mutex<Inner>>);
+pub(crate) struct FaultDisk(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
 struct Inner {
@@ -49,7 +49,7 @@ struct Inner {
     crowded: bool,
 }
 
-impl World {
+impl FaultDisk {
     /// Somebody else fills the disk.
     pub(crate) fn fill(&self) {
         self.inner().full = true;
@@ -57,12 +57,12 @@ impl World {
 
     /// Somebody else has so many files open that no further one can be, or no longer.
     #[cfg(unix)]
-    pub(crate) fn crowd(&self, crowded: bool) {
+    pub(crate) fn exhaust_descriptors(&self, crowded: bool) {
         self.inner().crowded = crowded;
     }
 
     /// Fails where no file can be opened.
-    pub(crate) fn check_crowd(&self) -> std::io::Result<()> {
+    pub(crate) fn check_descriptors(&self) -> std::io::Result<()> {
         if self.inner().crowded {
             // EMFILE
             return Err(std::io::Error::from_raw_os_error(24));
@@ -185,7 +185,7 @@ pub(crate) enum Loss {
     /// Some sectors are there; the others are as before, zeros where there was nothing.
     Sectors,
     /// As before, but where there was nothing is what the disk had there of old.
-    Rubbish,
+    Garbage,
 }
 
 pub(crate) const LOSSES: [Loss; 5] = [
@@ -193,13 +193,13 @@ pub(crate) const LOSSES: [Loss; 5] = [
     Loss::None,
     Loss::Writes,
     Loss::Sectors,
-    Loss::Rubbish,
+    Loss::Garbage,
 ];
 
 /// Marsaglia's xorshift.
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn roll(&mut self, below: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -210,12 +210,12 @@ impl Dice {
 
 /// Follows a trace, and knows what is durable.
 #[derive(Default)]
-pub(crate) struct Platter {
+pub(crate) struct DurableState {
     files: Vec<File>,
     names: BTreeMap<String, usize>,
     pending_names: Vec<Op>,
     tables: Vec<Arc<Entries>>,
-    pub(crate) promise: Promise,
+    pub(crate) promise: Acknowledged,
 }
 
 #[derive(Default)]
@@ -224,9 +224,9 @@ struct File {
     pending: Vec<Op>,
 }
 
-impl Platter {
+impl DurableState {
     /// All that a power cut has left is durable.
-    pub(crate) fn of(image: Image, promise: Promise) -> Self {
+    pub(crate) fn of(image: Image, promise: Acknowledged) -> Self {
         let mut platter = Self {
             promise,
             tables: image.table.into_iter().collect(),
@@ -265,20 +265,20 @@ impl Platter {
                 }
             }
             Op::Table(entries) => self.tables.push(Arc::clone(entries)),
-            Op::Promise(promise) => self.promise = promise.clone(),
+            Op::Acknowledged(promise) => self.promise = promise.clone(),
         }
     }
 
     /// What the disk may hold if the power goes now.
-    pub(crate) fn image(&self, loss: Loss, dice: &mut Dice) -> Image {
-        let keeps = |dice: &mut Dice| match loss {
+    pub(crate) fn image(&self, loss: Loss, rng: &mut Rng) -> Image {
+        let keeps = |rng: &mut Rng| match loss {
             Loss::All => false,
             Loss::None => true,
-            _ => dice.roll(2) == 0,
+            _ => rng.roll(2) == 0,
         };
         let mut names = self.names.clone();
         for op in &self.pending_names {
-            if keeps(dice) {
+            if keeps(rng) {
                 rename(&mut names, op);
             }
         }
@@ -288,20 +288,20 @@ impl Platter {
             let mut content = file.durable.clone();
             for op in &file.pending {
                 match op {
-                    Op::Write(_, at, bytes) if matches!(loss, Loss::Sectors | Loss::Rubbish) => {
-                        tear(&mut content, *at as usize, bytes, loss, dice);
+                    Op::Write(_, at, bytes) if matches!(loss, Loss::Sectors | Loss::Garbage) => {
+                        tear(&mut content, *at as usize, bytes, loss, rng);
                     }
-                    op if keeps(dice) => change(&mut content, op),
+                    op if keeps(rng) => change(&mut content, op),
                     _ => {}
                 }
             }
             files.insert(name, content);
         }
         // The newest table, an older one, or none.
-        let table = match dice.roll(4) {
+        let table = match rng.roll(4) {
             0 => None,
             1 if !self.tables.is_empty() => {
-                let at = dice.roll(self.tables.len() as u64) as usize;
+                let at = rng.roll(self.tables.len() as u64) as usize;
                 Some(Arc::clone(&self.tables[at]))
             }
             _ => self.tables.last().cloned(),
@@ -332,25 +332,25 @@ fn change(content: &mut Vec<u8>, op: &Op) {
 }
 
 /// Writes some sectors of what was to be written.
-fn tear(content: &mut Vec<u8>, at: usize, bytes: &[u8], loss: Loss, dice: &mut Dice) {
+fn tear(content: &mut Vec<u8>, at: usize, bytes: &[u8], loss: Loss, rng: &mut Rng) {
     let old = content.len();
     let end = at + bytes.len();
     // The length may not have come along.
-    if end > old && dice.roll(3) == 0 {
-        content.resize(old.max(at + dice.roll(bytes.len() as u64 + 1) as usize), 0);
+    if end > old && rng.roll(3) == 0 {
+        content.resize(old.max(at + rng.roll(bytes.len() as u64 + 1) as usize), 0);
     } else {
         content.resize(old.max(end), 0);
     }
-    if loss == Loss::Rubbish {
+    if loss == Loss::Garbage {
         for byte in &mut content[old..] {
-            *byte = dice.roll(256) as u8;
+            *byte = rng.roll(256) as u8;
         }
     }
     let mut from = at;
     while from < end.min(content.len()) {
         let to = (from / SECTOR + 1) * SECTOR;
         let to = to.min(end).min(content.len());
-        if dice.roll(2) == 0 {
+        if rng.roll(2) == 0 {
             content[from..to].copy_from_slice(&bytes[from - at..to - at]);
         }
         from = to;

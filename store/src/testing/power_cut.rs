@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Delta, Doc, ReplicaId};
 use driftwood_sync::{DocumentName, Mark, MarkId, RelayId, Time};
 
-use super::fault_disk::{Dice, Image, Op, Platter, Promise, World, LOSSES};
+use super::fault_disk::{Acknowledged, DurableState, FaultDisk, Image, Op, Rng, LOSSES};
 use crate::store::Store;
 
 const DOCUMENTS: [&str; 3] = ["trip", "work", "notes"];
 
 /// Opens a store on what a disk holds.
-type Open = fn(&World) -> Box<dyn Store>;
+type Open = fn(&FaultDisk) -> Box<dyn Store>;
 
 fn name(text: &str) -> DocumentName {
     DocumentName::new(text).expect("a name")
@@ -51,23 +51,23 @@ impl Author {
 }
 
 /// Everything a relay asks of a store, in some order. The trace of it, and the documents.
-fn work(open: Open, steps: u64, dice: &mut Dice) -> (Vec<Op>, Vec<Author>) {
-    let world = World::default();
+fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
+    let world = FaultDisk::default();
     let store = open(&world);
     let mut authors: Vec<Author> = (1..=3).map(Author::new).collect();
-    let mut promise = Promise::default();
+    let mut promise = Acknowledged::default();
     let mut owners = [0; DOCUMENTS.len()];
     for step in 0..steps {
         // One is written most, and one is let be after a while.
-        let at = [0, 0, 0, 1, 1, 2][dice.roll(if step < steps / 3 { 6 } else { 5 }) as usize];
-        let length = if dice.roll(12) == 0 {
-            dice.roll(900) + 1
+        let at = [0, 0, 0, 1, 1, 2][rng.roll(if step < steps / 3 { 6 } else { 5 }) as usize];
+        let length = if rng.roll(12) == 0 {
+            rng.roll(900) + 1
         } else {
-            dice.roll(30) + 1
+            rng.roll(30) + 1
         };
         let document = name(DOCUMENTS[at]);
         let delta = authors[at].write(length);
-        if dice.roll(40) == 0 {
+        if rng.roll(40) == 0 {
             let replica = ReplicaId::new(100 + step);
             store.bind(&document, replica, "ada").expect("bound");
             owners[at] += 1;
@@ -78,27 +78,27 @@ fn work(open: Open, steps: u64, dice: &mut Dice) -> (Vec<Op>, Vec<Author>) {
         promise
             .versions
             .insert(document.clone(), authors[at].doc.version().clone());
-        if dice.roll(3) == 0 {
+        if rng.roll(3) == 0 {
             store.flush().expect("flushed");
             promise.owners = owners.iter().sum();
-            world.act(Op::Promise(promise.clone()));
+            world.act(Op::Acknowledged(promise.clone()));
             store.tidy().expect("tidied");
         }
-        if dice.roll(25) == 0 {
+        if rng.roll(25) == 0 {
             store.checkpoint(&document).expect("made");
         }
-        if dice.roll(50) == 0 {
+        if rng.roll(50) == 0 {
             store.flush().expect("flushed");
             // Until that is flushed again it may be there or not.
             owners[at] = 0;
             promise.owners = promise.owners.min(owners.iter().sum());
             promise.versions.remove(&document);
-            world.act(Op::Promise(promise.clone()));
+            world.act(Op::Acknowledged(promise.clone()));
             purge(&*store, &document, step);
             let old = authors[at].doc.replica();
             promise.gone.push((document, old));
-            world.act(Op::Promise(promise.clone()));
-            if dice.roll(2) == 0 {
+            world.act(Op::Acknowledged(promise.clone()));
+            if rng.roll(2) == 0 {
                 assert!(store.scrub().expect("room"), "nothing is damaged");
             }
             let states = std::mem::take(&mut authors[at].states);
@@ -127,8 +127,13 @@ fn purge(store: &dyn Store, document: &DocumentName, step: u64) {
 }
 
 /// What must hold after every power cut; the store then, on its disk.
-fn check(open: Open, image: Image, promise: &Promise, authors: &[Author]) -> (World, Vec<Author>) {
-    let world = World::of(image);
+fn check(
+    open: Open,
+    image: Image,
+    promise: &Acknowledged,
+    authors: &[Author],
+) -> (FaultDisk, Vec<Author>) {
+    let world = FaultDisk::of(image);
     let store = open(&world);
     assert!(store.owners().expect("read").len() >= promise.owners);
     let marks = store.marks().expect("read");
@@ -172,7 +177,7 @@ fn check(open: Open, image: Image, promise: &Promise, authors: &[Author]) -> (Wo
             .versions
             .insert(document, author.doc.version().clone());
         store.flush().expect("flushed");
-        world.act(Op::Promise(promise.clone()));
+        world.act(Op::Acknowledged(promise.clone()));
         store.tidy().expect("tidied");
     }
     drop(store);
@@ -199,9 +204,9 @@ fn rounds() -> u64 {
 pub(crate) fn cut_at_every_moment(open: Open, steps: u64, again_every: u64) -> u64 {
     let mut images = 0;
     for round in 0..rounds() {
-        let mut dice = Dice(0x9e37_79b9_7f4a_7c15 ^ (round << 20));
-        let (trace, authors) = work(open, steps, &mut dice);
-        let mut platter = Platter::default();
+        let mut rng = Rng(0x9e37_79b9_7f4a_7c15 ^ (round << 20));
+        let (trace, authors) = work(open, steps, &mut rng);
+        let mut platter = DurableState::default();
         for (at, op) in trace.iter().enumerate() {
             platter.follow(op);
             // After a sync and before it, in all ways; between, in one.
@@ -213,19 +218,19 @@ pub(crate) fn cut_at_every_moment(open: Open, steps: u64, again_every: u64) -> u
             };
             for loss in losses {
                 images += 1;
-                let image = platter.image(loss, &mut dice);
+                let image = platter.image(loss, &mut rng);
                 let again = images % again_every == 0;
                 let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                     let left = image.clone();
                     let (world, found) = check(open, image, &platter.promise, &authors);
                     if again {
-                        let mut platter = Platter::of(left, platter.promise.clone());
+                        let mut platter = DurableState::of(left, platter.promise.clone());
                         let trace = world.trace();
-                        for op in &trace[..dice.roll(trace.len() as u64 + 1) as usize] {
+                        for op in &trace[..rng.roll(trace.len() as u64 + 1) as usize] {
                             platter.follow(op);
                         }
-                        let loss = LOSSES[dice.roll(LOSSES.len() as u64) as usize];
-                        let image = platter.image(loss, &mut dice);
+                        let loss = LOSSES[rng.roll(LOSSES.len() as u64) as usize];
+                        let image = platter.image(loss, &mut rng);
                         check(open, image, &platter.promise, &found);
                     }
                 }));

@@ -10,17 +10,17 @@ use driftwood_net::tls::Trust;
 use driftwood_sync::{Config, DocumentName, ErrorCode, Input, LinkId, NodeId, Role};
 
 /// Who has said nothing for so long is not there.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Somebody without documents, who only wants to know whether the door opens.
 #[derive(Default)]
-struct Visitor {
+struct Probe {
     answer: Option<Result<(), String>>,
     /// Somebody is there. Why they hang up they say before, and that may be heard after.
     is_online: bool,
 }
 
-impl Host for Visitor {
+impl Host for Probe {
     fn merge(&mut self, _: &DocumentName, _: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Host for Visitor {
 }
 
 /// Opens a document there that nobody has; why it cannot, for people.
-pub(super) async fn visit(
+pub(super) async fn probe(
     peer: &str,
     token: Option<Vec<u8>>,
     trust: Option<Trust>,
@@ -81,7 +81,7 @@ pub(super) async fn visit(
         token,
         ..Config::new(Role::Client, NodeId(random()))
     };
-    let mut client = Client::new(config, Visitor::default());
+    let mut client = Client::new(config, Probe::default());
     if let Some(trust) = trust {
         client.set_trust(trust);
     }
@@ -92,7 +92,7 @@ pub(super) async fn visit(
         own: None,
     });
     client.dial(peer).map_err(|error| error.to_string())?;
-    let answered = tokio::time::timeout(PATIENCE, async {
+    let answered = tokio::time::timeout(TIMEOUT, async {
         while client.host().answer.is_none() {
             client.step().await;
         }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::problem::Problem;
 use crate::access::{Login, Target};
 use crate::http::proxy::Remote;
-use crate::http::{bearer, Front};
+use crate::http::{bearer, HttpState};
 
 /// The longest wait for the authorization endpoint, queueing included.
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,20 +20,20 @@ pub(super) struct Caller(pub(super) Option<Login>);
 
 impl Caller {
     pub(super) fn authenticate(
-        front: &Front,
+        state: &HttpState,
         remote: Remote,
         headers: &HeaderMap,
     ) -> Result<Self, Problem> {
-        if !front.admits_page(headers) {
+        if !state.allows_origin(headers) {
             return Err(Problem::Origin);
         }
-        if let Some(access) = &front.access {
+        if let Some(access) = &state.access {
             let login = access.login(bearer(headers), Some(remote.address));
             return Ok(Self(Some(login.map_err(Problem::Login)?)));
         }
         // After DNS rebinding a page sends no Origin, but its own name as Host.
         let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
-        let admits = host.is_some_and(|host| front.origins.allow_host(host));
+        let admits = host.is_some_and(|host| state.origins.allow_host(host));
         admits.then_some(Self(None)).ok_or(Problem::Origin)
     }
 
@@ -50,20 +50,24 @@ impl Caller {
 
     pub(super) async fn require(
         &self,
-        front: &Front,
+        state: &HttpState,
         document: &DocumentName,
         right: Right,
     ) -> Result<(), Problem> {
         let allowed = self.may(document, right)
             || self
-                .ask(front, Target::Document(document.as_str().into()))
+                .ask(state, Target::Document(document.as_str().into()))
                 .await?
                 >= Some(right);
         allowed.then_some(()).ok_or(Problem::Forbidden)
     }
 
     /// Adds what the app grants on a whole prefix, for a listing.
-    pub(super) async fn add_prefix(&mut self, front: &Front, prefix: &str) -> Result<(), Problem> {
+    pub(super) async fn add_prefix(
+        &mut self,
+        state: &HttpState,
+        prefix: &str,
+    ) -> Result<(), Problem> {
         let covers = |grant: &Grant| matches!(&grant.scope, Scope::Prefix(ours) if prefix.starts_with(&**ours));
         let matches_nothing = !prefix.is_empty() && DocumentName::new(prefix).is_err();
         if matches_nothing
@@ -74,7 +78,7 @@ impl Caller {
         {
             return Ok(());
         }
-        let right = self.ask(front, Target::Prefix(prefix.into())).await?;
+        let right = self.ask(state, Target::Prefix(prefix.into())).await?;
         if let Some((login, right)) = self.0.as_mut().zip(right) {
             login.rights.grants.push(Grant {
                 scope: Scope::Prefix(prefix.into()),
@@ -84,8 +88,8 @@ impl Caller {
         Ok(())
     }
 
-    async fn ask(&self, front: &Front, target: Target) -> Result<Option<Right>, Problem> {
-        let authorizer = front.access.as_ref().and_then(|it| it.authorizer.as_ref());
+    async fn ask(&self, state: &HttpState, target: Target) -> Result<Option<Right>, Problem> {
+        let authorizer = state.access.as_ref().and_then(|it| it.authorizer.as_ref());
         let Some((authorizer, login)) = authorizer.zip(self.0.as_ref()) else {
             return Ok(None);
         };

@@ -19,12 +19,16 @@ pub(super) struct Changes {
 #[serde(tag = "op", rename_all = "lowercase", deny_unknown_fields)]
 enum Change {
     /// Sets a key of a map to a plain value.
-    Set { at: At, key: String, value: Json },
+    Set {
+        at: ContainerPath,
+        key: String,
+        value: Json,
+    },
     /// Deletes a key of a map.
-    Delete { at: At, key: String },
+    Delete { at: ContainerPath, key: String },
     /// Deletes so much of a text, then inserts there.
     Text {
-        at: At,
+        at: ContainerPath,
         index: usize,
         #[serde(default)]
         delete: usize,
@@ -33,7 +37,7 @@ enum Change {
     },
     /// Deletes so many elements of a list, then inserts there.
     List {
-        at: At,
+        at: ContainerPath,
         index: usize,
         #[serde(default)]
         delete: usize,
@@ -41,13 +45,17 @@ enum Change {
         insert: Vec<Json>,
     },
     /// Adds a value to a set.
-    Add { at: At, value: Json },
+    Add { at: ContainerPath, value: Json },
     /// Takes a value out of a set.
-    Remove { at: At, value: Json },
+    Remove { at: ContainerPath, value: Json },
     /// Adds to a counter.
-    Count { at: At, by: i64 },
+    Count { at: ContainerPath, by: i64 },
     /// Makes a container equal to this, writing only what differs.
-    Assign { at: At, kind: KindName, value: Json },
+    Assign {
+        at: ContainerPath,
+        kind: KindName,
+        value: Json,
+    },
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -62,15 +70,15 @@ enum KindName {
 
 /// The way to a container: a name at the top of the document, then keys of maps and indexes of lists.
 #[derive(Debug, Deserialize)]
-#[serde(try_from = "Vec<Step>")]
-struct At {
+#[serde(try_from = "Vec<PathSegment>")]
+struct ContainerPath {
     root: String,
-    steps: Vec<Step>,
+    steps: Vec<PathSegment>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "a key (text) or an index (whole number)")]
-enum Step {
+enum PathSegment {
     Key(String),
     Index(usize),
 }
@@ -85,16 +93,16 @@ pub(super) struct Refused {
     error: AssignError,
 }
 
-impl TryFrom<Vec<Step>> for At {
+impl TryFrom<Vec<PathSegment>> for ContainerPath {
     type Error = &'static str;
 
-    fn try_from(steps: Vec<Step>) -> Result<Self, Self::Error> {
+    fn try_from(steps: Vec<PathSegment>) -> Result<Self, Self::Error> {
         if steps.len() > limits::DEPTH_MAX {
             return Err("`at` exceeds the maximum container depth");
         }
         let mut steps = steps.into_iter();
         match steps.next() {
-            Some(Step::Key(root)) => Ok(Self {
+            Some(PathSegment::Key(root)) => Ok(Self {
                 root,
                 steps: steps.collect(),
             }),
@@ -179,7 +187,7 @@ impl Change {
 
 type Then<'t> = &'t mut dyn FnMut(NodeEdit<'_>) -> Result<(), AssignError>;
 
-impl At {
+impl ContainerPath {
     /// Calls back with the container, which is of this kind; those on the way are what the steps say.
     fn find(&self, target: &mut Target<'_>, kind: Kind, then: Then<'_>) -> Result<(), AssignError> {
         self.check(target.doc, kind)?;
@@ -201,8 +209,10 @@ impl At {
             }
             wanted = kind_before(&self.steps[gone + 1..], kind);
             (found, node) = match step {
-                Step::Key(key) => (node.as_map().get(key), node.as_map().child(key, wanted)),
-                Step::Index(at) => (node.as_list().get(*at), node.as_list().child(*at, wanted)),
+                PathSegment::Key(key) => (node.as_map().get(key), node.as_map().child(key, wanted)),
+                PathSegment::Index(at) => {
+                    (node.as_list().get(*at), node.as_list().child(*at, wanted))
+                }
             };
         }
         self.is_there(self.steps.len(), found.as_ref(), wanted)
@@ -226,8 +236,8 @@ impl At {
         for step in &self.steps[..steps] {
             path.push('/');
             match step {
-                Step::Key(key) => path.push_str(key),
-                Step::Index(index) => path.push_str(&index.to_string()),
+                PathSegment::Key(key) => path.push_str(key),
+                PathSegment::Index(index) => path.push_str(&index.to_string()),
             }
         }
         // What is at the top cannot be deleted.
@@ -242,17 +252,17 @@ impl At {
 }
 
 /// What a container is from which these steps go on, and which is of this kind if there are none.
-fn kind_before(steps: &[Step], kind: Kind) -> Kind {
+fn kind_before(steps: &[PathSegment], kind: Kind) -> Kind {
     match steps.first() {
-        Some(Step::Key(_)) => Kind::Map,
-        Some(Step::Index(_)) => Kind::List,
+        Some(PathSegment::Key(_)) => Kind::Map,
+        Some(PathSegment::Index(_)) => Kind::List,
         None => kind,
     }
 }
 
 fn within(
     node: NodeEdit<'_>,
-    steps: &[Step],
+    steps: &[PathSegment],
     kind: Kind,
     then: Then<'_>,
 ) -> Result<(), AssignError> {
@@ -261,8 +271,8 @@ fn within(
     };
     let below = kind_before(rest, kind);
     match step {
-        Step::Key(key) => within(MapEdit::from(node).child(key, below), rest, kind, then),
-        Step::Index(index) => {
+        PathSegment::Key(key) => within(MapEdit::from(node).child(key, below), rest, kind, then),
+        PathSegment::Index(index) => {
             let mut list = ListEdit::from(node);
             let found: Result<_, EditError> = list.child(*index, below);
             within(found?, rest, kind, then)

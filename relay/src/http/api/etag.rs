@@ -7,9 +7,9 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
 /// What such a header names: any version, or some.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Tags(Vec<String>);
+pub(super) struct EntityTags(Vec<String>);
 
-impl Tags {
+impl EntityTags {
     /// All headers of this name together; none if there is none.
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Option<Self> {
         let values = headers.get_all(name).iter();
@@ -21,7 +21,7 @@ impl Tags {
     }
 
     /// Whether any version is meant.
-    pub(super) fn are_all(&self) -> bool {
+    pub(super) fn is_wildcard(&self) -> bool {
         self.0.iter().any(|named| named == "*")
     }
 
@@ -62,10 +62,10 @@ mod tests {
             for line in lines {
                 headers.append(IF_NONE_MATCH, line.parse().expect("a header"));
             }
-            let tags = Tags::read(&headers, &IF_NONE_MATCH).expect("some");
+            let tags = EntityTags::read(&headers, &IF_NONE_MATCH).expect("some");
             assert_eq!(tags.name(Some(&tag)), matches, "{lines:?}");
             assert!(!tags.name(None));
         }
-        assert_eq!(Tags::read(&HeaderMap::new(), &IF_NONE_MATCH), None);
+        assert_eq!(EntityTags::read(&HeaderMap::new(), &IF_NONE_MATCH), None);
     }
 }

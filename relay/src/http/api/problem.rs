@@ -7,7 +7,7 @@ use driftwood_store::StoreError;
 use driftwood_sync::ProtocolError;
 use serde_json::json;
 
-use super::{change, say, Answer, BODY_BYTES_MAX};
+use super::{change, json_response, Answer, BODY_BYTES_MAX};
 
 /// Why a request is not answered with what it asks for.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ pub(super) enum Problem {
     #[error("{0}")]
     Bad(String),
     #[error("route not found; documents are at /api/documents and /api/documents/NAME")]
-    Nowhere,
+    NoRoute,
     #[error("method not allowed; see the `Allow` header")]
     Method,
     #[error("no such document")]
@@ -39,7 +39,7 @@ pub(super) enum Problem {
     #[error("{0}")]
     Refused(#[from] change::Refused),
     #[error("rate limit exceeded for this user or address; retry in {} s", seconds(.0))]
-    TooMuch(Duration),
+    RateLimited(Duration),
     #[error("server overloaded; retry later")]
     Busy,
     #[error("the authorization endpoint is unavailable; retry later")]
@@ -58,14 +58,14 @@ impl Problem {
             Self::Origin | Self::Forbidden => StatusCode::FORBIDDEN,
             Self::Login(_) => StatusCode::UNAUTHORIZED,
             Self::Bad(_) => StatusCode::BAD_REQUEST,
-            Self::Unknown | Self::Nowhere => StatusCode::NOT_FOUND,
+            Self::Unknown | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
             Self::Gone => StatusCode::GONE,
             Self::Changed => StatusCode::PRECONDITION_FAILED,
             Self::Body => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::TooMuch(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Busy | Self::Authorizer => StatusCode::SERVICE_UNAVAILABLE,
             Self::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
@@ -77,7 +77,7 @@ impl Problem {
         if let Self::Refused(refused) = self {
             body["change"] = refused.number.into();
         }
-        let mut answer = say(&body, None);
+        let mut answer = json_response(&body, None);
         *answer.status_mut() = self.status();
         if matches!(self, Self::Login(_)) {
             let scheme = HeaderValue::from_static("Bearer");
@@ -85,7 +85,7 @@ impl Problem {
                 .headers_mut()
                 .insert(header::WWW_AUTHENTICATE, scheme);
         }
-        if let Self::TooMuch(wait) = self {
+        if let Self::RateLimited(wait) = self {
             let headers = answer.headers_mut();
             headers.insert(header::RETRY_AFTER, seconds(wait).into());
         }

@@ -10,24 +10,24 @@ const SMALL: usize = 64 << 10;
 
 /// The room that is left for them.
 #[derive(Clone)]
-pub(super) struct Unsent {
+pub(super) struct ResponseBudget {
     room: Arc<Semaphore>,
     bytes_max: usize,
 }
 
 /// An answer, which gives its room back when it goes.
-struct Held {
+struct BudgetedBody {
     text: String,
     _room: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for BudgetedBody {
     fn as_ref(&self) -> &[u8] {
         self.text.as_bytes()
     }
 }
 
-impl Unsent {
+impl ResponseBudget {
     pub(super) fn new(bytes_max: usize) -> Self {
         let room = Arc::new(Semaphore::new(bytes_max));
         Self { room, bytes_max }
@@ -37,7 +37,7 @@ impl Unsent {
     pub(super) fn hold(&self, text: String) -> Option<Bytes> {
         let bytes = u32::try_from(text.len().saturating_sub(SMALL).min(self.bytes_max)).ok()?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
-        Some(Bytes::from_owner(Held { text, _room: room }))
+        Some(Bytes::from_owner(BudgetedBody { text, _room: room }))
     }
 }
 
@@ -47,8 +47,8 @@ mod tests {
 
     #[test]
     fn room_comes_back_with_the_last_piece_of_an_answer() {
-        let unsent = Unsent::new(10);
-        let hold = |len| unsent.hold("x".repeat(SMALL + len));
+        let response_budget = ResponseBudget::new(10);
+        let hold = |len| response_budget.hold("x".repeat(SMALL + len));
         let end = hold(8).expect("there is room").slice(7..);
         assert!(hold(3).is_none() && hold(2).is_some());
         drop(end);

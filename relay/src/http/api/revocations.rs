@@ -11,35 +11,39 @@ use driftwood_net::clock;
 use driftwood_store::StoreError;
 use tokio::time::{sleep, timeout};
 
-use super::{say, Answer, Caller, Problem, BODY_BYTES_MAX, BODY_TIME_MAX};
+use super::{json_response, Answer, Caller, Problem, BODY_BYTES_MAX, BODY_TIME_MAX};
 use crate::access::{Action, Revocation};
-use crate::auth::is_everything;
+use crate::auth::is_global_admin;
 use crate::http::proxy::Remote;
-use crate::http::Front;
+use crate::http::HttpState;
 
-pub(crate) fn route() -> MethodRouter<(Front, IpAddr)> {
+pub(crate) fn route() -> MethodRouter<(HttpState, IpAddr)> {
     post(handle).fallback(async || Problem::Method.answer())
 }
 
 async fn handle(
-    State((front, _)): State<(Front, IpAddr)>,
+    State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Answer {
     // A task of its own, so that a caller who hangs up cannot leave a revocation unsaved.
-    let done = tokio::spawn(revoke(front, remote, request)).await;
+    let done = tokio::spawn(revoke(state, remote, request)).await;
     done.unwrap_or(Err(Problem::Busy))
         .unwrap_or_else(|problem| problem.answer())
 }
 
-async fn revoke(front: Front, remote: Remote, request: Request<Body>) -> Result<Answer, Problem> {
-    let caller = Caller::authenticate(&front, remote, request.headers())?;
-    let Some((access, login)) = front.access.zip(caller.0) else {
+async fn revoke(
+    state: HttpState,
+    remote: Remote,
+    request: Request<Body>,
+) -> Result<Answer, Problem> {
+    let caller = Caller::authenticate(&state, remote, request.headers())?;
+    let Some((access, login)) = state.access.zip(caller.0) else {
         return Err(Problem::Bad(
             "authentication is off, so there is no access to revoke".into(),
         ));
     };
-    if !is_everything(&login.rights) {
+    if !is_global_admin(&login.rights) {
         return Err(Problem::Forbidden);
     }
     let Ok(Ok(body)) = timeout(BODY_TIME_MAX, to_bytes(request.into_body(), BODY_BYTES_MAX)).await
@@ -65,7 +69,7 @@ async fn revoke(front: Front, remote: Remote, request: Request<Body>) -> Result<
         ))
         .await;
     }
-    Ok(say(
+    Ok(json_response(
         &serde_json::json!({ "connections": connections }),
         None,
     ))

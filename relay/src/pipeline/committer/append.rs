@@ -13,7 +13,7 @@ use super::groups::Groups;
 use super::recent::Recent;
 use super::{failed, Done, Results, Task, Trial};
 use crate::telemetry::metrics::Metrics;
-use crate::telemetry::traces::{Course, What, Within};
+use crate::telemetry::traces::{Operation, Parent, Timing};
 
 /// As many deltas are appended before a sync at most.
 const GROUP_MAX: usize = 4096;
@@ -177,10 +177,10 @@ fn synced(
     begun: Instant,
     (documents, changes, bytes): (usize, usize, usize),
 ) {
-    let sync = Course::since(begun);
+    let sync = Timing::since(begun);
     metrics.synced(sync.lasted());
-    let (traces, group) = (metrics.traces(), Course::since(started));
-    let noted = traces.note(What::Commit, Within::Nothing, group, || {
+    let (traces, group) = (metrics.traces(), Timing::since(started));
+    let noted = traces.record(Operation::Commit, Parent::Root, group, || {
         [
             ("driftwood.documents", documents.into()),
             ("driftwood.changes", changes.into()),
@@ -188,7 +188,7 @@ fn synced(
         ]
     });
     if let Some(group) = noted {
-        traces.note(What::Fsync, Within::Span(group), sync, || []);
+        traces.record(Operation::Fsync, Parent::Span(group), sync, || []);
     }
 }
 

@@ -88,7 +88,7 @@ fn read(
         }
     };
     let mut found = find();
-    while found.as_ref().is_err_and(StoreError::lacks_files) && !groups.have_ended() {
+    while found.as_ref().is_err_and(StoreError::is_out_of_descriptors) && !groups.have_ended() {
         thread::sleep(READ_AGAIN);
         found = find();
     }

@@ -121,7 +121,7 @@ pub(super) fn scrub(store: &dyn Store, to_scrub: &blocking::Receiver<Vec<MarkId>
                     "purged data stays on disk until there is enough free space to rewrite its segments"
                 );
             }
-            Err(error) if error.lacks_files() => {
+            Err(error) if error.is_out_of_descriptors() => {
                 tracing::warn!(%error, "cannot remove purged data yet; retrying");
             }
             Err(error) => {

@@ -2,7 +2,7 @@ use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use driftwood_crdt::{Doc, MergeError};
-use driftwood_store::{blank, MemoryStore, Owner, Stored};
+use driftwood_store::{empty_document, MemoryStore, Owner, Stored};
 
 use super::load::with_anchors;
 use super::*;
@@ -162,7 +162,7 @@ fn what_somebody_wrote_where_others_erased_reaches_everybody() {
     };
 
     let log = [made, erased, typed].map(|delta| delta.encode());
-    let mut merged = blank();
+    let mut merged = empty_document();
     for bytes in &log {
         merged.merge_quietly(bytes).expect("follows");
     }
@@ -170,7 +170,7 @@ fn what_somebody_wrote_where_others_erased_reaches_everybody() {
     let name = DocumentName::new("n").expect("a name");
     for log in [&log[..], &checkpoint] {
         let store = MemoryStore::default();
-        let mut newcomer = blank();
+        let mut newcomer = empty_document();
         for bytes in log {
             newcomer.merge_quietly(bytes).expect("follows");
             let to = newcomer.version();

@@ -3,11 +3,11 @@
 use driftwood_net::random;
 use driftwood_sync::{Input, LinkId, Node, Token};
 
-use super::Hub;
+use super::EventLoop;
 use crate::access::{Effect, Sessions};
-use crate::telemetry::traces::{Course, What, Within};
+use crate::telemetry::traces::{Operation, Parent, Timing};
 
-impl Hub {
+impl EventLoop {
     /// Returns the input that admits the link, or queues the outputs that refuse it.
     pub(super) fn login(&mut self, link: LinkId, token: &Token) -> Option<Input> {
         let Some(sessions) = &mut self.sessions else {
@@ -16,9 +16,9 @@ impl Hub {
         let begun = std::time::Instant::now();
         let verified = sessions.login(link, &token.0);
         let accepted = verified.is_ok();
-        let course = Course::since(begun).failed(!accepted);
+        let timing = Timing::since(begun).failed(!accepted);
         let traces = self.metrics.traces();
-        traces.note(What::Login, Within::Link(link), course, || {
+        traces.record(Operation::Login, Parent::Link(link), timing, || {
             [
                 ("driftwood.link", link.0.into()),
                 ("driftwood.accepted", accepted.into()),

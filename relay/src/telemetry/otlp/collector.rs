@@ -9,7 +9,7 @@ use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::Method;
 
 use super::protobuf::Message;
-use super::{OtlpError, Refusal};
+use super::{ExportError, OtlpError};
 use crate::settings::Options;
 use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
@@ -125,7 +125,7 @@ impl Destination {
         }))
     }
 
-    pub(super) async fn post(&self, message: Message) -> Result<(), Refusal> {
+    pub(super) async fn post(&self, message: Message) -> Result<(), ExportError> {
         let body = message.into_bytes();
         let mut request = self
             .endpoint
@@ -139,15 +139,15 @@ impl Destination {
         }
         match request.send().await {
             Ok(response) if response.status().is_success() => Ok(()),
-            Ok(response) => Err(Refusal {
+            Ok(response) => Err(ExportError {
                 reason: response.status().to_string(),
                 // The OTLP specification allows a retry for these statuses only.
-                again: matches!(response.status().as_u16(), 429 | 502..=504),
+                retryable: matches!(response.status().as_u16(), 429 | 502..=504),
                 wait: http_client::retry_after(&response),
             }),
-            Err(error) => Err(Refusal {
+            Err(error) => Err(ExportError {
                 reason: FetchError::from(error).0,
-                again: true,
+                retryable: true,
                 wait: Duration::ZERO,
             }),
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use driftwood_sync::{DocumentName, LinkId, Output};
 
-use super::{Course, Traces, What, Within};
+use super::{Operation, Parent, Timing, Traces};
 
 /// The first bytes of messages between relays: what is asked, and what ends the exchange.
 const CHANGES: u8 = 0x09;
@@ -16,7 +16,7 @@ const SYMBOLS: u8 = 0x12;
 const UNMATCHED: u8 = 0x13;
 
 /// Loads and exchanges, to be noted when they end.
-pub(crate) struct Underway {
+pub(crate) struct OpenSpans {
     traces: Traces,
     loads: BTreeMap<(LinkId, DocumentName), Load>,
     asked: BTreeMap<LinkId, Instant>,
@@ -34,7 +34,7 @@ struct Survey {
     bytes: usize,
 }
 
-impl Underway {
+impl OpenSpans {
     pub(crate) fn new(traces: Traces) -> Self {
         Self {
             traces,
@@ -46,7 +46,7 @@ impl Underway {
 
     /// The node asks for this.
     pub(crate) fn output(&mut self, output: &Output) {
-        if !self.traces.are_wanted() {
+        if !self.traces.is_enabled() {
             return;
         }
         match output {
@@ -78,7 +78,7 @@ impl Underway {
             }
             Some(UNMATCHED) => {
                 if let Some(Survey { begun, bytes }) = self.surveys.remove(&link) {
-                    self.note(What::Survey, link, begun, bytes);
+                    self.record(Operation::Survey, link, begun, bytes);
                 }
             }
             _ => {}
@@ -90,7 +90,7 @@ impl Underway {
         match message.first() {
             Some(&CHANGES) => {
                 if let Some(begun) = self.asked.remove(&link) {
-                    self.note(What::Gossip, link, begun, message.len());
+                    self.record(Operation::Gossip, link, begun, message.len());
                 }
             }
             Some(&SYMBOLS) => {
@@ -102,9 +102,9 @@ impl Underway {
         }
     }
 
-    fn note(&self, what: What, link: LinkId, begun: Instant, bytes: usize) {
+    fn record(&self, what: Operation, link: LinkId, begun: Instant, bytes: usize) {
         self.traces
-            .note(what, Within::Link(link), Course::since(begun), || {
+            .record(what, Parent::Link(link), Timing::since(begun), || {
                 [
                     ("driftwood.link", link.0.into()),
                     ("driftwood.bytes", bytes.into()),
@@ -120,9 +120,9 @@ impl Underway {
         let Some(load) = self.loads.remove(&(link, document.clone())) else {
             return;
         };
-        let course = Course::since(load.begun);
+        let timing = Timing::since(load.begun);
         self.traces
-            .note(What::Load, Within::Link(link), course, || {
+            .record(Operation::Load, Parent::Link(link), timing, || {
                 let bytes: usize = deltas.iter().map(|delta| delta.len()).sum();
                 [
                     ("driftwood.link", link.0.into()),
@@ -148,16 +148,16 @@ mod tests {
 
     #[test]
     fn exchanges_and_loads_are_noted_when_they_end() {
-        let traces = Traces::wanted();
-        let mut underway = Underway::new(traces.clone());
+        let traces = Traces::enabled();
+        let mut open_spans = OpenSpans::new(traces.clone());
         let [link, other] = [LinkId(1), LinkId(2)];
         let send = |link, tag: u8| Output::Send {
             link,
             channel: None,
             frame: [tag, 0].into(),
         };
-        let mut noted = |act: &mut dyn FnMut(&mut Underway)| -> Vec<What> {
-            act(&mut underway);
+        let mut noted = |act: &mut dyn FnMut(&mut OpenSpans)| -> Vec<Operation> {
+            act(&mut open_spans);
             traces.take(10).into_iter().map(|span| span.what).collect()
         };
         let begun = noted(&mut |it| {
@@ -169,14 +169,14 @@ mod tests {
             it.received(link, &[CHANGES]);
             it.received(link, &[CHANGES]);
         });
-        assert_eq!(asked, [What::Gossip], "once");
+        assert_eq!(asked, [Operation::Gossip], "once");
         let compared = noted(&mut |it| {
             for tag in [SURVEY, SURVEY, UNMATCHED, UNMATCHED] {
                 it.output(&send(link, tag));
                 it.received(link, &[SYMBOLS, 1, 2]);
             }
         });
-        assert_eq!(compared, [What::Survey]);
+        assert_eq!(compared, [Operation::Survey]);
         let document = DocumentName::new("trip").expect("a name");
         let read = noted(&mut |it| {
             it.output(&Output::Load {
@@ -189,13 +189,13 @@ mod tests {
             it.loaded(other, &document, &[]);
             it.loaded(link, &document, &[]);
         });
-        assert_eq!(read, [What::Load], "also for a link that is gone");
+        assert_eq!(read, [Operation::Load], "also for a link that is gone");
         let lost = noted(&mut |it| {
             it.output(&send(link, SINCE));
             it.gone(link);
             it.received(link, &[CHANGES]);
         });
         assert_eq!(lost, []);
-        assert!(underway.loads.is_empty() && underway.asked.is_empty());
+        assert!(open_spans.loads.is_empty() && open_spans.asked.is_empty());
     }
 }

@@ -7,9 +7,9 @@ use std::sync::{Arc, PoisonError};
 use driftwood_crdt::Doc;
 use driftwood_sync::DocumentName;
 
-use super::frame::{Base, Owned, Record, What};
+use super::frame::{Base, OwnerRecord, Payload, Record};
 use super::index::{head_key, mark_key, owner_key, Meta, Table};
-use super::segments::{steps, Step};
+use super::segments::{scan, ScanItem};
 use super::{lock, read, Contents, Entry, LogStore, RECORD_BYTES_MORE};
 use crate::base::error::StoreError;
 use crate::checkpoint;
@@ -42,7 +42,7 @@ impl Index {
 }
 
 /// A base that was written and has not taken over yet.
-struct Moved {
+struct PendingBase {
     entry: Arc<Entry>,
     place: u64,
     base: Base,
@@ -85,7 +85,7 @@ impl LogStore {
         };
         let moved = self.write_base(entry, contents)?;
         self.log.flush()?;
-        moved.into_iter().for_each(Self::take_over);
+        moved.into_iter().for_each(Self::activate_base);
         Ok(())
     }
 
@@ -109,13 +109,13 @@ impl LogStore {
         }
         let bytes = state.encode_whole().into();
         let contents = Contents {
-            pieces: vec![checkpoint::Piece { to, bytes }],
+            pieces: vec![checkpoint::StoredDelta { to, bytes }],
             merged: true,
             ..contents
         };
         let moved = self.write_base(&entry, contents)?;
         self.log.flush()?;
-        moved.into_iter().for_each(Self::take_over);
+        moved.into_iter().for_each(Self::activate_base);
         Ok(())
     }
 
@@ -124,15 +124,15 @@ impl LogStore {
         &self,
         entry: &Arc<Entry>,
         contents: Contents,
-    ) -> Result<Option<Moved>, StoreError> {
+    ) -> Result<Option<PendingBase>, StoreError> {
         let bytes = contents.pieces.iter();
         let bytes: usize = bytes
             .map(|piece| piece.bytes.len() + 12 * piece.to.len() + 16)
             .sum();
-        self.take_room(bytes + RECORD_BYTES_MORE, self.free_bytes_min / FREE_SHARE)?;
+        self.reserve_space(bytes + RECORD_BYTES_MORE, self.free_bytes_min / FREE_SHARE)?;
         let record = Record {
             document: entry.number,
-            what: What::Base(Base {
+            payload: Payload::Base(Base {
                 name: entry.name.clone(),
                 at: contents.at,
                 merged: contents.merged,
@@ -147,10 +147,10 @@ impl LogStore {
         }
         let (place, _) = self.log.append(&record)?;
         drop(state);
-        let What::Base(base) = record.what else {
+        let Payload::Base(base) = record.payload else {
             unreachable!("it was made so");
         };
-        Ok(Some(Moved {
+        Ok(Some(PendingBase {
             entry: Arc::clone(entry),
             place,
             base,
@@ -159,8 +159,8 @@ impl LogStore {
     }
 
     /// The new base is safe on disk: from now on it is read.
-    fn take_over(moved: Moved) {
-        let Moved {
+    fn activate_base(moved: PendingBase) {
+        let PendingBase {
             entry,
             place,
             base,
@@ -178,16 +178,16 @@ impl LogStore {
     }
 
     /// Gives files back in which little is live, until there is little to gain.
-    pub(super) fn give_back(&self) -> Result<(), StoreError> {
+    pub(super) fn compact_segments(&self) -> Result<(), StoreError> {
         // What cannot be moved, for it cannot be read.
         let mut stuck = Vec::new();
         while self.log.is_untidy() {
-            let Some(start) = self.log.deadest(&stuck) else {
+            let Some(start) = self.log.compaction_candidate(&stuck) else {
                 let later = self.log.end() + 4 * self.sizes.segment_min;
                 self.gave_up.store(later, Ordering::Relaxed);
                 return Ok(());
             };
-            if self.move_out(start)? {
+            if self.relocate_live_records(start)? {
                 self.log.remove(start)?;
             } else {
                 stuck.push(start);
@@ -197,17 +197,17 @@ impl LogStore {
     }
 
     /// Writes again what is live in a segment; `false` if some of it cannot be.
-    pub(super) fn move_out(&self, start: u64) -> Result<bool, StoreError> {
+    pub(super) fn relocate_live_records(&self, start: u64) -> Result<bool, StoreError> {
         let bytes = self.log.segment_bytes(start)?;
         let mut live: BTreeMap<u32, Arc<Entry>> = BTreeMap::new();
         let mut all = true;
-        for step in steps(start, &bytes) {
-            let Step::Record { place, record, .. } = step else {
+        for step in scan(start, &bytes) {
+            let ScanItem::Record { place, record, .. } = step else {
                 // Whose it was nobody knows.
                 all = false;
                 continue;
             };
-            if let What::Mark(marked) = &record.what {
+            if let Payload::Mark(marked) = &record.payload {
                 self.move_mark(place, marked.mark.id)?;
                 continue;
             }
@@ -222,14 +222,14 @@ impl LogStore {
                 all = false;
                 continue;
             };
-            match record.what {
-                What::Delta(delta) if delta.at > lock(&entry.state).head.base => {
+            match record.payload {
+                Payload::Delta(delta) if delta.at > lock(&entry.state).head.base => {
                     live.insert(entry.number, entry);
                 }
-                What::Base(_) if lock(&entry.state).head.base_place == place => {
+                Payload::Base(_) if lock(&entry.state).head.base_place == place => {
                     live.insert(entry.number, entry);
                 }
-                What::Owner(owner) => self.move_owner(&entry, place, owner)?,
+                Payload::Owner(owner) => self.move_owner(&entry, place, owner)?,
                 _ => {}
             }
         }
@@ -256,16 +256,16 @@ impl LogStore {
             moved.extend(self.write_base(&entry, contents)?);
             if moved_bytes > MOVED_BYTES {
                 self.log.flush()?;
-                moved.drain(..).for_each(Self::take_over);
+                moved.drain(..).for_each(Self::activate_base);
                 moved_bytes = 0;
             }
         }
         self.log.flush()?;
-        moved.drain(..).for_each(Self::take_over);
+        moved.drain(..).for_each(Self::activate_base);
         Ok(all)
     }
 
-    fn move_owner(&self, entry: &Entry, place: u64, owner: Owned) -> Result<(), StoreError> {
+    fn move_owner(&self, entry: &Entry, place: u64, owner: OwnerRecord) -> Result<(), StoreError> {
         let mut owners = lock(&self.owners);
         let key = (entry.number, owner.replica.get());
         let Some(bound) = owners.get_mut(&key).filter(|it| it.it.place == place) else {
@@ -273,7 +273,7 @@ impl LogStore {
         };
         let (place, _) = self.log.append(&Record {
             document: entry.number,
-            what: What::Owner(owner),
+            payload: Payload::Owner(owner),
         })?;
         bound.it.place = place;
         bound.changed = true;

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use driftwood_crdt::{Delta as Change, VersionVector};
 
 use super::documents::Entry;
-use super::frame::What;
-use super::read_range::Lacked;
+use super::frame::Payload;
+use super::read_range::ReadRange;
 use super::LogStore;
 use crate::base::error::StoreError;
 use crate::base::lock;
-use crate::checkpoint::Piece;
+use crate::checkpoint::StoredDelta;
 
 /// A document as it is in the log: what its records hold, and where they are.
 pub(super) struct Contents {
-    pub(super) pieces: Vec<Piece>,
+    pub(super) pieces: Vec<StoredDelta>,
     /// The first piece is a state that a checkpoint made.
     pub(super) merged: bool,
     /// The last record that it covers.
@@ -49,7 +49,7 @@ impl LogStore {
             state.head.clone()
         };
         // Who holds nothing gets all that there is, and upkeep wants it.
-        let mut wanted = (!version.is_empty()).then(|| Lacked::new(version, &head.version));
+        let mut wanted = (!version.is_empty()).then(|| ReadRange::new(version, &head.version));
         let mut contents = Contents {
             pieces: Vec::new(),
             merged: false,
@@ -59,11 +59,11 @@ impl LogStore {
         };
         let mut place = head.last_place;
         for at in (head.base + 1..=head.last).rev() {
-            if wanted.as_ref().is_some_and(Lacked::is_nothing) {
+            if wanted.as_ref().is_some_and(ReadRange::is_complete) {
                 break;
             }
-            let (what, length) = self.record(entry, place)?;
-            let What::Delta(delta) = what else {
+            let (payload, length) = self.record(entry, place)?;
+            let Payload::Delta(delta) = payload else {
                 return Err(self.damaged(entry, "a record is missing"));
             };
             if delta.at != at {
@@ -78,9 +78,9 @@ impl LogStore {
             contents.pieces.push(delta.piece);
             place = delta.before.unwrap_or(0);
         }
-        if head.base > 0 && !wanted.is_some_and(|wanted| wanted.is_nothing()) {
-            let (what, length) = self.record(entry, head.base_place)?;
-            let What::Base(base) = what else {
+        if head.base > 0 && !wanted.is_some_and(|wanted| wanted.is_complete()) {
+            let (payload, length) = self.record(entry, head.base_place)?;
+            let Payload::Base(base) = payload else {
                 return Err(self.damaged(entry, "a record is missing"));
             };
             contents.add(self.log.segment_of(head.base_place), length);
@@ -91,9 +91,11 @@ impl LogStore {
         Ok(contents)
     }
 
-    fn record(&self, entry: &Entry, place: u64) -> Result<(What, u64), StoreError> {
+    fn record(&self, entry: &Entry, place: u64) -> Result<(Payload, u64), StoreError> {
         match self.log.read(place)? {
-            Some((record, length)) if record.document == entry.number => Ok((record.what, length)),
+            Some((record, length)) if record.document == entry.number => {
+                Ok((record.payload, length))
+            }
             _ => Err(self.damaged(entry, "a record cannot be read")),
         }
     }

@@ -9,7 +9,7 @@ use driftwood_sync::DocumentName;
 use super::head::Head;
 use crate::base::error::StoreError;
 use crate::base::lock;
-use crate::store::{check_whole, Stored};
+use crate::store::{check_intact, Stored};
 
 #[derive(Default)]
 pub(super) struct Documents {
@@ -45,14 +45,14 @@ pub(super) struct State {
 }
 
 impl Entry {
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_intact(&self) -> bool {
         lock(&self.state).damaged.is_none()
     }
 }
 
 impl State {
     pub(super) fn check(&self, document: &DocumentName) -> Result<(), StoreError> {
-        check_whole(self.damaged, document)
+        check_intact(self.damaged, document)
     }
 }
 

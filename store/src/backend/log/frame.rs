@@ -23,7 +23,7 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Mark};
 
-use crate::checkpoint::Piece;
+use crate::checkpoint::StoredDelta;
 
 /// What comes before a body.
 pub(super) const HEADER_BYTES: usize = 9;
@@ -44,15 +44,15 @@ const COUNT_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) document: u32,
-    pub(super) what: What,
+    pub(super) payload: Payload,
 }
 
 #[derive(Debug)]
-pub(super) enum What {
+pub(super) enum Payload {
     Delta(Delta),
     Base(Base),
-    Owner(Owned),
-    Mark(Marked),
+    Owner(OwnerRecord),
+    Mark(PurgeEntry),
 }
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub(super) struct Delta {
     pub(super) at: u64,
     /// Where the record before it is.
     pub(super) before: Option<u64>,
-    pub(super) piece: Piece,
+    pub(super) piece: StoredDelta,
 }
 
 #[derive(Debug)]
@@ -72,11 +72,11 @@ pub(super) struct Base {
     pub(super) merged: bool,
     /// Segments, and how many bytes of each this record replaces.
     pub(super) replaced: Vec<(u64, u64)>,
-    pub(super) pieces: Vec<Piece>,
+    pub(super) pieces: Vec<StoredDelta>,
 }
 
 #[derive(Debug)]
-pub(super) struct Owned {
+pub(super) struct OwnerRecord {
     pub(super) name: DocumentName,
     pub(super) replica: ReplicaId,
     pub(super) principal: String,
@@ -84,7 +84,7 @@ pub(super) struct Owned {
 
 /// What is known of a document that was purged.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Marked {
+pub(super) struct PurgeEntry {
     pub(super) mark: Mark,
     /// The numbers it had here, which are not given again.
     pub(super) documents: Vec<u32>,
@@ -92,7 +92,7 @@ pub(super) struct Marked {
     pub(super) clean: bool,
 }
 
-impl Marked {
+impl PurgeEntry {
     pub(super) fn write(&self, out: &mut Writer) {
         out.byte(u8::from(self.clean));
         out.varint(self.documents.len() as u64);
@@ -124,16 +124,16 @@ impl Record {
     pub(super) fn frame(&self, place: u64, synced: u64) -> Vec<u8> {
         let mut out = Writer::new();
         out.raw(&[0; HEADER_BYTES]);
-        out.byte(match self.what {
-            What::Delta(_) => DELTA,
-            What::Base(_) => BASE,
-            What::Owner(_) => OWNER,
-            What::Mark(_) => MARK,
+        out.byte(match self.payload {
+            Payload::Delta(_) => DELTA,
+            Payload::Base(_) => BASE,
+            Payload::Owner(_) => OWNER,
+            Payload::Mark(_) => MARK,
         });
         out.varint(u64::from(self.document));
         out.varint(place - synced);
-        match &self.what {
-            What::Delta(delta) => {
+        match &self.payload {
+            Payload::Delta(delta) => {
                 out.varint(delta.at);
                 out.varint(delta.before.map_or(0, |before| place - before));
                 if let Some(name) = &delta.name {
@@ -142,7 +142,7 @@ impl Record {
                 delta.piece.to.write(&mut out);
                 out.raw(&delta.piece.bytes);
             }
-            What::Base(base) => {
+            Payload::Base(base) => {
                 out.str(base.name.as_str());
                 out.varint(base.at);
                 out.byte(u8::from(base.merged));
@@ -157,12 +157,12 @@ impl Record {
                     out.bytes(&piece.bytes);
                 }
             }
-            What::Owner(owner) => {
+            Payload::Owner(owner) => {
                 out.str(owner.name.as_str());
                 out.u64_le(owner.replica.get());
                 out.str(&owner.principal);
             }
-            What::Mark(marked) => marked.write(&mut out),
+            Payload::Mark(marked) => marked.write(&mut out),
         }
         let mut frame = out.into_vec();
         let (header, body) = frame.split_at_mut(HEADER_BYTES);
@@ -182,19 +182,19 @@ impl Record {
         let synced = place
             .checked_sub(synced)
             .ok_or_else(|| input.error("synced"))?;
-        let what = match kind {
-            DELTA => What::Delta(read_delta(place, &mut input)?),
-            BASE => What::Base(read_base(&mut input)?),
-            OWNER => What::Owner(Owned {
+        let payload = match kind {
+            DELTA => Payload::Delta(read_delta(place, &mut input)?),
+            BASE => Payload::Base(read_base(&mut input)?),
+            OWNER => Payload::Owner(OwnerRecord {
                 name: name(&mut input)?,
                 replica: ReplicaId::new(input.u64_le()?),
                 principal: input.str()?.to_owned(),
             }),
-            MARK => What::Mark(Marked::read(&mut input)?),
+            MARK => Payload::Mark(PurgeEntry::read(&mut input)?),
             _ => return Err(input.error("kind")),
         };
         input.finish()?;
-        Ok((Self { document, what }, synced))
+        Ok((Self { document, payload }, synced))
     }
 }
 
@@ -213,7 +213,7 @@ fn read_delta(place: u64, input: &mut Reader<'_>) -> Result<Delta, DecodeError> 
         name,
         at,
         before,
-        piece: Piece { to, bytes },
+        piece: StoredDelta { to, bytes },
     })
 }
 
@@ -235,7 +235,7 @@ fn read_base(input: &mut Reader<'_>) -> Result<Base, DecodeError> {
     for _ in 0..count {
         let to = VersionVector::read(input)?;
         let bytes = input.bytes()?.into();
-        pieces.push(Piece { to, bytes });
+        pieces.push(StoredDelta { to, bytes });
     }
     Ok(Base {
         name,
@@ -300,11 +300,11 @@ mod tests {
             let mut to = VersionVector::new();
             to.advance(ReplicaId::new(9), seq);
             let bytes = vec![seq as u8; seq as usize].into();
-            Piece { to, bytes }
+            StoredDelta { to, bytes }
         };
         let delta = |at, before, name| Record {
             document: 7,
-            what: What::Delta(Delta {
+            payload: Payload::Delta(Delta {
                 name,
                 at,
                 before,
@@ -316,7 +316,7 @@ mod tests {
             delta(1 << 40, Some(12), None),
             Record {
                 document: u32::MAX,
-                what: What::Base(Base {
+                payload: Payload::Base(Base {
                     name: name.clone(),
                     at: 9,
                     merged: true,
@@ -326,7 +326,7 @@ mod tests {
             },
             Record {
                 document: 1,
-                what: What::Owner(Owned {
+                payload: Payload::Owner(OwnerRecord {
                     name,
                     replica: ReplicaId::new(u64::MAX),
                     principal: "ada".into(),
@@ -334,7 +334,7 @@ mod tests {
             },
             Record {
                 document: 0,
-                what: What::Mark(Marked {
+                payload: Payload::Mark(PurgeEntry {
                     mark,
                     documents: vec![7, 300],
                     clean: true,

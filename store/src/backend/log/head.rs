@@ -6,8 +6,8 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, VersionVector};
 use driftwood_sync::DocumentName;
 
-use super::frame::{Base, Delta, Marked};
-use crate::checkpoint::{calls_for_one, is_due};
+use super::frame::{Base, Delta, PurgeEntry};
+use crate::checkpoint::{forces_checkpoint, is_due};
 
 /// Where the log of a document stands.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Head {
         self.last_place = place;
         self.bytes += delta.piece.bytes.len() as u64;
         self.version.merge(&delta.piece.to);
-        if calls_for_one(delta.at, &delta.piece.bytes) {
+        if forces_checkpoint(delta.at, &delta.piece.bytes) {
             self.erasing = delta.at;
         }
     }
@@ -66,7 +66,8 @@ impl Head {
         if self.erasing <= base.at {
             // After a start this is all that tells of records which were moved.
             let newest_first = (1..=base.at).rev().zip(deltas.iter().rev());
-            let mut erasing = newest_first.filter(|(at, piece)| calls_for_one(*at, &piece.bytes));
+            let mut erasing =
+                newest_first.filter(|(at, piece)| forces_checkpoint(*at, &piece.bytes));
             self.erasing = erasing.next().map_or(0, |(at, _)| at);
         }
     }
@@ -155,7 +156,7 @@ impl Binding {
 /// What is known of a document that was purged, and where that is written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Purged {
-    pub(super) marked: Marked,
+    pub(super) marked: PurgeEntry,
     pub(super) place: u64,
 }
 
@@ -170,7 +171,7 @@ impl Purged {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
         let place = input.varint()?;
-        let marked = Marked::read(&mut input)?;
+        let marked = PurgeEntry::read(&mut input)?;
         Ok(Self { marked, place })
     }
 }

@@ -25,10 +25,10 @@ pub(super) trait Table: Send + Sync {
 }
 
 /// The engine lets go of its files within this time.
-const LET_GO_TIME_MAX: Duration = Duration::from_secs(2);
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait before it is asked again.
-const LET_GO_PAUSE: Duration = Duration::from_millis(5);
+const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const META: u8 = 0;
 const HEAD: u8 = 1;
@@ -205,9 +205,9 @@ impl SledTable {
             });
             let opened = std::panic::catch_unwind(open);
             match opened.map_err(|_panic| "it panicked".to_owned())? {
-                Err(sled::Error::Io(error)) if begun.elapsed() < LET_GO_TIME_MAX => {
+                Err(sled::Error::Io(error)) if begun.elapsed() < UNLOCK_TIMEOUT => {
                     tracing::debug!(%error, "the index is still locked");
-                    std::thread::sleep(LET_GO_PAUSE);
+                    std::thread::sleep(UNLOCK_POLL_INTERVAL);
                 }
                 opened => return opened.map_err(|error| error.to_string()),
             }

@@ -5,38 +5,38 @@ use std::sync::Arc;
 
 use super::disk::DiskFile;
 use super::*;
-use crate::testing::fault_disk::{Entries, Op, World};
+use crate::testing::fault_disk::{Entries, FaultDisk, Op};
 use crate::testing::power_cut::cut_at_every_moment;
 
 /// So small that every few records something is ended, moved, given back or indexed.
-const SIZES: Sizes = Sizes {
+const THRESHOLDS: Thresholds = Thresholds {
     segment_min: 1_500,
     segment_max: 12_000,
     slack: 1_500,
     index_step: 3_000,
 };
 
-struct FakeFile(World, usize);
+struct FakeFile(FaultDisk, usize);
 
-impl Disk for World {
+impl Disk for FaultDisk {
     fn names(&self) -> io::Result<Vec<String>> {
         Ok(self.names())
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.check_crowd()?;
+        self.check_descriptors()?;
         let file = self.find(name).ok_or(io::ErrorKind::NotFound)?;
         Ok(Arc::new(FakeFile(self.clone(), file)))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.check_crowd()?;
-        let file = World::create(self, name);
+        self.check_descriptors()?;
+        let file = FaultDisk::create(self, name);
         Ok(Arc::new(FakeFile(self.clone(), file)))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        World::remove(self, name);
+        FaultDisk::remove(self, name);
         Ok(())
     }
 
@@ -75,7 +75,7 @@ impl DiskFile for FakeFile {
     }
 }
 
-struct FakeTable(World);
+struct FakeTable(FaultDisk);
 
 impl Table for FakeTable {
     fn read(&mut self) -> Option<Entries> {
@@ -93,9 +93,9 @@ impl Table for FakeTable {
     }
 }
 
-fn open(world: &World) -> Box<dyn Store> {
+fn open(world: &FaultDisk) -> Box<dyn Store> {
     let table = Box::new(FakeTable(world.clone()));
-    let store = LogStore::on(Box::new(world.clone()), table, SIZES, 0, None);
+    let store = LogStore::on(Box::new(world.clone()), table, THRESHOLDS, 0, None);
     Box::new(store.expect("it opens, whatever was lost"))
 }
 
@@ -107,7 +107,7 @@ fn a_power_cut_at_any_moment_leaves_the_old_or_the_new_state() {
 
 #[test]
 fn a_disk_that_others_fill_is_noticed_before_a_write_fails() {
-    let world = World::default();
+    let world = FaultDisk::default();
     let store = open(&world);
     let document = DocumentName::new("trip").expect("a good name");
     let mut doc = driftwood_crdt::Doc::new(ReplicaId::new(1));
@@ -126,7 +126,7 @@ fn a_disk_that_others_fill_is_noticed_before_a_write_fails() {
 #[cfg(unix)]
 #[test]
 fn the_log_goes_on_while_no_file_can_be_opened() {
-    let world = World::default();
+    let world = FaultDisk::default();
     let store = open(&world);
     let document = DocumentName::new("trip").expect("a good name");
     let mut doc = driftwood_crdt::Doc::new(ReplicaId::new(1));
@@ -142,13 +142,16 @@ fn the_log_goes_on_while_no_file_can_be_opened() {
     };
     write(100);
     let files = Disk::names(&world).expect("names").len();
-    world.crowd(true);
+    world.exhaust_descriptors(true);
     write(100);
     assert_eq!(Disk::names(&world).expect("names").len(), files);
     let nothing = VersionVector::new();
     let error = store.load_since(&document, &nothing).expect_err("closed");
-    assert!(error.lacks_files() && !error.is_fatal(), "{error}");
-    world.crowd(false);
+    assert!(
+        error.is_out_of_descriptors() && !error.is_fatal(),
+        "{error}"
+    );
+    world.exhaust_descriptors(false);
     write(100);
     assert!(Disk::names(&world).expect("names").len() > files);
     for store in [store, open(&world)] {

@@ -10,10 +10,10 @@ use std::sync::{Arc, PoisonError};
 use driftwood_sync::{Mark, MarkId};
 
 use super::compaction::Index;
-use super::frame::{Marked, Record, What};
+use super::frame::{Payload, PurgeEntry, Record};
 use super::head::Purged;
 use super::recover::Indexed;
-use super::segments::{steps, Step};
+use super::segments::{scan, ScanItem};
 use super::{lock, read, Entry, LogStore};
 use crate::base::error::StoreError;
 
@@ -28,13 +28,13 @@ impl LogStore {
     fn change_mark(
         &self,
         id: MarkId,
-        change: impl FnOnce(&mut Marked),
+        change: impl FnOnce(&mut PurgeEntry),
         new: Option<&Mark>,
     ) -> Result<(), StoreError> {
         let mut marks = lock(&self.marks);
         let known = marks.get(&id);
         let indexed = known.and_then(|known| known.indexed);
-        let fresh = |mark: &Mark| Marked {
+        let fresh = |mark: &Mark| PurgeEntry {
             mark: mark.clone(),
             documents: Vec::new(),
             clean: true,
@@ -46,7 +46,7 @@ impl LogStore {
         change(&mut marked);
         let record = Record {
             document: 0,
-            what: What::Mark(marked.clone()),
+            payload: Payload::Mark(marked.clone()),
         };
         let (place, _) = self.log.append(&record)?;
         let purged = Indexed {
@@ -68,7 +68,7 @@ impl LogStore {
     }
 
     /// Takes documents out that are marked: from now on they are unknown. O(documents).
-    pub(super) fn take_out(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
+    pub(super) fn remove_documents(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
         let meant: Vec<(MarkId, Arc<Entry>)> = {
             let documents = read(&self.documents);
             let all = documents.by_number.values();
@@ -88,7 +88,7 @@ impl LogStore {
             lock(&self.due).remove(&entry.name);
             lock(&self.owners).retain(|(document, _), _| *document != number);
             lock(&entry.state).gone = true;
-            let change = |marked: &mut Marked| {
+            let change = |marked: &mut PurgeEntry| {
                 marked.documents.push(number);
                 marked.clean = false;
             };
@@ -98,22 +98,22 @@ impl LogStore {
     }
 
     /// The numbers of which something may be left.
-    pub(super) fn unclean(&self) -> BTreeSet<u32> {
+    pub(super) fn unscrubbed(&self) -> BTreeSet<u32> {
         let marks = lock(&self.marks);
-        let unclean = marks.values().map(|known| &known.it.marked);
-        let unclean = unclean.filter(|marked| !marked.clean);
-        unclean.flat_map(|it| it.documents.clone()).collect()
+        let unscrubbed = marks.values().map(|known| &known.it.marked);
+        let unscrubbed = unscrubbed.filter(|marked| !marked.clean);
+        unscrubbed.flat_map(|it| it.documents.clone()).collect()
     }
 
     /// Writes every segment anew that has something of what is gone, and the index. Whether nothing is
     /// left: a piece of the log that is damaged may hold anything, and is left alone. O(log).
-    pub(super) fn get_rid(&self, index: &mut Index) -> Result<bool, StoreError> {
+    pub(super) fn scrub_purged(&self, index: &mut Index) -> Result<bool, StoreError> {
         loop {
-            let gone = self.unclean();
+            let gone = self.unscrubbed();
             if gone.is_empty() {
                 return Ok(true);
             }
-            if !self.write_anew(&gone)? {
+            if !self.rewrite(&gone)? {
                 return Ok(false);
             }
             (index.meta, index.broken) = (None, false);
@@ -123,11 +123,11 @@ impl LogStore {
             }
             // What was removed does not come back, nor the index as it was.
             self.log.disk().sync_names()?;
-            let all_of = |marked: &Marked| marked.documents.iter().all(|it| gone.contains(it));
+            let all_of = |marked: &PurgeEntry| marked.documents.iter().all(|it| gone.contains(it));
             let done: Vec<MarkId> = {
                 let marks = lock(&self.marks);
-                let unclean = marks.iter().filter(|(_, known)| !known.it.marked.clean);
-                let done = unclean.filter(|(_, known)| all_of(&known.it.marked));
+                let unscrubbed = marks.iter().filter(|(_, known)| !known.it.marked.clean);
+                let done = unscrubbed.filter(|(_, known)| all_of(&known.it.marked));
                 done.map(|(id, _)| *id).collect()
             };
             for id in done {
@@ -137,18 +137,18 @@ impl LogStore {
     }
 
     /// `false` if some of it cannot be.
-    fn write_anew(&self, gone: &BTreeSet<u32>) -> Result<bool, StoreError> {
+    fn rewrite(&self, gone: &BTreeSet<u32>) -> Result<bool, StoreError> {
         let mut all = true;
-        for start in self.log.begin_anew()? {
+        for start in self.log.force_rotation()? {
             let bytes = self.log.segment_bytes(start)?;
-            let touched = steps(start, &bytes).any(|step| match step {
-                Step::Record { record, .. } => gone.contains(&record.document),
-                Step::Hole { .. } => true,
+            let touched = scan(start, &bytes).any(|step| match step {
+                ScanItem::Record { record, .. } => gone.contains(&record.document),
+                ScanItem::Hole { .. } => true,
             });
             if !touched {
                 continue;
             }
-            if self.move_out(start)? {
+            if self.relocate_live_records(start)? {
                 self.log.remove(start)?;
             } else {
                 all = false;

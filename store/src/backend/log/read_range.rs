@@ -6,32 +6,32 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 
 /// What a reader has to be given before they can take the records that were read, the newest first. When it is nothing,
 /// no older record is of use to them.
-pub(super) struct Lacked<'a> {
+pub(super) struct ReadRange<'a> {
     held: &'a VersionVector,
     seqs: BTreeMap<ReplicaId, u64>,
 }
 
-impl<'a> Lacked<'a> {
+impl<'a> ReadRange<'a> {
     /// Before the first record is read of a log that comes to `all`.
     pub(super) fn new(held: &'a VersionVector, all: &'a VersionVector) -> Self {
         let seqs = all.beyond(held).collect();
         Self { held, seqs }
     }
 
-    pub(super) fn is_nothing(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.seqs.is_empty()
     }
 
     /// The next record takes those who hold `from` to `to`.
     pub(super) fn read(&mut self, from: &VersionVector, to: &VersionVector) {
         for (replica, seq) in to.iter() {
-            if self.seqs.get(&replica).is_some_and(|lacked| *lacked <= seq) {
+            if self.seqs.get(&replica).is_some_and(|range| *range <= seq) {
                 self.seqs.remove(&replica);
             }
         }
         for (replica, seq) in from.beyond(self.held) {
-            let lacked = self.seqs.entry(replica).or_default();
-            *lacked = seq.max(*lacked);
+            let range = self.seqs.entry(replica).or_default();
+            *range = seq.max(*range);
         }
     }
 }
@@ -54,10 +54,10 @@ mod tests {
         let held = version(held);
         let all = log.iter().flat_map(|(_, to)| to.iter().copied());
         let all = version(&all.collect::<Vec<_>>());
-        let mut lacked = Lacked::new(&held, &all);
+        let mut range = ReadRange::new(&held, &all);
         let older = log.iter().rev().take_while(|(from, to)| {
-            let wanted = !lacked.is_nothing();
-            lacked.read(&version(from), &version(to));
+            let wanted = !range.is_complete();
+            range.read(&version(from), &version(to));
             wanted
         });
         older.count()

@@ -12,14 +12,16 @@ use std::io;
 use driftwood_sync::{DocumentName, MarkId};
 
 use super::disk::Disk;
-use super::frame::{Record, What};
+use super::frame::{Payload, Record};
 use super::head::{Binding, Head, Purged};
 use super::index::{checksum, Key, Meta, Table};
-use super::segments::{file_name, read_all, start_of, steps, take_off, Segment, Segments, Step};
+use super::segments::{
+    file_name, read_all, scan, start_of, subtract_replaced, ScanItem, Segment, Segments,
+};
 
 /// A document, as it was found.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct RecoveredDocument {
     /// `None` where no record that names it is left.
     pub(super) name: Option<DocumentName>,
     pub(super) head: Head,
@@ -30,7 +32,7 @@ pub(super) struct Found {
     pub(super) changed: bool,
 }
 
-impl Found {
+impl RecoveredDocument {
     pub(super) fn is_damaged(&self) -> bool {
         self.gap > self.head.base + 1
     }
@@ -49,7 +51,7 @@ pub(super) struct Indexed<T> {
 /// Everything that was found.
 #[derive(Default)]
 pub(super) struct Recovered {
-    pub(super) documents: BTreeMap<u32, Found>,
+    pub(super) documents: BTreeMap<u32, RecoveredDocument>,
     pub(super) owners: BTreeMap<(u32, u64), Indexed<Binding>>,
     pub(super) marks: BTreeMap<MarkId, Indexed<Purged>>,
     /// Documents that were purged.
@@ -58,7 +60,7 @@ pub(super) struct Recovered {
     pub(super) meta: Option<Meta>,
     pub(super) segments: Segments,
     /// The segment to go on in, if the newest is whole.
-    pub(super) goes_on: Option<u64>,
+    pub(super) active_segment: Option<u64>,
     pub(super) end: u64,
 }
 
@@ -94,7 +96,7 @@ pub(super) fn recover(disk: &dyn Disk, table: &mut dyn Table) -> io::Result<Reco
     // A place is never used twice, whatever has become of the end.
     if found.end < upto {
         found.end = upto;
-        found.goes_on = None;
+        found.active_segment = None;
     }
     Ok(found)
 }
@@ -108,11 +110,11 @@ fn from_index(table: &mut dyn Table) -> Option<Recovered> {
         match Key::read(key)? {
             Key::Head(document) => {
                 let (name, head) = Head::read(value).ok()?;
-                let document_found = Found {
+                let document_found = RecoveredDocument {
                     name: Some(name),
                     head,
                     indexed,
-                    ..Found::default()
+                    ..RecoveredDocument::default()
                 };
                 found.documents.insert(document, document_found);
             }
@@ -150,12 +152,16 @@ impl Recovered {
         let known = upto.saturating_sub(start).min(bytes.len() as u64);
         let from = start + known;
         let bytes = &bytes[known as usize..];
-        let safe = if newest { safe(from, bytes) } else { u64::MAX };
+        let safe = if newest {
+            synced_length(from, bytes)
+        } else {
+            u64::MAX
+        };
         let mut end = from;
         self.segments.entry(start).or_default();
-        for step in steps(from, bytes) {
+        for step in scan(from, bytes) {
             match step {
-                Step::Record {
+                ScanItem::Record {
                     place,
                     length,
                     record,
@@ -164,11 +170,11 @@ impl Recovered {
                     end = place + length;
                     self.record(start, place, length, record);
                 }
-                Step::Hole { place, length } if place < safe => {
+                ScanItem::Hole { place, length } if place < safe => {
                     tracing::error!(place, length, "part of the log is damaged");
                     end = place + length;
                 }
-                Step::Hole { place, .. } => {
+                ScanItem::Hole { place, .. } => {
                     tracing::warn!(
                         bytes = start + known + bytes.len() as u64 - place,
                         "discarded an incomplete write at the end of the log"
@@ -182,14 +188,14 @@ impl Recovered {
         self.segments.entry(start).or_default().bytes = end - start;
         self.end = from + bytes.len() as u64;
         let whole = end == self.end;
-        self.goes_on = (newest && whole).then_some(start);
+        self.active_segment = (newest && whole).then_some(start);
         Ok(())
     }
 
     fn record(&mut self, start: u64, place: u64, length: u64, record: Record) {
         self.segments.entry(start).or_default().live += length;
         let document = record.document;
-        if let What::Mark(marked) = record.what {
+        if let Payload::Mark(marked) = record.payload {
             let id = marked.mark.id;
             let indexed = self.marks.get(&id).and_then(|found| found.indexed);
             let mark = Indexed {
@@ -201,8 +207,8 @@ impl Recovered {
             return;
         }
         let found = self.documents.entry(document).or_default();
-        match record.what {
-            What::Delta(delta) => {
+        match record.payload {
+            Payload::Delta(delta) => {
                 // Without a name its base follows, or is lost.
                 found.name = found.name.take().or(delta.name.clone());
                 if delta.at <= found.head.last {
@@ -214,15 +220,15 @@ impl Recovered {
                 found.changed = true;
                 found.head.append(place, &delta);
             }
-            What::Base(base) => {
-                take_off(&mut self.segments, &base.replaced);
+            Payload::Base(base) => {
+                subtract_replaced(&mut self.segments, &base.replaced);
                 if base.at >= found.head.base {
                     found.changed = true;
                     found.head.rebase(place, &base);
                     found.name = Some(base.name);
                 }
             }
-            What::Owner(owner) => {
+            Payload::Owner(owner) => {
                 found.changed |= found.name.is_none();
                 found.name = Some(owner.name);
                 let binding = Binding {
@@ -238,16 +244,16 @@ impl Recovered {
                 };
                 self.owners.insert(key, found);
             }
-            What::Mark(_) => unreachable!("taken before"),
+            Payload::Mark(_) => unreachable!("taken before"),
         }
     }
 }
 
 /// How far a segment is sure to have been synced, by what its records say.
-fn safe(start: u64, bytes: &[u8]) -> u64 {
-    let synced = steps(start, bytes).map(|step| match step {
-        Step::Record { synced, .. } => synced,
-        Step::Hole { .. } => 0,
+fn synced_length(start: u64, bytes: &[u8]) -> u64 {
+    let synced = scan(start, bytes).map(|step| match step {
+        ScanItem::Record { synced, .. } => synced,
+        ScanItem::Hole { .. } => 0,
     });
     synced.max().unwrap_or(0)
 }

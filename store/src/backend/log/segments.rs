@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::{Disk, DiskFile};
-use super::frame::{self, Record, What};
-use crate::base::files::are_used_up;
+use super::frame::{self, Payload, Record};
+use crate::base::files::is_out_of_descriptors;
 
 const SUFFIX: &str = ".log";
 
@@ -26,7 +26,7 @@ const READ_BYTES: usize = 512;
 
 /// When what is done. Tests make it happen sooner.
 #[derive(Debug, Clone)]
-pub(super) struct Sizes {
+pub(super) struct Thresholds {
     /// A segment is ended when it is as long as this, and a sixteenth of the whole log.
     pub(super) segment_min: u64,
     pub(super) segment_max: u64,
@@ -36,7 +36,7 @@ pub(super) struct Sizes {
     pub(super) index_step: u64,
 }
 
-impl Default for Sizes {
+impl Default for Thresholds {
     fn default() -> Self {
         Self {
             segment_min: 256 << 10,
@@ -71,7 +71,7 @@ pub(super) fn start_of(name: &str) -> Option<u64> {
 
 pub(super) struct Log {
     disk: Box<dyn Disk>,
-    sizes: Sizes,
+    sizes: Thresholds,
     tail: Mutex<Tail>,
     open: Mutex<VecDeque<(u64, Arc<dyn DiskFile>)>>,
     synced: AtomicU64,
@@ -116,14 +116,14 @@ impl Log {
     /// Goes on behind what was found. All of it is on disk when this returns.
     pub(super) fn open(
         disk: Box<dyn Disk>,
-        sizes: Sizes,
+        sizes: Thresholds,
         mut segments: Segments,
-        goes_on: Option<u64>,
+        active_segment: Option<u64>,
         end: u64,
     ) -> io::Result<Self> {
-        let start = goes_on.unwrap_or(end);
+        let start = active_segment.unwrap_or(end);
         let name = file_name(start);
-        let file = if goes_on.is_some() {
+        let file = if active_segment.is_some() {
             disk.open(&name)?
         } else {
             disk.create(&name)?
@@ -165,17 +165,20 @@ impl Log {
 
     /// Adds a record; where it is, and how long.
     pub(super) fn append(&self, record: &Record) -> io::Result<(u64, u64)> {
-        self.once_only(self.add(record))
+        self.poison_on_error(self.add(record))
     }
 
     /// Returns once everything added before is on disk.
     pub(super) fn flush(&self) -> io::Result<()> {
-        self.once_only(self.sync())
+        self.poison_on_error(self.sync())
     }
 
     /// After a failure, nothing succeeds any more, unless it was that too many files are open.
-    fn once_only<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        if result.as_ref().is_err_and(|error| !are_used_up(error)) {
+    fn poison_on_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        if result
+            .as_ref()
+            .is_err_and(|error| !is_out_of_descriptors(error))
+        {
             self.failed.store(true, Ordering::Relaxed);
         }
         if self.failed.load(Ordering::Relaxed) {
@@ -186,7 +189,7 @@ impl Log {
 
     fn add(&self, record: &Record) -> io::Result<(u64, u64)> {
         let mut tail = self.tail();
-        self.begin_next(&mut tail)?;
+        self.rotate_if_full(&mut tail)?;
         let place = tail.end();
         let frame = record.frame(place, self.synced.load(Ordering::Relaxed));
         let length = frame.len() as u64;
@@ -197,8 +200,8 @@ impl Log {
         segment.live += length;
         tail.sum.bytes += length;
         tail.sum.live += length;
-        if let What::Base(base) = &record.what {
-            tail.sum.live -= take_off(&mut tail.segments, &base.replaced);
+        if let Payload::Base(base) = &record.payload {
+            tail.sum.live -= subtract_replaced(&mut tail.segments, &base.replaced);
         }
         if tail.buffer.len() > BUFFER_BYTES {
             tail.write_out()?;
@@ -207,7 +210,7 @@ impl Log {
     }
 
     /// Begins the next segment if this one is long enough.
-    fn begin_next(&self, tail: &mut Tail) -> io::Result<()> {
+    fn rotate_if_full(&self, tail: &mut Tail) -> io::Result<()> {
         let length = tail.end() - tail.start;
         if length < self.sizes.segment_min {
             return Ok(());
@@ -219,7 +222,7 @@ impl Log {
             return Ok(());
         }
         match self.end_segment(tail) {
-            Err(error) if are_used_up(&error) => {
+            Err(error) if is_out_of_descriptors(&error) => {
                 tracing::warn!(%error, "cannot start a new log segment; continuing in the current one");
                 tail.goes_on_to = tail.end() + self.sizes.segment_min;
                 Ok(())
@@ -229,10 +232,10 @@ impl Log {
     }
 
     /// Begins the next segment, so that all others can be given back; those.
-    pub(super) fn begin_anew(&self) -> io::Result<Vec<u64>> {
+    pub(super) fn force_rotation(&self) -> io::Result<Vec<u64>> {
         let mut tail = self.tail();
         if tail.end() > tail.start {
-            self.once_only(self.end_segment(&mut tail))?;
+            self.poison_on_error(self.end_segment(&mut tail))?;
         }
         let ended = tail.segments.keys().filter(|start| **start != tail.start);
         Ok(ended.copied().collect())
@@ -341,14 +344,14 @@ impl Log {
     }
 
     /// The segment that it pays most to give back, but for those named.
-    pub(super) fn deadest(&self, but: &[u64]) -> Option<u64> {
+    pub(super) fn compaction_candidate(&self, but: &[u64]) -> Option<u64> {
         let tail = self.tail();
         let ended = tail.segments.iter().filter(|(start, segment)| {
             **start != tail.start && segment.live < segment.bytes && !but.contains(*start)
         });
         let share = |segment: &Segment| segment.live as f64 / segment.bytes as f64;
-        let deadest = ended.min_by(|a, b| share(a.1).total_cmp(&share(b.1)));
-        deadest.map(|(start, _)| *start)
+        let compaction_candidate = ended.min_by(|a, b| share(a.1).total_cmp(&share(b.1)));
+        compaction_candidate.map(|(start, _)| *start)
     }
 
     /// All bytes of a segment.
@@ -380,7 +383,7 @@ pub(super) fn read_all(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
 }
 
 /// Takes what a record has replaced off what is live; how much that was.
-pub(super) fn take_off(segments: &mut Segments, replaced: &[(u64, u64)]) -> u64 {
+pub(super) fn subtract_replaced(segments: &mut Segments, replaced: &[(u64, u64)]) -> u64 {
     let mut taken = 0;
     for (start, bytes) in replaced {
         if let Some(segment) = segments.get_mut(start) {
@@ -393,7 +396,7 @@ pub(super) fn take_off(segments: &mut Segments, replaced: &[(u64, u64)]) -> u64 
 }
 
 /// What stands in a segment, one after the other.
-pub(super) enum Step {
+pub(super) enum ScanItem {
     Record {
         place: u64,
         length: u64,
@@ -405,7 +408,7 @@ pub(super) enum Step {
 }
 
 /// Reads a segment through.
-pub(super) fn steps(start: u64, bytes: &[u8]) -> impl Iterator<Item = Step> + '_ {
+pub(super) fn scan(start: u64, bytes: &[u8]) -> impl Iterator<Item = ScanItem> + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {
         if at == bytes.len() {
@@ -414,7 +417,7 @@ pub(super) fn steps(start: u64, bytes: &[u8]) -> impl Iterator<Item = Step> + '_
         let place = start + at as u64;
         if let Some((record, length, synced)) = frame::parse(place, &bytes[at..]) {
             at += length;
-            return Some(Step::Record {
+            return Some(ScanItem::Record {
                 place,
                 length: length as u64,
                 synced,
@@ -427,6 +430,6 @@ pub(super) fn steps(start: u64, bytes: &[u8]) -> impl Iterator<Item = Step> + '_
         }
         let length = (next - at) as u64;
         at = next;
-        Some(Step::Hole { place, length })
+        Some(ScanItem::Hole { place, length })
     })
 }

@@ -5,10 +5,10 @@ use std::io;
 use redb::{Builder, StorageBackend};
 
 use super::*;
-use crate::testing::fault_disk::{Op, World};
+use crate::testing::fault_disk::{FaultDisk, Op};
 use crate::testing::power_cut::cut_at_every_moment;
 
-struct FakeFile(World, usize);
+struct FakeFile(FaultDisk, usize);
 
 impl std::fmt::Debug for FakeFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -44,7 +44,7 @@ impl StorageBackend for FakeFile {
     }
 }
 
-fn tables(world: &World, file: usize) -> Tables {
+fn tables(world: &FaultDisk, file: usize) -> Tables {
     let mut builder = Builder::new();
     builder.set_cache_size(1 << 20);
     let database = builder.create_with_backend(FakeFile(world.clone(), file));
@@ -52,7 +52,7 @@ fn tables(world: &World, file: usize) -> Tables {
 }
 
 /// As [`Tables::open`] does it.
-fn open(world: &World) -> Box<dyn Store> {
+fn open(world: &FaultDisk) -> Box<dyn Store> {
     let file = world.find(FILE).unwrap_or_else(|| {
         let file = world.create("new");
         drop(tables(world, file));

@@ -14,7 +14,7 @@ use redb::{
 use crate::base::error::StoreError;
 use crate::base::files::open_to_sync;
 use crate::base::record::{seal, unseal};
-use crate::checkpoint::Piece;
+use crate::checkpoint::StoredDelta;
 use crate::store::Owner;
 
 const NAMES: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("names");
@@ -48,7 +48,7 @@ pub(super) struct Head {
 pub(super) struct Merged {
     pub(super) old: u64,
     pub(super) upto: u64,
-    pub(super) state: Piece,
+    pub(super) state: StoredDelta,
 }
 
 impl Head {
@@ -90,18 +90,18 @@ fn key(table: u8, document: u32, number: u64) -> [u8; 13] {
     key
 }
 
-fn write_piece(key: &[u8], piece: &Piece) -> Vec<u8> {
+fn write_piece(key: &[u8], piece: &StoredDelta) -> Vec<u8> {
     let mut out = Writer::new();
     piece.to.write(&mut out);
     out.raw(&piece.bytes);
     seal(key, &out.into_vec())
 }
 
-fn read_piece(key: &[u8], value: &[u8]) -> Result<Piece, &'static str> {
+fn read_piece(key: &[u8], value: &[u8]) -> Result<StoredDelta, &'static str> {
     let body = unseal(key, value).map_err(|_| "a record's checksum does not match")?;
     let mut input = Reader::new(body);
-    let read = |input: &mut Reader<'_>| -> Result<Piece, DecodeError> {
-        Ok(Piece {
+    let read = |input: &mut Reader<'_>| -> Result<StoredDelta, DecodeError> {
+        Ok(StoredDelta {
             to: VersionVector::read(input)?,
             bytes: input.raw(input.remaining())?.into(),
         })
@@ -154,7 +154,7 @@ impl Tables {
 
     /// Puts all that is in it into a new file, which takes the place of the old one: what was deleted is
     /// in no page of it. Nobody may change anything meanwhile. O(all that is stored).
-    pub(super) fn write_anew(&self, path: &Path) -> Result<Self, StoreError> {
+    pub(super) fn rewrite(&self, path: &Path) -> Result<Self, StoreError> {
         let new = path.with_extension("new");
         let _ = std::fs::remove_file(&new);
         let mut builder = Builder::new();
@@ -177,7 +177,7 @@ impl Tables {
     }
 
     /// Whether something was purged since the file was last written anew.
-    pub(super) fn is_to_be_written_anew(&self) -> Result<bool, StoreError> {
+    pub(super) fn needs_rewrite(&self) -> Result<bool, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let gone = view.open_table(GONE).map_err(engine)?;
         Ok(!gone.is_empty().map_err(engine)?)
@@ -279,7 +279,7 @@ impl Tables {
         &self,
         document: u32,
         last: u64,
-    ) -> Result<Result<Vec<Piece>, &'static str>, StoreError> {
+    ) -> Result<Result<Vec<StoredDelta>, &'static str>, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let mut pieces = Vec::new();
         let states = view.open_table(STATES).map_err(engine)?;
@@ -316,15 +316,15 @@ impl Tables {
         })
     }
 
-    pub(super) fn change(&self) -> Result<Change, StoreError> {
-        Ok(Change(self.database.begin_write().map_err(engine)?))
+    pub(super) fn change(&self) -> Result<Transaction, StoreError> {
+        Ok(Transaction(self.database.begin_write().map_err(engine)?))
     }
 }
 
 /// A transaction, which is on disk when it was committed.
-pub(super) struct Change(WriteTransaction);
+pub(super) struct Transaction(WriteTransaction);
 
-impl Change {
+impl Transaction {
     pub(super) fn document(
         &mut self,
         document: u32,
@@ -346,7 +346,7 @@ impl Change {
         &mut self,
         document: u32,
         at: u64,
-        piece: &Piece,
+        piece: &StoredDelta,
     ) -> Result<(), StoreError> {
         let mut records = self.0.open_table(RECORDS).map_err(engine)?;
         let value = write_piece(&key(3, document, at), piece);

@@ -10,9 +10,9 @@ use driftwood_sync::DocumentName;
 use super::folder::engine_error;
 use super::log::Log;
 use crate::base::error::StoreError;
-use crate::base::record::{unseal, Fault, Place, Record};
+use crate::base::record::{unseal, Fault, Record, RecordKey};
 use crate::checkpoint::is_due;
-use crate::store::check_whole;
+use crate::store::check_intact;
 
 /// One document of the store.
 pub(super) struct Entry {
@@ -84,7 +84,7 @@ impl State {
     }
 
     pub(super) fn check(&self, document: &DocumentName) -> Result<(), StoreError> {
-        check_whole(self.damaged, document)
+        check_intact(self.damaged, document)
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -147,7 +147,7 @@ fn from_checkpoint(document: u32, log: &Log) -> Result<State, StoreError> {
 /// Adds the records behind `state.last`. A record at the very end that is not whole was being
 /// written when the process stopped: nobody was told that it is safe, so it goes.
 fn follow(document: u32, log: &Log, state: &mut State) -> Result<(), StoreError> {
-    let mut torn: Option<Place> = None;
+    let mut torn: Option<RecordKey> = None;
     for record in log.raw(at(document, state.last + 1), at(document, u64::MAX)) {
         match record? {
             // What an interrupted checkpoint left behind.
@@ -179,8 +179,8 @@ fn follow(document: u32, log: &Log, state: &mut State) -> Result<(), StoreError>
     Ok(())
 }
 
-fn at(document: u32, position: u64) -> Place {
-    Place {
+fn at(document: u32, position: u64) -> RecordKey {
+    RecordKey {
         document,
         position,
         checkpoint: false,

@@ -28,7 +28,7 @@ pub(super) struct Folder {
     /// Holds how many records were safe at the last sync. Written after each, and not synced
     /// itself: so it never promises too much, and tells when the engine comes up with less. (sled
     /// drops what follows a damaged byte of its log, and says nothing.)
-    tide: File,
+    watermark: File,
 }
 
 impl Folder {
@@ -39,7 +39,7 @@ impl Folder {
         let engine = open_engine(path, &engine_path, lock_wait)?;
         let file = open_to_sync(&engine_path.join("db"))?;
         file.sync_all()?;
-        let tide = File::options()
+        let watermark = File::options()
             .read(true)
             .write(true)
             .create(true)
@@ -51,7 +51,7 @@ impl Folder {
             engine,
             path: path.to_owned(),
             file,
-            tide,
+            watermark,
         })
     }
 
@@ -63,19 +63,19 @@ impl Folder {
     }
 
     /// Remembers how many records are safe.
-    pub(super) fn set_tide(&self, records: u64) -> Result<(), StoreError> {
-        let mut tide = &self.tide;
-        tide.rewind()?;
-        tide.write_all(&seal(TIDE.as_bytes(), &records.to_le_bytes()))?;
+    pub(super) fn set_watermark(&self, records: u64) -> Result<(), StoreError> {
+        let mut watermark = &self.watermark;
+        watermark.rewind()?;
+        watermark.write_all(&seal(TIDE.as_bytes(), &records.to_le_bytes()))?;
         Ok(())
     }
 
     /// How many records are safe at least.
-    pub(super) fn tide(&self) -> Result<u64, StoreError> {
+    pub(super) fn watermark(&self) -> Result<u64, StoreError> {
         let mut bytes = Vec::new();
-        let mut tide = &self.tide;
-        tide.rewind()?;
-        tide.read_to_end(&mut bytes)?;
+        let mut watermark = &self.watermark;
+        watermark.rewind()?;
+        watermark.read_to_end(&mut bytes)?;
         let records = unseal(TIDE.as_bytes(), &bytes).ok();
         let records = records
             .and_then(|body| body.try_into().ok())

@@ -4,7 +4,7 @@ use driftwood_crdt::VersionVector;
 
 use super::folder::engine_error;
 use crate::base::error::StoreError;
-use crate::base::record::{Fault, Place, Record, Records};
+use crate::base::record::{Fault, Record, RecordKey, Records};
 
 /// The logs of all documents.
 pub(super) struct Log {
@@ -19,7 +19,7 @@ impl Log {
     /// Keeps a record; all of it or none.
     pub(super) fn write(
         &self,
-        place: Place,
+        place: RecordKey,
         to: &VersionVector,
         delta: &[u8],
     ) -> Result<(), StoreError> {
@@ -39,9 +39,9 @@ impl Log {
     /// What is stored from `first` on and before `end`, whatever it is worth.
     pub(super) fn raw(
         &self,
-        first: Place,
-        end: Place,
-    ) -> impl Iterator<Item = Result<Result<Record, (Place, Fault)>, StoreError>> {
+        first: RecordKey,
+        end: RecordKey,
+    ) -> impl Iterator<Item = Result<Result<Record, (RecordKey, Fault)>, StoreError>> {
         let range = self.tree.range(first.key(0)..end.key(0));
         Records::new(range).map(move |record| match record {
             // A page that the engine cannot read is the trouble of this document, not of all.
@@ -61,7 +61,7 @@ impl Log {
         checkpoint: u64,
         last: u64,
     ) -> impl Iterator<Item = Result<Result<Record, &'static str>, StoreError>> {
-        let place = move |position, checkpoint| Place {
+        let place = move |position, checkpoint| RecordKey {
             document,
             position,
             checkpoint,
@@ -98,7 +98,7 @@ impl Log {
     }
 
     /// Drops everything from `first` on and before `end`.
-    pub(super) fn remove(&self, first: Place, end: Place) -> Result<(), StoreError> {
+    pub(super) fn remove(&self, first: RecordKey, end: RecordKey) -> Result<(), StoreError> {
         for key in self.tree.range(first.key(0)..end.key(0)).keys() {
             let key = key.map_err(engine_error)?;
             self.tree.remove(key).map_err(engine_error)?;
