@@ -1,4 +1,7 @@
-//! Links, whatever they run over: each gets a number, and what happens on it becomes an event for the task that owns the node.
+//! The transport-independent side of a connection.
+//!
+//! A *link* is one connection as the protocol sees it. Each link gets an ID and reports [`Event`]s to the task that
+//! owns the node. That task replies through the link's [`Outbox`].
 
 pub(crate) mod outbox;
 mod outboxes;
@@ -18,19 +21,18 @@ pub use self::outboxes::Outboxes;
 use self::redial::RedialState;
 pub use self::token::TokenSource;
 
-/// Messages that came in and were not handled yet may hold so many bytes, of all links together.
+/// The budget for received but unprocessed messages, shared by all links.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;
 
-/// As many events wait to be handled at most.
+/// The capacity of the event queue.
 const EVENTS_MAX: usize = 1024;
 
-/// A link that is to be closed has this long to send what is queued, and then the other side to say
-/// goodbye.
+/// The time a closing link gets to flush its queue, and again for the peer to close.
 pub(crate) const CLOSE_GRACE: Duration = Duration::from_secs(2);
 
-/// What connections tell the task that owns the node.
+/// A message from a connection to the task that owns the node.
 pub enum Event {
-    /// A link came up, and this is its queue.
+    /// A link was established.
     Up {
         /// The new link.
         link: LinkId,
@@ -39,14 +41,14 @@ pub enum Event {
         /// Its send queue.
         outbox: Outbox,
     },
-    /// Something for the node. The permit is to be dropped when it has been handled.
+    /// An input for the node. Drop the permit after processing it.
     Input {
         /// The input for the node.
         input: Input,
         /// Its share of the receive budget.
         permit: Option<OwnedSemaphorePermit>,
     },
-    /// The link is gone.
+    /// A link was closed.
     Down {
         /// The closed link.
         link: LinkId,
@@ -55,7 +57,7 @@ pub enum Event {
 
 type CloseObserver = dyn Fn(LinkId, LinkKind, Transport, Closed) + Send + Sync;
 
-/// The connections' side of a node: numbers links and carries their events.
+/// Assigns link IDs and sends the links' events to one node. Clones share the event queue.
 #[derive(Clone)]
 pub struct Links {
     pub(crate) events: mpsc::Sender<Event>,
@@ -68,7 +70,7 @@ pub struct Links {
     pub(crate) redial: Option<Arc<RedialState>>,
 }
 
-/// A way to tell the node something while it runs.
+/// Sends inputs to a node without keeping its event queue open.
 #[derive(Clone)]
 pub struct WeakLinks(mpsc::WeakSender<Event>);
 
@@ -77,25 +79,25 @@ impl WeakLinks {
     pub async fn send(&self, input: Input) {
         if let Some(events) = self.0.upgrade() {
             let permit = None;
-            // Nobody listens any more when the node is being shut down.
+            // The receiver is gone only during shutdown.
             let _ = events.send(Event::Input { input, permit }).await;
         }
     }
 }
 
-/// How a connection went.
+/// How a connection ended.
 #[derive(Debug, Clone, Copy)]
 pub struct Closed {
-    /// How long it was up.
+    /// The connection's lifetime.
     pub duration: Duration,
-    /// How this side closed it, if it did.
+    /// The close frame that this side sent, if any.
     pub close: Option<Close>,
-    /// The code that the other side closed it with, if it did.
+    /// The close code that the peer sent, if any.
     pub remote_code: Option<u16>,
 }
 
 impl Closed {
-    /// The node was gone already.
+    /// A connection that was dropped because the node had stopped.
     pub(crate) fn immediately() -> Self {
         Self {
             duration: Duration::ZERO,
@@ -104,7 +106,7 @@ impl Closed {
         }
     }
 
-    /// Whether one of the two sides closed it for this.
+    /// Whether either side closed the connection with this error.
     pub(crate) fn has_code(&self, code: ErrorCode) -> bool {
         let ours = self.close.map(|close| close.code);
         code.close_code()
@@ -113,7 +115,7 @@ impl Closed {
 }
 
 impl Links {
-    /// Links whose events come out of the receiver.
+    /// Creates the event queue. The receiver ends when every clone has been dropped.
     pub fn new(limits: Limits) -> (Self, mpsc::Receiver<Event>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let links = Self {
@@ -144,12 +146,12 @@ impl Links {
         }
     }
 
-    /// The same without keeping the node's task from ending.
+    /// Returns a sender that does not keep the event queue open.
     pub fn downgrade(&self) -> WeakLinks {
         WeakLinks(self.events.downgrade())
     }
 
-    /// Tells of a link that has ended.
+    /// Reports that a link has closed.
     pub(crate) async fn end(
         &self,
         link: LinkId,
@@ -160,12 +162,12 @@ impl Links {
         if let Some(observer) = &self.on_close {
             observer(link, kind, transport, ended);
         }
-        // Nobody listens any more when the node itself is being shut down.
+        // The receiver is gone only during shutdown.
         let _ = self.events.send(Event::Down { link }).await;
         ended
     }
 
-    /// Tells of a link that came up; none if nobody listens any more.
+    /// Reports a new link. Returns `None` if the node has stopped.
     pub(crate) async fn begin(
         &self,
         kind: LinkKind,

@@ -1,4 +1,4 @@
-//! Keeping a link to an address: dial, run, wait, dial again; over QUIC where that gets through.
+//! Outgoing connections: URL parsing, reconnection with backoff, and fallback from QUIC to WebSocket.
 
 mod diagnosis;
 mod tunnel;
@@ -23,46 +23,45 @@ use crate::tls::Trust;
 use crate::util::random;
 use crate::websocket::prepare;
 
-/// How long a connection may take to come up.
+/// The timeout of a connection attempt.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How long one over QUIC may: where UDP does not get through, nobody says so.
+/// The timeout of a QUIC attempt. It is short because blocked UDP produces no error.
 const QUIC_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Where QUIC did not get through, it is tried again after so long.
+/// The delay before QUIC is retried after a fallback to WebSocket.
 pub const QUIC_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What a link over a WebSocket is closed with when QUIC gets through after all.
+/// Closes a WebSocket that a QUIC connection replaces.
 const MOVED: Close = Close {
     code: 1000,
     reason: "MOVED",
 };
 
-/// A connection that lasted this long was a good one: the next attempt starts at the shortest delay
-/// again.
+/// A connection that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// A relay that did not take a token is dialled again after so long: both of them log each attempt.
+/// The retry delay after a refused peer token. Both relays log each attempt.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
-/// An address that cannot be dialled.
+/// An invalid relay address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    /// It is no address.
+    /// The text is not a `ws://`, `wss://` or `quic://` URL.
     #[error("`{0}` is not an address such as ws://localhost:4455, wss://relay.example or quic://relay.example")]
     Malformed(String),
 }
 
-/// Where to dial.
+/// A relay's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// Where to dial a WebSocket, also in place of QUIC.
+    /// The WebSocket URL, which is also the fallback for QUIC.
     uri: Uri,
     quic: bool,
 }
 
 impl Address {
-    /// From `ws://host:port`, `wss://host` or `quic://host`, with or without the path `/sync`.
+    /// Parses `ws://host:port`, `wss://host` or `quic://host`. The path defaults to `/sync`.
     ///
     /// # Errors
     /// If the text is not such a URL.
@@ -86,12 +85,12 @@ impl Address {
         Ok(Self { uri, quic })
     }
 
-    /// Whether it is dialled with TLS.
+    /// Whether connections use TLS.
     pub fn is_secure(&self) -> bool {
         self.uri.scheme_str() == Some("wss")
     }
 
-    /// The name or number of the host, without brackets.
+    /// The host name or IP address, without brackets.
     fn host(&self) -> &str {
         let host = self.uri.host().unwrap_or_default();
         let inner = host
@@ -105,7 +104,7 @@ impl Address {
         self.uri.port_u16().unwrap_or(default)
     }
 
-    /// Opens a socket there.
+    /// Opens a WebSocket.
     async fn dial(
         &self,
         trust: Option<&Trust>,
@@ -133,39 +132,39 @@ impl fmt::Display for Address {
     }
 }
 
-/// What a socket can run on.
+/// A TCP or TLS stream.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
-/// What becomes of a link that is kept up.
+/// The state of an outgoing connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkState {
-    /// Being dialled.
+    /// A connection attempt is in progress.
     Connecting,
-    /// The connection is there.
+    /// Connected.
     Online {
-        /// What it runs over.
+        /// The transport in use.
         over: Transport,
     },
     /// The socket is closed, or could not be opened.
     Offline {
-        /// Why, for people.
+        /// A human-readable cause.
         reason: String,
-        /// When the next attempt begins; `None` if there will be none.
+        /// The delay before the next attempt; `None` if the dialer has given up.
         retry_in: Option<Duration>,
     },
 }
 
-/// How a link is kept up.
+/// Settings for [`keep_connected`].
 pub struct DialOptions {
     /// The role of the link.
     pub kind: LinkKind,
-    /// Whose certificates are believed, if not the public ones.
+    /// The trusted certificate authorities; `None` for the public roots.
     pub trust: Option<Trust>,
-    /// Where QUIC did not get through, it is tried again after so long.
+    /// The delay before QUIC is retried after a fallback to WebSocket.
     pub quic_pause: Duration,
 }
 
@@ -175,11 +174,11 @@ enum Connection {
     Quic(OutgoingConnection),
 }
 
-/// An address that is dialled again and again.
+/// An address and its QUIC fallback state.
 struct Route {
     address: Address,
     trust: Option<Trust>,
-    /// When to try QUIC; none where it is not asked for.
+    /// The next QUIC attempt; `None` for a WebSocket address.
     quic_at: Option<Instant>,
     quic_pause: Duration,
 }
@@ -198,7 +197,7 @@ impl Route {
         }
     }
 
-    /// Over QUIC if that is asked for and gets through, else a socket.
+    /// Tries QUIC if it is due, then WebSocket.
     async fn dial(
         &mut self,
         config: WebSocketConfig,
@@ -208,7 +207,7 @@ impl Route {
                 return Ok(Connection::Quic(dialled));
             }
         }
-        // QUIC is put off only if it fails beside this too: the other side may have come just now.
+        // QUIC is postponed only if it fails again while this socket is open: the peer may have just started.
         let socket = self.address.dial(self.trust.as_ref(), config).await?;
         Ok(Connection::Socket(Box::new(socket)))
     }
@@ -223,14 +222,13 @@ impl Route {
         }
     }
 
-    /// It goes over a WebSocket for a while.
     fn postpone_quic(&mut self, reason: &str) {
         let (peer, retry_s) = (&self.address, self.quic_pause.as_secs());
         tracing::info!(%peer, reason, retry_s, "QUIC connection failed; falling back to WebSocket");
         self.quic_at = Some(Instant::now() + self.quic_pause);
     }
 
-    /// Waits until QUIC gets through where it did not before.
+    /// Retries QUIC until it connects.
     async fn retry_quic(&mut self) -> OutgoingConnection {
         loop {
             let Some(at) = self.quic_at else {
@@ -244,7 +242,7 @@ impl Route {
         }
     }
 
-    /// Runs a link to its end; the one to go on with, if there is a better one by then.
+    /// Runs a link until it closes. Also returns the QUIC connection that replaces it, if any.
     async fn run(
         &mut self,
         line: Connection,
@@ -272,7 +270,8 @@ impl Route {
     }
 }
 
-/// Keeps a link to `address` until `stop` holds a value, which then says how to close.
+/// Connects to `address` and reconnects with backoff until `stop` holds a close frame. Calls `report` on each state
+/// change.
 pub async fn keep_connected(
     address: Address,
     options: DialOptions,
@@ -315,7 +314,7 @@ pub async fn keep_connected(
                 let over = line.transport();
                 let online = async {
                     if was_refused {
-                        // They take the connection before they look at the token.
+                        // The peer accepts the connection before it checks the token.
                         tokio::time::sleep(STABLE_AFTER).await;
                     }
                     report(LinkState::Online { over });
@@ -388,7 +387,7 @@ impl Connection {
 async fn stopped(stop: &mut watch::Receiver<Option<Close>>) -> Close {
     match stop.wait_for(Option::is_some).await {
         Ok(close) => close.expect("waited for it"),
-        // Whoever could say how to close is gone.
+        // The owner dropped the sender.
         Err(_) => GOING_AWAY,
     }
 }

@@ -1,7 +1,8 @@
-//! QUIC in front: the same messages as over a WebSocket, each document in a stream beside the others.
+//! The QUIC transport. It carries the same messages as WebSocket, with a stream per document to avoid head-of-line
+//! blocking.
 //!
-//! docs/reference/protocol.md has the framing, and why this is order enough. `writing` deals messages out to streams,
-//! `reading` takes them in; both hold what a connection costs to bounds that do not depend on the other side.
+//! `docs/reference/protocol.md` specifies framing and ordering. A connection's memory is bounded regardless of the
+//! peer's behaviour.
 
 mod reader;
 mod writer;
@@ -28,36 +29,36 @@ use crate::connection::outbox::{Close, Transport, GOING_AWAY};
 use crate::connection::{Closed, Links, CLOSE_GRACE};
 use crate::tls::{Identity, ResetKeys, TlsError, Trust};
 
-/// Streams for documents, each way; beside them there is one for the rest.
+/// Document streams per direction, in addition to the control stream.
 const LANES: u16 = 256;
 
-/// What may have come and not been read, on all streams together. More than [`UNACKNOWLEDGED_BYTES_MAX`],
-/// or a message that is being read could wait for room behind others that wait for it.
+/// The receive window of all streams together. It must exceed [`UNACKNOWLEDGED_BYTES_MAX`], or messages that wait
+/// for a partly read one could fill the window and deadlock.
 const WINDOW_BYTES: u32 = 384 << 10;
 
-/// What may be under way, and is kept until it has arrived.
+/// The send window.
 const UNACKNOWLEDGED_BYTES_MAX: u64 = 256 << 10;
 
-/// A connection on which nothing comes for so long is forgotten. The protocol's heartbeat is faster.
+/// The idle timeout. The protocol's heartbeat is more frequent.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// How long a handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Connections that have begun and were not looked at yet, and what they may have sent by then.
+/// Limits on connection attempts that have not been accepted yet.
 const INCOMING_MAX: usize = 256;
 const INCOMING_BYTES_MAX: u64 = 16 << 10;
 
-/// Where a name stands for several addresses, the next one is tried this much later.
+/// The delay between attempts when a host name has several addresses.
 const NEXT_ADDRESS_PAUSE: Duration = Duration::from_millis(250);
 
-/// Said to somebody who stops our streams, which nobody does who speaks this protocol.
+/// Sent to a peer that stops one of our streams, which the protocol forbids.
 const STREAM_STOPPED: Close = Close {
     code: 4400,
     reason: "BAD_FRAME",
 };
 
-/// The last words of a connection that was closed have this long to go out.
+/// The time allowed for sending the close packet.
 const GOODBYE_TIME_MAX: Duration = Duration::from_millis(500);
 
 fn transport() -> Arc<TransportConfig> {
@@ -73,7 +74,7 @@ fn transport() -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// Listens where the socket is bound.
+/// Creates a server endpoint on a bound UDP socket.
 ///
 /// # Errors
 /// If the socket or the private key cannot be used.
@@ -91,7 +92,7 @@ pub fn listen(identity: &Arc<Identity>, socket: UdpSocket) -> Result<Endpoint, L
     Ok(Endpoint::new(endpoint, Some(config), socket, runtime)?)
 }
 
-/// Why there is no listening for QUIC.
+/// An error from [`listen`].
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     /// The UDP socket cannot be used.
@@ -102,7 +103,7 @@ pub enum ListenError {
     Key(#[from] TlsError),
 }
 
-/// Takes connections until the relay ends.
+/// Accepts connections until `ending` becomes true, and runs each in its own task.
 pub async fn accept(endpoint: Endpoint, links: Links, mut ending: watch::Receiver<bool>) {
     loop {
         let incoming = tokio::select! {
@@ -115,8 +116,7 @@ pub async fn accept(endpoint: Endpoint, links: Links, mut ending: watch::Receive
         if incoming.remote_address_validated() {
             tokio::spawn(serve(incoming, links.clone(), ending.clone()));
         } else {
-            // Until they have shown that they get what is sent to their address, they cost nothing, and
-            // nobody else is sent anything on their account.
+            // A stateless retry validates the address, which prevents spoofing and amplification.
             let _ = incoming.retry();
         }
     }
@@ -136,7 +136,7 @@ async fn serve(incoming: Incoming, links: Links, mut ending: watch::Receiver<boo
     };
     let address = connection.remote_address().ip();
     let stop = async move {
-        // An error says that the relay is gone altogether.
+        // An error means that the server was dropped.
         let _ = ending.wait_for(|ending| *ending).await;
         GOING_AWAY
     };
@@ -153,7 +153,7 @@ pub(crate) struct OutgoingConnection {
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Dials a host: the first of its addresses that answers.
+/// Connects to the first of the host's addresses that answers.
 pub(crate) async fn dial(
     host: &str,
     port: u16,
@@ -198,7 +198,7 @@ async fn connect(
 }
 
 impl OutgoingConnection {
-    /// Runs the link until either side ends it, or `stop` resolves and names how to.
+    /// Runs the link until either side closes it, or until `stop` yields a close frame.
     pub(crate) async fn drive(
         &self,
         links: &Links,
@@ -206,20 +206,20 @@ impl OutgoingConnection {
         stop: impl Future<Output = Close>,
     ) -> Closed {
         let ended = links.drive_quic(&self.connection, kind, None, stop).await;
-        // A process that ends now would take the last packet along.
+        // Otherwise an exiting process would drop the close packet.
         let _ = timeout(GOODBYE_TIME_MAX, self.endpoint.wait_idle()).await;
         ended
     }
 }
 
-/// Nothing happens to one that has ended.
+/// Does nothing if the connection is already closed.
 fn close_with(connection: &Connection, close: Close) {
     let code = VarInt::from_u32(close.code.into());
     connection.close(code, close.reason.as_bytes());
 }
 
 impl Links {
-    /// Runs a connection until either side ends it, or `stop` resolves and names how to.
+    /// Runs the link until either side closes it, or until `stop` yields a close frame.
     async fn drive_quic(
         &self,
         connection: &Connection,
@@ -246,8 +246,7 @@ impl Links {
                 if let Some(close) = self.write_streams(link, &outbox, connection).await {
                     return close;
                 }
-                // The connection broke, or the other side does not want to hear us. What was received before is
-                // read yet.
+                // The connection failed or the peer stopped a stream. The reader still drains received messages.
                 close_with(connection, STREAM_STOPPED);
                 std::future::pending().await
             };

@@ -1,4 +1,6 @@
-//! TLS, under WebSocket and in QUIC, by rustls with ring: the relay's certificate, and whom those who dial trust.
+//! TLS for WebSocket and QUIC, using rustls with ring: server certificates and trusted roots.
+//!
+//! The crypto provider is passed explicitly, so an embedding program keeps its own default.
 
 mod validity;
 
@@ -27,7 +29,7 @@ use tokio_rustls::{client, server, TlsAcceptor, TlsConnector};
 
 use crate::util::clock;
 
-/// How this protocol is called where a QUIC connection begins (ALPN).
+/// The ALPN identifier for QUIC.
 #[cfg(feature = "quic")]
 const QUIC_PROTOCOL: &[u8] = b"driftwood/1";
 
@@ -89,7 +91,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     Ok(found)
 }
 
-/// The files of a relay's certificate, and what was last read from them.
+/// A server's certificate chain and private key, reloadable from their files.
 pub struct Identity {
     certificate: PathBuf,
     key: PathBuf,
@@ -112,7 +114,7 @@ impl Identity {
         Ok(Arc::new(identity))
     }
 
-    /// Those who dial see that a certificate is of no use, and nobody here would.
+    /// Warns about an unusable certificate, which otherwise only clients would notice.
     fn warn(&self) {
         let left = self.seconds_left();
         if left.is_some_and(|(from, upto)| from > 0 || upto <= 0) || self.is_ca_certificate() {
@@ -122,8 +124,7 @@ impl Identity {
         }
     }
 
-    /// Reads the files again; who connects from now on sees what they hold. Nothing changes if they
-    /// cannot be used.
+    /// Reloads the files for new connections. Keeps the current certificate if they are invalid.
     pub fn reload(&self) {
         match certified(&self.certificate, &self.key) {
             Ok(new) => {
@@ -139,8 +140,7 @@ impl Identity {
         }
     }
 
-    /// In how many seconds the certificate is good, and in how many no longer; none where that cannot be
-    /// read.
+    /// The seconds from now to the start and to the end of the validity period; `None` if it cannot be parsed.
     pub fn seconds_left(&self) -> Option<(i64, i64)> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let (from, upto) = validity::validity(current.cert.first()?)?;
@@ -148,8 +148,8 @@ impl Identity {
         Some((from - now, upto - now))
     }
 
-    /// Whether the certificate is one to sign others with, as `openssl req -x509` makes them: who dials refuses
-    /// a server that shows such a one.
+    /// Whether this is a CA certificate, as `openssl req -x509` creates by default. Clients reject a server that
+    /// presents one.
     pub fn is_ca_certificate(&self) -> bool {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let Some(Ok(own)) = current.cert.first().map(ParsedCertificate::try_from) else {
@@ -157,7 +157,7 @@ impl Identity {
         };
         let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::system().as_millis()));
         let known = provider().signature_verification_algorithms.all;
-        // With nobody to vouch for it that always fails, but first for what is wrong with itself.
+        // Verification against no roots always fails, but reports the certificate's own faults first.
         let nobody = RootCertStore::empty();
         let checked = verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], now, known);
         let refused = matches!(
@@ -167,25 +167,25 @@ impl Identity {
         refused && format!("{checked:?}").contains("CaUsedAsEndEntity")
     }
 
-    /// What to look at for changes.
+    /// The files to watch for changes.
     pub fn files(&self) -> Vec<PathBuf> {
         vec![self.certificate.clone(), self.key.clone()]
     }
 
-    /// What accepts connections with it.
+    /// Creates an acceptor that always presents the current certificate.
     pub fn acceptor(self: &Arc<Self>) -> Acceptor {
         let config = self.config(&[&TLS13, &TLS12], b"http/1.1");
         Acceptor(TlsAcceptor::from(Arc::new(config)))
     }
 
-    /// The same for QUIC.
+    /// The server settings for QUIC.
     #[cfg(feature = "quic")]
     pub(crate) fn quic(self: &Arc<Self>) -> QuicServerConfig {
         let config = self.config(&[&TLS13], QUIC_PROTOCOL);
         QuicServerConfig::try_from(config).expect("ring has what QUIC begins with")
     }
 
-    /// How to tell the other ends of connections from before the start that they are forgotten.
+    /// Derives the stateless reset keys from the private key.
     #[cfg(feature = "quic")]
     pub(crate) fn reset_keys(&self) -> Result<ResetKeys, TlsError> {
         let bytes = read_pem(&self.key)?.into_bytes();
@@ -243,7 +243,7 @@ fn client_config(
         .with_no_client_auth()
 }
 
-/// The key in one file for the certificates in another, the own one first.
+/// Loads a private key and its certificate chain, leaf first.
 fn certified(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(certificate)?;
     // What the parser says could quote the key.
@@ -254,21 +254,20 @@ fn certified(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     certified.map_err(|_| TlsError::new(key, unfit))
 }
 
-/// By what the other end of a QUIC connection that is not known here any more believes so (RFC 9000, section
-/// 10.3), and its id is seen to have been given out here. Both follow from the key of the certificate: so who was
-/// connected to a relay that was killed and started again knows it at once.
+/// Keys for stateless resets (RFC 9000, section 10.3) and connection IDs. They survive a restart, so clients notice
+/// at once that their connection is gone.
 #[cfg(feature = "quic")]
 pub(crate) struct ResetKeys {
     pub(crate) reset_key: hmac::Key,
     pub(crate) id_key: u64,
 }
 
-/// Makes accepted connections into encrypted ones.
+/// Performs the server side of TLS handshakes.
 #[derive(Clone)]
 pub struct Acceptor(TlsAcceptor);
 
 impl Acceptor {
-    /// The handshake, within its time.
+    /// Performs a handshake, with a timeout of 5 seconds.
     ///
     /// # Errors
     /// If the handshake fails or times out.
@@ -280,7 +279,7 @@ impl Acceptor {
     }
 }
 
-/// Whose certificates are believed when a `wss://` or `quic://` address is dialled.
+/// The certificate authorities to trust for `wss://` and `quic://` connections.
 #[derive(Clone)]
 pub struct Trust {
     tls: TlsConnector,
@@ -289,7 +288,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// Those that Mozilla's browsers believe.
+    /// Trusts Mozilla's root certificates.
     pub fn public() -> Self {
         let roots = webpki_roots::TLS_SERVER_ROOTS.iter().cloned();
         Self::of(RootCertStore {
@@ -297,7 +296,7 @@ impl Trust {
         })
     }
 
-    /// Those in a file, in PEM, and no others.
+    /// Trusts only the certificates in a PEM file.
     ///
     /// # Errors
     /// When the file cannot be read or holds no certificate.

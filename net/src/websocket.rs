@@ -1,4 +1,4 @@
-//! One WebSocket, whoever dialled it: messages in become events, queued frames go out.
+//! The WebSocket transport, for both accepted and outgoing connections.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -21,8 +21,7 @@ use tokio_tungstenite::WebSocketStream;
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
 use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
 
-/// Beyond the protocol's own limit, so that a message which is a little too long is answered by the
-/// protocol.
+/// A margin above the protocol's message limit, so that the node reports a slightly oversized message.
 const SLACK_BYTES: usize = 4 << 10;
 
 /// The library's default is 128 KiB, for each connection.
@@ -31,13 +30,12 @@ const READ_BUFFER_BYTES: usize = 4 << 10;
 /// Frames are gathered here before they are written.
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
 
-/// The kernel takes so much of what the other side is not ready for; by itself it would take up to 4 MiB
-/// for each connection, and what is there cannot be taken back.
+/// Caps unsent data in the kernel, which would otherwise buffer up to 4 MiB per connection.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-/// Sets a socket up for frames: small ones do not wait for company, and few wait in the kernel. A socket
-/// that refuses is one that has ended.
+/// Disables Nagle's algorithm and limits the kernel's send buffer. Errors are ignored, because they mean that the
+/// socket is closed.
 pub fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     #[cfg(target_os = "linux")]
@@ -45,7 +43,7 @@ pub fn prepare(stream: &TcpStream) {
 }
 
 impl Links {
-    /// The limits that sockets keep by themselves.
+    /// WebSocket message and buffer sizes that match the protocol limits.
     pub fn socket_config(&self) -> WebSocketConfig {
         let message_bytes = self.limits.message_bytes + SLACK_BYTES;
         WebSocketConfig::default()
@@ -56,8 +54,8 @@ impl Links {
             .max_write_buffer_size(WRITE_BUFFER_BYTES + 2 * message_bytes)
     }
 
-    /// Runs a socket until either side ends it, or `stop` resolves and names how to.
-    // What an `async fn` is given it holds twice, and for each connection this is the largest thing there is.
+    /// Runs a link until either side closes it, or until `stop` yields a close frame.
+    // An `async fn` would store its arguments twice, and the socket dominates a connection's memory.
     #[allow(clippy::manual_async_fn)]
     pub fn drive<S>(
         self,
@@ -94,7 +92,7 @@ impl Links {
                     () = stopped => {}
                 }
             }
-            // In a box, for most connections are far from their end.
+            // Boxed, to keep the future of an open connection small.
             if let Some(ending) = shut_down_halves(sink, stream, close.is_some()) {
                 ending.await;
             }
@@ -107,7 +105,7 @@ impl Links {
         }
     }
 
-    /// Turns what comes in into events, until the other side is gone; gives the code that it closed with.
+    /// Converts received messages to events until the peer closes. Returns its close code.
     async fn read<S>(
         &self,
         link: LinkId,
@@ -137,14 +135,14 @@ impl Links {
                 Some(Err(Error::Protocol(ProtocolError::ResetWithoutClosingHandshake))) => {
                     return None
                 }
-                // No frame of a WebSocket's: as little of this protocol as text is.
+                // An invalid frame is a protocol violation, like a text message.
                 Some(Err(Error::Utf8(_) | Error::Protocol(_))) => {
                     lost = true;
                     Input::ReceivedText { link }
                 }
                 Some(Err(Error::Capacity(_))) => {
                     lost = true;
-                    // The node answers by the length alone, and any that is too much will do.
+                    // The node checks only the length of an oversized message.
                     Input::Received {
                         link,
                         bytes: vec![0; self.limits.message_bytes + 1],
@@ -158,13 +156,13 @@ impl Links {
             let event = Event::Input { input, permit };
             self.events.send(event).await.ok()?;
             if lost {
-                // Where the next message begins, nobody knows. The node closes the link now.
+                // Framing is lost. Wait for the node to close the link.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Sends what is queued, until the queue says how to close or the socket fails.
+    /// Writes queued frames until the link is closed or the socket fails.
     async fn write<S>(
         &self,
         link: LinkId,
@@ -210,7 +208,7 @@ impl Links {
     }
 }
 
-/// What [`end`] does, for a socket in two halves.
+/// Calls [`end`] on a split socket.
 fn shut_down_halves<S>(
     sink: SplitSink<WebSocketStream<S>, Message>,
     stream: SplitStream<WebSocketStream<S>>,
@@ -223,8 +221,8 @@ where
     Some(Box::pin(end(socket, sent_close)))
 }
 
-/// Ends a socket such that what was sent arrives: a socket that is dropped while bytes wait to be
-/// read resets the connection, and the other side may lose our last words.
+/// Closes a socket gracefully. Dropping it with unread data would reset the connection, and the peer could lose the
+/// last frames.
 async fn end<S>(mut socket: WebSocketStream<S>, sent_close: bool)
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -239,6 +237,5 @@ where
         let mut rest = [0; 1024];
         while matches!(raw.read(&mut rest).await, Ok(read) if read > 0) {}
     };
-    // Whoever does not hang up in time has had their chance.
     let _ = timeout(CLOSE_GRACE, farewell).await;
 }

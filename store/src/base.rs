@@ -7,7 +7,7 @@ pub(crate) mod record;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// What is behind the stores' locks is whole: nothing there panics between two writes to it.
+/// Ignores poisoning: no critical section panics between two related writes.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,8 @@
-//! Making one state of many deltas: what all stores do to keep a log short, and when.
+//! Checkpoints: when a log is due for one, and how its deltas are merged into one state.
 //!
-//! A checkpoint keeps every tombstone. The relay acknowledges a delta without merging it, so it cannot tell in time that
-//! the delta references a dropped tombstone, and the author may never connect again. Clients can collect tombstones because
-//! the relay has them all.
+//! A checkpoint keeps every tombstone. The relay acknowledges a delta without merging it, so it cannot detect in
+//! time that the delta references a dropped tombstone, and the author may never reconnect. Clients can collect
+//! tombstones because the relay has them all.
 
 pub(crate) mod catch_up;
 pub(crate) mod job;
@@ -14,20 +14,21 @@ use driftwood_crdt::{Delta, Doc, ImportError, ReplicaId, VersionVector};
 
 use self::catch_up::{Builder, CatchUp};
 
-/// The newest records of a log that a checkpoint leaves as they are, so that someone who was away
-/// for a moment gets a few small deltas and not the whole state.
+/// The most recent records that a checkpoint leaves unmerged, so that a briefly disconnected client downloads a few
+/// deltas instead of the whole state.
 pub const TAIL_RECORDS: u64 = 64;
 
-/// Fewer are left where they have more bytes than this: everybody new would be sent each value that a large one has had.
+/// The size limit of the unmerged tail. Without it, a new client would download every recent version of a large
+/// value.
 const TAIL_BYTES: usize = 256 << 10;
 
-/// A log of more records than this since its last checkpoint may be due for the next.
+/// The number of records since the last checkpoint above which a log can be due for another.
 pub const CHECKPOINT_RECORDS: u64 = 1024;
 
-/// So may a log of more bytes than this.
+/// The same threshold in bytes.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
 
-/// One of few records only with more than this: what is pasted gets no shorter, and is better sent in the pieces that it came in.
+/// The byte threshold for a log of few records. Large pastes do not shrink when merged.
 const CHECKPOINT_BYTES_OF_FEW: u64 = 4 << 20;
 
 /// A log of more records than this is due in any case: to load it takes a merge for each.
@@ -47,13 +48,12 @@ pub(crate) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
     (long && grown) || records > CHECKPOINT_RECORDS_MAX
 }
 
-/// Whether the record at this place of a log, counted from 1, makes it due however short it is: those before it may have
-/// what it erases.
+/// Whether the record at this 1-based position erases content that earlier records may hold.
 pub(crate) fn forces_checkpoint(at: u64, delta: &[u8]) -> bool {
     at > 1 && Delta::is_erasing(delta)
 }
 
-/// How many of the newest of these deltas, the oldest first, a checkpoint leaves. None that erases, or is older than such.
+/// How many of the newest deltas stay unmerged. The tail starts after the last erasure.
 pub(crate) fn tail<'a>(deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usize {
     let mut sum = 0;
     let newest = deltas.rev().take(TAIL_RECORDS as usize);
@@ -72,8 +72,8 @@ pub(crate) struct StoredDelta {
     pub(crate) bytes: Arc<[u8]>,
 }
 
-/// A document to merge a log into. It keeps the names of what was erased: somebody who was away may have written there.
-/// Its id names no change: who writes in it gives it another.
+/// Creates an empty document to merge a log into. It keeps the tombstones of erased content, which offline edits
+/// may reference. Set a replica ID before editing it.
 pub fn empty_document() -> Doc {
     let mut doc = Doc::new(ReplicaId::new(0));
     doc.keep_skeletons(true);
@@ -85,7 +85,7 @@ pub(crate) fn document<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Do
     replay(log, |_, _| {})
 }
 
-/// The same, into a checkpoint: the one state they lead to, and bridges to it.
+/// Merges records into a checkpoint: their state and its catch-up deltas.
 pub(crate) fn merge<'a>(
     log: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<StoredDelta, &'static str> {

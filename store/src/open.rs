@@ -11,12 +11,11 @@ use crate::base::error::StoreError;
 use crate::base::folder::{self, Kind};
 use crate::store::Store;
 
-/// Opens the store in a folder, and makes it if the folder is empty or missing. Without a kind it is
-/// the one that the folder has, or else [`Kind::Log`].
+/// Opens the store in a folder, creating it if the folder is empty or missing. `kind` defaults to the folder's
+/// backend, or [`Kind::Log`] for a new one.
 ///
 /// # Errors
-/// When the folder is in use, belongs to someone else, to a newer program or to another kind of store,
-/// or cannot be read.
+/// If the folder is locked or unreadable, or holds unrelated files, a newer format or another backend.
 pub fn open(path: &Path, kind: Option<Kind>) -> Result<Box<dyn Store>, StoreError> {
     let kind = match (kind, kind_of(path)?) {
         (Some(kind), _) | (None, Some(kind)) => kind,
@@ -32,7 +31,8 @@ pub fn open(path: &Path, kind: Option<Kind>) -> Result<Box<dyn Store>, StoreErro
     open_any(path, kind)
 }
 
-/// The store in a folder that has one, whatever its kind.
+/// Opens an existing store of any backend, including the legacy one. Returns `None` if the folder is empty or
+/// missing.
 ///
 /// # Errors
 /// As [`open`].
@@ -41,10 +41,10 @@ pub fn open_existing(path: &Path) -> Result<Option<Box<dyn Store>>, StoreError> 
     kind.map(|kind| open_any(path, kind)).transpose()
 }
 
-/// How the store in a folder keeps its documents; `None` if the folder is missing or empty.
+/// Returns a folder's backend, or `None` if the folder is empty or missing.
 ///
 /// # Errors
-/// When the folder holds something else, or what only a newer program can read.
+/// If the folder is unreadable, or holds unrelated files or a newer format.
 pub fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
     folder::kind_of(path).map_err(|error| error.in_folder(path))
 }

@@ -1,18 +1,4 @@
-//! Where deltas live: an append-only log per document, behind one trait.
-//!
-//! A store keeps the very bytes that came in, in the order in which they were accepted, and beside
-//! them the version each document has reached. It merges no delta, except to make a
-//! *checkpoint*: then the older part of a log is merged into one state, and that state takes the
-//! place of the records it was made of. Who has most of them is given a few deltas that stand for the rest.
-//!
-//! The rules every implementation keeps, and `tests/relay/store_contract.rs` checks on each:
-//!
-//! 1. After [`Store::flush`] has returned, everything appended before survives a crash and a power
-//!    cut.
-//! 2. [`Store::load_since`] gives records in append order, so a reader that holds `version` can
-//!    merge them one by one and never meets a gap.
-//! 3. A failed append leaves no trace.
-//! 4. A damaged record refuses its own document and no other; where the store begins it anew, until the next append.
+//! The [`Store`] trait and the types in its interface.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,13 +10,12 @@ use driftwood_sync::{DocumentName, Mark, MarkId};
 use crate::base::error::StoreError;
 use crate::checkpoint;
 
-/// How to open a store on disk.
+/// Options for opening a store on disk.
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
-    /// How long to wait for a folder that another process has open; a killed process may hold it a
-    /// little longer.
+    /// How long to wait for the folder's lock. A killed process can hold it briefly after its exit.
     pub lock_wait: Duration,
-    /// Appends are refused with [`StoreError::Full`] while the disk has less room than this.
+    /// Appends fail with [`StoreError::Full`] while the disk has fewer free bytes than this.
     pub free_bytes_min: u64,
 }
 
@@ -43,42 +28,50 @@ impl Default for StoreOptions {
     }
 }
 
-/// What a store knows of one document without reading its log.
+/// A document's metadata, available without reading its log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
     /// The document's name.
     pub name: DocumentName,
-    /// How far it has come: the join of what was appended.
+    /// The join of the versions of all appended deltas.
     pub version: VersionVector,
-    /// What its log takes, its checkpoint included.
+    /// The size of its log, including the checkpoint.
     pub bytes: u64,
-    /// Whether a record of it failed its checksum; every use of it then answers
-    /// [`StoreError::Corrupt`], but for an append where [`Store::begins_anew`].
+    /// Whether one of its records is corrupt. Operations on the document then fail with [`StoreError::Corrupt`],
+    /// except appends if [`Store::begins_anew`] is true.
     pub damaged: bool,
-    /// Whether it was damaged and begun anew, and not all that it held is here again.
+    /// Whether it was restarted after corruption and has not yet regained its earlier version.
     pub healing: bool,
 }
 
-/// Whose a replica id is.
+/// The binding of a replica ID to the user who writes under it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner {
-    /// The document it writes in.
+    /// The document in which the binding applies.
     pub document: DocumentName,
-    /// The id.
+    /// The replica ID.
     pub replica: ReplicaId,
-    /// Its owner.
+    /// The user.
     pub principal: Arc<str>,
 }
 
-/// A log of deltas per document. All calls block; none needs `&mut`.
+/// An append-only log of deltas per document. All methods block and may be called concurrently.
+///
+/// A store keeps deltas as received, in order. It merges them only for a *checkpoint*, which replaces the older
+/// part of a log with one state. Every implementation guarantees:
+///
+/// 1. Everything appended before [`flush`](Store::flush) returns survives a crash or power loss.
+/// 2. Loads return records in append order, so a reader can merge them without gaps.
+/// 3. A failed append changes nothing.
+/// 4. A corrupt record affects only its own document.
 pub trait Store: Send + Sync {
-    /// Every document, by name.
+    /// Returns the metadata of every document, sorted by name.
     ///
     /// # Errors
     /// When the store cannot be read.
     fn documents(&self) -> Result<Vec<Stored>, StoreError>;
 
-    /// One of them; `None` if it is unknown.
+    /// Returns a document's metadata, or `None` if it is unknown.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -87,7 +80,7 @@ pub trait Store: Send + Sync {
         Ok(all.find(|stored| stored.name == *name))
     }
 
-    /// The names of so many documents at most, in order, from the first one on that is not before `from`.
+    /// Returns up to `max` names in ascending order, starting at `from` inclusive.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -96,15 +89,14 @@ pub trait Store: Send + Sync {
         Ok(all.filter(|name| name.as_str() >= from).take(max).collect())
     }
 
-    /// How far a document has come, appended records that are not flushed yet included; `None` if
-    /// it is unknown.
+    /// Returns a document's version, including unflushed appends, or `None` if it is unknown.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when the document is damaged.
     fn version(&self, document: &DocumentName) -> Result<Option<VersionVector>, StoreError>;
 
-    /// Adds a delta, whose [`to`](driftwood_crdt::Delta::to) is `to`, at the end of the document's
-    /// log.
+    /// Appends an encoded delta to a document's log. `to` must be the delta's [`to`](driftwood_crdt::Delta::to)
+    /// version.
     ///
     /// # Errors
     /// [`StoreError::Full`] and [`StoreError::Corrupt`] leave the log as it was; others are fatal.
@@ -115,8 +107,7 @@ pub trait Store: Send + Sync {
         to: &VersionVector,
     ) -> Result<(), StoreError>;
 
-    /// Remembers that a replica id of a document belongs to a principal. Once it does, the first call
-    /// counts.
+    /// Binds a replica ID in a document to a user. The first binding wins.
     ///
     /// # Errors
     /// [`StoreError::Full`] leaves everything as it was; others are fatal.
@@ -127,19 +118,18 @@ pub trait Store: Send + Sync {
         principal: &str,
     ) -> Result<(), StoreError>;
 
-    /// Whose the replica ids are.
+    /// Returns all replica ID bindings.
     ///
     /// # Errors
     /// When the store cannot be read.
     fn owners(&self) -> Result<Vec<Owner>, StoreError>;
 
-    /// Whether a document that is damaged is begun anew by the next append. What was there of it is left as
-    /// it is.
+    /// Whether an append restarts a corrupt document with an empty log. The old records stay on disk.
     fn begins_anew(&self) -> bool {
         false
     }
 
-    /// Remembers a mark of a document, in place of the one before.
+    /// Stores a document's purge record, replacing any earlier one.
     ///
     /// # Errors
     /// Always fatal.
@@ -147,7 +137,7 @@ pub trait Store: Send + Sync {
         Err(purge_unsupported(mark.id))
     }
 
-    /// All marks.
+    /// Returns all purge records.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -155,7 +145,8 @@ pub trait Store: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Deletes documents that are marked, and whose their replica ids are; they are unknown from now on. O(documents).
+    /// Deletes documents that have a purge record, with their replica ID bindings. Their bytes can stay on disk
+    /// until [`scrub`](Store::scrub). O(documents).
     ///
     /// # Errors
     /// Always fatal.
@@ -163,33 +154,34 @@ pub trait Store: Send + Sync {
         ids.first().map_or(Ok(()), |id| Err(purge_unsupported(*id)))
     }
 
-    /// Returns when nothing of what was purged is left in any file; `false` if something may be, in a
-    /// piece that is damaged. Takes as long as it takes to read all that is stored.
+    /// Removes purged data from every file, which reads the whole store. Returns `false` if a corrupt segment may
+    /// still contain some.
     ///
     /// # Errors
-    /// [`StoreError::Full`] leaves some of it; others are fatal.
+    /// After [`StoreError::Full`], call it again when there is space. Other errors are fatal.
     fn scrub(&self) -> Result<bool, StoreError> {
         Ok(true)
     }
 
-    /// Returns once everything appended, bound, marked or purged before the call is safe on disk.
+    /// Makes all earlier writes durable.
     ///
     /// # Errors
     /// Always fatal.
     fn flush(&self) -> Result<(), StoreError>;
 
-    /// Whether the store is still where it was opened. Costs a look at a file.
+    /// Checks that the data folder has not been deleted, moved or replaced.
     ///
     /// # Errors
-    /// [`StoreError::Gone`] if it is not.
+    /// [`StoreError::Gone`] if it has.
     fn check_place(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// The first records that someone who holds `version` lacks, in append order: at least one if
-    /// any is missing, and no further ones once they make up `bytes_max`; what stands for a checkpoint counts as one. Ask again with what these
-    /// lead to for those that follow. Costs a read of the log since its checkpoint. An unknown
-    /// document has none.
+    /// Returns the first records that a reader at `version` lacks, in append order.
+    ///
+    /// It stops once the records reach `bytes_max`. A checkpoint's catch-up deltas count as one record. Call it
+    /// again with the resulting version to continue. It reads at most the log since the last checkpoint. An unknown
+    /// document has no records.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when the document is damaged.
@@ -200,8 +192,7 @@ pub trait Store: Send + Sync {
         bytes_max: usize,
     ) -> Result<Vec<Arc<[u8]>>, StoreError>;
 
-    /// All the records that someone who holds `version` lacks, as [`load_some`](Store::load_some)
-    /// gives them.
+    /// Like [`load_some`](Store::load_some), without a size limit.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when the document is damaged.
@@ -213,7 +204,7 @@ pub trait Store: Send + Sync {
         self.load_some(document, version, usize::MAX)
     }
 
-    /// The whole document: deltas to be merged in this order.
+    /// Returns the whole document as deltas, in merge order.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when the document is damaged.
@@ -221,11 +212,11 @@ pub trait Store: Send + Sync {
         self.load_since(document, &VersionVector::new())
     }
 
-    /// The whole document, merged, to be read. Takes time and memory for all of it.
+    /// Loads and merges the whole document in memory.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] when the document is damaged, or its log cannot be merged: a delta is taken for where it starts, and
-    /// may hang on what the copy from which the log began had dropped.
+    /// [`StoreError::Corrupt`] if a record is corrupt or the log cannot be merged. Appends do not merge, so a log
+    /// can contain a delta that references garbage-collected tombstones.
     fn merged(&self, document: &DocumentName) -> Result<Doc, StoreError> {
         let deltas = self.load(document)?;
         let merged = checkpoint::document(deltas.iter().map(|delta| &**delta));
@@ -235,12 +226,14 @@ pub trait Store: Send + Sync {
         })
     }
 
-    /// The documents whose logs are long enough for a [checkpoint](Store::checkpoint), or may have what was erased since the last.
+    /// Returns the documents that need a [checkpoint](Store::checkpoint), because their log is long or contains
+    /// erased content.
     fn due(&self) -> Vec<DocumentName>;
 
-    /// Merges all but the newest [`TAIL_RECORDS`](crate::TAIL_RECORDS), or fewer large ones, of a document's log into one state and keeps that
-    /// in their place; nothing is left as it was that came before an erasure. Takes time and memory for the whole document; reads and appends go on
-    /// meanwhile.
+    /// Replaces the older part of a document's log with its merged state.
+    ///
+    /// Up to [`TAIL_RECORDS`](crate::TAIL_RECORDS) recent deltas stay unmerged, but none from before an erasure.
+    /// The whole document is built in memory. Reads and appends continue meanwhile.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when the log cannot be merged; the log is then left as it was.
@@ -255,12 +248,12 @@ pub trait Store: Send + Sync {
         self.checkpoint(document)
     }
 
-    /// Whether [`tidy`](Store::tidy) has something to do.
+    /// Whether [`tidy`](Store::tidy) has pending work.
     fn is_untidy(&self) -> bool {
         false
     }
 
-    /// Does what can wait, such as giving space back. Reads and appends go on meanwhile.
+    /// Runs background maintenance, such as reclaiming disk space. Reads and appends continue meanwhile.
     ///
     /// # Errors
     /// [`StoreError::Full`] leaves everything as it was; others are fatal.
@@ -269,14 +262,13 @@ pub trait Store: Send + Sync {
     }
 }
 
-/// The first kind of store is only read.
 fn purge_unsupported(id: MarkId) -> StoreError {
     StoreError::Engine(format!(
         "this storage engine does not support purge record {id}"
     ))
 }
 
-/// Refuses a document that is damaged, if it is.
+/// Fails if the document is marked as corrupt.
 pub(crate) fn check_intact(
     damaged: Option<&'static str>,
     document: &DocumentName,

@@ -1,9 +1,8 @@
-//! What waits to be sent on one link: filled by the task that owns the node, emptied by the
-//! connection.
+//! The send queue of one link. The task that owns the node fills it, and the connection drains it.
 //!
-//! The node never waits for a slow reader. Its shell pushes frames here without blocking and learns
-//! at once when too much is waiting; the connection says when all of it has gone out. Frames are
-//! shared, so a broadcast to a thousand links holds its bytes once.
+//! Pushing never blocks, so a slow reader cannot stall the node. A push reports backpressure instead, and the
+//! connection reports when the queue has drained. Frames are reference-counted, so a broadcast stores its bytes
+//! once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -14,19 +13,19 @@ use std::task::Poll;
 use driftwood_sync::{Channel, Frame};
 use futures_util::task::AtomicWaker;
 
-/// As many frames go into one write at most.
+/// The most frames in one write.
 const GATHER_FRAMES: usize = 64;
 
-/// As many bytes go into one write, unless a single frame is longer.
+/// The most bytes in one write, unless a single frame is longer.
 const GATHER_BYTES: usize = 64 << 10;
 
-/// A document by itself may have this part of what may wait on a link.
+/// One document may use the link's backlog limit divided by this.
 const DOCUMENT_PART: usize = 4;
 
-/// What a link runs over.
+/// The transport of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// A WebSocket, with TLS or without.
+    /// WebSocket, with or without TLS.
     WebSocket,
     /// QUIC.
     Quic,
@@ -41,10 +40,10 @@ impl fmt::Display for Transport {
     }
 }
 
-/// A frame, and the document that it is about.
+/// A frame and its document's channel.
 pub(crate) type Queued = (Option<Channel>, Frame);
 
-/// Both ends of a link's queue; clones are the same queue.
+/// A link's send queue. Clones share it.
 #[derive(Clone)]
 pub struct Outbox {
     shared: Arc<Shared>,
@@ -61,42 +60,41 @@ struct Shared {
 #[derive(Default)]
 struct Queue {
     frames: VecDeque<Queued>,
-    /// Of the frames in the queue and of those that are being written.
+    /// The size of the queued frames and those being written.
     bytes: usize,
     congested: bool,
-    /// What waits of each document, where they do not wait for each other.
+    /// The backlog per document. Only QUIC has independent streams and uses this.
     documents: BTreeMap<Channel, ChannelBacklog>,
     close: Option<Close>,
 }
 
-/// What waits of a document.
 #[derive(Default)]
 struct ChannelBacklog {
     bytes: usize,
     crowded: bool,
 }
 
-/// What a frame that was added made of a queue.
+/// The backpressure that a push caused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Backpressure {
-    /// There is room.
+    /// No change.
     None,
     /// The link is congested.
     Congested,
-    /// Too much waits of this document.
+    /// This document's stream is congested.
     ChannelCongested(Channel),
 }
 
-/// How a connection is to be ended, once everything before has been sent.
+/// The close frame to send after all queued frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Close {
     /// The WebSocket close code.
     pub code: u16,
-    /// A stable name for it.
+    /// A stable, machine-readable reason.
     pub reason: &'static str,
 }
 
-/// What a relay that ends says to those who are connected.
+/// The close frame of a process that is shutting down.
 pub const GOING_AWAY: Close = Close {
     code: 1001,
     reason: "GOING_AWAY",
@@ -111,7 +109,7 @@ pub(crate) enum Next {
 }
 
 impl Outbox {
-    /// An empty queue that counts as congested beyond so many bytes.
+    /// Creates a queue that is congested above `backlog_bytes_max`.
     pub(crate) fn new(backlog_bytes_max: usize, transport: Transport) -> Self {
         let shared = Shared {
             queue: Mutex::default(),
@@ -125,9 +123,8 @@ impl Outbox {
         }
     }
 
-    /// Adds a frame. Says once when this made the link congested: from then on until
-    /// [`sent`](Self::sent) says so, no document data should be added; and the same of a document, of which
-    /// [`sent_on_channels`](Self::sent_on_channels) says when all is gone.
+    /// Queues a frame. Reports congestion once; the caller should then hold back document data until
+    /// [`sent`](Self::sent) or `sent_on_channels` reports that the backlog has drained.
     pub(crate) fn push(&self, (channel, frame): Queued) -> Backpressure {
         let mut queue = self.queue();
         if queue.close.is_some() {
@@ -148,7 +145,7 @@ impl Outbox {
         let congested = !queue.congested && queue.bytes > self.shared.backlog_bytes_max;
         queue.congested |= congested;
         drop(queue);
-        // Else it was woken for what waits already.
+        // Otherwise an earlier frame has woken the writer.
         if idle {
             self.shared.writer.wake();
         }
@@ -166,13 +163,12 @@ impl Outbox {
         self.shared.closer.wake();
     }
 
-    /// How many bytes wait, and whether that is too much.
+    /// The queued bytes, and whether the link is congested.
     pub(crate) fn backlog(&self) -> (usize, bool) {
         let queue = self.queue();
         (queue.bytes, queue.congested)
     }
 
-    /// What the link runs over.
     pub(crate) fn transport(&self) -> Transport {
         self.shared.transport
     }
@@ -180,13 +176,13 @@ impl Outbox {
     /// Waits for something to write. To be called by one task only.
     pub(crate) fn next(&self) -> impl Future<Output = Next> + '_ {
         poll_fn(|context| {
-            // Before the look: who pushes after that wakes us.
+            // Register first, so that a push after the check wakes this task.
             self.shared.writer.register(context.waker());
             self.take().map_or(Poll::Pending, Poll::Ready)
         })
     }
 
-    /// Frames that are there already, if any.
+    /// Takes queued frames without waiting.
     #[cfg(any(test, feature = "quic"))]
     pub(crate) fn ready(&self) -> Option<Vec<Queued>> {
         match self.take() {
@@ -212,7 +208,7 @@ impl Outbox {
         drained
     }
 
-    /// Counts bytes of documents as written. Those that were crowded and of which nothing waits now.
+    /// Counts bytes as written per document. Returns the congested channels that have drained.
     #[cfg(any(test, feature = "quic"))]
     pub(crate) fn sent_on_channels(&self, documents: &[(Channel, usize)]) -> Vec<Channel> {
         let mut queue = self.queue();
@@ -233,7 +229,7 @@ impl Outbox {
     fn take(&self) -> Option<Next> {
         let mut queue = self.queue();
         if queue.frames.len() <= GATHER_FRAMES && queue.bytes <= GATHER_BYTES {
-            // All of it, and the room that it took: most links are idle.
+            // Release the queue's allocation too, because most links are idle.
             let frames = std::mem::take(&mut queue.frames);
             return if frames.is_empty() {
                 queue.close.map(Next::Close)

@@ -1,4 +1,4 @@
-//! The queues of all links that are up, as the task that owns the node has them.
+//! Routes the node's outgoing frames to the send queues of its links.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::outbox::{Backpressure, Close, Outbox, Transport};
 use super::Event;
 
-/// The queues of all links that are up, on the side of the task that owns the node.
+/// The send queues of all open links. The task that owns the node holds this.
 #[derive(Default)]
 pub struct Outboxes {
     outboxes: BTreeMap<LinkId, Outbox>,
@@ -17,7 +17,7 @@ pub struct Outboxes {
 }
 
 impl Outboxes {
-    /// Takes note of an event. What the node is to hear of it, and what to drop after that.
+    /// Tracks opened and closed links. Returns the node's input, and a permit to drop after processing it.
     pub fn apply(&mut self, event: Event) -> (Input, Option<OwnedSemaphorePermit>) {
         match event {
             Event::Up { link, kind, outbox } => {
@@ -38,12 +38,12 @@ impl Outboxes {
         }
     }
 
-    /// Where who dialled us called from.
+    /// The remote address of an accepted link.
     pub fn address(&self, link: LinkId) -> Option<IpAddr> {
         self.addresses.get(&link).copied()
     }
 
-    /// What waits in all queues, in bytes, and how many of them are congested.
+    /// The total queued bytes and the number of congested links.
     pub fn backlog(&self) -> (usize, usize) {
         let queues = self.outboxes.values().map(Outbox::backlog);
         queues.fold((0, 0), |(bytes, congested), (more, is_congested)| {
@@ -51,13 +51,13 @@ impl Outboxes {
         })
     }
 
-    /// How many links run over QUIC.
+    /// The number of QUIC links.
     pub fn over_quic(&self) -> usize {
         let all = self.outboxes.values();
         all.filter(|it| it.transport() == Transport::Quic).count()
     }
 
-    /// Queues a frame. What the node must hear of it at once, if anything.
+    /// Queues a frame. Returns a backpressure input, which the node must receive immediately.
     pub fn send(&self, link: LinkId, channel: Option<Channel>, frame: Frame) -> Option<Input> {
         match self.outboxes.get(&link)?.push((channel, frame)) {
             Backpressure::None => None,
@@ -66,7 +66,7 @@ impl Outboxes {
         }
     }
 
-    /// Ends a link after what is queued for it.
+    /// Closes a link after its queued frames.
     pub fn close(&mut self, link: LinkId, code: u16, reason: ErrorCode) {
         if let Some(outbox) = self.outboxes.remove(&link) {
             outbox.close(Close {

@@ -1,4 +1,4 @@
-//! What a client keeps between its connections to one relay.
+//! State that a client keeps across reconnects to one relay.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

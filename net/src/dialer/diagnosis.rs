@@ -1,4 +1,4 @@
-//! Why an address could not be dialled, in words that say what to do.
+//! Turns connection errors into messages that suggest a remedy.
 
 use std::error::Error;
 use std::io;
@@ -6,7 +6,6 @@ use std::io;
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
 use tokio_tungstenite::tungstenite::Error as SocketError;
 
-/// What went wrong, as people are told.
 pub(super) fn explain(error: &(dyn Error + Send + Sync + 'static)) -> String {
     let tls = error.downcast_ref::<io::Error>();
     let tls = tls.and_then(|error| error.get_ref()?.downcast_ref());

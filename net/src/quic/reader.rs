@@ -1,8 +1,7 @@
-//! What comes on the streams of a connection, made into events.
+//! Converts the messages on a QUIC connection's streams to events.
 //!
-//! A message on a document's stream waits for those of the common stream that were sent before it, and is
-//! not read until then. Long ones are read one after the other ([`LONG_BYTES_MAX`]), so that unfinished
-//! messages on all streams hold no more than two long ones.
+//! A message on a document stream is not read until the control messages sent before it have been delivered. Long
+//! messages share the budget [`LONG_BYTES_MAX`], which bounds the memory of partly read messages.
 
 use std::sync::Arc;
 
@@ -18,13 +17,13 @@ use crate::connection::{Event, Links, INCOMING_BYTES_MAX};
 /// A message up to this length may be unfinished on every stream.
 const SHORT_BYTES_MAX: usize = 1 << 10;
 
-/// What longer ones may hold together that are being read: the longest one fits.
+/// The budget for partly read long messages. The largest message fits.
 const LONG_BYTES_MAX: usize = 1 << 20;
 
 /// As much is taken from a stream at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// How far the common stream has come.
+/// Progress on the control stream.
 #[derive(Clone, Copy)]
 struct ControlStream {
     /// Messages of it that were handed to the node.
@@ -32,11 +31,10 @@ struct ControlStream {
     ended: bool,
 }
 
-/// Why nothing further can be read of a stream.
 enum ReadError {
     /// The connection has ended.
     Lost,
-    /// This is no message.
+    /// Invalid framing.
     Malformed,
     /// It is too long.
     TooLong,
@@ -50,7 +48,7 @@ struct Shared {
 }
 
 impl Links {
-    /// Turns what comes on any stream into events, until all have ended.
+    /// Converts messages to events until all streams have ended.
     pub(super) async fn read_streams(&self, link: LinkId, connection: &Connection) {
         let (control, _) = watch::channel(ControlStream {
             taken: 0,
@@ -92,7 +90,7 @@ impl Links {
                 Ok(Some((bytes, _long))) => (Input::Received { link, bytes }, false),
                 Ok(None) | Err(ReadError::Lost) => break,
                 Err(ReadError::Malformed) => (Input::ReceivedText { link }, true),
-                // The node answers by the length alone, and any that is too much will do.
+                // The node checks only the length of an oversized message.
                 Err(ReadError::TooLong) => {
                     let bytes = vec![0; self.limits.message_bytes + 1];
                     (Input::Received { link, bytes }, true)
@@ -112,7 +110,7 @@ impl Links {
                 break;
             }
             if broken {
-                // Where the next message begins, nobody knows. The node closes the link now.
+                // Framing is lost. Wait for the node to close the link.
                 std::future::pending::<()>().await;
             }
             if !is_lane {
@@ -166,7 +164,7 @@ struct Stream {
 }
 
 impl Stream {
-    /// Sees to it that there is something to read; `false` where the stream ends.
+    /// Refills the buffer. Returns `false` at the end of the stream.
     async fn fill(&mut self) -> Result<bool, ReadError> {
         if self.chunk.is_empty() {
             match self.stream.read_chunk(CHUNK_BYTES, true).await {
@@ -208,7 +206,7 @@ impl Stream {
         Err(ReadError::Malformed)
     }
 
-    /// So many bytes. Room is taken for what came, not for what was announced.
+    /// Reads `len` bytes. Allocates as data arrives, because the announced length is untrusted.
     async fn bytes(&mut self, len: usize) -> Result<Vec<u8>, ReadError> {
         let mut bytes = Vec::new();
         while bytes.len() < len {

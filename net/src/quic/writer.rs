@@ -1,8 +1,7 @@
-//! Messages dealt out to the streams of a connection.
+//! Distributes outgoing messages over a QUIC connection's streams.
 //!
-//! The common stream goes first; then each document that has something to say has its turn. A message is
-//! handed over whole before the next one begins, whatever stream that is for: so the other side never has
-//! more than a few unfinished ones.
+//! The control stream has priority, and document streams are served round-robin. Each message is written completely
+//! before the next one starts on any stream, so the receiver holds few partial messages.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,25 +14,25 @@ use super::LANES;
 use crate::connection::outbox::{Close, Next, Outbox, Queued};
 use crate::connection::{Event, Links};
 
-/// Short messages for one stream are written together up to so many bytes.
+/// The size up to which short messages for one stream are batched.
 const GATHER_BYTES: usize = 16 << 10;
 
 /// A message of this length is not copied.
 const SHARED_BYTES_MIN: usize = 4 << 10;
 
-/// The first byte of the last message under a number.
+/// The tag of the message that closes a channel.
 const SHUT: u8 = 0x03;
 
-/// Which stream each document has.
+/// Assigns documents to streams.
 ///
-/// One has a stream to itself from its first message to its Shut, and the next document to have it follows
-/// on that Shut. So whoever keeps to 256 documents at a time never seems to have more, in whatever order
-/// the streams arrive. When they have all been given away, further documents share them.
+/// A document owns a stream from its first message to its `Shut`, and the next owner's messages follow that `Shut`.
+/// A sender that respects the limit of 256 open documents therefore never appears to exceed it, however streams are
+/// reordered. Further documents share streams.
 #[derive(Debug)]
 struct Lanes {
     own: BTreeMap<Channel, u16>,
     free: Vec<u16>,
-    /// There were none left once: who has none of its own has none for good.
+    /// Set once the streams have run out. A document without its own stream then never gets one.
     shared: bool,
 }
 
@@ -73,7 +72,7 @@ impl Lanes {
 #[derive(Default)]
 struct Lane {
     stream: Option<SendStream>,
-    /// What waits, and how many messages of the common stream go before each.
+    /// Queued frames, each with the number of control messages that precede it.
     queue: VecDeque<(u64, Channel, Frame)>,
     /// How many went before the last one that was written.
     after: u64,
@@ -84,10 +83,10 @@ struct Writer<'a> {
     connection: &'a Connection,
     control: SendStream,
     queue: VecDeque<Frame>,
-    /// How many messages the common stream was given.
+    /// The number of messages queued on the control stream so far.
     given: u64,
     lanes: Vec<Lane>,
-    /// Whose turn it is, one after the other.
+    /// The round-robin order of streams with queued frames.
     turns: VecDeque<usize>,
     assigned: Lanes,
 }
@@ -168,7 +167,7 @@ impl Writer<'_> {
         lane.queue.push_back((self.given, channel, frame));
     }
 
-    /// Hands over what the common stream has, or else some of whose turn it is.
+    /// Writes the control stream's queue, or else a batch from the next document stream.
     async fn write(&mut self) -> Result<Written, WriteError> {
         if !self.queue.is_empty() {
             let mut pieces = WriteBatch::default();
@@ -203,7 +202,7 @@ impl Writer<'_> {
         pieces.write(stream).await
     }
 
-    /// Says on every stream that nothing follows, and waits until all of it has arrived.
+    /// Finishes every stream and waits for the peer's acknowledgement.
     async fn finish(&mut self) {
         let lanes = self
             .lanes
@@ -219,7 +218,7 @@ impl Writer<'_> {
     }
 }
 
-/// What is written in one go: short messages copied together, long ones as they are.
+/// One vectored write. Short messages are copied together, and long ones are shared.
 #[derive(Default)]
 struct WriteBatch {
     done: Vec<Bytes>,

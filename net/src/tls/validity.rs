@@ -1,7 +1,7 @@
-//! From when to when a certificate is good (RFC 5280 §4.1.2.5): the only field that is read here by hand, for
-//! those who present one need not check it.
+//! Reads a certificate's validity period (RFC 5280 §4.1.2.5). rustls does not expose or check it for a server's own
+//! certificate.
 
-/// Seconds since 1970, the first and the last at which it is good; none where that cannot be read.
+/// `notBefore` and `notAfter` in Unix seconds; `None` if they cannot be parsed.
 pub(super) fn validity(certificate: &[u8]) -> Option<(i64, i64)> {
     let (_, certificate, _) = element(certificate)?;
     let (_, mut rest, _) = element(certificate)?;
@@ -19,7 +19,7 @@ pub(super) fn validity(certificate: &[u8]) -> Option<(i64, i64)> {
     Some((time(from_kind, from)?, time(upto_kind, upto)?))
 }
 
-/// An element of DER: what kind it is, what is in it, and what follows it.
+/// Splits off one DER element: its tag, its content and the remaining input.
 fn element(input: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&kind, rest) = input.split_first()?;
     let (&first, mut rest) = rest.split_first()?;

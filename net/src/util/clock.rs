@@ -1,15 +1,15 @@
-//! The one place that reads the system's clock.
+//! Wall-clock time, and a monotonic variant for deadlines.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use driftwood_sync::Time;
 
-/// What [`now`] answered last, since 1970, and when that was.
+/// The last result of [`now`], and the instant of that call.
 static LATEST: Mutex<Option<(Duration, Instant)>> = Mutex::new(None);
 
-/// The present time. It never goes back and never stands still, also when the system's clock is set
-/// back: whatever waits for a deadline would wait for as long.
+/// The current time for protocol deadlines. It keeps advancing when the system clock is set back, so timers still
+/// fire.
 pub fn now() -> Time {
     let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
     let moment = Instant::now();
@@ -21,18 +21,17 @@ pub fn now() -> Time {
     millis(time)
 }
 
-/// The system's clock, which can be set back: for what others compare with theirs.
+/// The system clock, which can jump. Use it for times that other machines compare, such as token expiry.
 pub fn system() -> Time {
     millis(since_epoch())
 }
 
-/// The system's clock in nanoseconds since 1970, for what is only to be looked at.
+/// The system clock in nanoseconds since the Unix epoch, for telemetry.
 pub fn unix_nanos() -> u64 {
     u64::try_from(since_epoch().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The time so long after it was `last`. One that is ahead of the clock goes an eighth slower, until the
-/// clock has caught up.
+/// Advances `last` by `passed`. A time ahead of the system clock runs an eighth slower until the clock catches up.
 fn advance(last: Duration, passed: Duration, clock: Duration) -> Duration {
     clock.max(last + passed / 8 * 7)
 }

@@ -1,13 +1,11 @@
-//! The store on disk: a log of records in files, and an index of it that can be made anew.
+//! The default backend: an append-only log in segment files, with a rebuildable index.
 //!
-//! All documents share one log. A record names its document and the document's record before it, so a
-//! document is read from its newest record back to its *base*, which holds everything before in one
-//! record: the state that a [checkpoint](Store::checkpoint) made, and the newest deltas. In memory is
-//! where these two are, and the version.
+//! All documents share one log. Each record points to its document's previous record, so a read follows the chain
+//! from the newest record back to the *base*. A base is one record that holds a [checkpoint](Store::checkpoint) and
+//! the deltas after it. Memory holds only those two positions and the version.
 //!
-//! Nothing is ever written over, and nothing but the end of the log that was never synced is ever cut
-//! off. Space is given back by files: what is live in one is written again at the end of the log, and
-//! when that is safe the file goes.
+//! Records are never overwritten, and only an unsynced end of the log is ever truncated. Compaction appends a
+//! segment's live records again and deletes the segment once they are durable.
 
 mod compaction;
 mod contents;
@@ -50,13 +48,13 @@ use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::StoredDelta;
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
-/// How much may be appended before the disk's room is asked for again; it is after each flush too.
+/// Free space is checked after this many bytes, and after each flush.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
 /// What a record may take besides its delta.
 const RECORD_BYTES_MORE: usize = 1024;
 
-/// Keeps the logs in a folder. One process at a time can have it open.
+/// A [`Store`] that keeps an append-only log in a folder. Only one process can have it open.
 pub struct LogStore {
     log: Log,
     documents: RwLock<Documents>,
@@ -65,13 +63,13 @@ pub struct LogStore {
     /// The numbers of documents that were purged, which are not given again.
     gone: Mutex<BTreeSet<u32>>,
     due: Mutex<BTreeSet<DocumentName>>,
-    /// One checkpoint, or other upkeep, at a time: it holds whole documents in memory.
+    /// Also serializes checkpoints and compaction, which hold whole documents in memory.
     index: Mutex<Index>,
     /// How far the index follows.
     indexed: AtomicU64,
     /// Something else than the log has changed what should be in it.
     stale: AtomicBool,
-    /// Until the log is as long as this no more space can be given back.
+    /// Compaction is pointless until the log reaches this length.
     gave_up: AtomicU64,
     /// What may still be written before the disk is asked again.
     room: AtomicU64,
@@ -81,11 +79,10 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Opens the store in a folder, and makes it if the folder is empty or missing.
+    /// Opens the store in a folder, creating it if the folder is empty or missing.
     ///
     /// # Errors
-    /// When the folder is in use, belongs to someone else, to a newer program or to another kind of
-    /// store, or cannot be read.
+    /// If the folder is locked or unreadable, or holds unrelated files, a newer format or another backend.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_with(path, &StoreOptions::default())
     }
@@ -182,7 +179,7 @@ impl LogStore {
         Ok(store)
     }
 
-    /// Adds what could not be read for a while to the document that was begun anew in its place, if one was.
+    /// Adds records that have become readable again to the restarted document, if there is one.
     fn merge_recovered(&self, entry: &Entry, contents: Contents) -> Result<(), StoreError> {
         let Some(current) = self.entry(&entry.name) else {
             return Ok(());
@@ -206,7 +203,7 @@ impl LogStore {
         documents.by_name.get(document).map(Arc::clone)
     }
 
-    /// The document, begun anew if it is damaged.
+    /// Returns the document, restarting it if it is corrupt.
     fn intact_or_new(&self, document: &DocumentName) -> Arc<Entry> {
         if let Some(entry) = self.entry(document).filter(|entry| entry.is_intact()) {
             return entry;
@@ -226,7 +223,7 @@ impl LogStore {
         documents.add(number, document.clone(), State::default())
     }
 
-    /// Makes sure that the disk has room for so many bytes more, and that many stay free.
+    /// Checks that `free_bytes_min` remain after writing `bytes`.
     fn reserve_space(&self, bytes: usize, free_bytes_min: u64) -> Result<(), StoreError> {
         let needed = bytes as u64;
         let take = |room: u64| room.checked_sub(needed);
@@ -242,7 +239,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Refuses the document from now on.
+    /// Marks the document as corrupt.
     fn damaged(&self, entry: &Entry, reason: &'static str) -> StoreError {
         let document = entry.name.clone();
         tracing::error!(document = document.as_str(), reason, "document is damaged");
@@ -491,7 +488,7 @@ impl Store for LogStore {
     }
 }
 
-/// What of a version is new.
+/// The entries of `to` that are ahead of `held`.
 fn version_diff(to: &VersionVector, held: &VersionVector) -> VersionVector {
     let news = |(replica, seq): &(ReplicaId, u64)| held.get(*replica) < *seq;
     let news: VersionVector = to.iter().filter(news).collect();

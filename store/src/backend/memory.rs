@@ -1,4 +1,4 @@
-//! A store that forgets: for tests, and for a relay that only passes things on.
+//! An in-memory backend, for tests and for relays that need no durability.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -14,7 +14,7 @@ use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
 use crate::store::{Owner, Store, Stored};
 
-/// Keeps everything in memory; [`flush`](Store::flush) has nothing to do.
+/// A [`Store`] that keeps everything in memory. [`flush`](Store::flush) does nothing.
 #[derive(Default)]
 pub struct MemoryStore {
     logs: Mutex<BTreeMap<DocumentName, Log>>,

@@ -1,10 +1,9 @@
-//! The store on disk, kept by redb, for those who trust a database more than a log.
+//! The redb backend.
 //!
-//! What is appended waits in memory for the next sync, which is one transaction. Tables: `names`
-//! (number → name), `records` (number, place in the document's log → what is new, delta), `states`
-//! (number → the checkpoint, and up to where it goes), `heads` (number → what the log comes to),
-//! `owners`, `marks`, and `gone`, which says that the file is to be written anew: pages that are free keep what
-//! was in them. Every value has a checksum of its own, because redb looks at its own only after a crash.
+//! Appends are buffered in memory, and each flush is one transaction. The tables are `names` (number → name),
+//! `records` (number, position → delta), `states` (number → checkpoint), `heads` (number → metadata), `owners`,
+//! `marks` (purge records) and `gone`. An entry in `gone` means that the file must be rewritten, because free pages
+//! still hold purged data. Each value has its own checksum, because redb verifies its checksums only after a crash.
 
 #[cfg(test)]
 mod power_cut;
@@ -30,13 +29,13 @@ use crate::store::{check_intact, Owner, Store, StoreOptions, Stored};
 /// The database's file.
 const FILE: &str = "documents.redb";
 
-/// How much may be appended before the disk's room is asked for again; it is after each flush too.
+/// Free space is checked after this many bytes, and after each flush.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
 /// Pages that a small record takes along when it is written.
 const WRITE_BYTES_MORE: u64 = 16 << 10;
 
-/// Keeps the logs in a redb database in a folder. One process at a time can have it open.
+/// A [`Store`] backed by a redb database in a folder. Only one process can have it open.
 pub struct RedbStore {
     tables: RwLock<Tables>,
     documents: RwLock<BTreeMap<DocumentName, Arc<Entry>>>,
@@ -109,11 +108,10 @@ impl State {
 }
 
 impl RedbStore {
-    /// Opens the store in a folder, and makes it if the folder is empty or missing.
+    /// Opens the store in a folder, creating it if the folder is empty or missing.
     ///
     /// # Errors
-    /// When the folder is in use, belongs to someone else, to a newer program or to another kind of
-    /// store, or cannot be read.
+    /// If the folder is locked or unreadable, or holds unrelated files, a newer format or another backend.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_with(path, &StoreOptions::default())
     }
@@ -257,7 +255,7 @@ impl RedbStore {
         Ok(pieces)
     }
 
-    /// Writes all that waits, and this besides. Nobody else is writing.
+    /// Commits the buffered records and an optional checkpoint. The caller holds the write lock.
     fn write(&self, besides: Option<(&Entry, &Merged)>) -> Result<(), StoreError> {
         let entries = std::mem::take(&mut *lock(&self.unwritten));
         let owners = std::mem::take(&mut lock(&self.owners).unwritten);

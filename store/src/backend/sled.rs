@@ -1,11 +1,9 @@
-//! The store on disk, kept by sled.
+//! The legacy sled backend (store format 1). The relay opens it only to migrate it.
 //!
-//! Four trees: `names` (number → name), `log` (see [`RecordKey`]), `owners` (number, replica → principal)
-//! and `heads` (number, position → what
-//! the log amounts to up to that position, so that opening reads the few records behind it and not
-//! the whole log). A head can be lost: then the log is read through. No key is ever written twice,
-//! for sled reclaims overwritten space badly, and a crash between any two writes leaves a log that
-//! reads the same.
+//! The trees are `names` (number → name), `log` (see [`RecordKey`]), `owners` (number, replica → user) and `heads`
+//! (number, position → metadata). A head lets start-up skip the log before it; without one, the whole log is read.
+//! No key is written twice, because sled reclaims overwritten space poorly. A crash between any two writes leaves a
+//! consistent log.
 
 mod entry;
 mod folder;
@@ -41,7 +39,7 @@ const SPACE_CHECK_BYTES: u64 = 4 << 20;
 /// in our runs with records of 40 to 250,000 bytes.
 const WRITE_AMPLIFICATION: u64 = 4;
 
-/// Keeps the logs in a folder. One process at a time can have it open.
+/// The legacy [`Store`], backed by sled alone. Use [`LogStore`](crate::LogStore) for new data.
 pub struct SledStore {
     folder: Folder,
     names: sled::Tree,
@@ -60,10 +58,10 @@ pub struct SledStore {
 }
 
 impl SledStore {
-    /// Opens the store in a folder, and makes it if the folder is empty or missing.
+    /// Opens the store in a folder, creating it if the folder is empty or missing.
     ///
     /// # Errors
-    /// When the folder is in use, belongs to someone else or to a newer program, or cannot be read.
+    /// If the folder is locked or unreadable, or holds unrelated files, a newer format or another backend.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_with(path, &StoreOptions::default())
     }
@@ -187,7 +185,7 @@ impl SledStore {
         Ok(())
     }
 
-    /// Makes sure that the disk has room for so many bytes more.
+    /// Checks that the disk has space for `bytes`.
     fn reserve_space(&self, bytes: usize) -> Result<(), StoreError> {
         let needed = bytes as u64 * WRITE_AMPLIFICATION;
         let take = |room: u64| room.checked_sub(needed);
@@ -218,7 +216,6 @@ impl SledStore {
     }
 }
 
-/// The state behind a lock; nothing here panics between two writes to it.
 impl Store for SledStore {
     fn documents(&self) -> Result<Vec<Stored>, StoreError> {
         let documents = self

@@ -1,4 +1,4 @@
-//! Why a store could not do what it was asked.
+//! Store errors, and which of them are fatal.
 
 use std::path::{Path, PathBuf};
 
@@ -7,30 +7,30 @@ use driftwood_sync::{DocumentName, ErrorCode};
 use super::folder::Kind;
 use super::{files, folder};
 
-/// Why a store could not do what it was asked.
+/// An error from a store operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The disk is (almost) full. Nothing was written; the same call succeeds once there is room.
+    /// Free disk space is below the reserve. Nothing was written, and the call can be retried.
     #[error("free disk space is below the store's reserve (64 MiB by default)")]
     Full,
     /// A record of this document is damaged.
     #[error("a record of the document is damaged: {reason}")]
     Corrupt {
-        /// The document that is refused from now on.
+        /// The affected document.
         document: DocumentName,
-        /// What did not fit.
+        /// The check that failed.
         reason: &'static str,
     },
-    /// The folder was written by a newer program; nothing in it was changed.
+    /// The folder has a newer format than this version supports. It was not modified.
     #[error("{} has store format {found}, but this version supports up to {}; upgrade it", .path.display(), folder::NEWEST)]
     FormatTooNew {
         /// The folder.
         path: PathBuf,
-        /// The format it says it has.
+        /// The format number in the folder.
         found: String,
     },
-    /// The folder keeps its documents in another way.
+    /// The folder uses another backend than the requested one.
     #[error(
         "{} uses the storage engine `{}`, not `{}`; `driftwood-relay migrate --from {} --to NEW-FOLDER` \
          converts it",
@@ -39,9 +39,9 @@ pub enum StoreError {
     OtherKind {
         /// The folder.
         path: PathBuf,
-        /// How it keeps them.
+        /// The folder's backend.
         found: Kind,
-        /// How it was to be opened.
+        /// The requested backend.
         wanted: Kind,
     },
     /// Another process has the folder open.
@@ -56,7 +56,7 @@ pub enum StoreError {
         /// The folder.
         path: PathBuf,
     },
-    /// A restore or a migration into the folder did not come to its end.
+    /// A restore or migration into the folder was interrupted.
     #[error(
         "{} holds an incomplete `restore` or `migrate`; delete the folder and run the command again",
         .path.display()
@@ -65,7 +65,7 @@ pub enum StoreError {
         /// The folder.
         path: PathBuf,
     },
-    /// The operating system does not let the folder be opened.
+    /// The folder cannot be opened.
     #[error(
         "{} cannot be used: {error}; check that it is a folder owned by the current user",
         .path.display()
@@ -73,39 +73,37 @@ pub enum StoreError {
     Folder {
         /// The folder.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         error: std::io::Error,
     },
-    /// The folder is not there any more. Nothing that was not flushed before is safe.
+    /// The folder was deleted, moved or replaced while open. Unflushed writes are lost.
     #[error(
         "{} was deleted, moved or replaced while in use; put it \
          back, or start with an empty one: peers and clients upload their copies again",
         .path.display()
     )]
     Gone {
-        /// Where it was.
+        /// The folder's original path.
         path: PathBuf,
     },
-    /// The engine cannot open its files. The documents come back from other relays and from clients
-    /// into a new folder.
+    /// The backend's files are corrupt. Peers and clients can refill a new folder.
     #[error("the store in {} is damaged: {reason}; move the folder away to start with an empty one", .path.display())]
     Damaged {
         /// The folder.
         path: PathBuf,
-        /// What the engine says.
+        /// The backend's error message.
         reason: String,
     },
-    /// The operating system refused a read, a write or a sync. What is on disk is unknown: stop and
-    /// start again.
+    /// A read, write or fsync failed. The state on disk is unknown, so the process must restart.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The storage engine failed. What is on disk is unknown: stop and start again.
+    /// The backend failed. The state on disk is unknown, so the process must restart.
     #[error("storage engine: {0}")]
     Engine(String),
 }
 
 impl StoreError {
-    /// What went wrong while this folder was opened.
+    /// Adds the folder's path to an I/O error that occurred while opening it.
     #[must_use]
     pub fn in_folder(self, path: &Path) -> Self {
         match self {
@@ -117,7 +115,7 @@ impl StoreError {
         }
     }
 
-    /// The code that peers are told, if the trouble is one of the document or passes by itself.
+    /// The error code to send to peers, if the protocol has one for this error.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             StoreError::Full => Some(ErrorCode::StorageFull),
@@ -138,7 +136,7 @@ impl StoreError {
         fatal && !self.is_out_of_descriptors()
     }
 
-    /// Whether a file could not be opened because too many are. No write ends so: what is on disk is known.
+    /// Whether the process ran out of file descriptors. This is temporary and leaves the disk in a known state.
     pub fn is_out_of_descriptors(&self) -> bool {
         matches!(self, StoreError::Io(error) if files::is_out_of_descriptors(error))
     }

@@ -24,10 +24,10 @@ pub fn is_system_entry(name: &std::ffi::OsStr) -> bool {
     .any(|entry| name == *entry)
 }
 
-/// Makes a file that only its owner can read.
+/// Creates a file that only its owner can read.
 ///
 /// # Errors
-/// When it is there already, or the operating system does not let it be made.
+/// If the file exists or cannot be created.
 pub fn create_private(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.write(true).create_new(true);
@@ -36,7 +36,7 @@ pub fn create_private(path: &Path) -> io::Result<File> {
     options.open(path)
 }
 
-/// Opens a file to sync what is written to it by another handle. Windows lets only those do that who may write.
+/// Opens a file in order to fsync another handle's writes. Windows requires write access for that.
 ///
 /// # Errors
 /// As [`File::open`].
@@ -44,7 +44,7 @@ pub fn open_to_sync(path: &Path) -> io::Result<File> {
     File::options().write(true).open(path)
 }
 
-/// Whether a file could not be opened because too many are: that passes.
+/// Whether the error means that the process or system ran out of file descriptors.
 #[cfg(unix)]
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     use rustix::io::Errno;

@@ -1,4 +1,4 @@
-//! What a data folder says of itself, and who may use it.
+//! The data folder: its format file, its lock and its relay ID.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use super::error::StoreError;
 use super::files::is_system_entry;
 
-/// The file that says what the folder is: the first that is made there.
+/// The name of the file that holds a data folder's format number. It is created first.
 pub const FORMAT_FILE: &str = "FORMAT";
 const FORMAT_FILE_NEW: &str = "FORMAT.new";
 const FORMAT_PREFIX: &str = "driftwood-store ";
 
-/// The file that says that the folder is in use.
+/// The lock file.
 const LOCK: &str = "LOCK";
 
-/// The file that says that not all is in the folder yet that is being put there.
+/// Exists while a restore or migration is in progress.
 const UNFINISHED: &str = "UNFINISHED";
 
-/// The file with the number of the relay whose folder it is.
+/// Holds the relay ID.
 const RELAY: &str = "relay-id";
 
 /// The folder of a log's index, which is of no use without the log.
@@ -33,24 +33,24 @@ pub(crate) const INDEX: &str = "index";
 /// The newest format that this program knows.
 pub(crate) const NEWEST: u8 = 5;
 
-/// How a data folder keeps its documents.
+/// A storage backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// In sled alone, as the first relays did; it is only read, to be put elsewhere.
+    /// The legacy sled database, supported only as the source of a migration.
     #[cfg_attr(feature = "clap", value(skip))]
     Sled,
-    /// In a log of their own, with an index in sled.
+    /// An append-only log with a sled index.
     Log,
-    /// In redb.
+    /// A redb database.
     Redb,
 }
 
 impl Kind {
     const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
 
-    /// The format that is written, and the one of before checkpoints had bridges.
+    /// The current format number, and the earlier one without catch-up deltas.
     fn formats(self) -> [u8; 2] {
         match self {
             Self::Sled => [1, 1],
@@ -59,7 +59,7 @@ impl Kind {
         }
     }
 
-    /// Its name in settings.
+    /// The backend's name in settings.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sled => "sled",
@@ -69,10 +69,10 @@ impl Kind {
     }
 }
 
-/// How the folder keeps its documents; `None` if it is missing or empty.
+/// Returns the folder's backend, or `None` if the folder is empty or missing.
 ///
 /// # Errors
-/// When the folder holds something else, or what only a newer program can read.
+/// If it holds unrelated files or a newer format.
 pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
     let foreign = || StoreError::Foreign {
         path: path.to_owned(),
@@ -96,8 +96,8 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
                 Err(error) => return Err(error.into()),
             };
             for entry in entries {
-                // What a process leaves that stopped while it made the mark is no one else's, nor is what
-                // one left whose folder was deleted under it.
+                // Ignore the leftovers of an interrupted creation, and an index that sled recreated after the
+                // folder was deleted.
                 let name = entry?.file_name();
                 if name != FORMAT_FILE_NEW
                     && !is_system_entry(&name)
@@ -121,7 +121,7 @@ fn read_ascii(path: &Path) -> std::io::Result<String> {
         .collect())
 }
 
-/// Sees that the folder is of this kind, or makes it so if it is missing or empty.
+/// Checks the folder's backend, or initializes an empty or missing folder.
 pub(crate) fn make_or_check(path: &Path, kind: Kind) -> Result<(), StoreError> {
     match kind_of(path)? {
         Some(_) if path.join(UNFINISHED).exists() => Err(StoreError::Unfinished {
@@ -137,7 +137,8 @@ pub(crate) fn make_or_check(path: &Path, kind: Kind) -> Result<(), StoreError> {
     }
 }
 
-/// Fills the store in a folder, which whoever calls has open. Unless that comes to its end, nobody opens it again.
+/// Runs a bulk import into a store that the caller has open. If the import fails or is interrupted, the folder
+/// cannot be opened again.
 ///
 /// # Errors
 /// If a file operation fails.
@@ -158,11 +159,10 @@ fn is_index(path: &Path) -> bool {
     ["conf", "db"].iter().all(|name| path.join(name).is_file())
 }
 
-/// Makes a folder that only its owner can look into, and so those above it that are missing. One that is there stays
-/// as it is.
+/// Creates a folder and its missing parents, accessible only to their owner. An existing folder is left unchanged.
 ///
 /// # Errors
-/// When the operating system does not let it be made.
+/// If a folder cannot be created.
 pub fn make_folder(path: &Path) -> std::io::Result<()> {
     let mut builder = fs::DirBuilder::new();
     #[cfg(unix)]
@@ -170,7 +170,7 @@ pub fn make_folder(path: &Path) -> std::io::Result<()> {
     builder.recursive(true).create(path)
 }
 
-/// Marks an empty folder as ours, before anything else is put there.
+/// Writes the format file into an empty folder.
 fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
     make_folder(path)?;
     let left_over = path.join(INDEX);
@@ -193,7 +193,7 @@ fn write_format(path: &Path, kind: Kind) -> Result<(), StoreError> {
     Ok(sync_folder(path)?)
 }
 
-/// Which relay's the folder is: a number that is drawn once. Whoever calls has the folder open.
+/// Returns the folder's relay ID, generating it on first use. The caller must have the store open.
 ///
 /// # Errors
 /// If a file operation fails.
@@ -206,7 +206,7 @@ pub fn relay_id(path: &Path) -> std::io::Result<RelayId> {
     Ok(relay)
 }
 
-/// Makes a folder that of the relay whose another one was: others wait for that to do their purges.
+/// Copies the relay ID to another folder. Peers wait for purge confirmations under that ID.
 ///
 /// # Errors
 /// If a file operation fails.
@@ -228,7 +228,7 @@ fn write_relay_id(path: &Path, relay: RelayId) -> std::io::Result<()> {
     sync_folder(path)
 }
 
-/// Makes names that were added to a folder durable.
+/// Makes changes to a directory's entries durable.
 ///
 /// # Errors
 /// If a file operation fails.
@@ -240,16 +240,16 @@ pub fn sync_folder(path: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// A folder that is in use, which keeps other processes out.
+/// An exclusive lock on a data folder.
 pub(crate) struct FolderLock {
     folder: PathBuf,
     file: File,
-    /// Whether this file system says of an open file that it was deleted.
+    /// Whether the file system's link count shows that an open file was deleted.
     reports_deletion: bool,
 }
 
 impl FolderLock {
-    /// Keeps earlier programs out, before a checkpoint is written that they would take for damage.
+    /// Raises the format number before writing a checkpoint that older versions would report as corrupt.
     pub(crate) fn upgrade_format(&self, kind: Kind) -> Result<(), StoreError> {
         if read_ascii(&self.folder.join(FORMAT_FILE))? == format_line(kind) {
             return Ok(());
@@ -257,8 +257,7 @@ impl FolderLock {
         write_format(&self.folder, kind)
     }
 
-    /// Whether the folder is still there: who deletes it under a process does not stop that from writing
-    /// to the files that it has open. Takes a few microseconds.
+    /// Checks that the folder still exists. Writes to open files would succeed even after its deletion.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         let there = fs::metadata(self.folder.join(LOCK));
         let gone = |error: std::io::Error| {
@@ -274,8 +273,7 @@ impl FolderLock {
     }
 }
 
-/// How many bytes can still be written in a folder. One that is gone does not count as full: the next
-/// flush says what it is.
+/// The free disk space. A deleted folder does not count as full; the next flush reports it.
 pub(crate) fn available_bytes(folder: &Path) -> std::io::Result<u64> {
     match fs4::available_space(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(u64::MAX),
@@ -295,7 +293,7 @@ fn is_deleted(_: &File) -> bool {
     false
 }
 
-/// Keeps other processes out of a folder as long as what it gives is there.
+/// Locks a folder until the result is dropped.
 pub(crate) fn lock(path: &Path, wait: Duration) -> Result<FolderLock, StoreError> {
     let file = File::options()
         .write(true)

@@ -1,13 +1,10 @@
-//! The bytes of the store's records, apart from the engine that keeps them.
+//! Checksummed values for the key-value backends.
 //!
-//! Every value is sealed:
-//! `format (1 byte) ‖ crc32 (4, little endian) ‖ length of the body (4, little endian) ‖ body`. The
-//! checksum covers the key as well, so a value that turns up under another key is noticed. The body
-//! of a log record is `version it leads to ‖ delta`.
+//! A *sealed* value is `format (1 byte) ‖ crc32 (4) ‖ body length (4) ‖ body`, little endian. The checksum also
+//! covers the key, which detects a misplaced value. A log record's body is `version ‖ delta`.
 //!
-//! A record is cut into chunks because the engine keeps up to seventeen values in one page and
-//! rewrites pages whole: with chunks of 4 KiB a page stays small, and never becomes one of sled's
-//! side files ("blobs"), which sled does not sync.
+//! For sled, records are split into 4 KiB chunks. sled keeps up to seventeen values in a page and moves large pages
+//! to blob files, which it does not fsync.
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::VersionVector;
@@ -27,7 +24,7 @@ pub(crate) enum Fault {
     Damaged(&'static str),
 }
 
-/// Where a record stands in the log of its document.
+/// A record's position in its document's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RecordKey {
     /// The document's number in this store.

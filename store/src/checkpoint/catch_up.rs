@@ -1,11 +1,10 @@
-//! What lets somebody catch up who is behind a checkpoint, without its whole state.
+//! Catch-up deltas, which spare a reader that is slightly behind a checkpoint from downloading its whole state.
 //!
-//! A *bridge* is one delta that stands for a stretch of the log which was merged: what these records left, and what they
-//! removed. Each begins where the one before ends, and the last ends at the state. The newest are kept, as many as make
-//! up a quarter of the state, in one piece with it:
+//! Each catch-up delta summarizes one *span* of the merged log. Spans are contiguous, and the last one ends at the
+//! state. The newest are stored with the state, up to a quarter of its size:
 //!
 //! ```text
-//! checkpoint = state | 0x3f ‖ varint n ‖ n × (version: what it raises ‖ bytes delta) ‖ state
+//! checkpoint = state | 0x3f ‖ varint n ‖ n × (new version entries ‖ bytes delta) ‖ state
 //! ```
 
 use std::collections::VecDeque;
@@ -16,31 +15,31 @@ use driftwood_crdt::{DecodeError, Delta, Doc, VersionVector};
 /// No delta begins with this.
 const CATCH_UP_TAG: u8 = 0x3f;
 
-/// A stretch ends with so many records, ...
+/// The most records in a span.
 const SPAN_RECORDS: usize = 128;
 
-/// ... or once they have so many bytes.
+/// A span also ends at this size.
 const SPAN_BYTES: usize = 16 << 10;
 
-/// Bridges are the state's bytes through this at most, ...
+/// Catch-up deltas take at most the state's size divided by this.
 const SHARE: usize = 4;
 
-/// ... never more bytes than this, ...
+/// The limit on their total size.
 const BYTES_MAX: usize = 4 << 20;
 
-/// ... and never more than so many.
+/// The limit on their number.
 const COUNT_MAX: usize = 1024;
 
-/// A record of a log, which may be a checkpoint with bridges.
+/// A log record, split into its catch-up deltas, if any, and its main delta.
 pub(crate) struct CatchUp<'a> {
-    /// What each raises, and its delta; the oldest first.
+    /// Each span's version entries and delta, oldest first.
     spans: Vec<(VersionVector, &'a [u8])>,
     /// The state of a checkpoint; any other record as it is.
     pub(crate) delta: &'a [u8],
 }
 
 impl<'a> CatchUp<'a> {
-    /// What cannot be read is taken for a delta, and found to be none by who merges it.
+    /// Treats malformed bytes as a plain delta, so that the merge reports them.
     pub(crate) fn read(bytes: &'a [u8]) -> Self {
         let catch_up = bytes.strip_prefix(&[CATCH_UP_TAG]);
         let catch_up = catch_up.and_then(|rest| Self::read_parts(&mut Reader::new(rest)).ok());
@@ -58,7 +57,7 @@ impl<'a> CatchUp<'a> {
         Ok(Self { spans, delta })
     }
 
-    /// The deltas that bring somebody from `held` to the state, if the bridges reach back so far.
+    /// The deltas from `held` to the state, if the spans reach back that far.
     pub(crate) fn from(&self, held: &VersionVector) -> Option<Vec<&'a [u8]>> {
         let range = self.spans.iter().filter(|(to, _)| !held.includes(to));
         let range: Vec<&[u8]> = range.map(|&(_, delta)| delta).collect();
@@ -67,7 +66,7 @@ impl<'a> CatchUp<'a> {
     }
 }
 
-/// Makes the bridges of a log while it is merged.
+/// Builds catch-up deltas while a log is merged.
 #[derive(Default)]
 pub(crate) struct Builder {
     spans: VecDeque<(VersionVector, Vec<u8>)>,
@@ -124,7 +123,7 @@ impl Builder {
         self.keep(0);
     }
 
-    /// Drops the oldest that are more than so many bytes.
+    /// Drops the oldest spans until the rest fit in `bytes_max`.
     fn keep(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max || self.spans.len() > COUNT_MAX {
             let (_, delta) = self.spans.pop_front().expect("bytes are of bridges");
@@ -132,7 +131,7 @@ impl Builder {
         }
     }
 
-    /// The checkpoint of a document into which all was merged that was noted.
+    /// Encodes the checkpoint.
     pub(crate) fn finish(mut self, doc: &Doc) -> Vec<u8> {
         let state = doc.encode_whole();
         self.end_span(doc);

@@ -8,7 +8,7 @@ use driftwood_crdt::VersionVector;
 use super::catch_up::CatchUp;
 use super::StoredDelta;
 
-/// Gathers what a reader lacks, up to a number of bytes.
+/// Collects the deltas that a reader lacks, up to a size limit.
 pub(crate) struct MissingDeltas<'a> {
     held: &'a VersionVector,
     bytes_left: usize,

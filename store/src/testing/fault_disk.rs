@@ -1,5 +1,5 @@
-//! A disk for tests that loses power: it keeps a trace of everything that was done to it, of which any
-//! moment can be turned into what a real disk might hold then.
+//! A simulated disk that records every operation. Any prefix of the trace can be turned into an image that a power
+//! loss could leave.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -50,12 +50,12 @@ struct Inner {
 }
 
 impl FaultDisk {
-    /// Somebody else fills the disk.
+    /// Simulates a full disk.
     pub(crate) fn fill(&self) {
         self.inner().full = true;
     }
 
-    /// Somebody else has so many files open that no further one can be, or no longer.
+    /// Simulates running out of file descriptors, or recovering from it.
     #[cfg(unix)]
     pub(crate) fn exhaust_descriptors(&self, crowded: bool) {
         self.inner().crowded = crowded;

@@ -1,4 +1,4 @@
-//! What a store must keep when the power is cut, at any moment of its work.
+//! Checks a backend's durability guarantees against a power loss at every point of a workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 

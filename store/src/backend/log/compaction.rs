@@ -1,4 +1,4 @@
-//! What can wait: checkpoints, giving space back, writing the index.
+//! Background maintenance of the log: checkpoints, segment compaction and index updates.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -16,10 +16,10 @@ use crate::checkpoint;
 use crate::checkpoint::job::Compaction;
 use crate::store::Store as _;
 
-/// So much of the room that is kept free is for upkeep: without any, nothing could be given back.
+/// Maintenance may use part of the disk reserve. Otherwise a full disk could never be compacted.
 const FREE_SHARE: u64 = 4;
 
-/// As much is written again before it takes over.
+/// Relocated records are synced and activated in batches of this size.
 const MOVED_BYTES: usize = 16 << 20;
 
 /// The table and what is in it.
@@ -27,7 +27,7 @@ pub(super) struct Index {
     table: Box<dyn Table>,
     /// `None` when all of it is to be written.
     pub(super) meta: Option<Meta>,
-    /// It failed, and is let be.
+    /// Set after a failure; the index is then no longer written.
     pub(super) broken: bool,
 }
 
@@ -41,7 +41,7 @@ impl Index {
     }
 }
 
-/// A base that was written and has not taken over yet.
+/// A base that has been written but is not active yet.
 struct PendingBase {
     entry: Arc<Entry>,
     place: u64,
@@ -50,7 +50,7 @@ struct PendingBase {
 }
 
 impl LogStore {
-    /// Makes a checkpoint. Nobody else is at upkeep.
+    /// Writes a checkpoint. The caller holds the maintenance lock.
     pub(super) fn merge(
         &self,
         entry: &Arc<Entry>,
@@ -158,7 +158,7 @@ impl LogStore {
         }))
     }
 
-    /// The new base is safe on disk: from now on it is read.
+    /// Switches reads to a base that is durable.
     fn activate_base(moved: PendingBase) {
         let PendingBase {
             entry,
@@ -177,7 +177,7 @@ impl LogStore {
         state.changed = true;
     }
 
-    /// Gives files back in which little is live, until there is little to gain.
+    /// Compacts mostly dead segments until little space is left to reclaim.
     pub(super) fn compact_segments(&self) -> Result<(), StoreError> {
         // What cannot be moved, for it cannot be read.
         let mut stuck = Vec::new();
@@ -196,7 +196,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Writes again what is live in a segment; `false` if some of it cannot be.
+    /// Appends a segment's live records again. Returns `false` if some cannot be moved.
     pub(super) fn relocate_live_records(&self, start: u64) -> Result<bool, StoreError> {
         let bytes = self.log.segment_bytes(start)?;
         let mut live: BTreeMap<u32, Arc<Entry>> = BTreeMap::new();
@@ -280,7 +280,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Brings the index up to the log. What is in it is on disk in the log before.
+    /// Updates the index. It only ever describes durable records.
     pub(super) fn write_index(&self, index: &mut Index) -> Result<(), StoreError> {
         // The engine would make the folder again.
         self.check_place()?;

@@ -1,4 +1,4 @@
-//! A document as it is in the log, read from its newest record back to its base.
+//! Reads a document's records by following their chain from the newest back to the base.
 
 use std::collections::BTreeMap;
 
@@ -32,12 +32,12 @@ impl Contents {
 }
 
 impl LogStore {
-    /// Everything of a document, in order. Its gate is held, or nobody else gives it a new base.
+    /// Reads a whole document in order. The caller holds its gate or the maintenance lock.
     pub(super) fn contents(&self, entry: &Entry) -> Result<Contents, StoreError> {
         self.contents_beyond(entry, &VersionVector::new())
     }
 
-    /// The same without the older part that whoever holds this has no use for.
+    /// Omits the older records that the reader already has.
     pub(super) fn contents_beyond(
         &self,
         entry: &Entry,

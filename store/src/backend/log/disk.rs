@@ -1,4 +1,4 @@
-//! What a log asks of a disk, and the real one: a folder of files.
+//! The file operations that the log needs, as a trait so that tests can inject faults.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::base::folder::available_bytes;
 
-/// Files by name. What was written, made or removed is durable after the sync that belongs to it, and
-/// anything may have become of it when the power goes before.
+/// A directory of files. A change is durable only after the matching sync; a power loss before that leaves it
+/// undefined.
 pub(super) trait Disk: Send + Sync {
     /// The names of the files that are there.
     fn names(&self) -> io::Result<Vec<String>>;

@@ -1,4 +1,4 @@
-//! What is known of each document of the log without reading it.
+//! The in-memory table of the log's documents.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, RwLock};
@@ -13,10 +13,10 @@ use crate::store::{check_intact, Stored};
 
 #[derive(Default)]
 pub(super) struct Documents {
-    /// Of those with one name the newest: the others are damaged.
+    /// The newest entry for each name. Older ones are corrupt.
     pub(super) by_name: BTreeMap<DocumentName, Arc<Entry>>,
     pub(super) by_number: BTreeMap<u32, Arc<Entry>>,
-    /// What those held that were damaged and begun anew.
+    /// The versions that corrupt documents had before they were restarted.
     pub(super) before: BTreeMap<DocumentName, VersionVector>,
     /// The number of the last one.
     pub(super) last: u32,

@@ -1,23 +1,22 @@
-//! The bytes of the log's records.
+//! The encoding of log records.
 //!
-//! `mark (1) ‖ length of the body (4, little endian) ‖ crc32 (4, little endian) ‖ body`. The checksum
-//! covers the place in the log as well, so what turns up elsewhere is noticed. A body is
+//! A frame is `magic (1) ‖ body length (4) ‖ crc32 (4) ‖ body`, little endian. The checksum also covers the frame's
+//! log position, which detects a misplaced frame. A body is:
 //!
 //! ```text
-//! kind ‖ varint document ‖ varint (place − how far the log was synced) ‖
-//!   0 delta   varint at ‖ varint (place − the document's record before; 0 without) ‖ str name if at = 1 ‖
-//!             version: what is new ‖ the delta
-//!   1 base    str name ‖ varint at ‖ byte merged ‖ n × (varint segment ‖ varint bytes): what it replaces ‖
-//!             n × (version: what is new ‖ bytes delta)
+//! kind ‖ varint document ‖ varint (position − synced position) ‖
+//!   0 delta   varint at ‖ varint (position − previous record; 0 if none) ‖ str name if at = 1 ‖
+//!             new version entries ‖ the delta
+//!   1 base    str name ‖ varint at ‖ byte merged ‖ n × (varint segment ‖ varint bytes) replaced ‖
+//!             n × (new version entries ‖ bytes delta)
 //!   2 owner   str name ‖ replica (8) ‖ str principal
-//!   3 mark    byte clean ‖ n × varint document: those that were purged, whose records do not count
-//!             wherever they are ‖ the mark (`driftwood_sync::Mark`)
+//!   3 purge   byte scrubbed ‖ n × varint purged document number ‖
+//!             the purge record
 //! ```
 //!
-//! A document's records are numbered from 1 by `at`. A *base* holds all of them up to its own `at` in
-//! one record, so it is there as a whole or not at all; `merged` says that the first of its deltas is
-//! a checkpoint (`store/bridges.rs`). "How far the log was synced" tells at the start whether bytes that
-//! cannot be read were ever safe.
+//! `at` numbers a document's records from 1. A *base* holds all records up to its own `at`, so it replaces them
+//! atomically. `merged` means that its first delta is a checkpoint. The synced position lets recovery distinguish a
+//! torn write from corruption.
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, ReplicaId, VersionVector};
@@ -82,7 +81,7 @@ pub(super) struct OwnerRecord {
     pub(super) principal: String,
 }
 
-/// What is known of a document that was purged.
+/// A purge record and the log's progress in applying it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PurgeEntry {
     pub(super) mark: Mark,

@@ -1,4 +1,4 @@
-//! What the store knows of one document without reading its log.
+//! Per-document metadata that the log keeps in memory and in its index.
 
 use std::sync::Arc;
 
@@ -129,7 +129,7 @@ impl Head {
     }
 }
 
-/// Whose a replica id is, and where that is written.
+/// A replica ID's owner and the position of its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Binding {
     pub(super) principal: Arc<str>,
@@ -153,7 +153,7 @@ impl Binding {
     }
 }
 
-/// What is known of a document that was purged, and where that is written.
+/// A purge entry and the position of its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Purged {
     pub(super) marked: PurgeEntry,

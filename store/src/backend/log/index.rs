@@ -1,8 +1,7 @@
-//! A table of what the log comes to, so that a start need not read it through.
+//! The index, which lets start-up skip most of the log.
 //!
-//! It follows the log in steps and can be missing, old or damaged: it says up to where it follows, and
-//! how many entries it has and what their checksums add up to. If that does not fit, it is made anew
-//! from the log. Nothing else rests on the engine that keeps it.
+//! It trails the log and may be missing, stale or corrupt. It records the log position that it covers, its entry
+//! count and a sum of checksums. On any mismatch it is rebuilt from the log, so durability never depends on sled.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! The log on disks that lose power at any moment, or are filled by others.
+//! Tests the log under power loss, a full disk and exhausted file descriptors.
 
 use std::io;
 use std::sync::Arc;

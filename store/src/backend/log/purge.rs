@@ -1,8 +1,8 @@
-//! Documents that are purged: first they are gone for everybody, which is durable with the next sync; then
-//! every file of the log that has something of them is written anew without it.
+//! Purges documents in two steps. Removal hides them and is durable at the next sync. Scrubbing then rewrites every
+//! segment that holds their records.
 //!
-//! The record of a mark says under which numbers the document was here. These count nothing, wherever they
-//! turn up: in a file that comes back in a power cut, or in an index that is older than the log.
+//! A purge entry lists the document's numbers. Records with those numbers are ignored, even in a segment that
+//! reappears after a power loss or in a stale index.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -67,7 +67,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Takes documents out that are marked: from now on they are unknown. O(documents).
+    /// Removes documents that have a purge record. O(documents).
     pub(super) fn remove_documents(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
         let meant: Vec<(MarkId, Arc<Entry>)> = {
             let documents = read(&self.documents);
@@ -97,7 +97,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// The numbers of which something may be left.
+    /// The purged document numbers whose records may still be on disk.
     pub(super) fn unscrubbed(&self) -> BTreeSet<u32> {
         let marks = lock(&self.marks);
         let unscrubbed = marks.values().map(|known| &known.it.marked);
@@ -105,8 +105,8 @@ impl LogStore {
         unscrubbed.flat_map(|it| it.documents.clone()).collect()
     }
 
-    /// Writes every segment anew that has something of what is gone, and the index. Whether nothing is
-    /// left: a piece of the log that is damaged may hold anything, and is left alone. O(log).
+    /// Rewrites the index and every segment with purged records. Returns `false` if a corrupt segment had to be
+    /// skipped. O(log).
     pub(super) fn scrub_purged(&self, index: &mut Index) -> Result<bool, StoreError> {
         loop {
             let gone = self.unscrubbed();

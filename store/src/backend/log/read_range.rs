@@ -1,11 +1,11 @@
-//! How far back a log has to be read for somebody who holds a part of it.
+//! Decides how far back a log must be read for a reader at a given version.
 
 use std::collections::BTreeMap;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-/// What a reader has to be given before they can take the records that were read, the newest first. When it is nothing,
-/// no older record is of use to them.
+/// The changes that a reader still needs before it can merge the records read so far. Reading stops when there are
+/// none.
 pub(super) struct ReadRange<'a> {
     held: &'a VersionVector,
     seqs: BTreeMap<ReplicaId, u64>,
@@ -22,7 +22,7 @@ impl<'a> ReadRange<'a> {
         self.seqs.is_empty()
     }
 
-    /// The next record takes those who hold `from` to `to`.
+    /// Accounts for the next older record, which leads from `from` to `to`.
     pub(super) fn read(&mut self, from: &VersionVector, to: &VersionVector) {
         for (replica, seq) in to.iter() {
             if self.seqs.get(&replica).is_some_and(|range| *range <= seq) {

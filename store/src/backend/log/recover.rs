@@ -1,10 +1,8 @@
-//! Finding out, at the start, where every document stands: from the index and what follows it, or
-//! else from the whole log.
+//! Start-up recovery: rebuilds document metadata from the index and the log after it, or from the whole log.
 //!
-//! What cannot be read is one of two things. Behind all that was ever synced, at the end of the newest
-//! segment, it is what a crash left of a write: nobody was told that it is safe, and it is cut off, with
-//! whatever happens to stand behind it. Anywhere else it is damage, and refuses the documents that
-//! lack a record because of it.
+//! Invalid bytes after the last synced position of the newest segment are a torn write. They were never
+//! acknowledged, so the log is truncated there. Invalid bytes elsewhere are corruption, and affect only the
+//! documents that lose a record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,8 +1,7 @@
-//! The log as a row of files, each named by the place in the log where it begins.
+//! The log as a sequence of segment files, each named by its starting position.
 //!
-//! Records are added to the newest file only. What is added gathers in memory and is written when
-//! there is enough of it or when it is to be synced. Before the next file is begun the last one is
-//! synced; so only the end of the newest can be other than it was written.
+//! Appends go to the newest segment through a memory buffer. A segment is synced before the next one is created, so
+//! only the end of the newest can be torn.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -15,24 +14,24 @@ use crate::base::files::is_out_of_descriptors;
 
 const SUFFIX: &str = ".log";
 
-/// So much is gathered before it is written without being asked for.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// So many files are kept open for reading.
+/// The number of segments kept open for reading.
 const OPEN_MAX: usize = 32;
 
-/// A read takes so much at first: most records are shorter.
+/// The size of a first read, which covers most records.
 const READ_BYTES: usize = 512;
 
-/// When what is done. Tests make it happen sooner.
+/// Thresholds for rotation, compaction and indexing. Tests lower them.
 #[derive(Debug, Clone)]
 pub(super) struct Thresholds {
     /// A segment is ended when it is as long as this, and a sixteenth of the whole log.
     pub(super) segment_min: u64,
     pub(super) segment_max: u64,
-    /// Space is given back when more than what is live, and this, is not.
+    /// Compaction starts when dead bytes exceed both the live bytes and this.
     pub(super) slack: u64,
-    /// The index follows the log in steps of so many bytes.
+    /// The log growth that triggers an index update.
     pub(super) index_step: u64,
 }
 
@@ -231,7 +230,7 @@ impl Log {
         }
     }
 
-    /// Begins the next segment, so that all others can be given back; those.
+    /// Starts a new segment and returns the earlier ones, which can then be compacted.
     pub(super) fn force_rotation(&self) -> io::Result<Vec<u64>> {
         let mut tail = self.tail();
         if tail.end() > tail.start {
@@ -343,7 +342,7 @@ impl Log {
         sum.bytes - sum.live > sum.live + self.sizes.slack
     }
 
-    /// The segment that it pays most to give back, but for those named.
+    /// The segment that is most worth compacting, excluding `but`.
     pub(super) fn compaction_candidate(&self, but: &[u64]) -> Option<u64> {
         let tail = self.tail();
         let ended = tail.segments.iter().filter(|(start, segment)| {
@@ -359,8 +358,7 @@ impl Log {
         read_all(&*self.file(start)?)
     }
 
-    /// Gives a segment back, in which nothing is live any more. It does no harm if it comes back in a
-    /// power cut.
+    /// Deletes a segment without live records. It is harmless if it reappears after a power loss.
     pub(super) fn remove(&self, start: u64) -> io::Result<()> {
         let mut tail = self.tail();
         if let Some(segment) = tail.segments.remove(&start) {
@@ -382,7 +380,7 @@ pub(super) fn read_all(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Takes what a record has replaced off what is live; how much that was.
+/// Subtracts replaced records from the live bytes, and returns their total.
 pub(super) fn subtract_replaced(segments: &mut Segments, replaced: &[(u64, u64)]) -> u64 {
     let mut taken = 0;
     for (start, bytes) in replaced {
@@ -395,7 +393,7 @@ pub(super) fn subtract_replaced(segments: &mut Segments, replaced: &[(u64, u64)]
     taken
 }
 
-/// What stands in a segment, one after the other.
+/// An item found while scanning a segment.
 pub(super) enum ScanItem {
     Record {
         place: u64,

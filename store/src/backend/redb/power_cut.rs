@@ -1,4 +1,4 @@
-//! redb on disks that lose power at any moment.
+//! Tests the redb backend under power loss.
 
 use std::io;
 

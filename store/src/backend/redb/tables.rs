@@ -1,4 +1,4 @@
-//! What is in the database, and how it is written.
+//! The redb schema and its transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -152,8 +152,8 @@ impl Tables {
         Self::of(builder.create(path).map_err(engine)?)
     }
 
-    /// Puts all that is in it into a new file, which takes the place of the old one: what was deleted is
-    /// in no page of it. Nobody may change anything meanwhile. O(all that is stored).
+    /// Copies the database to a new file and replaces the old one, which drops deleted data from free pages. The
+    /// caller must block writes. O(store).
     pub(super) fn rewrite(&self, path: &Path) -> Result<Self, StoreError> {
         let new = path.with_extension("new");
         let _ = std::fs::remove_file(&new);

@@ -1,5 +1,4 @@
-//! What the store knows of one document without reading its log, and how that is found again at the
-//! start.
+//! Per-document metadata of the sled backend, and its recovery at start-up.
 
 use std::sync::{Mutex, RwLock};
 

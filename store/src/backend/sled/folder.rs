@@ -1,5 +1,4 @@
-//! The data folder around the engine: its format mark, its lock, its syncs and the room on its
-//! disk.
+//! Opens and syncs the sled database in a data folder.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};

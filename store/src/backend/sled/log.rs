@@ -1,4 +1,4 @@
-//! The records in the engine's tree `log`.
+//! Reads and writes the records in sled's `log` tree.
 
 use driftwood_crdt::VersionVector;
 

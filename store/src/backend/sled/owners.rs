@@ -1,4 +1,4 @@
-//! Whose the replica ids are: number, replica → principal. Written once.
+//! Replica ID bindings in sled: (document number, replica) → user. Each is written once.
 
 use std::collections::BTreeMap;
 
