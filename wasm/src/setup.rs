@@ -6,6 +6,8 @@ use serde::Deserialize;
 
 /// The database of the default namespace.
 pub(crate) const DATABASE: &str = "driftwood";
+/// Begins the name of every database on a storage adapter.
+pub(crate) const ADAPTER_PREFIX: &str = "driftwood-adapter:";
 
 /// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
 pub(crate) type Owner = Option<Rc<str>>;
@@ -31,14 +33,20 @@ pub(crate) struct Setup {
     pub(crate) login: Option<Login>,
     /// Whether nothing is to be stored.
     pub(crate) memory: bool,
+    /// The registered name of the storage adapter that replaces IndexedDB.
+    pub(crate) adapter: Option<String>,
     /// Whether the client is unshared and talks to relays only.
     #[serde(skip)]
     pub(crate) isolated: bool,
 }
 
 impl Setup {
-    /// The name of the namespace's IndexedDB database and `BroadcastChannel`.
+    /// The name of the namespace's database and `BroadcastChannel`.
     pub(crate) fn database(&self) -> String {
+        if let Some(adapter) = &self.adapter {
+            let namespace = self.namespace.as_deref().unwrap_or_default();
+            return format!("{ADAPTER_PREFIX}{adapter}\n{namespace}");
+        }
         match &self.namespace {
             Some(namespace) => format!("{DATABASE}:{namespace}"),
             None => DATABASE.to_owned(),
@@ -65,5 +73,6 @@ impl Setup {
             && self.relays == other.relays
             && self.identity() == other.identity()
             && self.memory == other.memory
+            && self.adapter == other.adapter
     }
 }

@@ -1,5 +1,7 @@
 //! Durable storage: the record format, the key layout, group commit and the replica ID pool.
 
+pub(crate) mod adapter;
+pub(crate) mod database;
 pub(crate) mod fence;
 pub(crate) mod indexeddb;
 pub(crate) mod layout;

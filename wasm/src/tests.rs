@@ -28,7 +28,7 @@ use crate::runtime::client::Client;
 use crate::runtime::document::events::Sink;
 use crate::runtime::document::Document;
 use crate::setup::{Setup, DATABASE};
-use crate::storage::indexeddb::Database;
+use crate::storage::database::Database;
 
 wasm_bindgen_test::wasm_bindgen_test_configure!(run_in_browser);
 
@@ -164,7 +164,7 @@ async fn stored(document: &Document) {
 
 /// The keys of a document's records.
 async fn records(name: &str) -> Vec<String> {
-    let range = crate::storage::indexeddb::prefix(&["rec", name]).expect("a range");
+    let range = crate::storage::database::prefix(&["rec", name]).expect("a range");
     let keys = database()
         .await
         .keys(&range)

@@ -12,7 +12,7 @@ use crate::runtime::client::eviction;
 use crate::runtime::client::Client;
 use crate::runtime::retained;
 use crate::setup::{Owner, Setup};
-use crate::storage::indexeddb::{self, Database};
+use crate::storage::database::{has_backend, Database};
 use crate::storage::layout;
 use crate::storage::removal::Removal;
 
@@ -62,9 +62,10 @@ pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = wipeStored)]
 pub fn wipe_stored(setup: JsValue) -> Promise {
     host::promise(async move {
-        let name = deserialize::<Setup>(setup)?.database();
+        let setup: Setup = deserialize(setup)?;
+        let name = setup.database();
         let removal = Removal::everything();
-        if indexeddb::exists() {
+        if has_backend(&setup) {
             removal.execute(&Database::open(&name).await?, None).await?;
         }
         eviction::announce(&name, &removal);
@@ -85,10 +86,12 @@ pub fn list_unsent(setup: JsValue) -> Promise {
             }
         }
         let (mut entries, mut user) = (Vec::new(), setup.owner());
-        if indexeddb::exists() {
+        let mut unsent = Vec::new();
+        if has_backend(&setup) {
             let database;
             (database, user) = connect(&setup).await?;
             entries = layout::outbox(&database, user.as_deref()).await?;
+            unsent = layout::unsent_attachments(&database, user.as_deref()).await?;
         }
         let is_visible =
             |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
@@ -99,10 +102,7 @@ pub fn list_unsent(setup: JsValue) -> Promise {
             .iter()
             .map(|(name, _)| name)
             .chain(open.iter().map(|it| &it.name));
-        Ok(serialize(
-            &names
-                .map(|name| name.as_str().to_owned())
-                .collect::<Vec<_>>(),
-        ))
+        unsent.extend(names.map(|name| name.as_str().to_owned()));
+        Ok(serialize(&unsent))
     })
 }

@@ -39,7 +39,15 @@ impl Failure {
 
     /// Recovers a failure that passed through JavaScript as an `Error`.
     pub(crate) fn from_js(error: &JsValue) -> Self {
-        const CODES: [&str; 3] = ["FORMAT_TOO_NEW", "STORAGE_FAILED", "TOKEN_FAILED"];
+        const CODES: [&str; 7] = [
+            "FENCED",
+            "FORMAT_TOO_NEW",
+            "STORAGE_FAILED",
+            "STORAGE_FULL",
+            "STORAGE_UNAVAILABLE",
+            "STORE_CORRUPT",
+            "TOKEN_FAILED",
+        ];
         let code = crate::platform::host::member(error, "code").as_string();
         let known = CODES
             .into_iter()

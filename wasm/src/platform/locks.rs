@@ -31,12 +31,12 @@ impl Drop for Lock {
     }
 }
 
-/// The answer to asking for a lock.
+/// The result of a lock request.
 #[derive(Debug)]
 pub(crate) enum LockResult {
-    /// It is ours.
+    /// The lock was granted.
     Held(Lock),
-    /// Someone else has it.
+    /// Another holder has the lock.
     Busy,
     /// This host has no Web Locks (an insecure origin, a sandboxed frame, Node).
     Unsupported,
@@ -44,7 +44,11 @@ pub(crate) enum LockResult {
 
 /// Takes the lock `name` if it is free, without waiting.
 pub(crate) async fn try_lock(name: &str) -> LockResult {
-    let manager = host::member(&host::global("navigator"), "locks");
+    try_lock_with(host::member(&host::global("navigator"), "locks"), name).await
+}
+
+/// As [`try_lock`], on any object with the `request` method of `navigator.locks`.
+pub(crate) async fn try_lock_with(manager: JsValue, name: &str) -> LockResult {
     if !host::member(&manager, "request").is_function() {
         return LockResult::Unsupported;
     }

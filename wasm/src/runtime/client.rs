@@ -200,6 +200,8 @@ impl Client {
             match self.connect_store(0.0).await {
                 Ok(_) => self.remember_user(),
                 Err(failure) if failure.code == "FORMAT_TOO_NEW" => return Err(failure),
+                // A wrong path or a damaged folder must not look like an empty document.
+                Err(failure) if self.setup.borrow().adapter.is_some() => return Err(failure),
                 Err(failure) => *self.store_failure.borrow_mut() = Some(failure),
             }
         }

@@ -187,8 +187,8 @@ impl Document {
 impl Client {
     /// Whether the leased ID may be used without a relay's confirmation.
     pub(crate) fn is_lease_trusted(&self, ids: usize) -> bool {
-        let is_new = self.lease.borrow().as_ref().is_none_or(Lease::is_new);
-        is_new
+        let is_unique = self.lease.borrow().as_ref().is_none_or(Lease::is_unique);
+        is_unique
             || self.setup.borrow().relays.is_empty()
             || ids > VERIFIED_IDS_MAX && replica_pool::has_local_storage()
     }

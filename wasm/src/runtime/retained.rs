@@ -35,7 +35,7 @@ struct Retained {
 impl Retained {
     fn is_for(&self, setup: &Setup) -> bool {
         let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
-        self.setup.namespace == setup.namespace
+        self.setup.database() == setup.database()
             && self.setup.memory == setup.memory
             && (self.entry().is_for(setup) || is_local && self.owner == setup.owner())
     }

@@ -17,15 +17,14 @@ use web_sys::{
 
 use crate::platform::error::{describe, Failure};
 use crate::platform::host::{self, Listener, Timer};
+use crate::storage::database::{Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
 
 const STORE: &str = "records";
-/// An open that takes longer than this is given up: it may be blocked for ever.
+/// The timeout of an open request, which another tab can block indefinitely.
 const OPEN_MS: f64 = 4_000.0;
 /// A transaction times out when no transaction of its connection has completed for this long.
 const TRANSACTION_MS: f64 = 10_000.0;
-/// The code of a write that its fence stopped; see [`crate::storage::removal`]. Apps never see it.
-pub(crate) const FENCED: &str = "FENCED";
 /// A timeout is split into this many timers, so that a long task on the page uses up only one of them.
 const TURNS: u32 = 4;
 
@@ -44,7 +43,7 @@ extern "C" {
 }
 
 /// A connection to the database.
-pub(crate) struct Database {
+pub(crate) struct IndexedDb {
     db: IdbDatabase,
     open: Rc<Cell<bool>>,
     /// How many transactions were committed.
@@ -52,14 +51,8 @@ pub(crate) struct Database {
     _listeners: [Listener; 2],
 }
 
-/// One change of a record; `None` deletes it, or all in a range of keys.
-pub(crate) type Operation = (JsValue, Option<JsValue>);
-
-/// Keys and their values.
-pub(crate) type Rows = Vec<(JsValue, JsValue)>;
-
 /// A transaction whose requests are all queued.
-pub(crate) struct Queued {
+pub(crate) struct Transaction {
     transaction: IdbTransaction,
     done: Promise,
     committed: Rc<Cell<u32>>,
@@ -68,14 +61,9 @@ pub(crate) struct Queued {
     fence: Option<Fence>,
 }
 
-impl Queued {
-    /// Waits until the transaction is durably committed. Returns whether all sought records existed.
-    pub(crate) async fn complete(self) -> Result<bool, Failure> {
-        self.complete_with_extra_time(0.0).await
-    }
-
-    /// As [`Self::complete`], with a timeout that is `extra_ms` longer. A transaction that timed out may still commit.
-    pub(crate) async fn complete_with_extra_time(self, extra_ms: f64) -> Result<bool, Failure> {
+impl Transaction {
+    /// Waits for the commit, with a timeout that is `extra_ms` longer. A transaction that timed out may still commit.
+    pub(crate) async fn complete(self, extra_ms: f64) -> Result<bool, Failure> {
         let result = while_busy(TRANSACTION_MS + extra_ms, &self.done, &self.committed).await;
         if self.fence.as_ref().is_some_and(Fence::was_hit) {
             return Err(Failure::new(FENCED, "another tab removed a document"));
@@ -103,18 +91,9 @@ impl Queued {
     }
 }
 
-impl Database {
-    /// Opens the database, making it where there is none.
-    ///
-    /// # Errors
-    /// `STORAGE_UNAVAILABLE` when there is no IndexedDB or it does not answer in time;
-    /// `FORMAT_TOO_NEW` when a later version of this package has changed the database.
-    pub(crate) async fn open(name: &str) -> Result<Self, Failure> {
-        Self::open_with_extra_time(name, 0.0).await
-    }
-
-    /// As [`Self::open`], with a timeout that is `extra_ms` longer.
-    pub(crate) async fn open_with_extra_time(name: &str, extra_ms: f64) -> Result<Self, Failure> {
+impl IndexedDb {
+    /// Opens or creates the database, with a timeout that is `extra_ms` longer.
+    pub(crate) async fn open(name: &str, extra_ms: f64) -> Result<Self, Failure> {
         if !exists() {
             return Err(Failure::new(
                 "STORAGE_UNAVAILABLE",
@@ -136,7 +115,7 @@ impl Database {
                 db.close();
             }
         });
-        // The browser took the connection away (storage cleared, backing store lost).
+        // The browser closed the connection (storage cleared, backing store lost).
         let on_close = Listener::new(&db, "close", {
             let open = open.clone();
             move |_| open.set(false)
@@ -174,25 +153,13 @@ impl Database {
         failure(error)
     }
 
-    /// Queues all the operations in one transaction, which looks first whether records of these keys are there.
-    ///
-    /// # Errors
-    /// `STORAGE_FULL`, `STORAGE_FAILED`; nothing is written then.
+    /// Queues the operations in a transaction that aborts with [`FENCED`] if the key `fence` exists.
     pub(crate) fn write(
         &self,
         operations: &[Operation],
         required: &[JsValue],
-    ) -> Result<Queued, Failure> {
-        self.write_fenced(operations, required, None)
-    }
-
-    /// As [`Self::write`], but the transaction aborts with [`FENCED`] if the key `fence` exists.
-    pub(crate) fn write_fenced(
-        &self,
-        operations: &[Operation],
-        required: &[JsValue],
         fence: Option<&JsValue>,
-    ) -> Result<Queued, Failure> {
+    ) -> Result<Transaction, Failure> {
         let (transaction, store) = self.begin()?;
         let fence = fence.map(|key| Fence::new(&transaction, &store, key));
         let fence = fence.transpose().map_err(|error| failure(&error))?;
@@ -204,7 +171,7 @@ impl Database {
         if !matches!(fence, Some(Fence::Read(_))) {
             commit(&transaction);
         }
-        Ok(Queued {
+        Ok(Transaction {
             required,
             fence,
             ..self.queued(transaction)
@@ -215,8 +182,8 @@ impl Database {
     pub(crate) fn update(
         &self,
         ranges: &[IdbKeyRange],
-        change: impl FnOnce(Rows) -> Vec<Operation> + 'static,
-    ) -> Result<Queued, Failure> {
+        change: Box<dyn FnOnce(Rows) -> Vec<Operation>>,
+    ) -> Result<Transaction, Failure> {
         let (transaction, store) = self.begin()?;
         let requests = request_rows(&store, ranges)?;
         let (_, last) = requests.last().cloned().expect("there is a range to read");
@@ -242,17 +209,17 @@ impl Database {
         let (transaction, store) = self.begin()?;
         let requests = request_rows(&store, ranges)?;
         commit(&transaction);
-        self.queued(transaction).complete().await?;
+        self.queued(transaction).complete(0.0).await?;
         rows(&requests)
     }
 
-    fn queued(&self, transaction: IdbTransaction) -> Queued {
+    fn queued(&self, transaction: IdbTransaction) -> Transaction {
         let done = Promise::new(&mut |resolve, reject| {
             transaction.set_oncomplete(Some(&resolve));
             // An unhandled `error` aborts the transaction too.
             transaction.set_onabort(Some(&reject));
         });
-        Queued {
+        Transaction {
             transaction,
             done,
             committed: self.committed.clone(),
@@ -271,29 +238,16 @@ impl Database {
             .get_all_keys_with_key(range)
             .map_err(|error| failure(&error))?;
         commit(&transaction);
-        self.queued(transaction).complete().await?;
+        self.queued(transaction).complete(0.0).await?;
         Ok(result(&keys)?.iter().collect())
     }
 }
 
-impl Drop for Database {
+impl Drop for IndexedDb {
     fn drop(&mut self) {
         // Transactions that have begun still run to their end.
         self.db.close();
     }
-}
-
-/// The range of all array keys that begin with these parts: arrays sort after strings.
-pub(crate) fn prefix(parts: &[&str]) -> Result<IdbKeyRange, Failure> {
-    let lower: Array = parts.iter().map(|part| JsValue::from_str(part)).collect();
-    let upper = lower.slice(0, lower.length());
-    upper.push(&Array::new());
-    between(&lower, &upper)
-}
-
-/// The range from `lower` to `upper`, both included.
-pub(crate) fn between(lower: &JsValue, upper: &JsValue) -> Result<IdbKeyRange, Failure> {
-    IdbKeyRange::bound(lower, upper).map_err(|error| failure(&error))
 }
 
 /// Whether this environment has IndexedDB.

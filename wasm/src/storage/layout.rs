@@ -7,6 +7,7 @@
 //! ["gc", name]             the progress of garbage collection                   (layout 2)
 //! ["id", replica]          the replica ID pool ("worker-id" in workers)
 //! ["out", name, key]       an outbox entry                                      (layout 2)
+//! ["att…", name, hash, …]  attachments; see `ts/attachments/store.ts`           (layout 2)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
@@ -24,7 +25,7 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
-use crate::storage::indexeddb::{prefix, Database, Operation};
+use crate::storage::database::{prefix, Database, Operation};
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry::Entry;
 
@@ -34,7 +35,19 @@ const JOURNALS: &str = "log";
 const OUTBOX: &str = "out";
 const TOMBSTONES: &str = "gc";
 const USERS: &str = "user";
-const ALL_SECTIONS: [&str; 5] = [TOMBSTONES, DOCUMENTS, RECORDS, JOURNALS, OUTBOX];
+const ATTACHMENTS: &str = "att";
+const ATTACHMENT_PARTS: &str = "att-part";
+const ATTACHMENT_OUTBOX: &str = "att-out";
+const ALL_SECTIONS: [&str; 8] = [
+    TOMBSTONES,
+    DOCUMENTS,
+    RECORDS,
+    JOURNALS,
+    OUTBOX,
+    ATTACHMENTS,
+    ATTACHMENT_PARTS,
+    ATTACHMENT_OUTBOX,
+];
 
 /// Identifies a record within its owner's data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,7 +171,7 @@ pub(crate) fn adopt(
     database: &Database,
     name: &DocumentName,
     user: Rc<str>,
-) -> Result<crate::storage::indexeddb::Queued, Failure> {
+) -> Result<crate::storage::database::Queued, Failure> {
     let mut read = all_ranges(None, name)?;
     read.extend(ranges(
         &[DOCUMENTS, JOURNALS, TOMBSTONES],
@@ -215,9 +228,25 @@ pub(crate) fn set_last_user(user: &str, relays: &[String]) -> [Operation; 2] {
 
 /// The names of the documents stored by `user` or by a guest.
 pub(crate) async fn list(database: &Database, user: Option<&str>) -> Result<Vec<String>, Failure> {
+    names_in(DOCUMENTS, database, user).await
+}
+
+/// As [`list`], for the documents with attachments that await uploading. Names may repeat.
+pub(crate) async fn unsent_attachments(
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<String>, Failure> {
+    names_in(ATTACHMENT_OUTBOX, database, user).await
+}
+
+async fn names_in(
+    kind: &str,
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for owner in visible_to(user) {
-        let range = prefix(&[&section(DOCUMENTS, owner)])?;
+        let range = prefix(&[&section(kind, owner)])?;
         names.extend(database.keys(&range).await?.iter().map(|key| part(key, 1)));
     }
     Ok(names)

@@ -13,7 +13,7 @@ use web_sys::IdbKeyRange;
 use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::storage::indexeddb::{between, Database, Operation};
+use crate::storage::database::{between, Database, Operation};
 use crate::storage::layout;
 
 const SECTION: &str = "removed";

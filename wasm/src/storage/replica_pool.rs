@@ -1,7 +1,7 @@
 //! The pool of replica IDs that the tabs of a namespace lease.
 //!
 //! Two writers with one ID would make replicas diverge silently. A tab therefore uses an ID only while it holds the
-//! ID's Web Lock, stores the ID before its first use, and reads documents only after taking the lock. IDs are random
+//! ID's lock, stores the ID before its first use, and reads documents only after taking the lock. IDs are random
 //! and return to the pool when their tab closes, so the pool grows only to the peak number of tabs.
 
 use driftwood_crdt::ReplicaId;
@@ -10,8 +10,9 @@ use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::platform::locks::{try_lock, Lock, LockResult};
-use crate::storage::indexeddb::{prefix, Database};
+use crate::platform::locks::{Lock, LockResult};
+use crate::setup::Setup;
+use crate::storage::database::{prefix, Database};
 use crate::storage::record::{self, Kind};
 
 #[wasm_bindgen]
@@ -22,14 +23,13 @@ extern "C" {
     fn set_item(key: &str, value: &str) -> Result<(), JsValue>;
 }
 
-/// The right to write under an id, until this is dropped.
+/// The right to write under a replica ID, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    /// The id.
     pub(crate) replica: ReplicaId,
     lock: Option<Lock>,
     is_retired: bool,
-    is_new: bool,
+    is_unique: bool,
 }
 
 impl Lease {
@@ -39,18 +39,18 @@ impl Lease {
             replica: random_id(),
             lock: None,
             is_retired: false,
-            is_new: true,
+            is_unique: true,
         }
     }
 
-    /// It is not in the pool any more.
+    /// Records that the ID was removed from the pool.
     pub(crate) fn retired(&mut self) {
         self.is_retired = true;
     }
 
-    /// Whether the ID has never been used.
-    pub(crate) fn is_new(&self) -> bool {
-        self.is_new
+    /// Whether no copy of the database can have written under this ID: it is new, or the backend detects copies.
+    pub(crate) fn is_unique(&self) -> bool {
+        self.is_unique
     }
 
     /// Whether no later session can use the ID, so that its changes may be sent unstored.
@@ -59,11 +59,11 @@ impl Lease {
     }
 }
 
-/// Takes an id: `wanted` if it can be had, else any free one of the pool, else a new one.
+/// Leases `wanted` if it is free, else any free ID of the pool, else a new ID.
 pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lease {
     match lease_pooled(database, wanted).await {
         Ok(Some(lease)) => lease,
-        // No locks here, or the pool cannot be read or written: an id of one session is always safe.
+        // Without locks or a working pool, only a single-session ID is safe.
         Ok(None) | Err(_) => Lease::for_session(),
     }
 }
@@ -74,7 +74,7 @@ pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lea
 /// When the pool cannot be written.
 pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<(), Failure> {
     database
-        .write(&[(key(replica), None)], &[])?
+        .write(&[(key(database, replica), None)], &[])?
         .complete()
         .await
         .map(drop)
@@ -84,8 +84,10 @@ pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<()
 ///
 /// Workers have no `localStorage`. They have their own pool instead, and always check its IDs against a relay before
 /// they write under them; see [`crate::runtime::identity`].
-pub(crate) fn retire_without_database(replica: ReplicaId) -> bool {
-    !has_local_storage() || set_item(&retired_key(replica), "").is_ok()
+///
+/// An adapter's pool is trusted without that check, so its IDs can only be retired through the adapter.
+pub(crate) fn retire_without_database(setup: &Setup, replica: ReplicaId) -> bool {
+    setup.adapter.is_none() && (!has_local_storage() || set_item(&retired_key(replica), "").is_ok())
 }
 
 pub(crate) fn has_local_storage() -> bool {
@@ -96,26 +98,30 @@ fn retired_key(replica: ReplicaId) -> String {
     format!("driftwood-retired:{replica}")
 }
 
-fn section() -> &'static str {
-    if has_local_storage() {
-        "id"
-    } else {
-        "worker-id"
+/// Each epoch has its own pool, so a copied or restored database starts with an empty one.
+fn section(database: &Database) -> String {
+    match database.epoch() {
+        Some(epoch) => format!("id:{epoch}"),
+        None if has_local_storage() => "id".into(),
+        None => "worker-id".into(),
     }
 }
 
-/// The ids in the pool, leased or not, in order.
+/// The IDs in the pool, leased or not, in order.
 ///
 /// # Errors
 /// When the pool cannot be read.
 pub(crate) async fn ids(database: &Database) -> Result<Vec<ReplicaId>, Failure> {
-    let keys = database.keys(&prefix(&[section()])?).await?;
+    let keys = database.keys(&prefix(&[&section(database)])?).await?;
     Ok(keys
         .iter()
         .filter_map(|key| Array::from(key).get(1).as_string())
         .filter_map(|id| u64::from_str_radix(&id, 16).ok())
         .map(ReplicaId::new)
-        .filter(|&id| !matches!(get_item(&retired_key(id)), Ok(Some(_))))
+        .filter(|&id| {
+            matches!(database, Database::Adapter(_))
+                || !matches!(get_item(&retired_key(id)), Ok(Some(_)))
+        })
         .collect())
 }
 
@@ -128,7 +134,7 @@ async fn lease_pooled(
         pool.swap(0, place);
     }
     for replica in pool {
-        match try_lock(&lock_name(replica)).await {
+        match database.try_lock(&lock_name(replica)).await {
             LockResult::Held(lock) => {
                 // It may have been retired between the reading and the lock.
                 if ids(database).await?.contains(&replica) {
@@ -136,7 +142,7 @@ async fn lease_pooled(
                         replica,
                         lock: Some(lock),
                         is_retired: false,
-                        is_new: false,
+                        is_unique: database.epoch().is_some(),
                     }));
                 }
             }
@@ -149,21 +155,21 @@ async fn lease_pooled(
 
 async fn mint(database: &Database) -> Result<Option<Lease>, Failure> {
     let replica = random_id();
-    let LockResult::Held(lock) = try_lock(&lock_name(replica)).await else {
+    let LockResult::Held(lock) = database.try_lock(&lock_name(replica)).await else {
         return Ok(None);
     };
     // The lock comes first, so that no other tab can lease the new entry.
     let bytes = record::encode(Kind::Replica, &[]);
     let value = Uint8Array::from(&*bytes).into();
     database
-        .write(&[(key(replica), Some(value))], &[])?
+        .write(&[(key(database, replica), Some(value))], &[])?
         .complete()
         .await?;
     Ok(Some(Lease {
         replica,
         lock: Some(lock),
         is_retired: false,
-        is_new: true,
+        is_unique: true,
     }))
 }
 
@@ -171,8 +177,8 @@ fn random_id() -> ReplicaId {
     ReplicaId::new(host::random_u64())
 }
 
-fn key(replica: ReplicaId) -> JsValue {
-    Array::of2(&section().into(), &replica.to_string().into()).into()
+fn key(database: &Database, replica: ReplicaId) -> JsValue {
+    Array::of2(&section(database).into(), &replica.to_string().into()).into()
 }
 
 fn lock_name(replica: ReplicaId) -> String {

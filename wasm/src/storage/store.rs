@@ -16,8 +16,8 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::setup::Owner;
+use crate::storage::database::{between, Database, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
-use crate::storage::indexeddb::{between, Database, Operation, Rows, FENCED};
 use crate::storage::layout::{bytes_of, Key, StoredCopy};
 use crate::storage::loading::Records;
 use crate::storage::removal::{self, Removal};
@@ -457,9 +457,14 @@ impl Store {
             .ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "the IndexedDB connection was lost"))
     }
 
+    /// The key range of the removal log's entries that this store has not applied.
+    pub(crate) fn unapplied_removals(&self) -> Result<IdbKeyRange, Failure> {
+        removal::range_from(self.removals.borrow().len())
+    }
+
     /// Reads some key ranges, and applies the new entries of the removal log as of the same transaction.
     pub(crate) async fn read_rows(&self, mut ranges: Vec<IdbKeyRange>) -> Result<Rows, Failure> {
-        ranges.push(removal::range_from(self.removals.borrow().len())?);
+        ranges.push(self.unapplied_removals()?);
         let rows = self.connection()?.read(&ranges).await?;
         self.apply_removals(&rows);
         Ok(rows)

@@ -10,7 +10,8 @@ use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique, until};
 use crate::platform::host;
-use crate::storage::indexeddb::{prefix, while_busy, Database};
+use crate::storage::database::{prefix, Database};
+use crate::storage::indexeddb::while_busy;
 use crate::storage::layout::Key;
 use crate::storage::store::{Store, StoreEvent};
 

@@ -86,7 +86,7 @@ async fn what_is_erased_goes_from_the_stored_journal() {
         .expect("it goes");
     assert!(database()
         .await
-        .keys(&crate::storage::indexeddb::prefix(&["log", &name]).expect("a range"))
+        .keys(&crate::storage::database::prefix(&["log", &name]).expect("a range"))
         .await
         .expect("read")
         .is_empty());

@@ -2,7 +2,7 @@ use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique};
 use crate::platform::locks::{try_lock, LockResult};
-use crate::storage::indexeddb::Database;
+use crate::storage::database::Database;
 use crate::storage::replica_pool::{ids, lease, retire};
 
 #[wasm_bindgen_test]

@@ -43,7 +43,7 @@ async fn records_stay_where_there_is_no_room_to_make_them_one() {
 async fn what_is_erased_goes_from_the_records() {
     let name = unique("doc");
     let holds = || async {
-        let range = crate::storage::indexeddb::prefix(&["rec", &name]).expect("a range");
+        let range = crate::storage::database::prefix(&["rec", &name]).expect("a range");
         let all = database().await.read(&[range]).await.expect("it is read");
         let mut all = all.iter().map(|(_, bytes)| Uint8Array::new(bytes).to_vec());
         all.any(|bytes| bytes.windows(9).any(|part| part == b"TOPSECRET"))

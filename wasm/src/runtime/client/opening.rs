@@ -305,7 +305,7 @@ impl Client {
                 let is_blocked =
                     failure.code != "STORAGE_FULL" && !self.setup.borrow().relays.is_empty();
                 if let Some(replica) = replica.filter(|_| is_blocked) {
-                    if replica_pool::retire_without_database(replica) {
+                    if replica_pool::retire_without_database(&self.setup.borrow(), replica) {
                         self.retired(replica);
                     }
                 }

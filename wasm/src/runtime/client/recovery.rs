@@ -11,7 +11,7 @@ use crate::platform::host::{self, Timer};
 use crate::runtime::client::Client;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
-use crate::storage::indexeddb::{self, Database};
+use crate::storage::database::{has_backend, Database};
 use crate::storage::layout::Key;
 use crate::storage::loading::{self, Metadata};
 use crate::storage::store::Store;
@@ -58,11 +58,16 @@ impl Client {
 
     /// Whether a document should be stored, and is not yet.
     pub(crate) fn awaits_storage(&self, document: &Document) -> bool {
-        !document.persistent.get() && !self.setup.borrow().memory && indexeddb::exists()
+        !document.persistent.get()
+            && !self.setup.borrow().memory
+            && has_backend(&self.setup.borrow())
     }
 
     pub(crate) fn schedule_recovery(&self) {
-        if indexeddb::exists() && !self.ended.get() && !self.recovery.is_running.replace(true) {
+        if has_backend(&self.setup.borrow())
+            && !self.ended.get()
+            && !self.recovery.is_running.replace(true)
+        {
             let delay = (self.recovery.delay_ms.get() * 2.0).clamp(RETRY_MIN_MS, RETRY_MAX_MS);
             self.recovery.delay_ms.set(delay);
             self.recovery.timer.set(delay);
@@ -141,7 +146,7 @@ impl Client {
         document.put_journal();
         self.declare_owner(document);
         self.flushed(&document.name, &version);
-        let message = "IndexedDB is available; the stored copy was merged";
+        let message = "storage is available; the stored copy was merged";
         document.emit(Event::Storage(Failure::new("STORAGE_RECOVERED", message)));
         if !damaged.is_empty() {
             document.emit(Event::Storage(crate::runtime::client::opening::corrupt(

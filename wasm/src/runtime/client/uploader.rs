@@ -1,9 +1,10 @@
 //! Uploads the unsent changes of closed documents, by opening a few at a time in the background.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use driftwood_sync::DocumentName;
+use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
@@ -21,6 +22,13 @@ const BATCH: usize = 16;
 /// How often the outbox is read again, for entries of other tabs and uploads that stalled.
 const RESCAN_MS: f64 = 30_000.0;
 
+type UploadListener = Box<dyn Fn(&Client)>;
+
+thread_local! {
+    /// Starts the upload of attachments, which TypeScript does.
+    pub(crate) static LISTENER: RefCell<Option<UploadListener>> = const { RefCell::new(None) };
+}
+
 /// The state of a client's background upload.
 pub(crate) struct Uploader {
     is_running: Cell<bool>,
@@ -28,6 +36,8 @@ pub(crate) struct Uploader {
     /// Documents that the relay refused. They are tried again with the next connection or token.
     pub(crate) refused: RefCell<SortedMap<DocumentName, ()>>,
     pub(crate) rescan: Timer,
+    /// The JavaScript object through which attachments are stored and uploaded.
+    pub(crate) js_client: OnceCell<JsValue>,
 }
 
 impl Uploader {
@@ -37,6 +47,7 @@ impl Uploader {
             is_due: Cell::new(false),
             refused: RefCell::default(),
             rescan,
+            js_client: OnceCell::new(),
         }
     }
 }
@@ -51,6 +62,7 @@ impl Client {
         if !self.may_reach_relay() || self.setup.borrow().isolated {
             return;
         }
+        LISTENER.with_borrow(|listener| listener.as_ref().map(|listener| listener(self)));
         self.uploader.is_due.set(true);
         if self.uploader.is_running.replace(true) {
             return;

@@ -1,0 +1,168 @@
+//! Gives TypeScript access to a client's storage and login. Attachments are built on this, in `ts/attachments/`, so
+//! that apps without attachments do not download their code.
+
+use std::rc::{Rc, Weak};
+
+use js_sys::{Array, Function, Promise};
+use wasm_bindgen::prelude::*;
+use web_sys::IdbKeyRange;
+
+use crate::bindings::document::RawDocument;
+use crate::platform::convert::serialize;
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::client::{uploader, Client};
+use crate::runtime::status::State;
+use crate::storage::adapter::{self, rows_from_js};
+use crate::storage::database::{has_backend, starting_with, Operation, Rows};
+use crate::storage::store::Store;
+
+/// Registers the function that connects to storage adapters.
+#[wasm_bindgen(js_name = setAdapterOpener)]
+pub fn set_adapter_opener(open: Function) {
+    adapter::OPENER.set(Some(open));
+}
+
+/// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox.
+#[wasm_bindgen(js_name = onUpload)]
+pub fn on_upload(listener: Function) {
+    uploader::LISTENER.set(Some(Box::new(move |client| {
+        let _ = listener.call1(&JsValue::UNDEFINED, &RawClient::of(client));
+    })));
+}
+
+/// See `ClientInfo` in `ts/core.d.ts`.
+#[derive(serde::Serialize)]
+struct ClientInfo<'a> {
+    namespace: Option<&'a str>,
+    relays: &'a [String],
+    token: Option<&'a str>,
+    user: Option<&'a str>,
+    state: State,
+    stored: bool,
+    adapter: bool,
+}
+
+/// A weak reference to the client that some documents share. Each client has one such JavaScript object.
+#[wasm_bindgen]
+pub struct RawClient(Weak<Client>);
+
+impl RawClient {
+    fn of(client: &Client) -> JsValue {
+        let create = || Self(client.weak()).into();
+        client.uploader.js_client.get_or_init(create).clone()
+    }
+
+    fn running(&self) -> Option<Rc<Client>> {
+        self.0.upgrade().filter(|client| !client.ended.get())
+    }
+
+    fn store(&self) -> Result<Rc<Store>, Failure> {
+        let store = self.running().and_then(|client| client.store());
+        let store =
+            store.ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "storage is not connected"))?;
+        if store.database().is_none() {
+            store.reopen();
+        }
+        Ok(store)
+    }
+}
+
+#[wasm_bindgen]
+impl RawClient {
+    /// The client's options and connection state, or `undefined` once it has ended.
+    pub fn info(&self) -> JsValue {
+        let Some(client) = self.running() else {
+            return JsValue::UNDEFINED;
+        };
+        let setup = client.setup.borrow();
+        serialize(&ClientInfo {
+            namespace: setup.namespace.as_deref(),
+            relays: &setup.relays,
+            token: setup.login.as_ref().map(|login| &*login.token),
+            user: setup.user(),
+            state: client.connectivity().0,
+            stored: !setup.memory && has_backend(&setup),
+            adapter: setup.adapter.is_some(),
+        })
+    }
+
+    /// Keeps the client running without open documents, until [`Self::release`].
+    pub fn retain(&self) {
+        if let Some(client) = self.running() {
+            client.retain();
+        }
+    }
+
+    /// Undoes one [`Self::retain`].
+    pub fn release(&self) {
+        if let Some(client) = self.running() {
+            client.release();
+        }
+    }
+
+    /// Reads the rows under some key prefixes, and applies the removal log.
+    ///
+    /// # Errors
+    /// `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
+    pub fn read(&self, prefixes: &Array) -> Result<Promise, Failure> {
+        let (store, ranges) = (self.store()?, ranges(prefixes)?);
+        Ok(host::promise(async move {
+            Ok(rows_to_js(&store.read_rows(ranges).await?))
+        }))
+    }
+
+    /// Passes the rows under some prefixes, and the unapplied entries of the removal log, to `change`. Writes the rows that it
+    /// returns in the same transaction. A row without a value deletes all keys with that prefix.
+    ///
+    /// # Errors
+    /// As [`Self::read`], or `STORAGE_FULL`.
+    pub fn update(&self, prefixes: &Array, change: Function) -> Result<Promise, Failure> {
+        let (store, mut ranges) = (self.store()?, ranges(prefixes)?);
+        ranges.push(store.unapplied_removals()?);
+        let queued = store.connection()?.update(&ranges, move |rows| {
+            let changed = change.call1(&JsValue::UNDEFINED, &rows_to_js(&rows));
+            let changed = changed.map(|rows| rows_from_js(&rows)).unwrap_or_default();
+            changed.into_iter().map(operation).collect()
+        })?;
+        Ok(host::promise(async move {
+            queued.complete().await.map(JsValue::from)
+        }))
+    }
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// The [`RawClient`] of this document.
+    pub fn client(&self) -> JsValue {
+        RawClient::of(&self.0.client)
+    }
+
+    /// The user whose stored copy this is. It is `None` for a guest and within a namespace.
+    pub fn owner(&self) -> Option<String> {
+        self.0.owner.borrow().as_deref().map(str::to_owned)
+    }
+}
+
+fn ranges(prefixes: &Array) -> Result<Vec<IdbKeyRange>, Failure> {
+    prefixes
+        .iter()
+        .map(|parts| starting_with(parts.unchecked_ref()))
+        .collect()
+}
+
+fn rows_to_js(rows: &Rows) -> JsValue {
+    let pairs = rows.iter().map(|(key, value)| Array::of2(key, value));
+    pairs.collect::<Array>().into()
+}
+
+fn operation((key, value): (JsValue, JsValue)) -> Operation {
+    if value.is_undefined() {
+        (
+            starting_with(key.unchecked_ref()).map_or(key, JsValue::from),
+            None,
+        )
+    } else {
+        (key, Some(value))
+    }
+}

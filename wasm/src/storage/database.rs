@@ -1,0 +1,185 @@
+//! A transactional key-value store with array keys, on IndexedDB or on a storage adapter.
+//!
+//! On both backends, transactions run in the order in which they were queued, across all connections of a thread.
+
+use js_sys::{Array, Object, Reflect};
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
+use web_sys::IdbKeyRange;
+
+use crate::platform::error::Failure;
+use crate::platform::locks::{self, LockResult};
+use crate::setup::{Setup, ADAPTER_PREFIX};
+use crate::storage::adapter::{self, Adapter};
+use crate::storage::indexeddb::{self, IndexedDb, Transaction};
+
+/// The code of a write that its fence stopped; see [`super::removal`]. Apps never see it.
+pub(crate) const FENCED: &str = "FENCED";
+
+/// A key and its new value. `None` deletes the key, which may then be a range.
+pub(crate) type Operation = (JsValue, Option<JsValue>);
+
+/// Keys and their values.
+pub(crate) type Rows = Vec<(JsValue, JsValue)>;
+
+/// A connection to the database of a namespace.
+pub(crate) enum Database {
+    IndexedDb(IndexedDb),
+    Adapter(Adapter),
+}
+
+/// A queued transaction. It runs whether or not it is awaited.
+pub(crate) enum Queued {
+    IndexedDb(Transaction),
+    Adapter(JsFuture),
+}
+
+impl Queued {
+    /// Waits until the transaction is durable. Returns whether all expected keys existed.
+    pub(crate) async fn complete(self) -> Result<bool, Failure> {
+        self.complete_with_extra_time(0.0).await
+    }
+
+    /// As [`Self::complete`], with an IndexedDB timeout that is `extra_ms` longer. Adapters apply their own timeouts.
+    pub(crate) async fn complete_with_extra_time(self, extra_ms: f64) -> Result<bool, Failure> {
+        match self {
+            Self::IndexedDb(transaction) => transaction.complete(extra_ms).await,
+            Self::Adapter(call) => Ok(adapter::settle(call).await? != JsValue::FALSE),
+        }
+    }
+}
+
+impl Database {
+    /// Opens or creates the database that [`Setup::database`] names.
+    ///
+    /// # Errors
+    /// `STORAGE_UNAVAILABLE` or `FORMAT_TOO_NEW`; from an adapter also `STORAGE_FULL` or `STORE_CORRUPT`.
+    pub(crate) async fn open(name: &str) -> Result<Self, Failure> {
+        Self::open_with_extra_time(name, 0.0).await
+    }
+
+    /// As [`Self::open`], with an IndexedDB timeout that is `extra_ms` longer.
+    pub(crate) async fn open_with_extra_time(name: &str, extra_ms: f64) -> Result<Self, Failure> {
+        match name.strip_prefix(ADAPTER_PREFIX) {
+            Some(name) => Adapter::open(name).await.map(Self::Adapter),
+            None => IndexedDb::open(name, extra_ms).await.map(Self::IndexedDb),
+        }
+    }
+
+    /// False once the browser has closed the connection.
+    pub(crate) fn is_open(&self) -> bool {
+        match self {
+            Self::IndexedDb(database) => database.is_open(),
+            Self::Adapter(_) => true,
+        }
+    }
+
+    /// A value that changes when the data is copied or restored, if the backend can detect that.
+    pub(crate) fn epoch(&self) -> Option<String> {
+        match self {
+            Self::IndexedDb(_) => None,
+            Self::Adapter(adapter) => adapter.epoch(),
+        }
+    }
+
+    /// Takes a lock that is exclusive among all users of this database, if it is free.
+    pub(crate) async fn try_lock(&self, name: &str) -> LockResult {
+        match self {
+            Self::IndexedDb(_) => locks::try_lock(name).await,
+            Self::Adapter(adapter) => locks::try_lock_with(adapter.lock_manager(), name).await,
+        }
+    }
+
+    /// Queues a transaction that checks whether the `expected` keys exist, and applies the operations either way.
+    ///
+    /// # Errors
+    /// `STORAGE_FULL` or `STORAGE_FAILED`. Nothing is written then.
+    pub(crate) fn write(
+        &self,
+        operations: &[Operation],
+        expected: &[JsValue],
+    ) -> Result<Queued, Failure> {
+        self.write_fenced(operations, expected, None)
+    }
+
+    /// As [`Self::write`], but the transaction aborts with [`FENCED`] if the key `fence` exists.
+    pub(crate) fn write_fenced(
+        &self,
+        operations: &[Operation],
+        expected: &[JsValue],
+        fence: Option<&JsValue>,
+    ) -> Result<Queued, Failure> {
+        Ok(match self {
+            Self::IndexedDb(database) => {
+                Queued::IndexedDb(database.write(operations, expected, fence)?)
+            }
+            Self::Adapter(adapter) => Queued::Adapter(adapter.write(operations, expected, fence)),
+        })
+    }
+
+    /// Reads some ranges and applies the operations that `change` derives from their rows, in one transaction.
+    pub(crate) fn update(
+        &self,
+        ranges: &[IdbKeyRange],
+        change: impl FnOnce(Rows) -> Vec<Operation> + 'static,
+    ) -> Result<Queued, Failure> {
+        let change = Box::new(change);
+        Ok(match self {
+            Self::IndexedDb(database) => Queued::IndexedDb(database.update(ranges, change)?),
+            Self::Adapter(adapter) => Queued::Adapter(adapter.update(ranges, change)),
+        })
+    }
+
+    /// The rows of each range, in key order.
+    ///
+    /// # Errors
+    /// `STORAGE_FAILED`, also for a timeout.
+    pub(crate) async fn read(&self, ranges: &[IdbKeyRange]) -> Result<Rows, Failure> {
+        match self {
+            Self::IndexedDb(database) => database.read(ranges).await,
+            Self::Adapter(adapter) => adapter.read(ranges, true).await,
+        }
+    }
+
+    /// As [`Self::read`], without the values.
+    pub(crate) async fn keys(&self, range: &IdbKeyRange) -> Result<Vec<JsValue>, Failure> {
+        match self {
+            Self::IndexedDb(database) => database.keys(range).await,
+            Self::Adapter(adapter) => {
+                let rows = adapter.read(std::slice::from_ref(range), false).await?;
+                Ok(rows.into_iter().map(|(key, _)| key).collect())
+            }
+        }
+    }
+}
+
+/// Whether this environment has the backend that `setup` selects.
+pub(crate) fn has_backend(setup: &Setup) -> bool {
+    setup.adapter.is_some() || indexeddb::exists()
+}
+
+/// The range of all keys that begin with these parts.
+pub(crate) fn prefix(parts: &[&str]) -> Result<IdbKeyRange, Failure> {
+    starting_with(&parts.iter().map(|part| JsValue::from_str(part)).collect())
+}
+
+/// As [`prefix`], for parts in a JavaScript array.
+pub(crate) fn starting_with(lower: &Array) -> Result<IdbKeyRange, Failure> {
+    // Arrays sort after numbers and strings.
+    let upper = lower.slice(0, lower.length());
+    upper.push(&Array::new());
+    between(lower, &upper)
+}
+
+/// The range from `lower` to `upper`, both included.
+pub(crate) fn between(lower: &JsValue, upper: &JsValue) -> Result<IdbKeyRange, Failure> {
+    if indexeddb::exists() {
+        return IdbKeyRange::bound(lower, upper)
+            .map_err(|error| Failure::thrown("STORAGE_FAILED", &error));
+    }
+    // An adapter reads only these two properties of a range.
+    let range = Object::new();
+    let _ = Reflect::set(&range, &"lower".into(), lower);
+    let _ = Reflect::set(&range, &"upper".into(), upper);
+    Ok(range.unchecked_into())
+}
