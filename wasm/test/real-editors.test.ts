@@ -157,4 +157,57 @@ describe.skipIf(!executablePath && !process.env["CI"])("in Chromium (install it,
     await sync();
     expect((await texts("[data-node-type=blockContainer]")).sort()).toEqual(["ebb", "flow"]);
   });
+
+  const pictureWidth = (editor: number): Promise<number> =>
+    page.locator(`#editor-${editor} img[data-attachment=ready]`).evaluate((image: HTMLImageElement) => image.decode().then(() => image.naturalWidth));
+
+  test("a pasted picture becomes an attachment in its place, and can be copied to another document", async () => {
+    page.on("requestfailed", (request) => errors.push(new Error(request.url())));
+    await page.evaluate(() => app.addPictureEditor());
+    await typeAfter(0, "", "before");
+    await page.evaluate(async () => {
+      app.clipboard(0, "paste", await app.photo());
+      app.tiptap[0]!.chain().insertContent("after").insertContentAt(1, "well ").run();
+    });
+    expect(await pictureWidth(0)).toBe(500);
+    await sync();
+    expect(await page.evaluate(() => app.tiptap[0]!.getHTML())).toMatch(/^<p>well before<img src="attachment:\w{64}\?size=\d{6}&amp;type=image%2Fpng" alt="photo.png">after<\/p>$/);
+    await page.evaluate(async () => {
+      await app.addPictureEditor();
+      const clipboard = new DataTransfer();
+      app.tiptap[0]!.commands.selectAll();
+      app.clipboard(0, "copy", clipboard);
+      app.clipboard(1, "paste", clipboard);
+    });
+    expect(await pictureWidth(1)).toBe(500);
+  });
+
+  test("a dropped picture is inserted, and the screenshot beside pasted text is not", async () => {
+    await page.evaluate(async () => {
+      await app.addPictureEditor();
+      const dataTransfer = await app.photo();
+      const { dom } = app.tiptap[0]!.view;
+      const { left, top } = dom.getBoundingClientRect();
+      dataTransfer.setData("text/html", "<p>words</p>");
+      app.clipboard(0, "paste", dataTransfer);
+      dom.dispatchEvent(new DragEvent("drop", { dataTransfer, clientX: left + 1, clientY: top + 5, bubbles: true, cancelable: true }));
+    });
+    expect(await pictureWidth(0)).toBe(500);
+    expect(await page.evaluate(() => app.tiptap[0]!.getHTML())).toMatch(/^<p><img [^>]+>words<\/p>$/);
+  });
+
+  test("an SVG picture replaces the selection and gets no URL on the app's origin; a refused file changes nothing", async () => {
+    await page.evaluate(() => app.addPictureEditor());
+    await typeAfter(0, "", "selected");
+    const insert = (type: string): Promise<void> => page.evaluate((type) => {
+      app.tiptap[0]!.commands.setTextSelection({ from: 1, to: 7 });
+      return app.insertPictures(app.tiptap[0]!.view, [new Blob(['<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"/>'], { type })]);
+    }, type);
+    await insert("text/html");
+    expect(await texts("p")).toEqual(["selected"]);
+    expect(errors.splice(0).join()).toContain("is not a picture");
+    await insert("image/svg+xml");
+    expect([await pictureWidth(0), await texts("p")]).toEqual([7, ["ed"]]);
+    expect(await page.getAttribute("img[data-attachment]", "src")).toMatch(/^data:image\/svg/);
+  });
 });

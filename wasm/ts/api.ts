@@ -1,7 +1,9 @@
 /** What every entry of the package exports beside the functions that need to know their host. */
+export type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 export { onSaving, type SavingState } from "./badge.js";
 export { DriftwoodError } from "./error.js";
 export { persist } from "./persistence.js";
+export type { StorageAdapter, StorageChanges, StorageConnection, StorageReader } from "./storage/types.js";
 export type {
   Attributes, Blame, Change, Conflict, Container, DeltaInsert, DeltaOp, Difference, Differences, Doc, DocChange,
   DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, DriftwoodErrorShape, Expand,

@@ -21,11 +21,13 @@ const PAUSE_MS = 500;
 export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: SavingState) => void): Unsubscribe {
   checkedFunction(fn);
   const level = doc.status.state === "local" ? "local" : "relay";
-  let [written, isSaving, isOver] = [0, false, false];
+  let [written, isSaving, isOver, wasRejected] = [0, false, false, false];
   let told: SavingState | undefined;
   const look = () => {
-    const { state } = doc.status;
-    const now = state === "offline" || state === "refused" ? state : isSaving ? "saving" : "saved";
+    const { state, saved, upload } = doc.status;
+    // A refused attachment was accepted or discarded since.
+    if (wasRejected && saved[level]) isSaving = wasRejected = false;
+    const now = state === "offline" || state === "refused" ? state : isSaving || upload ? "saving" : "saved";
     if (isOver || now === told) return;
     told = now;
     fn(now);
@@ -37,7 +39,8 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
       seen = written;
       await new Promise((resolve) => { setTimeout(resolve, PAUSE_MS); });
       // Where it cannot be, nothing is ever said to be saved.
-      if (!(await doc.saved(level).then(() => true, () => false))) return;
+      wasRejected = await doc.saved(level).then(() => false, () => true);
+      if (wasRejected) return;
     }
     isSaving = false;
     look();

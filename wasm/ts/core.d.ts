@@ -73,6 +73,36 @@ export interface Setup {
   readonly relays?: readonly string[];
   readonly login?: Login | undefined;
   readonly memory?: boolean;
+  /** The name under which `storageSetup` registered an adapter. */
+  readonly adapter?: string;
+}
+
+export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
+/** `listener` is called from inside the module. */
+export function onUpload(listener: (client: RawClient) => void): void;
+
+export interface ClientInfo {
+  readonly namespace: string | undefined;
+  readonly relays: readonly string[];
+  readonly token: string | undefined;
+  readonly user: string | undefined;
+  readonly state: Status["state"];
+  /** Whether the client is meant to store documents, even if storage is failing now. */
+  readonly stored: boolean;
+  readonly adapter: boolean;
+}
+
+export type RowKey = readonly (string | number)[];
+export type Row = readonly [RowKey, unknown];
+
+/** See `src/bindings/client.rs`. */
+export class RawClient {
+  private constructor();
+  info(): ClientInfo | undefined;
+  retain(): void;
+  release(): void;
+  read(prefixes: readonly RowKey[]): Promise<Row[]>;
+  update(prefixes: readonly RowKey[], change: (rows: Row[]) => Row[]): Promise<unknown>;
 }
 
 export type RawStatus = Omit<Status, "evictable">;
@@ -97,6 +127,8 @@ export class RawDocument {
   /** For all documents that share the links to these relays. */
   setLogin(login: Login, ifNewer: boolean): void;
   setTokenProvider(provider: () => Promise<Login>): void;
+  client(): RawClient;
+  owner(): string | undefined;
   discardUnsent(): Promise<void>;
   root(name: string, kind: RawKind): Handle;
   roots(): (string | Handle)[];

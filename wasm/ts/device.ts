@@ -1,9 +1,11 @@
 /** `list`, `unsent`, `destroy` and `wipe`. They are documented in the package's entry. */
+import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedCharacters, checkedNamespace, checkOptions } from "./check.js";
 import { destroyStored, listStored, listUnsent, type Setup, wipeStored } from "./core.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
 import { OPTIONS, whileRemoving } from "./open.js";
+import { storageSetup } from "./storage/setup.js";
 import type { StorageOptions } from "./types.js";
 
 /** The options of `open` are accepted too, so that an app can pass one object everywhere. */
@@ -13,10 +15,15 @@ function checked(caller: string, options: StorageOptions | undefined): StorageOp
   return options ?? {};
 }
 
-async function prepare(locate: Locate, { namespace, token, wasm }: StorageOptions): Promise<Setup> {
+function locationOf({ namespace, storage }: StorageOptions): Setup {
+  return { namespace, ...storageSetup(storage) };
+}
+
+async function prepare(locate: Locate, options: StorageOptions): Promise<Setup> {
+  const { namespace, token, wasm } = options;
   await load(locate, wasm);
-  if (token === undefined || namespace !== undefined) return { namespace };
-  return { login: typeof token === "function" ? await requestLogin(token) : parseToken(token) };
+  if (token === undefined || namespace !== undefined) return locationOf(options);
+  return { ...locationOf(options), login: typeof token === "function" ? await requestLogin(token) : parseToken(token) };
 }
 
 function sorted(names: readonly string[]): string[] {
@@ -30,22 +37,25 @@ export async function listAt(locate: Locate, options?: StorageOptions): Promise<
 
 export async function unsentAt(locate: Locate, options?: StorageOptions): Promise<string[]> {
   const setup = await prepare(locate, checked("unsent", options));
-  return sorted(await guardedAsync(() => listUnsent(setup)));
+  const [names, inMemory = []] = await Promise.all([guardedAsync(() => listUnsent(setup)), attachmentHooks.unsent?.(setup)]);
+  return sorted([...names, ...inMemory]);
 }
 
 export async function destroyAt(locate: Locate, name: string, given?: StorageOptions): Promise<void> {
   checkedCharacters(name, "the document name");
   const options = checked("destroy", given);
-  await whileRemoving(options.namespace, name, async () => {
+  await whileRemoving(locationOf(options), name, async () => {
     const setup = await prepare(locate, options);
+    await attachmentHooks.remove?.(setup, name);
     await guardedAsync(() => destroyStored(name, setup));
   });
 }
 
 export async function wipeAt(locate: Locate, options?: StorageOptions): Promise<void> {
-  const { namespace, wasm } = checked("wipe", options);
-  await whileRemoving(namespace, undefined, async () => {
-    await load(locate, wasm);
-    await guardedAsync(() => wipeStored({ namespace }));
+  const setup = locationOf(checked("wipe", options));
+  await whileRemoving(setup, undefined, async () => {
+    await load(locate, options?.wasm);
+    await attachmentHooks.remove?.(setup);
+    await guardedAsync(() => wipeStored(setup));
   });
 }

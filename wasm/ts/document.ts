@@ -1,3 +1,6 @@
+import { attachmentHooks } from "./attachment-hooks.js";
+import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
+import type { DocumentAttachments } from "./attachments/document.js";
 import { checkedBytes, checkedCharacters, checkedFunction, checkedName } from "./check.js";
 import type { Changes, Handle, Login, RawDocument, Sink } from "./core.js";
 import { type Audience, Listeners } from "./emitter.js";
@@ -67,8 +70,10 @@ export class DocumentFace implements Doc {
     private readonly release: () => Promise<void>,
     /** It was let go of, and hears nothing more. */
     private readonly ended: () => void,
+    usesAdapter: boolean,
   ) {
     this.#session = new Session(raw, () => { this.#stale = true; }, (batch) => this.#ready(batch), this.#audience);
+    this.#session.status.usesAdapter = usesAdapter;
     this.#presence = new PresenceState(this.#session);
     this.#journal = new JournalFace(this.#session);
     this.#forget = onPoison((error) => {
@@ -96,6 +101,7 @@ export class DocumentFace implements Doc {
 
   #evicted(reason: DriftwoodError): void {
     this.#session.closed = true;
+    if (reason.code === "DESTROYED") void this.#session.attachments?.removed();
     this.report(reason);
   }
 
@@ -103,6 +109,7 @@ export class DocumentFace implements Doc {
   #resetting(): void {
     this.#session.saving.end(new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent()"));
     this.#session.recordEmptying();
+    queueMicrotask(() => void this.#session.attachments?.removed());
     queueMicrotask(() => { if (!this.#session.closed) this.#presence.set(this.#presence.self); });
   }
 
@@ -216,6 +223,7 @@ export class DocumentFace implements Doc {
       if (this.#hasFailed) return;
       this.#session.saving.look();
       this.#session.status.update();
+      this.#session.attachments?.update();
       if (this.#events.status.size === 0) return void (this.#told = undefined);
       const status = this.status;
       if (status === this.#told) return;
@@ -249,6 +257,24 @@ export class DocumentFace implements Doc {
 
   synced(): Promise<void> {
     return this.#session.status.synced();
+  }
+
+  async attach(blob: Blob): Promise<AttachmentRef> {
+    return this.attachments().attach(blob);
+  }
+
+  async attachment(ref: AttachmentRef, options?: AttachmentOptions): Promise<Blob> {
+    return this.attachments().get(ref, options);
+  }
+
+  attachments(): DocumentAttachments {
+    const [{ forDocument }, session] = [attachmentHooks, this.#session];
+    if (forDocument === undefined) throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use attachments, add: import "driftwood-sync/attachments"');
+    return (session.attachments ??= forDocument({ name: this.name, session, report: (error) => this.report(error), statusChanged: () => this.#statusMoved() }));
+  }
+
+  async loadAttachments(): Promise<void> {
+    if (!this.#session.closed) await this.attachments().loaded;
   }
 
   async discardUnsent(): Promise<void> {
@@ -377,7 +403,7 @@ export class DocumentFace implements Doc {
     this.#forget();
     this.#unwatch();
     try {
-      await guardedAsync(() => this.#session.raw.close());
+      await Promise.all([this.#session.attachments?.close(), guardedAsync(() => this.#session.raw.close())]);
     } finally {
       this.#session.saving.look();
       this.#session.saving.end(new DriftwoodError("CLOSED", "the document was closed before it was saved"));

@@ -1,22 +1,26 @@
 import { readFileSync } from "node:fs";
 
+import { installAttachments } from "./attachments/install.js";
 import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
 import { openAt } from "./open.js";
 import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
 
 export * from "./api.js";
 
+// Only browser bundles need to opt in.
+installAttachments();
+
 // Read at once, as `import` does: by way of the threads it takes three times as long.
 const locate = () => WebAssembly.compile(readFileSync(new URL("./core.wasm", import.meta.url)));
 
-/** Opens a document in memory, in touch with relays where the host has `WebSocket`; see the browser's entry. */
+/** Opens a document, in memory unless `storage` is an adapter. Relays need a global `WebSocket`; see the browser's entry. */
 export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>>): Promise<Doc<S, P>> =>
   openAt(locate, name, options) as Promise<Doc<any, any>>;
 
-/** Rejects with `STORAGE_UNAVAILABLE`: there is no IndexedDB in Node. */
+/** The names of the stored documents. Rejects with `STORAGE_UNAVAILABLE` unless `storage` is an adapter. */
 export const list = (options?: StorageOptions): Promise<string[]> => listAt(locate, options);
 
-/** Rejects with `STORAGE_UNAVAILABLE`: there is no IndexedDB in Node. */
+/** Deletes a stored document. Rejects with `STORAGE_UNAVAILABLE` unless `storage` is an adapter. */
 export const destroy = (name: string, options?: StorageOptions): Promise<void> => destroyAt(locate, name, options);
 
 /** The names of the documents in this process with changes that no relay has acknowledged. */

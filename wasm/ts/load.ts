@@ -1,6 +1,8 @@
-import init, { initSync, onPanic, type Source } from "./core.js";
+import { attachmentHooks } from "./attachment-hooks.js";
+import init, { initSync, onPanic, onUpload, setAdapterOpener, type Source } from "./core.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
+import { openAdapter } from "./storage/setup.js";
 
 /** How a host gets at `core.wasm`. */
 export type Locate = () => Source | Promise<Source>;
@@ -30,6 +32,8 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   const { memory } = isOurs ? initSync({ module: found }) : await init({ module_or_path: found });
   openHatch(memory);
   onPanic(poisonWith);
+  setAdapterOpener(openAdapter);
+  onUpload((client) => attachmentHooks.upload?.(client));
 }
 
 function poisonWith(message: string): DriftwoodError {

@@ -1,15 +1,17 @@
-import { checkedCharacters, checkedName, checkedNamespace, checkedText, checkOptions } from "./check.js";
+import { attachmentHooks } from "./attachment-hooks.js";
+import { checkedCharacters, checkedNamespace, checkedText, checkOptions } from "./check.js";
 import { type Login, openWith, type Setup, type Sink } from "./core.js";
 import { DocumentFace } from "./document.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
+import { storageSetup } from "./storage/setup.js";
 import type { Doc, OpenOptions } from "./types.js";
 
 /** A document that is open in this page, and how many have opened it. */
 interface Holding {
   readonly name: string;
-  readonly namespace: string | undefined;
+  readonly database: string;
   /** The namespace, relays and storage, as JSON. Together with `identity` it selects the connection. */
   readonly route: string;
   identity: string;
@@ -20,7 +22,7 @@ interface Holding {
 
 /** A `destroy` in progress, or a `wipe` if it has no name. */
 interface Removal {
-  readonly namespace: string | undefined;
+  readonly database: string;
   readonly name: string | undefined;
   readonly done: Promise<void>;
 }
@@ -32,6 +34,9 @@ export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "j
 const holdings = new Map<string, readonly Holding[]>();
 const removals = new Set<Removal>();
 
+/** Identifies the documents that one `wipe` covers. */
+const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([namespace, adapter]);
+
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
 /** Opens a document; see `open` in the package's entry. */
@@ -41,7 +46,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions):
   const options = given ?? {};
   const relays = relayAddresses(options.relay);
   const namespace = checkedNamespace(options.namespace);
-  const memory = checkedName(options.storage ?? "indexeddb", ["indexeddb", "memory"], "storage") === 1;
+  const storage = storageSetup(options.storage);
   const { token } = options;
   let login: Login | undefined;
   let tokenError: DriftwoodError | undefined;
@@ -52,15 +57,16 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions):
     login = parseToken(token);
   }
 
-  const [route, identity] = [JSON.stringify([namespace, relays, memory]), login?.identity ?? ""];
+  const [route, identity] = [JSON.stringify([namespace, relays, storage]), login?.identity ?? ""];
+  const database = databaseOf({ namespace, ...storage });
   const held = () => holdings.get(name)?.find((other) => other.route === route && other.identity === identity);
-  const removal = () => [...removals].find((other) => other.namespace === namespace && (other.name ?? name) === name);
+  const removal = () => [...removals].find((other) => other.database === database && (other.name ?? name) === name);
   // It is being closed or deleted: what is stored last must be there before it is read again.
   for (let busy; (busy = held()?.ending ?? removal()?.done) !== undefined;) await busy.catch(() => undefined);
   const shared = held();
   const holding: Holding = shared ?? {
-    name, namespace, route, identity, holders: 0,
-    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, memory })),
+    name, database, route, identity, holders: 0,
+    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, ...storage })),
   };
   if (shared === undefined) holdings.set(name, [...(holdings.get(name) ?? []), holding]);
   // In the task that called: who closes it right after is not the last.
@@ -69,6 +75,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions):
     const document = await holding.document;
     if (shared !== undefined && login?.identity === holding.identity) document.offerLogin(login);
     if (typeof token === "function") document.useTokenProvider(token);
+    if (attachmentHooks.forDocument) await document.loadAttachments();
     if (options.journal === true) await document.keepJournal();
     if (options.presence !== undefined) document.presence.set(options.presence);
     if (tokenError !== undefined) setTimeout((error) => document.report(error), 0, tokenError);
@@ -105,7 +112,7 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
   const raw = await guardedAsync(() => openWith(name, setup, sink));
   // The module holds the sink for as long as somebody holds the document: one that led back to it would keep both for ever.
   const ended = () => { document = open = undefined; };
-  return (document = new DocumentFace(name, raw, early, () => release(open), ended));
+  return (document = new DocumentFace(name, raw, early, () => release(open), ended, setup.adapter !== undefined));
 }
 
 /** A connection has a token with another identity. Opening one of its documents with that token gives the same `Doc`. */
@@ -132,10 +139,11 @@ async function closeForAll(holding: Holding | undefined): Promise<void> {
 }
 
 /** Closes one document of a namespace, or all of them, and runs `remove`. Calls of `open` wait until it has finished. */
-export async function whileRemoving(namespace: string | undefined, name: string | undefined, remove: () => Promise<void>): Promise<void> {
-  const open = allHoldings().filter((holding) => holding.namespace === namespace && holding.name === (name ?? holding.name));
+export async function whileRemoving(setup: Setup, name: string | undefined, remove: () => Promise<void>): Promise<void> {
+  const database = databaseOf(setup);
+  const open = allHoldings().filter((holding) => holding.database === database && holding.name === (name ?? holding.name));
   const done: Promise<void> = Promise.allSettled(open.map(closeForAll)).then(remove).finally(() => removals.delete(removal));
-  const removal: Removal = { namespace, name, done };
+  const removal: Removal = { database, name, done };
   removals.add(removal);
   await done;
 }

@@ -66,7 +66,14 @@ export class Saving {
     this.#waiting.clear();
   }
 
-  async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
+  /** A change can refer to any file that was attached before it, so it waits for those too. */
+  #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
+    const changes = this.#waitForChanges(level, writer, place, isSaved);
+    const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : undefined;
+    return files === undefined ? changes : Promise.all([changes, files]).then(() => undefined);
+  }
+
+  async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
     const number = checkedName(level, LEVELS, "the level");
     const ask = () => this.session.ask(() => isSaved(number));
     if (ask()) return;

@@ -1,3 +1,4 @@
+import type { DocumentAttachments } from "./attachments/document.js";
 import type { Changes, Handle, Mark, RawDocument, RawKind } from "./core.js";
 import { checkedCharacters } from "./check.js";
 import { CounterNode } from "./counter.js";
@@ -39,6 +40,7 @@ export class Session {
   /** How many undo managers there are. */
   recorders = 0;
   closed = false;
+  attachments: DocumentAttachments | undefined;
   #nodes = new Map<Handle, AnyNode>();
   #batches: Batch[] = [];
   #depth = 0;

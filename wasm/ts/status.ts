@@ -15,9 +15,13 @@ interface Waiter {
 }
 
 export class StatusTracker {
+  /** The browser's eviction does not apply to a storage adapter. */
+  usesAdapter = false;
   readonly #session: Session;
   readonly #waiters = new Set<Waiter>();
   #status: Status | undefined;
+  #ofChanges: RawStatus | undefined;
+  #amend: ((status: RawStatus) => RawStatus) | undefined;
   #ended: DriftwoodError | undefined;
 
   constructor(session: Session) {
@@ -26,14 +30,28 @@ export class StatusTracker {
 
   /** The same frozen object until a field changes. */
   get current(): Status {
-    const changed = this.#session.ask((raw) => raw.changedStatus());
-    const fields = (changed ?? this.#status) as RawStatus;
-    const evictable = !fields.persistent || isEvictable();
-    if (changed !== undefined || evictable !== this.#status?.evictable) {
+    const { ofChanges } = this;
+    const evictable = !ofChanges.persistent || (!this.usesAdapter && isEvictable());
+    if (evictable !== this.#status?.evictable) {
+      const fields = this.#amend?.(ofChanges) ?? ofChanges;
       for (const part of [fields.saved, fields.progress, fields.refusal]) Object.freeze(part);
       this.#status = Object.freeze({ ...fields, evictable });
     }
     return this.#status;
+  }
+
+  /** The status without attachments. */
+  get ofChanges(): RawStatus {
+    const changed = this.#session.ask((raw) => raw.changedStatus());
+    if (changed !== undefined) [this.#ofChanges, this.#status] = [changed, undefined];
+    return this.#ofChanges!;
+  }
+
+  /** Sets the function that adds pending attachments to the status. */
+  amend(amend: (status: RawStatus) => RawStatus): void {
+    const { ofChanges } = this;
+    if (JSON.stringify(amend(ofChanges)) !== JSON.stringify(this.#amend?.(ofChanges) ?? ofChanges)) this.#status = undefined;
+    this.#amend = amend;
   }
 
   synced(): Promise<void> {

@@ -6,11 +6,14 @@
  * - snapshots are plain, deeply frozen values, and a part that did not change keeps its identity;
  * - every offset into a text counts UTF-16 code units, like JavaScript's strings.
  */
+import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree } from "./container-types.js";
 import type { AsElement, AsMap, AsNode, KeyOf, Shown } from "./shape.js";
+import type { StorageAdapter } from "./storage/types.js";
 import type { Range } from "./text-types.js";
 import type { UndoManager, UndoOptions } from "./undo-types.js";
 
+export type * from "./attachment-types.js";
 export type * from "./container-types.js";
 export type * from "./shape.js";
 export type * from "./text-types.js";
@@ -53,6 +56,8 @@ export interface Write {
    *
    * Rejects with a {@link DriftwoodErrorShape} of code `NOT_PERSISTENT` (level `"local"`, but the document lives in
    * memory only), `NO_RELAY` (the document was opened without one) or `CLOSED` (closed before it was saved).
+   *
+   * Above `"local"`, it also waits for the document's pending attachments, and rejects if a relay refuses one.
    */
   saved(level?: Level): Promise<void>;
 }
@@ -186,7 +191,7 @@ export interface Status {
   readonly saved: { readonly local: boolean; readonly relay: boolean; readonly replicated: boolean };
   /** How many changes no relay is known to hold; without a relay, how many are not yet committed on this device. */
   readonly unsaved: number;
-  /** Whether the document is stored on this device (IndexedDB) or lives in memory only. */
+  /** Whether the document is stored on this device or lives in memory only. */
   readonly persistent: boolean;
   /** Whether the browser may delete the stored copy to free space. `persist()` asks it not to. Always true in memory. */
   readonly evictable: boolean;
@@ -196,6 +201,8 @@ export interface Status {
   readonly loaded: boolean;
   /** The bytes of a download over 64 KiB, while the document is catching up. `total` may grow. */
   readonly progress: { readonly received: number; readonly total: number } | undefined;
+  /** The bytes of the attachments that await uploading, if there are any. `saved` and `unsaved` count them too. */
+  readonly upload?: { readonly sent: number; readonly total: number };
   /** What the relay allows. It is `"unknown"` until a relay has answered, which is before `synced`, and `"write"` without a relay. */
   readonly access: "read" | "write" | "none" | "unknown";
   /** The reason while `state` is `"refused"`, such as `UNAUTHENTICATED`, `FORBIDDEN`, `ORIGIN_REFUSED` or `CONNECTION_BLOCKED`. */
@@ -298,6 +305,22 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * Rejects with the code of {@link Status.refusal}, or with `CLOSED`.
    */
   synced(): Promise<void>;
+  /**
+   * Stores a file on this device, queues its upload, and returns a reference to put into the document. It works offline.
+   * In a browser it needs `import "driftwood-sync/attachments"`.
+   *
+   * ```js
+   * await doc.map("files").set("plan", await doc.attach(file)).saved("relay");
+   * ```
+   *
+   * Rejects with `LIMIT_ATTACHMENT_SIZE` (1 GiB unless the relay sets another limit), `FILE_UNREADABLE`, `STORAGE_FULL` or `CLOSED`.
+   */
+  attach(blob: Blob): Promise<AttachmentRef>;
+  /**
+   * The content of an attachment, from this device or downloaded and verified. It stays pending while a download is needed and the
+   * device is offline or the author has not finished uploading. Rejects with `HASH_MISMATCH`, `CLOSED` or the relay's refusal.
+   */
+  attachment(ref: AttachmentRef, options?: AttachmentOptions): Promise<Blob>;
   /**
    * Drops all changes that the relay does not have, in every tab, and returns to the relay's state. Use it after a refusal.
    * Undo stacks and the journal start again, and pending `saved()` promises reject with `DISCARDED`.
@@ -408,7 +431,7 @@ export interface ExportOptions {
 export type TokenProvider = () => string | Promise<string>;
 
 /** Selects the documents for `list`, `unsent`, `destroy` and `wipe`. Without a token, they are those of the last user. */
-export type StorageOptions = Pick<OpenOptions, "namespace" | "token" | "wasm">;
+export type StorageOptions = Pick<OpenOptions, "namespace" | "token" | "storage" | "wasm">;
 
 /** How to open a document. */
 export interface OpenOptions<P = unknown> {
@@ -420,8 +443,8 @@ export interface OpenOptions<P = unknown> {
   readonly namespace?: string;
   /** The first presence, as by `doc.presence.set`. */
   readonly presence?: P;
-  /** `"memory"` keeps the document out of IndexedDB. */
-  readonly storage?: "indexeddb" | "memory";
+  /** `"memory"` keeps the document out of IndexedDB. An adapter, such as `fileStorage(folder)`, replaces IndexedDB. */
+  readonly storage?: "indexeddb" | "memory" | StorageAdapter;
   /** Keeps a {@link Journal}. */
   readonly journal?: boolean;
   /** Where the WebAssembly comes from, when not from beside this package: an address, bytes or a compiled module. */

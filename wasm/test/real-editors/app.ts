@@ -1,6 +1,6 @@
 /** The page of real-editors.test.ts: editors set up as in the docs, each with its own replica. */
 import { BlockNoteEditor, createExtension } from "@blocknote/core";
-import { Editor, Extension, getSchema } from "@tiptap/core";
+import { Editor, Extension, getSchema, Node } from "@tiptap/core";
 import { TaskItem, TaskList } from "@tiptap/extension-list";
 import { TableKit } from "@tiptap/extension-table";
 import { UniqueID } from "@tiptap/extension-unique-id";
@@ -9,7 +9,8 @@ import { TextSelection } from "prosemirror-state";
 import type { EditorView } from "prosemirror-view";
 
 import { open, type Doc } from "driftwood-sync";
-import { driftwood, isFromText, nodeOf, redo, seedPage, undo } from "driftwood-sync/prosemirror";
+import "driftwood-sync/attachments";
+import { driftwood, insertPictures, isFromText, nodeOf, pictures, redo, seedPage, undo } from "driftwood-sync/prosemirror";
 
 const docs: Doc[] = [];
 const views: EditorView[] = [];
@@ -17,6 +18,13 @@ const extensions = [
   StarterKit.configure({ undoRedo: false }), TaskList, TaskItem.configure({ nested: true }), TableKit,
   UniqueID.configure({ types: ["paragraph", "heading", "taskItem"], filterTransaction: (transaction) => !isFromText(transaction) }),
 ];
+
+const Picture = Node.create({
+  name: "image", group: "inline", inline: true,
+  addAttributes: () => ({ src: { default: null }, alt: { default: null } }),
+  parseHTML: () => [{ tag: "img[src]" }],
+  renderHTML: ({ HTMLAttributes }) => ["img", HTMLAttributes],
+});
 
 async function replica(): Promise<{ doc: Doc; element: HTMLElement }> {
   const doc = await open(`page-${docs.length}`, { storage: "memory", wasm: "/core.wasm" });
@@ -40,6 +48,30 @@ const harness = {
     await new Promise((created) => editor.on("create", created));
     harness.tiptap.push(editor);
     views.push(editor.view);
+  },
+
+  /** Each of these editors has a separate document. */
+  async addPictureEditor(): Promise<void> {
+    const { doc, element } = await replica();
+    const sync = Extension.create({ name: "driftwood", addProseMirrorPlugins: () => [...driftwood(doc, doc.text("page")), pictures(doc)] });
+    const editor = new Editor({ element, extensions: [StarterKit.configure({ undoRedo: false }), Picture, sync] });
+    await new Promise((created) => editor.on("create", created));
+    harness.tiptap.push(editor);
+    views.push(editor.view);
+  },
+
+  insertPictures,
+
+  /** A PNG of random pixels, which exceeds the size limit of a value. */
+  async photo(): Promise<DataTransfer> {
+    const [canvas, transfer] = [new OffscreenCanvas(500, 400), new DataTransfer()];
+    canvas.getContext("2d")!.putImageData(new ImageData(new Uint8ClampedArray(800_000).map(() => Math.random() * 256), 500), 0, 0);
+    transfer.items.add(new File([await canvas.convertToBlob()], "photo.png", { type: "image/png" }));
+    return transfer;
+  },
+
+  clipboard(index: number, type: "copy" | "paste", clipboardData: DataTransfer): void {
+    views[index]!.dom.dispatchEvent(new ClipboardEvent(type, { clipboardData, bubbles: true, cancelable: true }));
   },
 
   async addBlockNote(early?: (editor: BlockNoteEditor) => unknown): Promise<void> {

@@ -1,0 +1,186 @@
+/** The attachments of one open document. */
+import { checkedFunction, checkOptions } from "../check.js";
+import { DriftwoodError } from "../error.js";
+import { guarded } from "../load.js";
+import type { Session } from "../session.js";
+import type { AttachmentOptions, AttachmentRef, Level } from "../types.js";
+import { Downloader } from "./downloader.js";
+import { hashOf, readerOf, type ReadRange } from "./hash.js";
+import { isReachable } from "./http.js";
+import { Link } from "./link.js";
+import { MemoryTable } from "./memory-table.js";
+import { AttachmentStore, type FileId, PART_BYTES } from "./store.js";
+import type { Owner } from "./table.js";
+import { SaveTracker } from "./tracker.js";
+import { type Uploader, uploaderOf, warnUnsent } from "./uploader.js";
+
+/** What attachments need from their document. */
+export interface Host {
+  readonly name: string;
+  readonly session: Session;
+  readonly report: (error: DriftwoodError) => void;
+  readonly statusChanged: () => void;
+}
+
+export class DocumentAttachments {
+  /** Resolves when the document's status includes its stored attachments. */
+  readonly loaded: Promise<void>;
+  readonly #uploader: Uploader;
+  readonly #store: AttachmentStore;
+  readonly #link: Link;
+  readonly #tracker: SaveTracker;
+  readonly #downloader: Downloader;
+  readonly #attaching = new Set<Promise<unknown>>();
+  #knownOwner: Owner;
+
+  constructor(private readonly host: Host) {
+    const { name, session } = host;
+    const client = session.demand((raw) => raw.client());
+    this.#uploader = uploaderOf(client);
+    this.#store = new AttachmentStore(this.#uploader.table, name, () => this.#owner(), () => session.closed);
+    this.#link = new Link(client, session, name);
+    this.#downloader = new Downloader(this.#store, this.#link);
+    this.#tracker = new SaveTracker(host, this.#store, this.#uploader, this.#link);
+    this.#uploader.observers.set(name, this.#tracker);
+    this.loaded = this.#tracker.load();
+  }
+
+  attach(blob: Blob): Promise<AttachmentRef> {
+    const attaching = this.#attach(blob).finally(() => this.#attaching.delete(attaching));
+    this.#attaching.add(attaching);
+    return attaching;
+  }
+
+  async get(ref: AttachmentRef, given?: AttachmentOptions): Promise<Blob> {
+    const [id, options] = [checkedRef(ref), checkedOptions(given)];
+    const type = typeof ref.type === "string" ? ref.type : "";
+    this.#link.checkOpen();
+    try {
+      return await this.#downloader.blob(id, type, options);
+    } catch (error) {
+      const { relays } = this.#link.checkOpen();
+      if (!(error instanceof DriftwoodError && error.code.startsWith("STORAGE_")) || relays.length === 0) throw error;
+      // The file can be displayed even if it cannot be stored.
+      return new Downloader(new AttachmentStore(new MemoryTable(), this.host.name, () => undefined), this.#link).blob(id, type, options);
+    }
+  }
+
+  async prefetch(refs: Iterable<AttachmentRef> | undefined, given?: AttachmentOptions): Promise<void> {
+    const [link, options] = [this.#link, checkedOptions(given)];
+    if (refs !== undefined && !(Symbol.iterator in Object(refs))) throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
+    if (link.checkOpen().state === "local" && refs === undefined) return;
+    const files = [...(refs ?? (await link.retry(() => link.request((relay) => relay.list()), options)))].map(checkedRef);
+    const total = files.reduce((sum, { size }) => sum + size, 0);
+    let received = 0;
+    await Promise.all(files.map(async (file) => {
+      let counted = 0;
+      const advance = (to: number): void => {
+        if (to !== counted) options.onProgress?.({ received: (received += to - counted), total });
+        counted = to;
+      };
+      await this.#downloader.fetch(file, { ...options, onProgress: (progress) => advance(progress.received) });
+      advance(file.size);
+    }));
+  }
+
+  async evict(): Promise<void> {
+    this.#link.checkOpen();
+    await this.#store.delete(({ state }) => state !== "local");
+    await this.#tracker.refresh();
+  }
+
+  async discard(ref: AttachmentRef): Promise<void> {
+    const { sha256 } = checkedRef(ref);
+    this.#link.checkOpen();
+    await this.#store.delete((_, other) => other === sha256);
+    await this.#tracker.refresh();
+  }
+
+  async saved(level: Exclude<Level, "local">): Promise<void> {
+    await this.loaded;
+    await this.#tracker.saved(level);
+  }
+
+  /** Reacts to a change of the document's status. */
+  update(): void {
+    this.#link.update();
+    this.#tracker.update();
+  }
+
+  /** The document's local copy was destroyed or discarded. Stored attachments were deleted with it. */
+  async removed(): Promise<void> {
+    if (this.#uploader.table instanceof MemoryTable) await this.#store.delete(() => true);
+    await this.#tracker.refresh();
+  }
+
+  /** Ends downloads and `attach` calls. Uploads continue. */
+  async close(): Promise<void> {
+    const { observers, table, client } = this.#uploader;
+    if (observers.get(this.host.name) === this.#tracker) observers.delete(this.host.name);
+    this.update();
+    const info = guarded((raw) => raw.info(), client);
+    if (this.#attaching.size > 0) {
+      // They need the database to delete their partial files.
+      client.retain();
+      await Promise.allSettled(this.#attaching);
+      client.release();
+    }
+    if (!(table instanceof MemoryTable)) return;
+    await this.#store.delete(({ state }) => state !== "local" || info?.state === "local");
+    if (!isReachable(info) && (await this.#store.files()).size > 0) warnUnsent(this.host.name);
+  }
+
+  async #attach(blob: Blob): Promise<AttachmentRef> {
+    // `instanceof` would refuse a file from another frame.
+    if (typeof blob?.arrayBuffer !== "function" || typeof blob.size !== "number") {
+      throw new DriftwoodError("INVALID_ARGUMENT", "attach takes a Blob or a File; wrap bytes in new Blob([bytes])");
+    }
+    const { size, type, name } = blob as Blob & { name?: unknown };
+    const read: ReadRange = (start, end) => {
+      this.#link.checkOpen();
+      return readerOf(blob)(start, end);
+    };
+    await this.#uploader.checkSize(size);
+    const id = { sha256: await hashOf(size, read), size };
+    try {
+      // The copy is repeated if another tab evicted the file meanwhile, or had downloaded a wrong part of it.
+      do await this.#copy(id, read);
+      while (!((await this.#store.verify(id)) && (await this.#tracker.enqueue(id.sha256))));
+    } catch (error) {
+      await this.#store.deletePartial(id.sha256).catch(() => undefined);
+      throw error;
+    }
+    this.#tracker.added(id);
+    return Object.freeze({ ...id, type, ...(typeof name === "string" && { name }) });
+  }
+
+  async #copy(id: FileId, read: ReadRange): Promise<void> {
+    let offset = 0;
+    do offset = await this.#store.append(id, offset, await read(offset, Math.min(offset + PART_BYTES, id.size)), false);
+    while (offset < id.size);
+  }
+
+  #owner(): Owner {
+    const owner = this.host.session.raw.owner();
+    const { table } = this.#uploader;
+    if (owner !== undefined && owner !== this.#knownOwner && table instanceof MemoryTable) table.adopt(this.host.name, owner);
+    this.#knownOwner = owner;
+    return owner;
+  }
+}
+
+/** A reference comes from the document, where any writer could have put any value. */
+function checkedRef(ref: unknown): FileId {
+  const { sha256, size } = Object(ref) as Record<string, unknown>;
+  if (typeof sha256 !== "string" || !/^[\da-f]{64}$/.test(sha256) || !Number.isSafeInteger(size) || (size as number) < 0) {
+    throw new DriftwoodError("INVALID_ARGUMENT", "expected an attachment reference with a sha256 and a size, as doc.attach() returns it");
+  }
+  return { sha256, size: size as number };
+}
+
+function checkedOptions(options: AttachmentOptions | undefined): AttachmentOptions {
+  checkOptions("a download", options, ["signal", "onProgress", "wait"]);
+  if (options?.onProgress !== undefined) checkedFunction(options.onProgress, "onProgress");
+  options?.signal?.throwIfAborted();
+  return options ?? {};
+}

@@ -1,0 +1,159 @@
+/** The client of the relay's HTTP interface for attachments. */
+import type { ClientInfo } from "../core.js";
+import { DriftwoodError } from "../error.js";
+import type { FileId } from "./store.js";
+
+export interface Limits {
+  readonly max_bytes: number;
+  readonly part_bytes: number;
+}
+
+export interface RemoteStatus {
+  readonly stored: boolean;
+  readonly replicated: boolean;
+  readonly offset: number;
+}
+
+/** The relay answers a long poll within 20 seconds. */
+const QUERY_TIMEOUT_MS = 30_000;
+const PART_TIMEOUT_MS = 300_000;
+const CONNECTION_CHECK_MS = 200;
+/** Browsers open only six connections to a host. */
+const LONG_POLLS_MAX = 2;
+const RETRIES_MAX = 5;
+
+let longPolls = 0;
+/** The relays whose last request got no response. They are tried last. */
+const unresponsive = new Set<string>();
+
+/** A failure that a retry may overcome. */
+export class TransientError extends DriftwoodError {
+  /** Set if the relay is throttling this client. */
+  retryAfterMs: number | undefined;
+}
+
+/** The delay before the next attempt, given the number of earlier failures in a row, or `undefined` to give up. */
+export function retryDelayMs(error: unknown, failures: number): number | undefined {
+  if (!(error instanceof TransientError)) return undefined;
+  return error.retryAfterMs ?? (failures < RETRIES_MAX ? 200 * 2 ** failures : undefined);
+}
+
+export function isReachable(info: ClientInfo | undefined): info is ClientInfo {
+  return info?.state === "online" || info?.state === "connecting";
+}
+
+export function offlineError(): TransientError {
+  return new TransientError("OFFLINE", "the attachment cannot be transferred, because no relay is connected");
+}
+
+/** Returns the current login and connection state, or `undefined` once the transfer must stop. */
+export type Connection = () => ClientInfo | undefined;
+
+/** Tries `task` on each relay until it succeeds. A relay's answer is thrown in preference to a transient failure. */
+export async function onAnyRelay<T>(connection: Connection, document: string, task: (relay: RelayApi) => Promise<T>): Promise<T> {
+  let failure: unknown = offlineError();
+  for (const url of [...(connection()?.relays ?? [])].sort((a, b) => Number(unresponsive.has(a)) - Number(unresponsive.has(b)))) {
+    try {
+      return await task(new RelayApi(url, document, connection));
+    } catch (error) {
+      if (failure instanceof TransientError) failure = error;
+    }
+  }
+  throw failure;
+}
+
+interface Call<T> {
+  readonly path?: string;
+  readonly query?: Record<string, string>;
+  readonly method?: string;
+  readonly headers?: Record<string, string>;
+  readonly body?: Uint8Array<ArrayBuffer>;
+  readonly timeoutMs?: number;
+  readonly parse?: (response: Response) => Promise<T>;
+}
+
+/** The attachments of one document on one relay. */
+export class RelayApi {
+  readonly #base: string;
+
+  constructor(private readonly url: string, private readonly document: string, private readonly connection: Connection) {
+    const { origin, pathname } = new URL(url.replace(/^ws/, "http"));
+    this.#base = `${origin}${pathname.replace(/\/(sync)?$/, "")}/api/attachments`;
+  }
+
+  limits(timeoutMs: number = QUERY_TIMEOUT_MS): Promise<Limits> {
+    return this.#call({ timeoutMs });
+  }
+
+  async list(): Promise<FileId[]> {
+    return (await this.#call<{ attachments: FileId[] }>({ query: {} })).attachments;
+  }
+
+  /** Starts or resumes an upload. The relay checks rights, size and quota before any content is sent. */
+  begin({ sha256, size }: FileId): Promise<RemoteStatus> {
+    return this.#call({ method: "POST", path: `/${sha256}`, query: { size: String(size) } });
+  }
+
+  send({ sha256, size }: FileId, offset: number, body: Uint8Array<ArrayBuffer>): Promise<RemoteStatus> {
+    const headers = { "upload-offset": String(offset) };
+    return this.#call({ method: "PUT", path: `/${sha256}`, query: { size: String(size) }, headers, body, timeoutMs: PART_TIMEOUT_MS });
+  }
+
+  receive({ sha256, size }: FileId, start: number, end: number): Promise<Uint8Array<ArrayBuffer>> {
+    const parse = async (response: Response): Promise<Uint8Array<ArrayBuffer>> => {
+      if (response.status !== 206 && end - start < size) throw this.#unsupported("ignores Range headers");
+      return new Uint8Array(await response.arrayBuffer());
+    };
+    return this.#call({ path: `/${sha256}`, query: {}, headers: { range: `bytes=${start}-${end - 1}` }, timeoutMs: PART_TIMEOUT_MS, parse });
+  }
+
+  /** The file's status. If a connection can be spared, the relay holds the request until `wait` is true or 20 seconds have passed. */
+  async poll(sha256: string, wait: "stored" | "replicated"): Promise<RemoteStatus> {
+    const path = `/${sha256}/status`;
+    if (longPolls >= LONG_POLLS_MAX) return this.#call({ path, query: {} });
+    longPolls += 1;
+    return this.#call<RemoteStatus>({ path, query: { wait } }).finally(() => { longPolls -= 1; });
+  }
+
+  async #call<T>({ path = "", query, headers, timeoutMs = QUERY_TIMEOUT_MS, parse, ...init }: Call<T>): Promise<T> {
+    const info = this.connection();
+    if (!isReachable(info)) throw offlineError();
+    const url = this.#base + path + (query ? `?${new URLSearchParams({ ...query, document: this.document })}` : "");
+    const [abort, deadline] = [new AbortController(), performance.now() + timeoutMs];
+    // The WebSocket has a heartbeat, so it notices a dead network long before a request times out.
+    const watchdog = setInterval(() => {
+      if (!isReachable(this.connection()) || performance.now() > deadline) abort.abort();
+    }, CONNECTION_CHECK_MS);
+    try {
+      const authorization = query && info.token ? { authorization: `Bearer ${info.token}` } : {};
+      const response = await fetch(url, { ...init, headers: { ...headers, ...authorization }, signal: abort.signal });
+      unresponsive.delete(this.url);
+      if (!response.ok) throw await this.#refusal(response);
+      return await (parse?.(response) ?? (response.json() as Promise<T>));
+    } catch (cause) {
+      if (cause instanceof DriftwoodError) throw cause;
+      unresponsive.add(this.url);
+      // A browser hides the 404 of a relay without attachments, because it has no CORS headers.
+      const advice = "check that the relay supports attachments, and that proxies and the Content-Security-Policy allow this URL";
+      throw new TransientError("TRANSFER_FAILED", `a request to ${this.#base} failed (${String(cause)}); ${advice}`, { cause });
+    } finally {
+      clearInterval(watchdog);
+    }
+  }
+
+  async #refusal(response: Response): Promise<DriftwoodError> {
+    const { status, headers } = response;
+    const { code, error } = Object(await response.json().catch(() => undefined)) as { code?: string; error?: string };
+    if ([401, 408, 409, 429].includes(status) || (status >= 500 && status !== 507)) {
+      const failure = new TransientError(code ?? "TRANSFER_FAILED", error ?? `${this.#base} answered with status ${status}`);
+      if (status === 429) failure.retryAfterMs = 1_000 * (Number(headers.get("retry-after")) || 1);
+      return failure;
+    }
+    if (code !== undefined) return new DriftwoodError(code, error ?? code);
+    return this.#unsupported(status === 413 ? "refuses request bodies of 1 MiB" : `answered with status ${status}`);
+  }
+
+  #unsupported(problem: string): DriftwoodError {
+    return new DriftwoodError("ATTACHMENTS_UNSUPPORTED", `${this.#base} ${problem}; upgrade the relay or configure its proxy`);
+  }
+}

@@ -1,0 +1,21 @@
+import { attachmentHooks } from "../attachment-hooks.js";
+import { DocumentAttachments } from "./document.js";
+import { memoryTables } from "./memory-table.js";
+import { AttachmentStore, readOutbox } from "./store.js";
+import { uploaderOf } from "./uploader.js";
+
+/** Connects attachments to the core. Calling it again changes nothing. */
+export function installAttachments(): void {
+  attachmentHooks.forDocument = (host) => new DocumentAttachments(host);
+  attachmentHooks.upload = (client) => uploaderOf(client).scan();
+  attachmentHooks.unsent = async (setup) => {
+    const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));
+    return (await Promise.all(outboxes)).flat().map(({ document }) => document);
+  };
+  attachmentHooks.remove = async (setup, document) => {
+    for (const table of memoryTables(setup)) {
+      if (document === undefined) table.clear();
+      else for (const owner of table.ownersVisibleTo(setup.login?.user)) await new AttachmentStore(table, document, () => owner).delete(() => true);
+    }
+  };
+}

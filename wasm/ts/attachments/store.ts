@@ -1,0 +1,196 @@
+/**
+ * The local copies of one document's attachments. They share its database, so destroying or adopting the document covers them.
+ *
+ * ```text
+ * ["att", document, hash]              a StoredFile
+ * ["att-part", document, hash, index]  one MiB of content
+ * ["att-out", document, hash]          a Destination, until a relay has the file
+ * ```
+ *
+ * Parts are appended in order, one per transaction. Several tabs can therefore fill the same file, and any of them can resume it.
+ */
+import type { Row, RowKey } from "../core.js";
+import { DriftwoodError } from "../error.js";
+import type { AttachmentRef } from "../types.js";
+import { hashOf, readerOf } from "./hash.js";
+import { type Owner, ownerOf, section, type Table } from "./table.js";
+
+export const PART_BYTES = 1 << 20;
+/** The parts of a larger file are stored as Blobs, so that opening the file does not load it into memory. */
+const BLOB_THRESHOLD_BYTES = 16 << 20;
+
+const [FILES, PARTS, OUTBOX] = ["att", "att-part", "att-out"];
+
+export type FileId = Pick<AttachmentRef, "sha256" | "size">;
+
+export interface StoredFile {
+  readonly size: number;
+  readonly received: number;
+  /** `"local"` awaits its upload, and `"relay"` its replication. `"settled"` is replicated, or was downloaded. */
+  readonly state: "partial" | "local" | "relay" | "settled";
+  /** Whether a partial file has downloaded parts, which are unverified. */
+  readonly hasDownloads?: boolean;
+}
+
+/** Where a file must be uploaded, and as whom. */
+export interface Destination {
+  readonly relays: readonly string[];
+  readonly user: string | undefined;
+}
+
+export interface OutboxEntry extends Destination {
+  readonly owner: Owner;
+  readonly document: string;
+  readonly sha256: string;
+}
+
+export async function readOutbox(table: Table, owners: readonly Owner[]): Promise<OutboxEntry[]> {
+  const rows = await table.read([...new Set(owners)].map((owner) => [section(OUTBOX, owner)]));
+  // A damaged entry has no relays. Opening its document writes it again.
+  return rows.map(([key, value]) => {
+    const { relays = [], user } = value as Partial<Destination>;
+    return { relays, user, owner: ownerOf(key), document: String(key[1]), sha256: String(key[2]) };
+  });
+}
+
+export function isComplete(file: StoredFile | undefined): boolean {
+  return file !== undefined && file.state !== "partial";
+}
+
+export class AttachmentStore {
+  constructor(
+    private readonly table: Table,
+    readonly document: string,
+    /** It changes when a guest signs in. */
+    readonly owner: () => Owner,
+    /** No content is added once this is true. */
+    private readonly isClosed: () => boolean = () => false,
+  ) {}
+
+  async files(sha256?: string): Promise<Map<string, StoredFile>> {
+    return filesIn(await this.table.read([sha256 === undefined ? this.#key(FILES) : this.#key(FILES, sha256)]));
+  }
+
+  async file(sha256: string): Promise<StoredFile | undefined> {
+    return (await this.files(sha256)).get(sha256);
+  }
+
+  /** Stores the part at `offset` if it is the next one. Returns the offset of the part that is needed next. */
+  async append(id: FileId, offset: number, bytes: Uint8Array<ArrayBuffer>, isDownload: boolean): Promise<number> {
+    const { sha256, size } = id;
+    const asBlob = this.table.storesBlobs && size > BLOB_THRESHOLD_BYTES;
+    let received = size;
+    try {
+      await this.#update(sha256, (file) => {
+        if (isComplete(file)) return [];
+        received = file?.size === size ? file.received : 0;
+        if (received !== offset || this.isClosed()) return [];
+        received += bytes.length;
+        return [
+          [this.#key(FILES, sha256), { size, received, state: "partial", hasDownloads: isDownload || file?.hasDownloads === true } satisfies StoredFile],
+          [this.#key(PARTS, sha256, offset / PART_BYTES), asBlob ? new Blob([bytes]) : bytes],
+        ];
+      });
+    } catch (error) {
+      if (!asBlob || (error as DriftwoodError).code !== "STORAGE_FAILED") throw error;
+      // Safari refuses Blobs in private windows.
+      this.table.storesBlobs = false;
+      return this.append(id, offset, bytes, isDownload);
+    }
+    return received;
+  }
+
+  /** Completes a file that has all its parts. Returns false if it lacks some, or if its hash is wrong, which deletes it. */
+  async verify({ sha256, size }: FileId): Promise<boolean> {
+    const file = await this.file(sha256);
+    if (file?.state !== "partial") return file !== undefined;
+    if (file.received !== size) return false;
+    if (file.hasDownloads && (await hashOf(size, (start, end) => this.read(sha256, start, end))) !== sha256) {
+      await this.deletePartial(sha256);
+      return false;
+    }
+    await this.#update(sha256, (now) => (now?.state === "partial" && now.received === size ? [this.#withState(sha256, now, "settled")] : []));
+    return true;
+  }
+
+  /** Queues a complete file for uploading. Returns false if it is not stored. */
+  async enqueue(sha256: string, destination: Destination): Promise<boolean> {
+    let exists = false;
+    await this.#update(sha256, (file) => {
+      exists = isComplete(file);
+      const entry: Row[] = destination.relays.length > 0 ? [[this.#key(OUTBOX, sha256), destination]] : [];
+      return exists ? [this.#withState(sha256, file!, "local"), ...entry] : [];
+    });
+    return exists;
+  }
+
+  /** Records that a relay has the file. */
+  acknowledge(sha256: string, isReplicated: boolean): Promise<void> {
+    return this.#update(sha256, (file) => [
+      [this.#key(OUTBOX, sha256), undefined],
+      ...(isComplete(file) ? [this.#withState(sha256, file!, isReplicated ? "settled" : "relay")] : []),
+    ]);
+  }
+
+  /** The result is too short if parts are missing. */
+  async read(sha256: string, start: number, end: number): Promise<Uint8Array<ArrayBuffer>> {
+    const parts = await this.#parts(sha256, start, end);
+    const offset = start % PART_BYTES;
+    if (parts.length === 1 && parts[0] instanceof Uint8Array) return parts[0].subarray(offset, offset + end - start);
+    return readerOf(new Blob(parts))(offset, offset + end - start);
+  }
+
+  /** The content of a complete file, or `undefined` if it is damaged. Of content that stays on disk, only the size is checked. */
+  async blob({ sha256, size }: FileId, type: string): Promise<Blob | undefined> {
+    const pieces: Blob[] = [];
+    let isOnDisk = false;
+    for (let start = 0; start < size; start += BLOB_THRESHOLD_BYTES) {
+      const parts = await this.#parts(sha256, start, Math.min(start + BLOB_THRESHOLD_BYTES, size));
+      isOnDisk ||= parts[0] instanceof Blob;
+      pieces.push(new Blob(parts));
+    }
+    const blob = new Blob(pieces, { type });
+    return blob.size === size && (isOnDisk || (await hashOf(size, readerOf(blob))) === sha256) ? blob : undefined;
+  }
+
+  damaged(sha256: string): DriftwoodError {
+    return new DriftwoodError("STORE_CORRUPT", `the local copy of attachment ${sha256} is damaged; discard it and attach the file again`);
+  }
+
+  delete(matches: (file: StoredFile, sha256: string) => boolean): Promise<void> {
+    return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]) =>
+      (matches(file, sha256) ? [FILES, PARTS, OUTBOX].map((kind): Row => [this.#key(kind, sha256), undefined]) : [])));
+  }
+
+  deletePartial(sha256: string): Promise<void> {
+    return this.delete((file, other) => other === sha256 && !isComplete(file));
+  }
+
+  async #parts(sha256: string, start: number, end: number): Promise<(Blob | Uint8Array<ArrayBuffer>)[]> {
+    const keys: RowKey[] = [];
+    for (let index = Math.floor(start / PART_BYTES); index * PART_BYTES < end; index++) keys.push(this.#key(PARTS, sha256, index));
+    return (await this.table.read(keys)).map(([, part]) => part as Blob | Uint8Array<ArrayBuffer>);
+  }
+
+  async #update(sha256: string, change: (file: StoredFile | undefined) => Row[]): Promise<void> {
+    const owner = this.owner();
+    let wasAdopted = false;
+    await this.table.update([this.#key(FILES, sha256)], (rows) => {
+      wasAdopted = owner !== this.owner();
+      return wasAdopted ? [] : change(filesIn(rows).get(sha256));
+    });
+    if (wasAdopted) await this.#update(sha256, change);
+  }
+
+  #withState(sha256: string, { size }: StoredFile, state: StoredFile["state"]): Row {
+    return [this.#key(FILES, sha256), { size, received: size, state } satisfies StoredFile];
+  }
+
+  #key(kind: string, ...rest: RowKey): RowKey {
+    return [section(kind, this.owner()), this.document, ...rest];
+  }
+}
+
+function filesIn(rows: readonly Row[]): Map<string, StoredFile> {
+  return new Map(rows.map(([key, value]) => [String(key[2]), value as StoredFile]));
+}
