@@ -1,11 +1,8 @@
-//! A client's end of the protocol for native programs: one [`Node`](driftwood_sync::Node), its
-//! sockets, and the program's own documents.
+//! A low-level protocol client for programs with their own storage. Most programs use [`Repo`](crate::Repo) instead.
 //!
-//! The program implements [`Host`]: it keeps the documents and their log. [`Client`] does the rest:
-//! it dials relays and dials them again, passes messages between them and the node, and calls the
-//! host when something is to be stored, read or shown. Everything happens inside [`Client::handle`]
-//! and [`Client::step`], on the caller's own task, so the host needs no lock and can be looked at
-//! between two steps.
+//! The program implements [`Host`], which owns the documents and their log. [`Client`] maintains the connections, runs
+//! the protocol and calls the host. All calls happen inside [`Client::handle`] and [`Client::step`] on the caller's
+//! task, so the host needs no lock.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -64,13 +61,12 @@ use driftwood_sync::{DocumentName, ErrorCode, Event, Level, LinkId, PeerId, Prot
 
 pub use self::client::Client;
 
-/// What a program that owns documents does for the protocol. The calls may block.
+/// The documents and storage behind a [`Client`]. Its methods may block.
 pub trait Host {
-    /// Merges a delta that came from elsewhere into the open document. Not called for the program's
-    /// own commits, which are in it already.
+    /// Merges a remote delta into an open document. It is not called for local commits.
     ///
     /// # Errors
-    /// When the document cannot take it; it may not have changed then.
+    /// If the delta cannot be merged. The document must then be unchanged.
     fn merge(
         &mut self,
         document: &DocumentName,
@@ -78,12 +74,10 @@ pub trait Host {
         origin: LinkId,
     ) -> Result<(), Refusal>;
 
-    /// Appends a delta to the document's log: own commits and what was [merged](Self::merge) alike.
-    /// `to` is what the log holds afterwards, for the replicas it names.
+    /// Appends a local or remote delta to the document's log. `to` is the delta's end version.
     ///
     /// # Errors
-    /// Why the log cannot be written, such as [`ErrorCode::StorageFull`]. It is tried again later,
-    /// and what follows waits for it.
+    /// If the log cannot be written. The client retries, and holds back later deltas until then.
     fn append(
         &mut self,
         document: &DocumentName,
@@ -91,19 +85,17 @@ pub trait Host {
         to: &VersionVector,
     ) -> Result<(), ErrorCode>;
 
-    /// Makes everything stored so far durable, with an fsync. Called once after a run of
-    /// [`append`](Self::append), before anything of it is acknowledged or sent on.
+    /// Makes all appended deltas durable. The client calls it before it acknowledges or sends them.
     ///
     /// # Errors
-    /// Why it could not; it is tried again later.
+    /// If the fsync fails. The client retries.
     fn flush(&mut self) -> Result<(), ErrorCode>;
 
-    /// The deltas, in order, that take `since` to what is held, or the first of them; the rest is
-    /// asked for then. Where there are `anchors`, one delta with all that these hang on, as
-    /// [`delta_with_anchors`](driftwood_crdt::Doc::delta_with_anchors) makes it.
+    /// Returns the deltas after `since` in merge order, or a prefix of them. If there are `anchors`, it returns one
+    /// delta from [`delta_with_anchors`](driftwood_crdt::Doc::delta_with_anchors).
     ///
     /// # Errors
-    /// Why the document cannot be read.
+    /// If the document cannot be read.
     fn load(
         &mut self,
         document: &DocumentName,
@@ -111,78 +103,77 @@ pub trait Host {
         anchors: &[Dot],
     ) -> Result<Vec<Arc<[u8]>>, ErrorCode>;
 
-    /// Something to show.
+    /// Reports acknowledgements, presence, connection changes and errors.
     fn notice(&mut self, notice: Notice);
 
     /// Reports access changes, download progress and warnings about limits.
     fn event(&mut self, _event: Event) {}
 
-    /// All that was to be done for now is done, and the program's turn follows. What was kept open between the other calls,
-    /// such as a file, can be closed.
+    /// Called before control returns to the program. The host can close files here.
     fn rest(&mut self) {}
 }
 
-/// Why a document did not take a delta.
+/// A rejected merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// Why.
+    /// The reason.
     pub code: ErrorCode,
-    /// What the document holds.
+    /// The document's current version.
     pub version: VersionVector,
-    /// With [`ErrorCode::NeedSkeleton`]: what the delta hangs on and the document lacks.
+    /// With [`ErrorCode::NeedSkeleton`], the garbage-collected elements that the delta references.
     pub anchors: Vec<Dot>,
 }
 
-/// What a [`Host`] may want to know.
+/// A notification for the [`Host`].
 #[derive(Debug, Clone)]
 pub enum Notice {
-    /// So much is now saved at that level; to be merged with what was said before.
+    /// More changes became durable.
     Saved {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// Where.
+        /// The durability level.
         level: Level,
-        /// What.
+        /// The durable version. Merge it with earlier reports.
         version: VersionVector,
     },
-    /// Someone else's presence; `None` when they left.
+    /// A peer updated its presence.
     Presence {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// Who.
+        /// The peer.
         peer: PeerId,
-        /// What they announced.
+        /// The new state, or `None` if the peer left.
         state: Option<Arc<[u8]>>,
     },
-    /// We hold what the other side of the link held when it opened the document.
+    /// The document has all changes that the peer held when it opened the document.
     Synced {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// With whom.
+        /// The link to the peer.
         link: LinkId,
     },
-    /// The other side knows changes under our own replica id that we do not. Go on under a new id,
-    /// with another [`Input::Open`](driftwood_sync::Input::Open).
+    /// Another writer has used this replica ID. Reopen the document under a new ID with
+    /// [`Input::Open`](driftwood_sync::Input::Open).
     Forked {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// The id not to be used again.
+        /// The ID to retire.
         replica: ReplicaId,
     },
-    /// Trouble.
+    /// A protocol error occurred.
     Problem {
-        /// The document it is about, if one.
+        /// The affected document, if any.
         document: Option<DocumentName>,
-        /// The link it came up on, if one.
+        /// The affected link, if any.
         link: Option<LinkId>,
-        /// What it is.
+        /// The error.
         error: ProtocolError,
     },
-    /// A relay that was dialled came or went.
+    /// The connection to a relay changed state.
     Link {
         /// The address, as it was given to [`Client::dial`].
         url: String,
-        /// What became of it.
+        /// The new state.
         state: LinkState,
     },
 }

@@ -1,6 +1,20 @@
-//! A native client for Driftwood relays.
+#![doc = include_str!("../README.md")]
 
+mod api;
 pub mod driver;
+mod engine;
+mod error;
+mod event;
+mod replica;
+mod status;
+pub mod storage;
 
+pub use api::{Document, Options, Repo};
+pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
+pub use driftwood_net::text;
 pub use driftwood_net::tls::{TlsError, Trust};
+pub use driftwood_sync::{DocumentName, ErrorCode, Level, PeerId, ProtocolError};
+pub use error::{Error, Result};
+pub use event::{Change, Event, Origin, Subscription};
+pub use status::{Connection, DocumentStatus, Status};

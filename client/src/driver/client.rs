@@ -1,4 +1,4 @@
-//! The node, its links and the host, in the hands of one task.
+//! Carries out the protocol node's outputs on the connections and the host.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
 /// After a store that failed, try again this much later.
 const STORE_RETRY: Duration = Duration::from_secs(2);
 
-/// How this side says goodbye.
+/// The close frame of a normal shutdown.
 const DONE: Close = Close {
     code: 1000,
     reason: "DONE",
@@ -38,11 +38,11 @@ pub struct Client<H> {
     report: mpsc::UnboundedSender<(String, LinkState)>,
     dials: BTreeMap<String, Dial>,
     trust: Option<Trust>,
-    tokens: Option<TokenSource>,
+    pub(crate) tokens: Option<TokenSource>,
     quic_pause: Duration,
     /// Appended, and not flushed yet.
     unflushed: BTreeMap<DocumentName, VersionVector>,
-    /// What the host could not append, and what came after it, in order; and when to try again.
+    /// Deltas that wait for a failed append to be retried, in order.
     unstored: VecDeque<Unstored>,
     retry_at: Option<Instant>,
 }
@@ -59,7 +59,7 @@ struct Dial {
 }
 
 impl<H: Host> Client<H> {
-    /// A client without documents and links.
+    /// Creates a client without documents or connections.
     pub fn new(config: Config, host: H) -> Self {
         let (links, events) = Links::new(config.limits.clone());
         let (report, states) = mpsc::unbounded_channel();
@@ -81,7 +81,7 @@ impl<H: Host> Client<H> {
         }
     }
 
-    /// Whose certificates to believe where `wss://` or `quic://` is dialled from now on, in place of the public ones.
+    /// Trusts these certificate authorities instead of the public roots, for later calls of [`dial`](Self::dial).
     pub fn set_trust(&mut self, trust: Trust) {
         self.trust = Some(trust);
     }
@@ -98,22 +98,21 @@ impl<H: Host> Client<H> {
         self.tokens = Some(TokenSource::new(callback));
     }
 
-    /// After how long to try QUIC again where it did not get through, from the next [`dial`](Self::dial) on; five
-    /// minutes if nothing else is said.
+    /// Sets the delay before QUIC is retried after a fallback, for later calls of [`dial`](Self::dial). The default is
+    /// five minutes.
     pub fn set_quic_pause(&mut self, pause: Duration) {
         self.quic_pause = pause;
     }
 
-    /// Keeps a link to a relay, `ws://host:port`, `wss://host` (with or without `/sync`) or `quic://host`, which
-    /// is `wss://host` where QUIC does not get through, from now on: dials at
-    /// once, and again with growing delays whenever the link is lost. Nothing happens if it is
-    /// being dialled already.
+    /// Connects to a relay, and reconnects with exponential backoff. Dialling a URL twice has no effect.
+    ///
+    /// The URL starts with `ws://`, `wss://` or `quic://`, and its path defaults to `/sync`. QUIC falls back to `wss://`.
     ///
     /// # Errors
-    /// When the address cannot be dialled.
+    /// If the URL is malformed.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Outside a Tokio runtime.
     pub fn dial(&mut self, url: &str) -> Result<(), DialError> {
         let address = Address::parse(url)?;
         if self.dials.contains_key(url) {
@@ -139,16 +138,15 @@ impl<H: Host> Client<H> {
         Ok(())
     }
 
-    /// Closes the link to an address, after what is queued for it, and dials it no more.
+    /// Sends the queued messages, closes the connection and stops reconnecting.
     pub fn hang_up(&mut self, url: &str) {
         if let Some(dial) = self.dials.remove(url) {
             let _ = dial.stop.send(Some(DONE));
         }
     }
 
-    /// Tells the node something: [`Input::Open`], [`Input::Shut`], [`Input::Local`],
-    /// [`Input::Presence`]. What it answers is carried out before this returns, except that stored
-    /// deltas are flushed by the next [`step`](Self::step): so many commits share one fsync.
+    /// Passes an input such as [`Input::Open`] or [`Input::Local`] to the node, and carries out its outputs.
+    /// The next [`step`](Self::step) flushes, so many commits share one fsync.
     pub fn handle(&mut self, input: Input) {
         self.react(input);
         self.host.rest();
@@ -168,8 +166,7 @@ impl<H: Host> Client<H> {
         }
     }
 
-    /// Makes durable what was stored, or else waits for the next thing to happen on a link or a
-    /// timer and handles it. Dropping the future before it is done loses nothing.
+    /// Flushes appended deltas, or else handles the next network or timer event. This method is cancel safe.
     pub async fn step(&mut self) {
         self.proceed().await;
         self.host.rest();
@@ -203,23 +200,22 @@ impl<H: Host> Client<H> {
         }
     }
 
-    /// The program's side.
+    /// Returns the host.
     pub fn host(&self) -> &H {
         &self.host
     }
 
-    /// The program's side.
+    /// Returns the host for mutation.
     pub fn host_mut(&mut self) -> &mut H {
         &mut self.host
     }
 
-    /// The protocol's side: what is held, what is saved where.
+    /// Returns the protocol state, including versions and acknowledgements.
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Closes all links after what is queued for them and gives the host back. Takes three seconds
-    /// at most.
+    /// Sends the queued messages for up to three seconds, closes all connections and returns the host.
     pub async fn close(mut self) -> H {
         self.flush();
         for dial in self.dials.values() {
@@ -243,7 +239,7 @@ impl<H: Host> Client<H> {
         self.host
     }
 
-    /// Handles what has happened so far.
+    /// Handles all queued connection events.
     fn catch_up(&mut self) {
         while let Ok(event) = self.events.try_recv() {
             self.happened(event);
@@ -262,13 +258,20 @@ impl<H: Host> Client<H> {
         drop(permit);
     }
 
-    fn flush(&mut self) {
+    /// Flushes now, unless a failed flush is waiting for its retry.
+    pub(crate) fn flush_unless_waiting(&mut self) {
+        if self.retry_at.is_none() {
+            self.flush();
+        }
+    }
+
+    pub(crate) fn flush(&mut self) {
         for input in self.flushed() {
             self.react(input);
         }
     }
 
-    /// Lets the host flush. What the node is to hear of it; all of it is good news, or none.
+    /// Flushes the host, and returns the resulting inputs for the node.
     fn flushed(&mut self) -> Vec<Input> {
         if self.unflushed.is_empty() {
             return Vec::new();
@@ -292,7 +295,7 @@ impl<H: Host> Client<H> {
         self.retry_at = Some(Instant::now() + STORE_RETRY);
     }
 
-    /// Appends what could not be appended before, up to the first that still cannot.
+    /// Retries the failed appends in order, up to the first new failure.
     fn retry(&mut self) {
         self.retry_at = None;
         while let Some(Unstored {
@@ -344,7 +347,7 @@ impl<H: Host> Client<H> {
         None
     }
 
-    /// Does what the node asks, and adds what the node must hear of it.
+    /// Carries out one output, and queues the resulting inputs.
     fn carry_out(&mut self, output: Output, inputs: &mut VecDeque<Input>) {
         match output {
             Output::Send {

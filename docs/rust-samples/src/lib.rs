@@ -15,4 +15,7 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/rust.md")]
     struct Guide;
+
+    #[doc = include_str!("../../../docs/guides/rust-client.md")]
+    struct ClientGuide;
 }

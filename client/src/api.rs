@@ -1,0 +1,9 @@
+//! The handles that apps use. They send commands to the engine's thread.
+
+mod document;
+mod options;
+mod repo;
+
+pub use self::document::Document;
+pub use self::options::Options;
+pub use self::repo::Repo;

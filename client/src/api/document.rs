@@ -1,0 +1,218 @@
+//! The handle of an open document.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::future::Future;
+use std::sync::Arc;
+
+use driftwood_crdt::{Changes, Delta, Doc, Edit, EditError};
+use driftwood_net::clock::now;
+use driftwood_sync::{DocumentName, ErrorCode, Level, Limits, PeerId, ProtocolError, Reporter};
+
+use crate::engine::worker::Worker;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::event::{authors, Change, Origin, Subscribers, Subscription};
+use crate::replica::SharedReplica;
+use crate::status::DocumentStatus;
+
+/// An open document. All handles of one name share the same content, which stays in memory until the last is dropped.
+///
+/// The closures of [`read`](Self::read) and [`edit`](Self::edit) run under the document's lock. Keep them short, and
+/// do not use a handle of the same document inside them.
+#[derive(Clone)]
+pub struct Document {
+    registration: Arc<Registration>,
+    replica: SharedReplica,
+}
+
+/// Releases the document on drop, even if opening it was cancelled.
+struct Registration {
+    name: DocumentName,
+    worker: Arc<Worker>,
+}
+
+impl Registration {
+    fn send(&self, action: impl FnOnce(&mut Engine, &DocumentName) + Send + 'static) {
+        let name = self.name.clone();
+        self.worker.send(move |engine| action(engine, &name));
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.send(Engine::release);
+    }
+}
+
+impl Document {
+    pub(super) async fn open(worker: &Arc<Worker>, name: DocumentName) -> Result<Self> {
+        let registration = Arc::new(Registration {
+            name: name.clone(),
+            worker: Arc::clone(worker),
+        });
+        let replica = worker.call(move |engine| engine.acquire(&name)).await?;
+        // The turn's end publishes the initial status.
+        worker.wait_until(|_| Ok(true)).await?;
+        Ok(Self {
+            registration,
+            replica,
+        })
+    }
+
+    /// Returns the document's name.
+    pub fn name(&self) -> &DocumentName {
+        &self.registration.name
+    }
+
+    /// Reads the current content.
+    pub fn read<T>(&self, read: impl FnOnce(&Doc) -> T) -> T {
+        read(&self.replica.lock().doc)
+    }
+
+    /// Edits the document. The edit is visible at once, and is stored and sent as one delta in the background.
+    ///
+    /// # Errors
+    /// If the repo is closed or the closure fails. Operations that succeeded before the failure are kept.
+    pub fn edit<T>(&self, edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError>) -> Result<T> {
+        let mut result = Err(Error::Closed);
+        self.commit_with(|doc| {
+            let mut pending = doc.edit(now().as_millis()).watch();
+            result = edit(&mut pending).map_err(Error::from);
+            Ok(Some(pending.commit_with_changes()))
+        })?;
+        result
+    }
+
+    /// Merges a delta from another copy of the document, then stores and sends it like an edit.
+    ///
+    /// Use it for imports, seeds, or an editor with its own [`Doc`] and undo history. A clone of the content has this
+    /// repo's replica ID: edit either the clone or the handle, never both, and follow
+    /// [`Event::ReplicaChanged`](crate::Event::ReplicaChanged).
+    ///
+    /// # Errors
+    /// If the repo is closed or the delta cannot be merged. The document is then unchanged.
+    pub fn merge(&self, delta: Delta) -> Result<()> {
+        self.commit_with(|doc| {
+            let is_new = !doc.version().includes(delta.to());
+            let changes = doc.merge(&delta)?;
+            Ok(is_new.then_some((delta, changes)))
+        })
+    }
+
+    /// Runs a closure under the lock, and queues the delta that it applied.
+    pub(super) fn commit_with(
+        &self,
+        apply: impl FnOnce(&mut Doc) -> Result<Option<(Delta, Changes)>>,
+    ) -> Result<()> {
+        let mut replica = self.replica.lock();
+        if replica.closed {
+            return Err(Error::Closed);
+        }
+        if let Some((delta, changes)) =
+            apply(&mut replica.doc)?.filter(|(delta, _)| !delta.is_empty())
+        {
+            if replica.outbox.is_empty() {
+                self.registration.send(Engine::collect_commits);
+            }
+            replica.queue(&delta);
+            let authors = authors(delta.from(), delta.to());
+            replica.changes.push(Change {
+                document: self.name().clone(),
+                origin: Origin::Local,
+                authors,
+                changes,
+            });
+        }
+        Ok(())
+    }
+
+    /// Waits until the content at the time of this call is durable at `level`.
+    ///
+    /// The relay levels need an acknowledgement since the document was opened, so they stay pending while offline.
+    /// [`Level::Replicated`] needs a second, linked relay.
+    ///
+    /// # Errors
+    /// If storage fails, or if the level needs a relay and there is none or it refuses. The edits are kept.
+    pub fn saved(&self, level: Level) -> impl Future<Output = Result<()>> + Send + '_ {
+        let (name, version) = (self.name().clone(), self.read(|doc| doc.version().clone()));
+        self.registration
+            .worker
+            .wait_until(move |engine| engine.is_saved(&name, level, &version))
+    }
+
+    /// Waits until the document has all changes that the relay held when this connection opened it.
+    /// It stays pending while offline.
+    ///
+    /// # Errors
+    /// If there is no relay, or it refuses the login or the document.
+    pub async fn synced(&self) -> Result<()> {
+        let name = self.name().clone();
+        self.registration
+            .worker
+            .wait_until(move |engine| engine.is_downloaded(&name))
+            .await
+    }
+
+    /// Returns the latest sync progress.
+    pub fn status(&self) -> DocumentStatus {
+        self.replica.lock().status.clone()
+    }
+
+    /// Subscribes to local and remote changes, in the order in which they were applied.
+    ///
+    /// The content may be ahead of the change that you receive. The stream ends when the last handle is dropped.
+    pub fn changes(&self) -> Subscription<Change> {
+        let (subscriber, subscription) = Subscribers::channel();
+        let mut replica = self.replica.lock();
+        if !replica.closed {
+            replica.subscribers.extend(subscriber);
+        }
+        subscription
+    }
+
+    /// Shares temporary state, such as a cursor, with the document's peers. Browsers expect JSON.
+    ///
+    /// # Errors
+    /// If the state exceeds 4 KiB.
+    pub fn set_presence(&self, state: impl AsRef<[u8]>) -> Result<()> {
+        let (state, limit) = (
+            Arc::<[u8]>::from(state.as_ref()),
+            Limits::default().presence_bytes,
+        );
+        if state.len() > limit {
+            return Err(Error::Protocol(ProtocolError {
+                code: ErrorCode::LimitPresence,
+                value: limit as u64,
+                reporter: Reporter::Here,
+            }));
+        }
+        self.registration
+            .send(|engine, name| engine.set_presence(name, Some(state)));
+        Ok(())
+    }
+
+    /// Withdraws this repo's presence. Dropping the last handle does the same.
+    pub fn clear_presence(&self) {
+        self.registration
+            .send(|engine, name| engine.set_presence(name, None));
+    }
+
+    /// Returns the presence of each peer. [`Event::Presence`](crate::Event::Presence) reports updates.
+    ///
+    /// # Errors
+    /// If the repo is closed.
+    pub async fn peers(&self) -> Result<BTreeMap<PeerId, Arc<[u8]>>> {
+        let name = self.name().clone();
+        self.registration
+            .worker
+            .call(move |engine| Ok(engine.tracked(&name).peers.clone()))
+            .await
+    }
+}
+
+impl fmt::Debug for Document {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Document").field(self.name()).finish()
+    }
+}

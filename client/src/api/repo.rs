@@ -1,0 +1,146 @@
+//! The entry point: a data folder with background sync.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use driftwood_sync::{DocumentName, Level};
+
+use super::{Document, Options};
+use crate::engine::worker::Worker;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::event::{Event, Subscribers, Subscription};
+use crate::status::Status;
+use crate::storage::Storage;
+
+/// A folder of documents that syncs with a relay in the background.
+///
+/// Clones share one connection and one replica ID. The futures work on any executor. Dropping the last clone and the
+/// last document blocks until all edits are stored; call [`close`](Self::close) to see whether that succeeded.
+#[derive(Clone)]
+pub struct Repo {
+    pub(super) worker: Arc<Worker>,
+    storage: Storage,
+}
+
+impl Repo {
+    /// Opens or creates a data folder with default options. This call blocks on the disk.
+    ///
+    /// If the folder has no other user, it also spends up to about 250 ms on garbage collection.
+    ///
+    /// # Errors
+    /// If the folder cannot be read or written.
+    pub fn open(folder: impl AsRef<Path>) -> Result<Self> {
+        Self::open_with(folder, Options::default())
+    }
+
+    /// Like [`open`](Self::open), with options.
+    ///
+    /// # Errors
+    /// If the folder cannot be read or written.
+    pub fn open_with(folder: impl AsRef<Path>, options: Options) -> Result<Self> {
+        let storage = Storage::open(folder)?;
+        // A full disk or one damaged document must not prevent reading. Both are reported when they affect the app.
+        let _ = storage.collect_garbage();
+        Self::with_storage(storage, options)
+    }
+
+    /// Starts a repo on an open folder, without garbage collection.
+    ///
+    /// # Errors
+    /// If the folder cannot be read or written.
+    pub fn with_storage(storage: Storage, options: Options) -> Result<Self> {
+        let engine = Engine::new(storage.clone(), options.0)?;
+        let worker = Worker::spawn(engine)
+            .map_err(Error::io("start the sync thread for", storage.path()))?;
+        Ok(Self {
+            worker: Arc::new(worker),
+            storage,
+        })
+    }
+
+    /// Returns the data folder, for listing documents and for bulk access.
+    pub fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    /// Starts syncing with a relay, in place of any previous one. It does not wait for the network.
+    ///
+    /// The URL starts with `ws://`, `wss://` or `quic://`. QUIC needs the `quic` feature and falls back to `wss://`.
+    /// The repo reconnects with exponential backoff.
+    ///
+    /// # Errors
+    /// If the URL is malformed.
+    pub async fn connect(&self, url: &str) -> Result<()> {
+        let url = url.to_owned();
+        self.worker.call(move |engine| engine.connect(&url)).await
+    }
+
+    /// Stops syncing until the next [`connect`](Self::connect).
+    pub fn disconnect(&self) {
+        self.worker.send(Engine::disconnect);
+    }
+
+    /// Replaces the authentication token, and reconnects if the relay refused the previous one.
+    pub fn set_token(&self, token: impl Into<String>) {
+        let token = token.into();
+        self.worker.send(|engine| engine.set_token(token));
+    }
+
+    /// Opens the local copy of a document, which is empty if there is none. It does not wait for the network.
+    ///
+    /// # Errors
+    /// If the name is not 1 to 256 bytes long, or the stored copy cannot be read.
+    pub async fn doc(&self, name: impl AsRef<str>) -> Result<Document> {
+        Document::open(&self.worker, DocumentName::new(name.as_ref())?).await
+    }
+
+    /// Syncs documents in the background without keeping their content in memory.
+    /// [`synced`](Self::synced) waits until they are saved at `level`, and at least on the relay.
+    pub fn track(&self, names: impl IntoIterator<Item = DocumentName>, level: Level) {
+        let (names, level) = (Vec::from_iter(names), level.max(Level::Relay));
+        self.worker
+            .send(move |engine| names.iter().for_each(|name| engine.track(name, level)));
+    }
+
+    /// Waits until all open and background documents are downloaded and uploaded. It stays pending while offline.
+    ///
+    /// # Errors
+    /// If there is no relay, the login is refused or storage fails. If a document is refused, the others finish
+    /// first, and [`status`](Self::status) names it. Purged documents are skipped.
+    pub async fn synced(&self) -> Result<()> {
+        self.worker.wait_until(|engine| engine.is_synced("")).await
+    }
+
+    /// Returns the connection state and the progress of each document, in O(documents).
+    ///
+    /// # Errors
+    /// If the repo is closed.
+    pub async fn status(&self) -> Result<Status> {
+        self.worker.poll(|engine| Ok(Some(engine.status()))).await
+    }
+
+    /// Subscribes to future events. Subscribe before connecting to receive all of them.
+    pub fn events(&self) -> Subscription<Event> {
+        let (subscriber, subscription) = Subscribers::channel();
+        self.worker.send(|engine| engine.events.extend(subscriber));
+        subscription
+    }
+
+    /// Stores all edits and closes the repo and its clones. Open documents stay readable.
+    ///
+    /// Queued messages get up to three seconds to leave. Unacknowledged changes are uploaded on the next run.
+    ///
+    /// # Errors
+    /// If the edits could not be stored, or the repo is already closed.
+    pub async fn close(&self) -> Result<()> {
+        self.worker.close().await.map_err(|_| Error::Closed)?
+    }
+}
+
+impl fmt::Debug for Repo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Repo").field(&self.storage.path()).finish()
+    }
+}

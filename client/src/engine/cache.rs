@@ -1,0 +1,400 @@
+//! A write-back cache of documents between the protocol driver and storage.
+//!
+//! Two invariants hold. A remote delta is merged before it is stored, so the log can always be loaded. Only durable
+//! changes are sent, so a crash never causes a dot to be reused.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::Arc;
+
+use driftwood_crdt::limits::Limit;
+use driftwood_crdt::{Delta, Doc, Dot, MergeError, VersionVector};
+use driftwood_sync::{DocumentName, ErrorCode, Level, LinkId};
+
+use crate::driver::{Host, Notice, Refusal};
+use crate::error::{Error, Result};
+use crate::event::{authors, Change, Origin};
+use crate::replica::SharedReplica;
+use crate::storage::{Acknowledged, Revision, Storage, Transaction};
+
+/// A longer run of local commits is stored as one delta.
+const SINGLE_RECORDS_MAX: usize = 64;
+
+/// Opens at most one transaction per turn of the engine, and detects writes by other processes.
+pub(super) struct Disk {
+    pub(super) storage: Storage,
+    transaction: Option<Result<Transaction>>,
+    /// The revision that the cache reflects.
+    pub(super) seen: Option<Revision>,
+}
+
+impl Disk {
+    pub(super) fn open(&mut self) -> Result<&mut Transaction> {
+        let transaction = self
+            .transaction
+            .get_or_insert_with(|| self.storage.transaction());
+        transaction.as_mut().map_err(|error| error.clone())
+    }
+
+    /// Releases the lock. Returns whether it was taken.
+    pub(super) fn close(&mut self) -> bool {
+        self.transaction.take().is_some()
+    }
+
+    pub(super) fn is_stale(&self) -> bool {
+        self.seen != Some(self.storage.revision())
+    }
+
+    pub(super) fn flush(&mut self) -> Result<()> {
+        self.open()?;
+        let was_stale = self.is_stale();
+        self.open()?.flush()?;
+        self.seen = (!was_stale).then(|| self.storage.revision());
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Entry {
+    /// Loaded while the document has a handle or unflushed changes.
+    pub(super) replica: Option<SharedReplica>,
+    /// The durable version.
+    pub(super) stored: VersionVector,
+    /// The durable version plus `pending`.
+    pub(super) version: VersionVector,
+    pending: Vec<(Arc<[u8]>, VersionVector)>,
+    /// Remote deltas are stored unchanged, because they may carry tombstones that a combined delta would omit.
+    has_remote: bool,
+    /// Whether collected tombstones were requested, and the answer is not stored yet.
+    restores_tombstones: bool,
+    pub(super) acknowledged: Acknowledged,
+    /// Whether a purge has invalidated the stored acknowledgements.
+    purged: bool,
+    /// The changes that came from the relay.
+    pub(super) downloaded: VersionVector,
+    pub(super) received: u64,
+    pub(super) sent: u64,
+}
+
+impl Entry {
+    pub(super) fn is_flushed(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// Appends the pending deltas. A retry after a failure stores nothing twice.
+    fn write(&self, name: &DocumentName, transaction: &mut Transaction) -> Result<()> {
+        let Some(replica) = self.replica.as_ref().filter(|_| !self.is_flushed()) else {
+            return Ok(());
+        };
+        let mut stored = transaction.version(name)?;
+        // If another process removed the document, the new changes need the old ones again.
+        let was_removed = !stored.includes(&self.stored);
+        if was_removed || (!self.has_remote && self.pending.len() > SINGLE_RECORDS_MAX) {
+            let delta = replica.lock().doc.delta_since(&stored);
+            return transaction.append(name, &delta);
+        }
+        for (delta, to) in &self.pending {
+            if !stored.includes(to) {
+                transaction.append_encoded(name, delta, to)?;
+                stored.merge(to);
+            }
+        }
+        if self.restores_tombstones {
+            let state = replica.lock().doc.whole();
+            transaction.restore_tombstones(name, &state)?;
+        }
+        Ok(())
+    }
+}
+
+/// How another process changed a stored document.
+pub(super) enum External {
+    Unchanged,
+    Edited,
+    Removed,
+}
+
+/// A message from the cache to the engine.
+pub(super) enum Report {
+    Notice(Notice),
+    Event(driftwood_sync::Event),
+    Failed(DocumentName, Error),
+}
+
+pub(super) struct Cache {
+    pub(super) disk: Disk,
+    pub(super) entries: BTreeMap<DocumentName, Entry>,
+    /// Documents with unwritten deltas or acknowledgements.
+    dirty: BTreeSet<DocumentName>,
+    /// A relay URL to record with the next write.
+    pub(super) reached: Option<String>,
+    pub(super) reports: Vec<Report>,
+    /// Set from a failed write until the next successful one.
+    pub(super) failure: Option<Error>,
+}
+
+impl Cache {
+    pub(super) fn new(storage: Storage) -> Self {
+        Self {
+            disk: Disk {
+                storage,
+                transaction: None,
+                seen: None,
+            },
+            entries: BTreeMap::new(),
+            dirty: BTreeSet::new(),
+            reached: None,
+            reports: Vec::new(),
+            failure: None,
+        }
+    }
+
+    /// Returns a document's metadata, which is read on first use.
+    pub(super) fn entry(&mut self, name: &DocumentName) -> Result<&mut Entry> {
+        if !self.entries.contains_key(name) {
+            let transaction = self.disk.open()?;
+            let stored = transaction.version(name)?;
+            let entry = Entry {
+                version: stored.clone(),
+                stored,
+                acknowledged: transaction.sync_state.acknowledged(name),
+                ..Entry::default()
+            };
+            self.entries.insert(name.clone(), entry);
+        }
+        Ok(self.entries.get_mut(name).expect("inserted above"))
+    }
+
+    /// Returns a document's content, which is loaded on first use.
+    pub(super) fn replica(&mut self, name: &DocumentName) -> Result<SharedReplica> {
+        if let Some(replica) = &self.entry(name)?.replica {
+            return Ok(replica.clone());
+        }
+        let doc = self.disk.open()?.read(name)?;
+        let entry = self.entry(name)?;
+        if !doc.version().includes(&entry.stored) {
+            // Another process removed the document since the last refresh.
+            (entry.stored, entry.version) = (doc.version().clone(), doc.version().clone());
+        }
+        Ok(entry.replica.insert(SharedReplica::new(doc)).clone())
+    }
+
+    pub(super) fn is_dirty(&self, name: &DocumentName) -> bool {
+        self.dirty.contains(name)
+    }
+
+    /// Merges the changes that other processes stored.
+    pub(super) fn refresh(&mut self, name: &DocumentName) -> Result<External> {
+        let transaction = self.disk.open()?;
+        let stored = transaction.version(name)?;
+        let Some(entry) = self
+            .entries
+            .get_mut(name)
+            .filter(|it| it.replica.is_some() || stored.includes(&it.stored))
+        else {
+            self.entries.remove(name);
+            return Ok(External::Removed);
+        };
+        if entry.stored.includes(&stored) {
+            return Ok(External::Unchanged);
+        }
+        if let Some(replica) = &entry.replica {
+            let mut replica = replica.lock();
+            let authors = authors(replica.doc.version(), &stored);
+            if !authors.is_empty() {
+                let changes = transaction.catch_up(name, &mut replica.doc)?;
+                replica.changes.push(Change {
+                    document: name.clone(),
+                    origin: Origin::Storage,
+                    authors,
+                    changes,
+                });
+            }
+        }
+        entry.stored.merge(&stored);
+        entry.version.merge(&stored);
+        Ok(External::Edited)
+    }
+
+    /// Makes all pending deltas and acknowledgements durable.
+    pub(super) fn write_back(&mut self) -> Result<()> {
+        if self.dirty.is_empty() && self.reached.is_none() {
+            return Ok(());
+        }
+        let result = self.write_dirty();
+        self.failure = result.clone().err();
+        result
+    }
+
+    fn write_dirty(&mut self) -> Result<()> {
+        let transaction = self.disk.open()?;
+        for name in &self.dirty {
+            if let Some(entry) = self.entries.get(name) {
+                entry.write(name, transaction)?;
+                if entry.purged {
+                    transaction.sync_state.clear_acknowledged(name);
+                }
+                transaction
+                    .sync_state
+                    .acknowledge(name, &entry.acknowledged);
+            }
+        }
+        if let Some(url) = &self.reached {
+            transaction.sync_state.set_relay(url);
+        }
+        self.disk.flush()?;
+        self.reached = None;
+        for name in take(&mut self.dirty) {
+            if let Some(entry) = self.entries.get_mut(&name) {
+                entry.pending.clear();
+                entry.stored.merge(&entry.version);
+                entry.restores_tombstones &= !take(&mut entry.has_remote);
+                entry.purged = false;
+            }
+        }
+        Ok(())
+    }
+
+    fn export(
+        &mut self,
+        name: &DocumentName,
+        since: &VersionVector,
+        anchors: &[Dot],
+    ) -> Result<Vec<Arc<[u8]>>> {
+        let encode = |doc: &Doc| {
+            let delta = doc.delta_with_anchors(since, anchors);
+            Vec::from_iter((!delta.is_empty()).then(|| delta.encode().into()))
+        };
+        let entry = self.entry(name)?;
+        entry.sent = entry.sent.max(entry.stored.ahead_of(since));
+        if let Some(replica) = &entry.replica {
+            let doc = &replica.lock().doc;
+            if entry.stored.includes(doc.version()) {
+                return Ok(encode(doc));
+            }
+        }
+        let transaction = self.disk.open()?;
+        let records = transaction.records_since(name, since)?;
+        if records.len() <= 1 && anchors.is_empty() {
+            return Ok(records);
+        }
+        // Sent one by one, an insertion above the relay's size limit would block the deletion that follows it.
+        Ok(encode(&transaction.read(name)?))
+    }
+
+    fn failed(&mut self, name: &DocumentName, error: Error) -> ErrorCode {
+        let code = storage_code(&error);
+        self.reports.push(Report::Failed(name.clone(), error));
+        code
+    }
+}
+
+fn storage_code(error: &Error) -> ErrorCode {
+    error.code().unwrap_or(ErrorCode::StorageFull)
+}
+
+fn merge_code(error: &MergeError) -> ErrorCode {
+    match (error, error.exceeded()) {
+        (MergeError::Gap { .. }, _) => ErrorCode::Gap,
+        (MergeError::DotConflict { .. }, _) => ErrorCode::DotConflict,
+        (_, Some(Limit::Replicas)) => ErrorCode::LimitReplicas,
+        (_, Some(Limit::Siblings)) => ErrorCode::LimitSiblings,
+        _ => ErrorCode::LimitDelta,
+    }
+}
+
+impl Host for Cache {
+    fn merge(&mut self, name: &DocumentName, delta: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
+        let replica = self.replica(name).map_err(|error| self.failed(name, error));
+        let entry = self.entries.entry(name.clone()).or_default();
+        let refusal = |code| Refusal {
+            code,
+            version: entry.version.clone(),
+            anchors: Vec::new(),
+        };
+        let replica = replica.map_err(refusal)?;
+        let delta = Delta::decode(delta).map_err(|_| refusal(ErrorCode::BadFrame))?;
+        let mut replica = replica.lock();
+        let authors = authors(replica.doc.version(), delta.to());
+        let changes = replica.doc.merge(&delta).map_err(|error| match error {
+            MergeError::MissingAnchors { anchors } => {
+                entry.restores_tombstones = true;
+                Refusal {
+                    anchors,
+                    ..refusal(ErrorCode::NeedSkeleton)
+                }
+            }
+            error => refusal(merge_code(&error)),
+        })?;
+        entry.has_remote = true;
+        entry.received += delta.to().ahead_of(&entry.version);
+        entry.downloaded.merge(delta.to());
+        if !authors.is_empty() {
+            replica.changes.push(Change {
+                document: name.clone(),
+                origin: Origin::Relay,
+                authors,
+                changes,
+            });
+        }
+        Ok(())
+    }
+
+    fn append(
+        &mut self,
+        name: &DocumentName,
+        delta: &Arc<[u8]>,
+        to: &VersionVector,
+    ) -> Result<(), ErrorCode> {
+        let entry = self.entry(name).map_err(|error| storage_code(&error))?;
+        entry.pending.push((Arc::clone(delta), to.clone()));
+        entry.version.merge(to);
+        self.dirty.insert(name.clone());
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), ErrorCode> {
+        self.write_back().map_err(|error| storage_code(&error))
+    }
+
+    fn load(
+        &mut self,
+        name: &DocumentName,
+        since: &VersionVector,
+        anchors: &[Dot],
+    ) -> Result<Vec<Arc<[u8]>>, ErrorCode> {
+        self.export(name, since, anchors)
+            .map_err(|error| self.failed(name, error))
+    }
+
+    fn notice(&mut self, notice: Notice) {
+        match &notice {
+            Notice::Saved {
+                document,
+                level,
+                version,
+            } if *level > Level::Local => {
+                if let Some(entry) = self.entries.get_mut(document) {
+                    entry.acknowledged.add(*level, version);
+                    self.dirty.insert(document.clone());
+                }
+            }
+            Notice::Problem {
+                document: Some(document),
+                error,
+                ..
+            } if error.code == ErrorCode::Purged => {
+                if let Some(entry) = self.entries.get_mut(document) {
+                    (entry.acknowledged, entry.purged) = (Acknowledged::default(), true);
+                    self.dirty.insert(document.clone());
+                }
+            }
+            _ => {}
+        }
+        self.reports.push(Report::Notice(notice));
+    }
+
+    fn event(&mut self, event: driftwood_sync::Event) {
+        self.reports.push(Report::Event(event));
+    }
+}

@@ -1,0 +1,152 @@
+//! The thread that runs the engine, and the channel through which handles reach it.
+//!
+//! The thread has its own Tokio runtime, so the public futures work on any executor.
+
+use std::io;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep_until;
+
+use super::Engine;
+use crate::error::{Error, Result};
+
+/// How often to check for writes by other processes, and to store acknowledgements.
+const TICK_PERIOD: Duration = Duration::from_millis(200);
+/// How often parked documents are synced again.
+const ROTATION_PERIOD: Duration = Duration::from_secs(30);
+/// A busy engine pauses this long once per tick, so that processes which poll for the folder's lock can get it.
+const FAIRNESS_PAUSE: Duration = Duration::from_millis(10);
+
+/// A condition that is checked after every turn. It returns `true` when it is finished.
+type Waiter = Box<dyn FnMut(&Engine) -> bool + Send>;
+
+enum Command {
+    Run(Box<dyn FnOnce(&mut Engine) + Send>),
+    Wait(Waiter),
+    Close(oneshot::Sender<Result<()>>),
+}
+
+pub(crate) struct Worker {
+    commands: mpsc::UnboundedSender<Command>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Worker {
+    pub(crate) fn spawn(engine: Engine) -> io::Result<Self> {
+        // Sockets get their own thread, because the engine blocks on the disk.
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("driftwood-net")
+            .enable_all()
+            .build()?;
+        let (commands, receiver) = mpsc::unbounded_channel();
+        let thread = thread::Builder::new()
+            .name("driftwood".into())
+            .spawn(move || {
+                runtime.block_on(run(engine, receiver));
+                runtime.shutdown_background();
+            })?;
+        Ok(Self {
+            commands,
+            thread: Some(thread),
+        })
+    }
+
+    /// Queues an action. It is dropped if the repo is closed.
+    pub(crate) fn send(&self, action: impl FnOnce(&mut Engine) + Send + 'static) {
+        let _ = self.commands.send(Command::Run(Box::new(action)));
+    }
+
+    /// Runs an action and returns its result.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut Engine) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (reply, result) = oneshot::channel();
+        self.send(|engine| drop(reply.send(action(engine))));
+        result.await.map_err(|_| Error::Closed)?
+    }
+
+    /// Runs a query after each turn until it returns a value or fails.
+    pub(crate) async fn poll<T: Send + 'static>(
+        &self,
+        query: impl Fn(&Engine) -> Result<Option<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (reply, result) = oneshot::channel();
+        let mut reply = Some(reply);
+        let _ = self.commands.send(Command::Wait(Box::new(move |engine| {
+            if let Some(result) = query(engine).transpose() {
+                let _ = reply.take().map(|reply| reply.send(result));
+            }
+            reply.as_ref().is_none_or(oneshot::Sender::is_closed)
+        })));
+        result.await.map_err(|_| Error::Closed)?
+    }
+
+    pub(crate) async fn wait_until(
+        &self,
+        condition: impl Fn(&Engine) -> Result<bool> + Send + 'static,
+    ) -> Result<()> {
+        self.poll(move |engine| Ok(condition(engine)?.then_some(())))
+            .await
+    }
+
+    pub(crate) fn close(&self) -> oneshot::Receiver<Result<()>> {
+        let (reply, result) = oneshot::channel();
+        let _ = self.commands.send(Command::Close(reply));
+        result
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        drop(self.close());
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+async fn run(mut engine: Engine, mut commands: mpsc::UnboundedReceiver<Command>) {
+    let mut waiters: Vec<Waiter> = Vec::new();
+    let (mut ticked, mut rotated) = (Instant::now(), Instant::now());
+    let mut batch = Vec::new();
+    let reply = 'running: loop {
+        tokio::select! {
+            () = engine.client.step() => {}
+            Some(command) = commands.recv() => batch.push(command),
+            () = sleep_until((ticked + TICK_PERIOD).into()) => {}
+        }
+        batch.extend((0..commands.len()).map_while(|_| commands.try_recv().ok()));
+        for command in batch.drain(..) {
+            match command {
+                Command::Run(action) => action(&mut engine),
+                Command::Wait(waiter) => waiters.push(waiter),
+                Command::Close(reply) => break 'running reply,
+            }
+        }
+        let is_tick = ticked.elapsed() >= TICK_PERIOD;
+        if is_tick {
+            engine.tick();
+        }
+        if rotated.elapsed() >= ROTATION_PERIOD && engine.is_online() {
+            engine.scheduler.rotate(&mut engine.client);
+            rotated = Instant::now();
+        }
+        let has_locked = engine.turn();
+        waiters.retain_mut(|waiter| !waiter(&engine));
+        if is_tick {
+            if has_locked {
+                tokio::time::sleep(FAIRNESS_PAUSE).await;
+            }
+            ticked = Instant::now();
+        }
+    };
+    let result = engine.finish();
+    waiters.retain_mut(|waiter| !waiter(&engine));
+    engine.client.close().await;
+    drop(engine.lease);
+    let _ = reply.send(result);
+}

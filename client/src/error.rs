@@ -1,0 +1,108 @@
+//! The crate's error type.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use driftwood_crdt::{EditError, MergeError};
+use driftwood_net::dialer::DialError;
+use driftwood_store::StoreError;
+use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError};
+
+/// The result of a client operation.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// A failed client operation. It is cloneable, because one failure can affect many callers.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A file operation failed.
+    #[error("cannot {action} {}: {cause}", .path.display())]
+    Io {
+        /// The operation, such as "lock".
+        action: &'static str,
+        /// The file or folder.
+        path: PathBuf,
+        /// The operating system's error.
+        cause: Arc<io::Error>,
+    },
+    /// The document log cannot be read or written.
+    #[error("cannot use the documents in {}: {cause}", .path.display())]
+    Store {
+        /// The data folder.
+        path: PathBuf,
+        /// The store's error.
+        cause: Arc<StoreError>,
+    },
+    /// A stored document is corrupt. Remove it with
+    /// [`Transaction::remove`](crate::storage::Transaction::remove) and download it again.
+    #[error("the stored document `{document}` is damaged: {reason}")]
+    Damaged {
+        /// The document.
+        document: DocumentName,
+        /// The check that failed.
+        reason: String,
+    },
+    /// Another transaction has held the data folder's lock for five seconds.
+    #[error("the data folder is in use by {holder}; wait for it to finish, or stop it")]
+    Busy {
+        /// The label and process ID of the lock's holder.
+        holder: String,
+    },
+    /// The folder holds a relay's data.
+    #[error("{} is the folder of a relay; choose another one", .0.display())]
+    RelayFolder(PathBuf),
+    /// A document name is invalid.
+    #[error(transparent)]
+    Name(#[from] NameError),
+    /// A relay URL is invalid.
+    #[error(transparent)]
+    Address(#[from] DialError),
+    /// An edit is invalid or exceeds a limit.
+    #[error(transparent)]
+    Edit(#[from] EditError),
+    /// A delta cannot be merged.
+    #[error(transparent)]
+    Merge(#[from] MergeError),
+    /// The relay refused a login, document or change, or a protocol limit was exceeded.
+    #[error("{} ({})", .0.explanation(), .0.code)]
+    Protocol(ProtocolError),
+    /// The operation needs a relay.
+    #[error("no relay is configured; call `Repo::connect` first")]
+    NoRelay,
+    /// The repo has been closed.
+    #[error("the repo is closed")]
+    Closed,
+}
+
+impl Error {
+    /// Returns the protocol error code, if there is one.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Protocol(error) => Some(error.code),
+            Self::Store { cause, .. } => cause.code(),
+            Self::Damaged { .. } => Some(ErrorCode::StoreCorrupt),
+            _ => None,
+        }
+    }
+
+    /// Returns whether an upload exceeded a size limit or quota. The document still downloads.
+    pub fn is_over_capacity(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::LIMIT_DOCUMENT_SIZE
+                    | ErrorCode::QUOTA_BYTES
+                    | ErrorCode::QUOTA_DOCUMENTS
+            )
+        )
+    }
+
+    pub(crate) fn io<'a>(action: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Self + 'a {
+        move |cause| Self::Io {
+            action,
+            path: path.to_owned(),
+            cause: Arc::new(cause),
+        }
+    }
+}

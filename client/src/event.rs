@@ -1,0 +1,138 @@
+//! Notifications and the streams that deliver them.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use driftwood_crdt::{Changes, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, ErrorCode, PeerId};
+use tokio::sync::mpsc;
+
+use crate::error::Error;
+use crate::status::Connection;
+
+/// The source of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Origin {
+    /// A document handle of this repo.
+    Local,
+    /// Another repo or transaction on the same data folder.
+    Storage,
+    /// The relay.
+    Relay,
+}
+
+/// A change to an open document. It is reported once it is durable on this device.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// The document.
+    pub document: DocumentName,
+    /// The source of the change.
+    pub origin: Origin,
+    /// The replicas that wrote it.
+    pub authors: Vec<ReplicaId>,
+    /// The affected containers, with their patches.
+    pub changes: Changes,
+}
+
+/// Lists the replicas that advanced between two versions.
+pub(crate) fn authors(before: &VersionVector, after: &VersionVector) -> Vec<ReplicaId> {
+    after.beyond(before).map(|(replica, _)| replica).collect()
+}
+
+/// A notification from [`Repo::events`](crate::Repo::events).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// The connection state changed.
+    Connection(Connection),
+    /// New content was stored for a document, which may be open or syncing in the background.
+    Stored(DocumentName),
+    /// A document's download state or durability level changed.
+    Status(DocumentName),
+    /// A peer updated its presence.
+    Presence {
+        /// The document.
+        document: DocumentName,
+        /// The peer.
+        peer: PeerId,
+        /// The new state, or `None` if the peer left.
+        state: Option<Arc<[u8]>>,
+    },
+    /// A document reached 75 % of a limit. Each limit is reported once.
+    NearLimit {
+        /// The document.
+        document: DocumentName,
+        /// The error that exceeding the limit would cause.
+        code: ErrorCode,
+        /// The amount in use.
+        used: u64,
+        /// The limit.
+        limit: u64,
+    },
+    /// The repo switched to another replica ID.
+    ReplicaChanged {
+        /// The new ID.
+        replica: ReplicaId,
+        /// The document in which a clone of this device used the old ID, if that was the reason.
+        forked: Option<DocumentName>,
+    },
+    /// Background work failed. Storage operations are retried, and local edits are kept.
+    Error {
+        /// The affected document, if there is only one.
+        document: Option<DocumentName>,
+        /// The failure.
+        error: Error,
+    },
+}
+
+/// A stream of notifications that ends when its source closes.
+///
+/// No item is dropped, so the queue grows until you read it. Drop a subscription that you no longer need.
+#[derive(Debug)]
+pub struct Subscription<T>(mpsc::UnboundedReceiver<T>);
+
+impl<T> Subscription<T> {
+    /// Waits for the next item. This method is cancel safe.
+    pub async fn next(&mut self) -> Option<T> {
+        self.0.recv().await
+    }
+
+    /// Returns the next item if one is queued.
+    pub fn try_next(&mut self) -> Option<T> {
+        self.0.try_recv().ok()
+    }
+}
+
+impl<T> futures_core::Stream for Subscription<T> {
+    type Item = T;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        self.0.poll_recv(context)
+    }
+}
+
+/// The sending ends of any number of subscriptions.
+pub(crate) struct Subscribers<T>(Vec<mpsc::UnboundedSender<T>>);
+
+impl<T> Default for Subscribers<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: Clone> Subscribers<T> {
+    pub(crate) fn channel() -> (Self, Subscription<T>) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        (Self(vec![sender]), Subscription(receiver))
+    }
+
+    pub(crate) fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    pub(crate) fn send(&mut self, item: &T) {
+        self.0.retain(|sender| sender.send(item.clone()).is_ok());
+    }
+}

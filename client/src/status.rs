@@ -1,0 +1,74 @@
+//! Snapshots of the connection state and of sync progress.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use driftwood_sync::{DocumentName, Level, ProtocolError};
+
+use crate::driver::Transport;
+use crate::error::Error;
+
+/// The state of the connection to the relay.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Connection {
+    /// No relay is configured.
+    #[default]
+    Local,
+    /// The first connection attempt is in progress.
+    Connecting,
+    /// The connection is open over this transport.
+    Online(Transport),
+    /// The connection failed or was lost.
+    Offline {
+        /// A message for the user.
+        reason: String,
+        /// The delay before the next attempt, if there is one.
+        retry_in: Option<Duration>,
+    },
+    /// The relay refused the token or the protocol version. A new token starts another attempt.
+    Refused(ProtocolError),
+}
+
+/// The sync progress of one document.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DocumentStatus {
+    /// The highest level confirmed for all changes since the repo was opened. `None` until they are on disk.
+    pub saved: Option<Level>,
+    /// Whether the download from the connected relay has caught up.
+    pub synced: bool,
+    /// The total number of changes. Zero means that the document does not exist yet.
+    pub changes: u64,
+    /// The number of local changes that no relay has acknowledged.
+    pub unsent: u64,
+    /// The number of changes downloaded since syncing started.
+    pub received: u64,
+    /// The number of changes in the largest catch-up upload since syncing started.
+    pub sent: u64,
+    /// The bytes transferred so far of deltas that are large enough to travel in parts.
+    pub partial_bytes: u64,
+    /// The reason why the document cannot be read or synced.
+    pub error: Option<Error>,
+}
+
+impl DocumentStatus {
+    /// Returns whether the document is downloaded and saved at `level`, or an error prevents further progress.
+    pub fn is_settled(&self, level: Level) -> bool {
+        match &self.error {
+            None => self.synced && self.saved >= Some(level),
+            Some(error) if error.is_over_capacity() => self.synced && self.saved.is_some(),
+            Some(_) => true,
+        }
+    }
+}
+
+/// The sync progress of a repo.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// The connection to the relay.
+    pub connection: Connection,
+    /// Every document that is open or syncs in the background.
+    pub documents: BTreeMap<DocumentName, DocumentStatus>,
+}

@@ -1,0 +1,163 @@
+//! Blocking access to a data folder, without a network or a background thread.
+//!
+//! Use it for short-lived tools, and to read or write many documents with one fsync. A [`Repo`](crate::Repo) on the
+//! same folder picks up the changes and uploads them.
+//!
+//! ```text
+//! store/        the log of every document
+//! replicas/     one file per replica ID, locked while the ID is in use
+//! ledger.json   the last relay, and each document's modification time and acknowledgements
+//! tombstones/   the age of each document's unreferenced tombstones
+//! running       a shared lock, held by every `Storage`
+//! lock          an exclusive lock, held by a `Transaction`
+//! ```
+//!
+//! Several processes can share a folder, because the log is open only during a transaction.
+
+mod gc;
+mod lock;
+mod replica_pool;
+mod sync_state;
+mod transaction;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+pub use driftwood_store::{make_folder, StoreError, Stored};
+
+pub use self::replica_pool::Lease;
+pub(crate) use self::sync_state::Acknowledged;
+pub use self::transaction::Transaction;
+use crate::error::{Error, Result};
+
+/// A data folder. Clones are cheap.
+#[derive(Clone, Debug)]
+pub struct Storage {
+    folder: PathBuf,
+    label: Arc<str>,
+    running: gc::RunningLock,
+}
+
+/// An opaque value that changes whenever a transaction writes to the folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revision(Option<(SystemTime, u64)>);
+
+impl Storage {
+    /// Opens a data folder. A missing folder is created, readable only by the current user.
+    ///
+    /// # Errors
+    /// If the folder cannot be created or belongs to a relay.
+    pub fn open(folder: impl AsRef<Path>) -> Result<Self> {
+        let folder = folder.as_ref();
+        let folder = std::path::absolute(folder).map_err(Error::io("resolve the path", folder))?;
+        if folder.join("FORMAT").exists() {
+            return Err(Error::RelayFolder(folder));
+        }
+        for path in [&folder, &folder.join("replicas")] {
+            make_folder(path).map_err(Error::io("create the folder", path))?;
+        }
+        let running = gc::RunningLock::take(&folder.join("running"));
+        Ok(Self {
+            folder,
+            label: "driftwood-client".into(),
+            running,
+        })
+    }
+
+    /// Sets the program name that other processes see in [`Error::Busy`].
+    #[must_use]
+    pub fn with_label(mut self, label: &str) -> Self {
+        self.label = label.into();
+        self
+    }
+
+    /// Returns the folder's absolute path.
+    pub fn path(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Locks the folder and opens its log. Keep the transaction short, and do not await a repo during it.
+    ///
+    /// # Errors
+    /// If the folder stays locked for five seconds or the log cannot be opened.
+    pub fn transaction(&self) -> Result<Transaction> {
+        Transaction::begin(self)
+    }
+
+    /// Returns the current revision, at the cost of one `stat` call.
+    pub fn revision(&self) -> Revision {
+        let metadata = fs::metadata(self.sync_state_path()).ok();
+        Revision(metadata.and_then(|it| Some((it.modified().ok()?, replica_pool::inode(&it)))))
+    }
+
+    fn replicas(&self) -> PathBuf {
+        self.folder.join("replicas")
+    }
+
+    fn sync_state_path(&self) -> PathBuf {
+        self.folder.join("ledger.json")
+    }
+
+    fn check<T>(&self, result: Result<T, StoreError>) -> Result<T> {
+        result.map_err(|error| match error {
+            StoreError::Corrupt { document, reason } => Error::Damaged {
+                document,
+                reason: reason.to_owned(),
+            },
+            error => Error::Store {
+                path: self.folder.clone(),
+                cause: Arc::new(error),
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use driftwood_crdt::{Doc, ReplicaId};
+    use driftwood_sync::DocumentName;
+
+    use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn a_new_folder_is_private() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let data = folder.path().join("share/notes");
+        let storage = Storage::open(&data).expect("a folder");
+        drop(storage.transaction().expect("free"));
+        for part in ["", "store", "replicas"] {
+            let meta = fs::metadata(data.join(part)).expect("it is there");
+            assert_eq!(meta.permissions().mode() & 0o777, 0o700, "{part}");
+        }
+    }
+
+    #[test]
+    fn an_edit_stored_after_its_container_was_erased_loads() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let storage = Storage::open(folder.path()).expect("a folder");
+        let name = DocumentName::new("trip").expect("a name");
+        let [mut here, mut there] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
+        let write = |doc: &mut Doc, at, text| {
+            let mut edit = doc.edit(1);
+            let mut map = edit.map("notes");
+            map.text("n").insert(at, text).expect("inside");
+            edit.commit()
+        };
+        let made = write(&mut there, 0, "Hello");
+        here.merge(&made).expect("follows");
+        let mut edit = there.edit(2);
+        edit.map("notes").erase("n").expect("it is there");
+        let erased = edit.commit();
+        let edited = write(&mut here, 5, "!");
+        let mut store = storage.transaction().expect("free");
+        for delta in [made, erased, edited] {
+            store.append(&name, &delta).expect("room");
+        }
+        let doc = store.read(&name).expect("readable");
+        assert_eq!(doc.map("notes").text_at("n").to_string(), "!");
+    }
+}

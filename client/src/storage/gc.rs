@@ -1,0 +1,153 @@
+//! Garbage collection of tombstones in the local store.
+//!
+//! A delta in the log must never reference a tombstone that the log has dropped. The client merges every incoming delta
+//! before storing it and asks the relay for missing tombstones, so the only risk is a writer that still holds them in
+//! memory. Collection therefore runs only if the folder has no other user.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use driftwood_crdt::Delta;
+use driftwood_store::{make_folder, Store as _};
+use driftwood_sync::{DocumentName, MarkId};
+use fs4::fs_std::FileExt;
+
+use super::{replica_pool, Storage, Transaction};
+use crate::error::{Error, Result};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// How long a tombstone must have been unreferenced.
+const GRACE_MS: u64 = 7 * DAY_MS;
+/// Smaller documents are not worth a scan.
+const DOCUMENT_BYTES_MIN: u64 = 4 << 10;
+/// No further scan starts after this time. The next collection continues.
+const TIME_BUDGET: Duration = Duration::from_millis(250);
+const AGES_FOLDER: &str = "tombstones";
+
+/// The shared lock that each running process holds. A read-only folder has none.
+#[derive(Clone, Debug)]
+pub(super) struct RunningLock(Option<Arc<File>>);
+
+impl RunningLock {
+    pub(super) fn take(path: &Path) -> Self {
+        let file = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .open(path);
+        Self(
+            file.ok()
+                .filter(|file| FileExt::lock_shared(file).is_ok())
+                .map(Arc::new),
+        )
+    }
+
+    /// Releases the lock, and returns whether no other process holds it.
+    fn release_and_check_alone(&self) -> bool {
+        self.0.as_deref().is_some_and(|file| {
+            FileExt::unlock(file).is_ok()
+                && matches!(file.try_lock_exclusive(), Ok(true))
+                && FileExt::unlock(file).is_ok()
+        })
+    }
+}
+
+impl Storage {
+    /// Drops tombstones that have been unreferenced for a week, from documents without unsent changes.
+    ///
+    /// Each document is scanned at most once a day, and no scan starts after 250 ms. Nothing is collected while a
+    /// clone of this value, a repo, a lease or another process uses the folder.
+    ///
+    /// # Errors
+    /// If the log cannot be read or written.
+    pub fn collect_garbage(&self) -> Result<()> {
+        let Some(file) = self
+            .running
+            .0
+            .as_ref()
+            .filter(|file| Arc::strong_count(file) == 1)
+        else {
+            return Ok(());
+        };
+        let result = self.collect_if_alone(driftwood_net::clock::now().as_millis());
+        FileExt::lock_shared(&**file).map_err(Error::io("lock", &self.folder))?;
+        result
+    }
+
+    fn collect_if_alone(&self, now_ms: u64) -> Result<()> {
+        if !self.running.release_and_check_alone() {
+            return Ok(());
+        }
+        let store = self.transaction()?;
+        // Checked again under the store's lock, which a new process needs before it can load a document.
+        // Commands of version 0.1.0 are recognised by their leases.
+        if !self.running.release_and_check_alone()
+            || replica_pool::is_any_leased(&self.replicas())
+                .map_err(Error::io("read", &self.replicas()))?
+        {
+            return Ok(());
+        }
+        let started = Instant::now();
+        for document in store.documents()? {
+            if document.damaged || document.bytes < DOCUMENT_BYTES_MIN {
+                continue;
+            }
+            // Collection discards the individual deltas, so unsent changes would need a full upload.
+            if store.last_relay().is_none()
+                || store
+                    .acknowledged(&document.name)
+                    .includes(&document.version)
+            {
+                store.collect(&document.name, now_ms)?;
+                if started.elapsed() > TIME_BUDGET {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The file holds the time of the last scan, then `Doc::tombstone_ages`.
+    pub(super) fn ages_path(&self, name: &DocumentName) -> PathBuf {
+        self.folder
+            .join(AGES_FOLDER)
+            .join(MarkId::of(name).to_string())
+    }
+}
+
+impl Transaction {
+    fn collect(&self, name: &DocumentName, now_ms: u64) -> Result<()> {
+        // A missing or damaged file only restarts the grace period.
+        let path = self.storage.ages_path(name);
+        let state = fs::read(&path).unwrap_or_default();
+        let (scanned_ms, ages) = state.split_first_chunk().unwrap_or((&[0; 8], &[]));
+        if now_ms.abs_diff(u64::from_le_bytes(*scanned_ms)) < DAY_MS {
+            return Ok(());
+        }
+        let mut doc = self.read(name)?;
+        let _ = doc.set_tombstone_ages(ages);
+        if doc.reclaim(now_ms, GRACE_MS, &[]) > 0 {
+            self.storage.check(self.store.replace(name, &doc))?;
+            self.storage.check(self.store.tidy())?;
+        }
+        let state = [&now_ms.to_le_bytes()[..], &doc.tombstone_ages()].concat();
+        make_folder(&self.storage.folder.join(AGES_FOLDER))
+            .and_then(|()| fs::write(&path, state))
+            .map_err(Error::io("write", &path))
+    }
+
+    /// Makes sure that the log has every tombstone of a full `state`. The delta that restored them is not appended if
+    /// another process stored the same changes first.
+    pub(crate) fn restore_tombstones(&mut self, name: &DocumentName, state: &Delta) -> Result<()> {
+        if !self.version(name)?.includes(state.to()) {
+            return self.append(name, state);
+        }
+        let mut stored = self.read(name)?;
+        if stored.restore_tombstones(state)? {
+            self.storage.check(self.store.replace(name, &stored))?;
+        }
+        Ok(())
+    }
+}

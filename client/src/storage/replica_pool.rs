@@ -1,0 +1,200 @@
+//! A pool of random replica IDs, each used by one writer at a time.
+//!
+//! Documents keep every ID that ever wrote to them, so IDs are reused across runs. Each ID is a file that is synced
+//! before its first use and locked during use.
+//!
+//! A copied or restored folder must not reuse its IDs. Each file therefore records its own inode and creation time, and
+//! on Linux the boot ID, which also detects a disk rolled back across a reboot. The [sync state](super::sync_state)
+//! detects a backup written over the existing files. Only a relay can detect a rollback that includes memory.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use driftwood_crdt::ReplicaId;
+use driftwood_store::sync_folder;
+use fs4::fs_std::FileExt as _;
+
+use crate::error::{Error, Result};
+
+/// The file extension of a retired ID.
+const RETIRED: &str = "retired";
+
+/// Exclusive use of a replica ID, until dropped.
+#[derive(Debug)]
+pub struct Lease {
+    replica: ReplicaId,
+    path: PathBuf,
+    file: File,
+}
+
+impl Lease {
+    /// Returns the ID.
+    pub fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
+    /// Removes the ID from the pool permanently.
+    pub(crate) fn retire(self) -> Result<()> {
+        if self.is_retired() {
+            return Ok(());
+        }
+        fs::rename(&self.path, self.path.with_extension(RETIRED))
+            .map_err(Error::io("retire the replica ID", &self.path))
+    }
+
+    /// Returns whether another transaction has retired the ID.
+    pub(crate) fn is_retired(&self) -> bool {
+        !self.path.exists()
+    }
+}
+
+/// Leases the lowest free ID, or creates one.
+pub(super) fn lease(folder: &Path) -> io::Result<Lease> {
+    for (replica, path) in ids(folder)? {
+        let file = match OpenOptions::new().read(true).write(true).open(&path) {
+            Ok(file) => file,
+            // Retired since we looked.
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            Err(error) => return Err(error),
+        };
+        if !try_lock(&file)? || !path.exists() {
+            continue;
+        }
+        let lease = Lease {
+            replica,
+            path,
+            file,
+        };
+        if io::read_to_string(&lease.file)? == identity(&lease.file)? {
+            return Ok(lease);
+        }
+        lease.retire().map_err(io::Error::other)?;
+    }
+    make(folder)
+}
+
+/// Retires the IDs that match a filter.
+pub(super) fn retire(folder: &Path, filter: impl Fn(ReplicaId) -> bool) -> io::Result<()> {
+    let ids = ids(folder)?.into_iter();
+    for (_, path) in ids.filter(|&(replica, _)| filter(replica)) {
+        fs::rename(&path, path.with_extension(RETIRED))?;
+    }
+    sync_folder(folder)
+}
+
+/// Whether any process holds a lease.
+pub(super) fn is_any_leased(folder: &Path) -> io::Result<bool> {
+    for (_, path) in ids(folder)? {
+        if !try_lock(&OpenOptions::new().write(true).open(path)?)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn make(folder: &Path) -> io::Result<Lease> {
+    let replica = ReplicaId::new(driftwood_net::random());
+    let path = folder.join(replica.to_string());
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .open(&path)?;
+    if !try_lock(&file)? {
+        // Another process found it between the two calls; it is theirs.
+        return make(folder);
+    }
+    file.write_all(identity(&file)?.as_bytes())?;
+    file.sync_all()?;
+    sync_folder(folder)?;
+    Ok(Lease {
+        replica,
+        path,
+        file,
+    })
+}
+
+/// Distinguishes a file from its copies by inode, creation time and boot ID.
+pub(super) fn identity(file: &File) -> io::Result<String> {
+    let about = file.metadata()?;
+    let number = inode(&about);
+    // Not every file system knows.
+    let made = about.created().unwrap_or(UNIX_EPOCH);
+    let made = made.duration_since(UNIX_EPOCH).unwrap_or_default();
+    // Only Linux has it.
+    let start = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    Ok(format!("{number} {} {}\n", made.as_nanos(), start.trim()))
+}
+
+#[cfg(unix)]
+pub(super) fn inode(metadata: &fs::Metadata) -> u64 {
+    std::os::unix::fs::MetadataExt::ino(metadata)
+}
+
+#[cfg(not(unix))]
+pub(super) fn inode(_: &fs::Metadata) -> u64 {
+    0
+}
+
+/// Lists the usable IDs in ascending order.
+fn ids(folder: &Path) -> io::Result<Vec<(ReplicaId, PathBuf)>> {
+    let mut ids = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        let number = name
+            .filter(|name| name.len() == 16)
+            .and_then(|name| u64::from_str_radix(name, 16).ok());
+        if let Some(number) = number {
+            ids.push((ReplicaId::new(number), path));
+        }
+    }
+    ids.sort();
+    Ok(ids)
+}
+
+fn try_lock(file: &File) -> io::Result<bool> {
+    match file.try_lock_exclusive() {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
+        tried => tried,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_is_used_again_but_never_by_two() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let first = lease(folder.path()).expect("an id");
+        let second = lease(folder.path()).expect("another id");
+        let (one, two) = (first.replica(), second.replica());
+        assert_ne!(one, two);
+        drop((first, second));
+        let again = lease(folder.path()).expect("an id");
+        assert_eq!(again.replica(), one.min(two));
+        assert_eq!(ids(folder.path()).expect("readable").len(), 2);
+    }
+
+    #[test]
+    fn a_copy_of_the_folder_has_ids_of_its_own() {
+        let [folder, copy] = [(); 2].map(|()| tempfile::tempdir().expect("temporary folder"));
+        let lease_in = |folder: &Path| lease(folder).expect("an id").replica();
+        let replica = lease_in(folder.path());
+        let name = replica.to_string();
+        fs::copy(folder.path().join(&name), copy.path().join(&name)).expect("copied");
+        assert_ne!(lease_in(copy.path()), replica);
+        assert_eq!(lease_in(folder.path()), replica);
+    }
+
+    #[test]
+    fn a_retired_id_is_not_used_again() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let first = lease(folder.path()).expect("an id");
+        let retired = first.replica();
+        first.retire().expect("renamed");
+        assert_ne!(lease(folder.path()).expect("an id").replica(), retired);
+    }
+}

@@ -1,0 +1,189 @@
+//! The sync state in `ledger.json`: the last relay, and the versions that relays have acknowledged.
+//!
+//! The next sync rebuilds a lost or damaged file. The file also records its own identity and the number of changes in
+//! the log. A mismatch reveals a restored backup.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::path::Path;
+
+use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_store::sync_folder;
+use driftwood_sync::{DocumentName, Level};
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+
+use super::replica_pool::identity;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SyncState {
+    /// The address of the relay that was last reached.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) relay: Option<String>,
+    documents: BTreeMap<String, Entry>,
+    /// The identity of the file that was written. `None` if the state was read from a copy.
+    file: Option<String>,
+    /// The total number of changes in the log at that time.
+    changes: u64,
+    #[serde(skip)]
+    pub(super) dirty: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Entry {
+    changed_ms: u64,
+    relay: BTreeMap<String, u64>,
+    replicated: BTreeMap<String, u64>,
+}
+
+/// The versions of a document that are durable on relays.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Acknowledged {
+    /// On one relay.
+    pub(crate) relay: VersionVector,
+    /// On two relays.
+    pub(crate) replicated: VersionVector,
+}
+
+impl Acknowledged {
+    pub(crate) fn add(&mut self, level: Level, version: &VersionVector) {
+        match level {
+            Level::Local => {}
+            Level::Relay => self.relay.merge(version),
+            Level::Replicated => self.replicated.merge(version),
+        }
+    }
+}
+
+impl SyncState {
+    /// Reads the state, or returns an empty one.
+    pub(super) fn read(path: &Path) -> Self {
+        let read = || -> io::Result<Self> {
+            let mut file = File::open(path)?;
+            let mut bytes = Vec::new();
+            file.read_to_end(&mut bytes)?;
+            let mut state: Self = serde_json::from_str(&driftwood_net::text::decode(&bytes)?)?;
+            let own = identity(&file)?;
+            state.file.take_if(|file| *file != own);
+            Ok(state)
+        };
+        read().unwrap_or_default()
+    }
+
+    /// Returns whether this is the original file, and was written for a log with this many changes.
+    pub(super) fn matches(&self, changes: u64) -> bool {
+        self.file.is_some() && self.changes == changes
+    }
+
+    /// Replaces the file atomically.
+    pub(super) fn write(&mut self, path: &Path, changes: u64) -> io::Result<()> {
+        let folder = path.parent().unwrap_or(Path::new("."));
+        let mut file = NamedTempFile::new_in(folder)?;
+        (self.file, self.changes) = (Some(identity(file.as_file())?), changes);
+        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.persist(path)?;
+        self.dirty = false;
+        sync_folder(folder)
+    }
+
+    pub(crate) fn set_relay(&mut self, url: &str) {
+        self.dirty |= self.relay.replace(url.to_owned()).as_deref() != Some(url);
+    }
+
+    /// When a document was last changed here, in milliseconds since 1970.
+    pub(crate) fn changed_ms(&self, name: &DocumentName) -> Option<u64> {
+        self.documents
+            .get(name.as_str())
+            .map(|entry| entry.changed_ms)
+    }
+
+    pub(crate) fn acknowledged(&self, name: &DocumentName) -> Acknowledged {
+        let entry = self.documents.get(name.as_str());
+        entry.map_or_else(Acknowledged::default, |entry| Acknowledged {
+            relay: to_version(&entry.relay),
+            replicated: to_version(&entry.replicated),
+        })
+    }
+
+    pub(super) fn remove(&mut self, name: &DocumentName) {
+        self.documents.remove(name.as_str());
+    }
+
+    pub(crate) fn clear_acknowledged(&mut self, name: &DocumentName) {
+        if let Some(entry) = self.documents.get_mut(name.as_str()) {
+            self.dirty = true;
+            entry.relay.clear();
+            entry.replicated.clear();
+        }
+    }
+
+    pub(super) fn touch(&mut self, name: &DocumentName, now_ms: u64) {
+        self.entry(name).changed_ms = now_ms;
+    }
+
+    /// Merges acknowledgements. Returns whether any was new.
+    pub(crate) fn acknowledge(&mut self, name: &DocumentName, saved: &Acknowledged) -> bool {
+        let known = self.acknowledged(name);
+        if known.relay.includes(&saved.relay) && known.replicated.includes(&saved.replicated) {
+            return false;
+        }
+        let entry = self.entry(name);
+        raise(&mut entry.relay, &saved.relay);
+        raise(&mut entry.replicated, &saved.replicated);
+        true
+    }
+
+    fn entry(&mut self, name: &DocumentName) -> &mut Entry {
+        self.dirty = true;
+        self.documents.entry(name.as_str().to_owned()).or_default()
+    }
+}
+
+fn to_version(entries: &BTreeMap<String, u64>) -> VersionVector {
+    entries
+        .iter()
+        .filter_map(|(replica, &seq)| {
+            let replica = u64::from_str_radix(replica, 16).ok()?;
+            Some((ReplicaId::new(replica), seq))
+        })
+        .collect()
+}
+
+fn raise(entries: &mut BTreeMap<String, u64>, version: &VersionVector) {
+    for (replica, seq) in version.iter() {
+        let known = entries.entry(replica.to_string()).or_default();
+        *known = seq.max(*known);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_round_trips_and_a_damaged_file_is_ignored() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let path = folder.path().join("ledger.json");
+        let name = DocumentName::new("trip").expect("a name");
+        let mut state = SyncState::read(&path);
+        let version: VersionVector = [(ReplicaId::new(7), 12)].into_iter().collect();
+        let mut saved = Acknowledged::default();
+        saved.add(Level::Relay, &version);
+        assert!(state.acknowledge(&name, &saved));
+        assert!(!state.acknowledge(&name, &saved));
+        state.touch(&name, 99);
+        state.write(&path, 12).expect("written");
+
+        let read = SyncState::read(&path);
+        assert_eq!(read.acknowledged(&name).relay, version);
+        assert!(read.acknowledged(&name).replicated.is_empty());
+        assert_eq!(read.changed_ms(&name), Some(99));
+        assert!(read.matches(12) && !read.matches(11));
+
+        std::fs::write(&path, b"{ \"documents\": 7").expect("written");
+        assert_eq!(SyncState::read(&path).changed_ms(&name), None);
+    }
+}

@@ -1,0 +1,267 @@
+//! Reads and writes under the data folder's exclusive lock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::{Changes, Delta, Doc, MergeError, ReplicaId, VersionVector};
+use driftwood_net::clock::now;
+use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
+use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
+
+use super::lock::FolderLock;
+use super::sync_state::SyncState;
+use super::{replica_pool, Lease, Storage};
+use crate::error::{Error, Result};
+
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// Exclusive access to a data folder, until dropped.
+///
+/// Appended deltas are durable after [`commit`](Self::commit). There is no rollback: each delta is atomic, but those
+/// appended before a crash or an early return may remain.
+pub struct Transaction {
+    // Fields drop in order: the log closes before the lock is released.
+    pub(super) store: LogStore,
+    pub(crate) sync_state: SyncState,
+    appended: bool,
+    /// Whether the folder may be a restored backup, whose replica IDs have been used since.
+    may_be_restored: bool,
+    pub(super) storage: Storage,
+    _lock: FolderLock,
+}
+
+impl Transaction {
+    pub(super) fn begin(storage: &Storage) -> Result<Self> {
+        let lock = FolderLock::take(&storage.folder.join("lock"), &storage.label, LOCK_WAIT)?;
+        let options = StoreOptions {
+            lock_wait: LOCK_WAIT,
+            ..StoreOptions::default()
+        };
+        let mut transaction = Self {
+            store: storage.check(LogStore::open_with(&storage.folder.join("store"), &options))?,
+            sync_state: SyncState::read(&storage.sync_state_path()),
+            appended: false,
+            may_be_restored: false,
+            storage: storage.clone(),
+            _lock: lock,
+        };
+        transaction.may_be_restored = !transaction.sync_state.matches(transaction.total_changes()?);
+        Ok(transaction)
+    }
+
+    /// Reserves a replica ID for writing. The lease can outlive the transaction.
+    ///
+    /// # Errors
+    /// If the pool of IDs cannot be read or written.
+    pub fn lease(&mut self) -> Result<Lease> {
+        if self.may_be_restored {
+            self.write_sync_state()?;
+        }
+        let folder = self.storage.replicas();
+        replica_pool::lease(&folder).map_err(Error::io("acquire a replica ID in", &folder))
+    }
+
+    /// Lists the stored documents, sorted by name.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn documents(&self) -> Result<Vec<Stored>> {
+        self.storage.check(self.store.documents())
+    }
+
+    /// Returns a document's stored version, which is empty for an unknown document.
+    ///
+    /// # Errors
+    /// If the document is damaged.
+    pub fn version(&self, name: &DocumentName) -> Result<VersionVector> {
+        Ok(self
+            .storage
+            .check(self.store.version(name))?
+            .unwrap_or_default())
+    }
+
+    /// Returns the version that relays have acknowledged.
+    pub fn acknowledged(&self, name: &DocumentName) -> VersionVector {
+        self.sync_state.acknowledged(name).relay
+    }
+
+    /// Returns when a document was last written on this device, in Unix milliseconds.
+    pub fn changed_ms(&self, name: &DocumentName) -> Option<u64> {
+        self.sync_state.changed_ms(name)
+    }
+
+    /// Returns the URL of the last relay that a repo on this folder reached.
+    pub fn last_relay(&self) -> Option<&str> {
+        self.sync_state.relay.as_deref()
+    }
+
+    /// Loads a document for reading. An unknown document is empty. To edit, use [`load`](Self::load).
+    ///
+    /// # Errors
+    /// If the document is damaged or the log cannot be read.
+    pub fn read(&self, name: &DocumentName) -> Result<Doc> {
+        self.load_as(name, ReplicaId::new(0))
+    }
+
+    /// Loads a document for editing. Keep the lease until you have appended the edits.
+    ///
+    /// # Errors
+    /// If the document is damaged or the log cannot be read.
+    pub fn load(&self, name: &DocumentName, lease: &Lease) -> Result<Doc> {
+        self.load_as(name, lease.replica())
+    }
+
+    fn load_as(&self, name: &DocumentName, replica: ReplicaId) -> Result<Doc> {
+        let mut doc = Doc::new(replica);
+        // Another process may store an edit after the erasure of its container.
+        doc.keep_skeletons(true);
+        self.catch_up(name, &mut doc)?;
+        Ok(doc)
+    }
+
+    /// Merges the stored changes that `doc` lacks.
+    pub(crate) fn catch_up(&self, name: &DocumentName, doc: &mut Doc) -> Result<Changes> {
+        let damaged = |reason: &dyn Display| Error::Damaged {
+            document: name.clone(),
+            reason: reason.to_string(),
+        };
+        let is_full_load = doc.version().is_empty();
+        let mut changes = Changes::default();
+        for bytes in self.records_since(name, doc.version())? {
+            let delta = Delta::decode(&bytes).map_err(|error| damaged(&error))?;
+            let merged = match doc.merge(&delta) {
+                // Another process restored collected tombstones, and only the full state has them.
+                Err(MergeError::MissingAnchors { .. }) if !is_full_load => {
+                    doc.merge(&self.read(name)?.whole())
+                }
+                merged => merged,
+            };
+            changes.extend(merged.map_err(|error| damaged(&error))?);
+        }
+        Ok(changes)
+    }
+
+    pub(crate) fn records_since(
+        &self,
+        name: &DocumentName,
+        version: &VersionVector,
+    ) -> Result<Vec<Arc<[u8]>>> {
+        self.storage.check(self.store.load_since(name, version))
+    }
+
+    /// Appends a commit of a document that was loaded from this folder. An empty delta is ignored.
+    ///
+    /// # Errors
+    /// If the disk is full, or the delta depends on changes that are not stored.
+    pub fn append(&mut self, name: &DocumentName, delta: &Delta) -> Result<()> {
+        if delta.is_empty() {
+            return Ok(());
+        }
+        let have = self.version(name)?;
+        if !have.includes(delta.from()) {
+            return Err(MergeError::Gap { have }.into());
+        }
+        self.append_encoded(name, &delta.encode(), delta.to())
+    }
+
+    pub(crate) fn append_encoded(
+        &mut self,
+        name: &DocumentName,
+        delta: &[u8],
+        to: &VersionVector,
+    ) -> Result<()> {
+        self.storage.check(self.store.append(name, delta, to))?;
+        self.sync_state.touch(name, now().as_millis());
+        self.appended = true;
+        Ok(())
+    }
+
+    /// Durably removes the local copy of a document, including unsent changes. Other devices keep their copies.
+    ///
+    /// # Errors
+    /// If the folder cannot be written.
+    pub fn remove(&mut self, document: &Stored) -> Result<()> {
+        // In a new document of the same name, these IDs would repeat their sequence numbers.
+        self.retire(|replica| document.version.get(replica) > 0)?;
+        let record = Mark {
+            id: MarkId::of(&document.name),
+            // An even count leaves the name available.
+            count: 2,
+            time: now(),
+            by: RelayId(0),
+            relays: BTreeMap::new(),
+        };
+        self.storage.check(self.store.mark(&record))?;
+        self.storage
+            .check(self.store.purge(&BTreeSet::from([record.id])))?;
+        self.storage.check(self.store.flush())?;
+        // The document is gone. The remaining files are caches.
+        self.sync_state.remove(&document.name);
+        let _ = fs::remove_file(self.storage.ages_path(&document.name));
+        let _ = self.write_sync_state();
+        Ok(())
+    }
+
+    /// Rewrites the log files that still contain bytes of removed documents.
+    ///
+    /// # Errors
+    /// If the files cannot be rewritten.
+    pub fn scrub(&mut self) -> Result<()> {
+        self.storage.check(self.store.scrub()).map(drop)
+    }
+
+    /// Makes the appended deltas durable with one fsync, and releases the lock.
+    ///
+    /// # Errors
+    /// If the folder cannot be written.
+    pub fn commit(mut self) -> Result<()> {
+        self.flush()
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<()> {
+        if self.appended {
+            self.storage.check(self.store.flush())?;
+            self.appended = false;
+            // The changes are durable. An error from here on would make the caller repeat them.
+            let _ = self.write_sync_state();
+            for document in self.store.due() {
+                let _ = self.store.checkpoint(&document);
+            }
+            if self.store.is_untidy() {
+                let _ = self.store.tidy();
+            }
+        } else if self.sync_state.dirty {
+            self.write_sync_state()?;
+        }
+        Ok(())
+    }
+
+    /// Writing the state hides the evidence of a restore, so suspect replica IDs are retired first.
+    fn write_sync_state(&mut self) -> Result<()> {
+        if self.may_be_restored {
+            self.retire(|_| true)?;
+            self.may_be_restored = false;
+        }
+        let (path, changes) = (self.storage.sync_state_path(), self.total_changes()?);
+        self.sync_state
+            .write(&path, changes)
+            .map_err(Error::io("write", &path))
+    }
+
+    fn retire(&self, filter: impl Fn(ReplicaId) -> bool) -> Result<()> {
+        let folder = self.storage.replicas();
+        replica_pool::retire(&folder, filter)
+            .map_err(Error::io("retire the replica IDs in", &folder))
+    }
+
+    fn total_changes(&self) -> Result<u64> {
+        let counts = self
+            .documents()?
+            .into_iter()
+            .map(|it| it.version.ahead_of(&VersionVector::new()));
+        Ok(counts.fold(0, u64::saturating_add))
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests the public API against real relays.
+
+mod config_example;
+mod dependencies;
+mod repo;
+mod support;
