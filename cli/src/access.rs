@@ -1,15 +1,14 @@
-//! How to get into a relay: what to show there, and whose certificate to believe.
+//! Relay credentials: the token file and the trusted certificates.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use driftwood_relay::driver::Client;
-use driftwood_relay::tls::Trust;
-use driftwood_sync::{Config, ErrorCode, Input, NodeId, ProtocolError, Role, Token};
+use driftwood_client::{Options, Repo, Trust};
 
-use crate::session::Session;
+/// How often a long-running command rereads the token file.
+pub(crate) const TOKEN_POLL_PERIOD: Duration = Duration::from_millis(500);
 
-/// What was said about it on the command line.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Access {
     /// File containing the authentication token for the relay
@@ -22,66 +21,51 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// A client of the protocol for the documents of a session.
-    pub(crate) fn client(&self, session: Session) -> Result<Client<Session>> {
-        let node = getrandom::u64().context("the system random number generator failed")?;
-        let config = Config {
-            agent: concat!("driftwood-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
-            token: self.token()?,
-            ..Config::new(Role::Client, NodeId(node))
-        };
-        let mut client = Client::new(config, session);
-        if let Some(path) = &self.ca {
-            client.set_trust(Trust::from_file(path).context("--ca")?);
+    pub(crate) fn options(&self) -> Result<Options> {
+        let mut options = Options::default()
+            .agent(concat!("driftwood-cli/", env!("CARGO_PKG_VERSION")))
+            .sync_all(false);
+        if let Some(token) = self.token()? {
+            options = options.token(token);
         }
-        Ok(client)
+        if let Some(path) = &self.ca {
+            options = options.trust(Trust::from_file(path).context("--ca")?);
+        }
+        Ok(options)
     }
 
-    /// What is in the token's file.
-    fn token(&self) -> Result<Option<Vec<u8>>> {
+    fn token(&self) -> Result<Option<String>> {
         let Some(path) = &self.token_file else {
             return Ok(None);
         };
-        let token = driftwood_relay::text::read(path);
+        let token = driftwood_client::text::read(path);
         let token = token.with_context(|| format!("--token-file {}", path.display()))?;
         Ok(Some(token.trim().into()))
     }
 
-    /// For a command that runs for longer than a token lasts.
-    pub(crate) fn tokens(&self) -> Result<Tokens> {
-        Ok(Tokens {
+    pub(crate) fn token_file(&self) -> Result<TokenFile> {
+        Ok(TokenFile {
             access: self.clone(),
-            shown: self.token()?,
-            is_second: false,
+            current: self.token()?,
         })
     }
 }
 
-/// The tokens that come to be in the file, one after the other.
-pub(crate) struct Tokens {
+/// Follows the token file, for commands that outlive a token.
+pub(crate) struct TokenFile {
     access: Access,
-    shown: Option<Vec<u8>>,
-    /// Whether that may have been shown only on a link that began with another one.
-    is_second: bool,
+    current: Option<String>,
 }
 
-impl Tokens {
-    /// Shows the relay the token that is in the file now, if it is another one than before; whether it is.
-    pub(crate) fn show_next(&mut self, client: &mut Client<Session>) -> bool {
-        // A file that is away or empty is being replaced.
-        let next = self.access.token().ok().flatten();
-        let is_new = |next: &Vec<u8>| !next.is_empty() && self.shown.as_ref() != Some(next);
-        let Some(next) = next.filter(is_new) else {
-            return false;
-        };
-        (self.shown, self.is_second) = (Some(next.clone()), true);
-        client.handle(Input::Token { token: Token(next) });
-        true
-    }
-
-    /// Whether a problem may be over with the next link, which is said once for each token: a link stays one person's, so the
-    /// token of another ends it.
-    pub(crate) fn excuses(&mut self, error: ProtocolError) -> bool {
-        error.code == ErrorCode::Unauthenticated && std::mem::take(&mut self.is_second)
+impl TokenFile {
+    /// Passes a changed token to the repo. A missing or empty file is being replaced, and is ignored.
+    pub(crate) fn reload(&mut self, repo: &Repo) {
+        let token = self.access.token().ok().flatten();
+        if let Some(token) =
+            token.filter(|token| !token.is_empty() && self.current.as_ref() != Some(token))
+        {
+            repo.set_token(&token);
+            self.current = Some(token);
+        }
     }
 }

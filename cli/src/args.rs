@@ -1,10 +1,10 @@
-//! What can be said on the command line.
+//! The command-line arguments.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use driftwood_sync::{DocumentName, Level};
+use driftwood_client::{DocumentName, Level};
 
 use crate::access::Access;
 use crate::note;

@@ -1,4 +1,4 @@
-//! One file a command.
+//! Command dispatch and shared helpers. Each command has its own module.
 
 mod edit;
 mod forget;
@@ -12,30 +12,28 @@ mod tui;
 mod watch;
 
 use std::future::Future;
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{bail, Context as _, Result};
-use driftwood_crdt::{Delta, Doc};
-use driftwood_relay::driver::Client;
-use driftwood_sync::{DocumentName, Input};
+use driftwood_client::storage::{Lease, Storage, Transaction};
+use driftwood_client::DocumentName;
+use driftwood_crdt::Doc;
+use etcetera::BaseStrategy as _;
 
 use crate::args::{Args, Command};
 use crate::note::notebook;
 use crate::output::complain;
-use crate::session::Session;
-use crate::workspace::{Lease, OpenStore, Workspace};
 
-/// How a command ended that did not fail.
+/// The result of a command that ran to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It did what it was asked.
     Done,
-    /// It did, and found something that is not as it should be.
-    Wrong,
+    /// Part of the work failed, and the cause has been printed.
+    Failed,
     /// The local part is done, but a relay could not be reached or did not confirm in time.
     NotConfirmed,
-    /// It was interrupted.
     Interrupted,
 }
 
@@ -43,57 +41,57 @@ impl From<Outcome> for ExitCode {
     fn from(outcome: Outcome) -> Self {
         ExitCode::from(match outcome {
             Outcome::Done => 0,
-            Outcome::Wrong => 1,
+            Outcome::Failed => 1,
             Outcome::NotConfirmed => 3,
             Outcome::Interrupted => 130,
         })
     }
 }
 
-/// Carries out what was asked on the command line.
 pub(crate) fn run(mut args: Args) -> Result<Outcome> {
-    let workspace = Workspace::open(args.data, args.command.name())?;
+    let storage = open_storage(args.data, args.command.name())?;
     let (json, access) = (args.json, args.access);
-    crate::names::resolve(&workspace, args.command.notes_mut())?;
+    crate::names::resolve(&storage, args.command.notes_mut())?;
     let collects = matches!(
         args.command,
         Command::Edit { .. } | Command::Sync { .. } | Command::Tui { .. }
     );
     let outcome = match args.command {
         Command::New { name, title, text } => {
-            new::run(&workspace, &name, title.as_deref(), text.as_deref(), json)
+            new::run(&storage, &name, title.as_deref(), text.as_deref(), json)
         }
-        Command::Edit { name, from } => edit::run(&workspace, &name, from.as_deref(), json),
-        Command::Show { name, body } => show::run(&workspace, &name, body, json),
-        Command::List { all } => list::run(&workspace, all, json),
-        Command::Set { name, key, value } => set::run(&workspace, &name, &key, &value, json),
-        Command::Forget { name, unsynced } => forget::run(&workspace, &name, unsynced, json),
+        Command::Edit { name, from } => edit::run(&storage, &name, from.as_deref(), json),
+        Command::Show { name, body } => show::run(&storage, &name, body, json),
+        Command::List { all } => list::run(&storage, all, json),
+        Command::Set { name, key, value } => set::run(&storage, &name, &key, &value, json),
+        Command::Forget { name, unsynced } => forget::run(&storage, &name, unsynced, json),
         Command::Sync {
             names,
             relay,
             wait,
             timeout,
         } => {
+            let relay = relay_or_last(&storage, relay)?
+                .context("no relay is known yet; pass --relay ws://HOST:PORT")?;
             let options = sync::Options {
-                names,
-                relay,
+                names: &names,
+                relay: &relay,
                 wait: wait.into(),
-                patience: Duration::from_secs(timeout.into()),
-                access,
-                json,
+                timeout: Duration::from_secs(timeout.into()),
             };
-            block_on(sync::run(&workspace, options))
+            let report = block_on(sync::run(&storage, &access, options))?;
+            report.print(json).map(|()| report.outcome())
         }
         Command::Tui {
             name,
             relay,
             called,
         } => {
-            let identity = tui::identity(&workspace, called.as_deref())?;
-            block_on(tui::run(&workspace, name, relay, &access, identity))
+            let identity = tui::identity(&storage, called.as_deref())?;
+            block_on(tui::run(&storage, name, relay, &access, identity))
         }
         Command::Watch { name, relay } => {
-            block_on(watch::run(&workspace, &name, relay, &access, json))
+            block_on(watch::run(&storage, &name, relay, &access, json))
         }
         Command::Replay {
             trace,
@@ -111,11 +109,11 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
                 access,
                 json,
             };
-            block_on(replay::run(&workspace, options))
+            block_on(replay::run(&storage, options))
         }
     }?;
     if collects && outcome == Outcome::Done {
-        if let Err(error) = workspace.collect_tombstones(now_ms()) {
+        if let Err(error) = storage.collect_garbage() {
             complain(format_args!(
                 "warning: garbage collection skipped: {error:#}"
             ));
@@ -125,9 +123,7 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
 }
 
 fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
-    // Sockets have threads of their own: the command's may be busy with documents and files.
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
+    tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the async runtime")?
@@ -136,20 +132,22 @@ fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
 
 /// The time in milliseconds since 1970.
 fn now_ms() -> u64 {
-    driftwood_relay::now().as_millis()
+    driftwood_client::now().as_millis()
 }
 
-/// Makes a commit durable with the next group, and sends it.
-fn commit(client: &mut Client<Session>, name: &DocumentName, delta: &Delta) -> Result<()> {
-    let delta = client.host_mut().commit(name, delta)?;
-    client.handle(Input::Local {
-        document: name.clone(),
-        delta,
-    });
-    Ok(())
+fn open_storage(folder: Option<PathBuf>, command: &str) -> Result<Storage> {
+    let folder = match folder {
+        Some(folder) => folder,
+        None => etcetera::base_strategy::choose_native_strategy()
+            .context("cannot determine the default data folder; use --data FOLDER")?
+            .data_dir()
+            .join("driftwood"),
+    };
+    let storage = Storage::open(folder).context("cannot use the data folder (--data)")?;
+    Ok(storage.with_label(&format!("driftwood {command}")))
 }
 
-/// Refuses the document that lists the notes where only a note will do.
+/// Refuses the notebook where a note is required.
 fn check_is_note(name: &DocumentName) -> Result<()> {
     if *name == notebook() {
         bail!("`{name}` is reserved for the list of notes; choose another name");
@@ -157,49 +155,43 @@ fn check_is_note(name: &DocumentName) -> Result<()> {
     Ok(())
 }
 
-/// A document that must be there.
-fn load_existing(store: &OpenStore, name: &DocumentName, lease: Option<&Lease>) -> Result<Doc> {
+/// Loads a document that must exist. Editing it needs a lease.
+fn load_existing(store: &Transaction, name: &DocumentName, lease: Option<&Lease>) -> Result<Doc> {
     if store.version(name)?.is_empty() {
         bail!(
             "no note `{name}` on this device; see `driftwood list`, download it with `driftwood sync {name}`, or create it with `driftwood new {name}`"
         );
     }
-    // An id that nothing is written under will do for reading.
-    let reader = driftwood_crdt::ReplicaId::new(0);
-    store.load(name, lease.map_or(reader, Lease::replica))
+    Ok(match lease {
+        Some(lease) => store.load(name, lease)?,
+        None => store.read(name)?,
+    })
 }
 
 /// The relay that was named, or else the one last reached.
-fn relay_or_last(workspace: &Workspace, named: Option<String>) -> Result<Option<String>> {
+fn relay_or_last(storage: &Storage, named: Option<String>) -> Result<Option<String>> {
     match named {
         Some(url) => Ok(Some(url)),
-        None => Ok(workspace.store()?.ledger.relay.clone()),
+        None => Ok(storage.transaction()?.last_relay().map(str::to_owned)),
     }
 }
 
-/// Gives up when nothing happens for too long.
-struct Patience {
-    time: Duration,
-    until: Instant,
-}
-
-impl Patience {
-    fn new(time: Duration) -> Self {
-        Self {
-            time,
-            until: Instant::now() + time,
+/// Completes on Ctrl-C or SIGTERM.
+async fn interrupted() {
+    #[cfg(unix)]
+    {
+        use tokio::signal::unix::{signal, SignalKind};
+        if let Ok(mut terminate) = signal(SignalKind::terminate()) {
+            tokio::select! {
+                _ = tokio::signal::ctrl_c() => {}
+                _ = terminate.recv() => {}
+            }
+            return;
         }
     }
-
-    /// Something happened.
-    fn renew(&mut self) {
-        self.until = Instant::now() + self.time;
-    }
-
-    /// Lets the client work on; `false` when patience has run out.
-    async fn step(&self, client: &mut Client<Session>) -> bool {
-        let until = tokio::time::Instant::from_std(self.until);
-        tokio::time::timeout_at(until, client.step()).await.is_ok()
+    // Without a handler the signal ends the process by itself.
+    if tokio::signal::ctrl_c().await.is_err() {
+        std::future::pending::<()>().await;
     }
 }
 

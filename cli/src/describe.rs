@@ -1,12 +1,12 @@
-//! Changes in words, for `watch`.
+//! Formats changes as text or JSON for `watch`.
 
+use driftwood_client::{Change, Origin};
 use driftwood_crdt::{
     ChangeKind, Doc, Item, Kind, MapRef, Path, ReplicaId, TextPatch, Unit, Value,
 };
-use driftwood_relay::json;
 use serde_json::json;
 
-use crate::session::News;
+use crate::json;
 
 /// So much of the text around a change is shown on each side.
 const CONTEXT_CHARS: usize = 12;
@@ -18,11 +18,11 @@ const INSERTED_CHARS_MAX: usize = 60;
 const PATCHES_MAX: usize = 8;
 
 /// One line for each thing that happened. `doc` is the document afterwards.
-pub(crate) fn lines(news: &News, doc: &Doc) -> Vec<String> {
-    let who = who(news);
+pub(crate) fn lines(event: &Change, doc: &Doc) -> Vec<String> {
+    let who = who(event);
     let mut lines = Vec::new();
-    for (path, change) in news.changes.iter() {
-        for what in describe(&path, change, &news.by, doc) {
+    for (path, change) in event.changes.iter() {
+        for what in describe(&path, change, &event.authors, doc) {
             lines.push(format!("{who}  {what}"));
         }
     }
@@ -30,8 +30,8 @@ pub(crate) fn lines(news: &News, doc: &Doc) -> Vec<String> {
 }
 
 /// What happened, for other programs.
-pub(crate) fn to_json(news: &News, doc: &Doc) -> serde_json::Value {
-    let changes = news.changes.iter().map(|(path, change)| {
+pub(crate) fn to_json(event: &Change, doc: &Doc) -> serde_json::Value {
+    let changes = event.changes.iter().map(|(path, change)| {
         let mut entry = json!({ "path": path.to_string(), "kind": kind_name(path.kind()) });
         let detail = match change {
             ChangeKind::Text(patches) => (
@@ -77,23 +77,27 @@ pub(crate) fn to_json(news: &News, doc: &Doc) -> serde_json::Value {
         entry
     });
     let changes: Vec<serde_json::Value> = changes.collect();
-    let by: Vec<String> = news.by.iter().map(ToString::to_string).collect();
+    let by: Vec<String> = event.authors.iter().map(ToString::to_string).collect();
     json!({
-        "document": news.document.as_str(),
+        "document": event.document.as_str(),
         "by": by,
-        "here": news.here,
+        "here": event.origin != Origin::Relay,
         "changes": changes,
     })
 }
 
 /// Who made the changes: the beginnings of their replica ids.
-fn who(news: &News) -> String {
-    let ids: Vec<String> = news
-        .by
+fn who(event: &Change) -> String {
+    let ids: Vec<String> = event
+        .authors
         .iter()
         .map(|replica| replica.to_string()[..8].to_owned())
         .collect();
-    let here = if news.here { " (here)" } else { "" };
+    let here = if event.origin == Origin::Relay {
+        ""
+    } else {
+        " (here)"
+    };
     format!("{}{here}", ids.join(","))
 }
 
@@ -241,8 +245,8 @@ fn kind_name(kind: Kind) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use driftwood_client::DocumentName;
     use driftwood_crdt::Delta;
-    use driftwood_sync::DocumentName;
 
     use super::*;
 
@@ -250,13 +254,13 @@ mod tests {
 
     /// What a reader of `doc` is told about a delta.
     fn told(doc: &mut Doc, delta: &Delta) -> Vec<String> {
-        let news = News {
+        let event = Change {
             document: DocumentName::new("trip").expect("a name"),
-            by: vec![WRITER],
+            authors: vec![WRITER],
             changes: doc.merge(delta).expect("follows"),
-            here: false,
+            origin: Origin::Relay,
         };
-        lines(&news, doc)
+        lines(&event, doc)
     }
 
     #[test]
@@ -295,15 +299,15 @@ mod tests {
             edit.commit()
         };
         reader.merge(&title(8, 2_000, "Skye")).expect("follows");
-        let mut news = News {
+        let mut event = Change {
             document: DocumentName::new("trip").expect("a name"),
-            by: vec![ReplicaId::new(7)],
+            authors: vec![ReplicaId::new(7)],
             changes: reader.merge(&title(7, 1_000, "Harris")).expect("follows"),
-            here: false,
+            origin: Origin::Relay,
         };
-        let told = |news: &News, doc: &Doc| lines(news, doc).join("\n");
+        let told = |event: &Change, doc: &Doc| lines(event, doc).join("\n");
         assert_eq!(
-            told(&news, &reader),
+            told(&event, &reader),
             "00000000  meta.title = \"Harris\", concurrent with \"Skye\", which is shown"
         );
         // Somebody has changed it since.
@@ -311,11 +315,11 @@ mod tests {
         crate::note::set_title(&mut edit, "Mull").expect("fits");
         edit.commit();
         assert_eq!(
-            told(&news, &reader),
+            told(&event, &reader),
             "00000000  meta.title changed, and is now \"Mull\""
         );
-        news.by = vec![ReplicaId::new(9)];
-        assert_eq!(told(&news, &reader), "00000000  meta.title = \"Mull\"");
+        event.authors = vec![ReplicaId::new(9)];
+        assert_eq!(told(&event, &reader), "00000000  meta.title = \"Mull\"");
     }
 
     #[test]

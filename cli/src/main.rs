@@ -1,41 +1,45 @@
 //! `driftwood`: edit and sync Driftwood documents from a terminal, offline first.
 //!
-//! Every command works on the documents in a folder of its own, with or without a network; `sync`, `watch` and
-//! `replay --relay` bring them together with those of others. The engine is the same as in the browser: the commands
-//! own documents (`driftwood-crdt`), and `driftwood-relay`'s driver runs the protocol for them.
+//! Offline commands use a storage transaction of `driftwood-client`. Commands that reach a relay use its `Repo`.
 
 mod access;
 mod args;
 mod commands;
 mod describe;
+mod drafts;
+mod json;
 mod names;
 mod note;
 mod output;
 mod problem;
-mod session;
 mod text_edits;
 mod trace;
 mod tui;
 mod typists;
-mod workspace;
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use driftwood_crdt::{limits::Limit, EditError};
-use driftwood_relay::driver::DialError;
+use driftwood_client::Error;
+use driftwood_crdt::limits::Limit;
+use driftwood_crdt::EditError;
 
 use crate::args::Args;
 
 fn main() -> ExitCode {
+    silence_index_panics();
     match commands::run(Args::parse()) {
         Ok(outcome) => outcome.into(),
-        // Whoever read our output has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            let is_usage = error.downcast_ref::<DialError>().is_some();
-            output::complain(format_args!("{error:#}"));
+            let is_usage = matches!(error.downcast_ref(), Some(Error::Address(_)));
+            let remedy = error
+                .downcast_ref()
+                .map(problem::remedy)
+                .unwrap_or_default();
+            output::complain(format_args!("{error:#}{remedy}"));
             if error.downcast_ref().and_then(EditError::exceeded) == Some(Limit::Replicas) {
                 output::complain(format_args!(
                     "to keep writing, copy the content to a new note"
@@ -49,4 +53,17 @@ fn main() -> ExitCode {
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let io = error.downcast_ref::<std::io::Error>();
     io.is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
+}
+
+/// The store catches sled's panics on a damaged index and rebuilds it, so their messages would only mislead.
+fn silence_index_panics() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !panic
+            .location()
+            .is_some_and(|at| at.file().contains("sled-"))
+        {
+            report(panic);
+        }
+    }));
 }

@@ -4,26 +4,25 @@
 //! two notes reachable if they differ only in normalization.
 
 use anyhow::Result;
-use driftwood_crdt::ReplicaId;
-use driftwood_sync::DocumentName;
+use driftwood_client::storage::Storage;
+use driftwood_client::DocumentName;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::note::{listed, notebook};
-use crate::workspace::Workspace;
 
 /// Replaces each name with the spelling of the equivalent stored or listed note, if there is one.
-pub(crate) fn resolve(workspace: &Workspace, names: &mut [DocumentName]) -> Result<()> {
+pub(crate) fn resolve(storage: &Storage, names: &mut [DocumentName]) -> Result<()> {
     if names.iter().all(|name| name.as_str().is_ascii()) {
         return Ok(());
     }
-    let store = workspace.store()?;
+    let store = storage.transaction()?;
     let mut known: Vec<_> = store
         .documents()?
         .into_iter()
         .map(|stored| stored.name)
         .collect();
     // A damaged notebook must not block access to the notes.
-    if let Ok(list) = store.load(&notebook(), ReplicaId::new(0)) {
+    if let Ok(list) = store.read(&notebook()) {
         known.extend(listed(&list).into_keys());
     }
     for name in names.iter_mut().filter(|name| !known.contains(name)) {

@@ -1,11 +1,12 @@
-//! The shape of a note, as the demo page has it too: each note is a document with a text `body`, a map `meta` with a
-//! `title`, a set `tags`, a list `todos` of maps `{text, done}` and a counter `likes`. The document `notebook` lists
-//! them: its map `notes` has a key for each, with the time it was made.
+//! The note schema, shared with the web demo.
+//!
+//! A note is a document with a text `body`, a map `meta` with a `title`, a set `tags`, a list `todos` of `{text, done}`
+//! maps and a counter `likes`. In the document `notebook`, the map `notes` holds the creation time of each listed note.
 
 use std::collections::BTreeMap;
 
+use driftwood_client::DocumentName;
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, Value};
-use driftwood_sync::DocumentName;
 
 /// The text of a note.
 pub(crate) const BODY: &str = "body";

@@ -1,16 +1,14 @@
-//! All that the program prints goes through here, because a terminal obeys what it is shown.
+//! All terminal output. It neutralises control characters, because collaborators control the content of notes.
 //!
-//! Names, titles, tags and texts come from whoever shares a notebook. With control characters in them they could clear
-//! the screen, rename the window or forge lines that nobody wrote. So:
-//!
-//! - a **line** is one line without control characters, wherever it goes: each is shown by a sign of its own;
-//! - a **text** goes to a file or another program as it is, and to a terminal with its line breaks and tabs, but
-//!   without other control characters;
-//! - **JSON** has them escaped, which means the same to every reader.
+//! - A **line** always shows control characters as visible symbols.
+//! - A **text** is unchanged in a pipe or file. On a terminal, only line breaks and tabs keep their effect.
+//! - **JSON** escapes all control characters.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, ErrorKind, IsTerminal as _, Write};
+use std::sync::LazyLock;
 
+use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
 
 /// Standard output, or what stands for it in a test.
@@ -54,11 +52,25 @@ impl<W: Write> Output<W> {
     }
 }
 
+static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+
+/// Shows a progress bar on standard error, if that is a terminal. Dropping the bar clears it.
+pub(crate) fn progress_bar(total: usize, unit: &'static str) -> ProgressBar {
+    let style = ProgressStyle::with_template("{bar:30} {human_pos}/{human_len} {msg}, {eta} left")
+        .expect("the template is valid");
+    BARS.add(
+        ProgressBar::new(total as u64)
+            .with_style(style)
+            .with_message(unit)
+            .with_finish(ProgressFinish::AndClear),
+    )
+}
+
 /// Prints a line on standard error.
 #[allow(clippy::disallowed_methods)]
 pub(crate) fn tell(line: impl Display) {
-    // Whom nobody listens to need not stop.
-    let _ = writeln!(io::stderr(), "{}", one_line(&line.to_string()));
+    // A closed standard error is no reason to stop.
+    let _ = BARS.suspend(|| writeln!(io::stderr(), "{}", one_line(&line.to_string())));
 }
 
 /// Prints what is wrong on standard error.

@@ -1,16 +1,11 @@
-//! Problems of the protocol in words that say what to do.
+//! Turns client errors and events into messages with remedies.
 
-use driftwood_sync::{ErrorCode, ProtocolError};
+use driftwood_client::storage::StoreError;
+use driftwood_client::{Connection, Error, ErrorCode, Event, ProtocolError};
 
-/// Whether it will be the same however often one tries.
-pub(crate) fn is_final(error: ProtocolError) -> bool {
-    matches!(
-        error.code,
-        ErrorCode::Unauthenticated | ErrorCode::UnsupportedVersion
-    )
-}
+use crate::output::{complain, tell};
 
-/// The problem in words, and its code.
+/// Describes a protocol error, with its code.
 pub(crate) fn explain(error: ProtocolError) -> String {
     let words = match error.code {
         ErrorCode::Unauthenticated => &format!("authentication failed: {} (--token-file)", error.explanation()),
@@ -31,16 +26,79 @@ pub(crate) fn explain(error: ProtocolError) -> String {
     format!("{words} ({})", error.code)
 }
 
-/// Whether the relay has no room for a change. The document can still be downloaded.
-pub(crate) fn is_over_capacity(error: ProtocolError) -> bool {
-    matches!(
-        error.code,
-        ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES | ErrorCode::QUOTA_DOCUMENTS
-    )
+/// Describes a client error, with its remedy.
+pub(crate) fn describe(error: &Error) -> String {
+    match error {
+        Error::Protocol(error) => explain(*error),
+        error => format!("{error}{}", remedy(error)),
+    }
+}
+
+/// Returns advice to append to an error's message, or an empty string.
+pub(crate) fn remedy(error: &Error) -> String {
+    match error {
+Error::Damaged { document, .. } => format!(
+            "; the other documents are unaffected; to download this one again, run `driftwood forget {document} --unsynced` and then `driftwood sync {document}`"
+        ),
+Error::Store { cause, .. } if matches!(**cause, StoreError::Full) => "; free disk space and try again".into(),
+_ => String::new(),
+}
+}
+
+/// Returns the warning that an event calls for.
+pub(crate) fn warning(event: &Event) -> Option<String> {
+    match event {
+        Event::NearLimit {
+            document,
+            code,
+            used,
+            limit,
+        } => Some(format!(
+            "warning: `{document}` {}",
+            near_limit(*code, *used, *limit)
+        )),
+        Event::ReplicaChanged {
+            forked: Some(document),
+            ..
+        } => Some(
+            format!(
+"`{document}`: a copy of this folder has used the same replica ID; switching to a new ID"),
+        ),
+        _ => None,
+    }
+}
+
+/// Reports an event of a long-running command on standard error.
+pub(crate) fn log_event(relay: &str, event: &Event) {
+    match event {
+        Event::Connection(Connection::Online(over)) => {
+            tell(format_args!("connected to {relay} over {over}"));
+        }
+        Event::Connection(Connection::Offline { reason, retry_in }) => {
+            let retry = retry_in.map(|delay| format!("; retrying in {:.1} s", delay.as_secs_f32()));
+            tell(format_args!(
+                "no connection to {relay}: {reason}{}",
+                retry.unwrap_or_default()
+            ));
+        }
+        Event::Connection(Connection::Refused(error)) => complain(format_args!(
+            "{}; from now on only changes on this device are shown",
+            explain(*error)
+        )),
+        Event::Error { document, error } => match (document, error) {
+            (Some(name), Error::Protocol(error)) => complain(format_args!(
+                "the relay rejected `{name}`: {}",
+                explain(*error)
+            )),
+            (None, Error::Protocol(error)) => tell(format_args!("the relay: {}", explain(*error))),
+            _ => complain(format_args!("{}; trying again", describe(error))),
+        },
+        event => warning(event).into_iter().for_each(complain),
+    }
 }
 
 /// Describes how close a document is to a limit, and the remedy.
-pub(crate) fn near_limit(code: ErrorCode, used: u64, limit: u64) -> String {
+fn near_limit(code: ErrorCode, used: u64, limit: u64) -> String {
     let (unit, remedy) = match code {
         ErrorCode::LimitReplicas => ("replica IDs", "copy its content to a new note"),
         ErrorCode::LIMIT_DOCUMENT_SIZE => (

@@ -1,9 +1,7 @@
-//! What an editor did to a text, as few small edits.
+//! Computes a small set of replacements between two texts.
 //!
-//! Only what changed may be written: whatever an edit touches needlessly, somebody else's concurrent edit of it is lost
-//! or doubled. So the lines that stayed are found first, and within the others the characters that stayed. Characters
-//! that two different words happen to share are no sign that they stayed: edits with less between them than they
-//! replace themselves are put together.
+//! Rewriting unchanged text would conflict with concurrent edits. The diff therefore compares lines first, and then the
+//! characters of changed lines. Nearby replacements are joined, because two words often share letters by chance.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};

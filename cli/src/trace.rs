@@ -1,8 +1,7 @@
-//! Recorded editing sessions: gzipped JSON in the format of the public editing traces.
+//! Reads editing traces: gzipped JSON in the format of the public `editing-traces` collection.
 //!
-//! A sequential recording is a list of transactions, each with patches `[position, deleted, "inserted"]` in Unicode
-//! code points, to be carried out one after the other on an empty text. A concurrent one says of each transaction who
-//! made it and which earlier ones they had seen (`parents`, with all that those had seen).
+//! A sequential trace lists transactions with patches `[position, deleted, "inserted"]`, counted in code points.
+//! A concurrent trace also gives each transaction's author and causal `parents`.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -96,7 +95,7 @@ impl Trace {
     }
 
     fn parse(json: &[u8]) -> Result<Self> {
-        let recording: Recording = serde_json::from_str(&driftwood_relay::text::decode(json)?)?;
+        let recording: Recording = serde_json::from_str(&driftwood_client::text::decode(json)?)?;
         let concurrent = match &*recording.kind {
             "" | "sequential" => false,
             "concurrent" => true,

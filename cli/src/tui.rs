@@ -1,15 +1,14 @@
-//! The screen of `driftwood tui`: the notes, and one of them to write in.
+//! The screen of `driftwood tui`, without IO.
 //!
-//! `model` is all that is on the screen, `keys` says what a key means there, `update` carries it out and says what is left to
-//! do for whoever has the documents and the relay, and `view` draws. None of them reads a clock, a file or a terminal.
+//! `model` holds the state, `keys` maps keys to actions, `update` applies actions and returns effects, and `view` draws.
 
 mod draft;
+mod graphemes;
 mod keys;
 mod line_endings;
 mod model;
 mod open_note;
 mod people;
-mod signs;
 mod todos;
 mod update;
 mod view;

@@ -1,7 +1,6 @@
-//! The people of a recording: each has a copy of the document in memory and types into it what they typed then.
+//! Simulates the authors of a trace, each with its own replica.
 //!
-//! They see of each other what the recording says and nothing that happens elsewhere in the meantime; so every
-//! position means what it meant, and the document gets their changes as it gets everybody's, by merging.
+//! An author merges only the transactions that the trace lists as parents, so the recorded positions stay valid.
 
 use anyhow::{Context as _, Result};
 use driftwood_crdt::{Delta, Doc, ReplicaId};

@@ -1,7 +1,6 @@
-//! `driftwood edit`: a note's text in an editor.
+//! `driftwood edit`: edits a note's text in an external editor.
 //!
-//! The editor may be open for hours while others change the note. What it did is worked out against the text that it
-//! was given, and committed on that state of the document: merging does the rest.
+//! The diff is committed on the version that the editor received, so it merges with changes made in the meantime.
 
 use std::ffi::OsString;
 use std::io::{self, Read as _};
@@ -9,28 +8,27 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{bail, Context as _, Result};
+use driftwood_client::storage::Storage;
+use driftwood_client::{text, DocumentName};
 use driftwood_crdt::Doc;
-use driftwood_relay::text;
-use driftwood_sync::DocumentName;
 use serde_json::json;
 
 use super::{check_is_note, count, load_existing, now_ms, Outcome};
 use crate::note::BODY;
 use crate::output::confirm;
 use crate::text_edits::{replacements, write, Replacement};
-use crate::workspace::Workspace;
 
 /// The name that means standard input.
 const STDIN: &str = "-";
 
 pub(super) fn run(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     from: Option<&Path>,
     as_json: bool,
 ) -> Result<Outcome> {
     check_is_note(name)?;
-    let mut store = workspace.store()?;
+    let mut store = storage.transaction()?;
     let lease = store.lease()?;
     let mut doc = load_existing(&store, name, Some(&lease))?;
     drop(store);
@@ -42,13 +40,13 @@ pub(super) fn run(
             bail!("standard input was empty, so `{name}` is unchanged; to clear it, pass an empty file");
         }
         let edits = replacements(&old, &new);
-        save(workspace, name, &mut doc, &edits)?;
+        save(storage, name, &mut doc, &edits)?;
         return Ok(said(name, &edits, as_json));
     }
-    let draft = Draft::make(workspace, name, &old)?;
+    let draft = Draft::make(storage, name, &old)?;
     let _held = hold_interrupts().context("cannot install the Ctrl-C handler")?;
     let saved = draft.edit().and_then(|edits| {
-        save(workspace, name, &mut doc, &edits)?;
+        save(storage, name, &mut doc, &edits)?;
         Ok(edits)
     });
     match saved {
@@ -101,7 +99,7 @@ fn hold_interrupts() -> io::Result<impl Sized> {
 }
 
 fn save(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     doc: &mut Doc,
     edits: &[Replacement],
@@ -113,12 +111,12 @@ fn save(
     let mut edit = doc.edit(now_ms());
     write(&mut edit.text(BODY), edits)?;
     let delta = edit.commit();
-    let mut store = workspace.store()?;
+    let mut store = storage.transaction()?;
     if !store.version(name)?.includes(&before) {
         bail!("`{name}` was deleted from this device meanwhile");
     }
-    store.append_commit(name, &delta)?;
-    store.finish()
+    store.append(name, &delta)?;
+    Ok(store.commit()?)
 }
 
 fn read(path: &Path) -> Result<String> {
@@ -141,10 +139,10 @@ struct Draft {
 }
 
 impl Draft {
-    fn make(workspace: &Workspace, name: &DocumentName, old: &str) -> Result<Self> {
+    fn make(storage: &Storage, name: &DocumentName, old: &str) -> Result<Self> {
         let line_break_added = !old.is_empty() && !old.ends_with('\n');
         let line_break = if line_break_added { "\n" } else { "" };
-        let path = workspace.keep_draft(name, &format!("{old}{line_break}"))?;
+        let path = crate::drafts::save(storage, name, &format!("{old}{line_break}"))?;
         Ok(Self {
             path,
             old: old.to_owned(),

@@ -1,28 +1,26 @@
-//! `driftwood forget`: deletes what this device has of a note.
+//! `driftwood forget`: deletes the local copy of a note.
 
 use anyhow::{bail, Result};
-use driftwood_crdt::ReplicaId;
-use driftwood_sync::DocumentName;
+use driftwood_client::storage::Storage;
+use driftwood_client::DocumentName;
 use serde_json::json;
 
 use super::{count, Outcome};
 use crate::note;
-use crate::output::confirm;
-use crate::session::changes_between;
-use crate::workspace::Workspace;
+use crate::output::{complain, confirm};
 
 pub(super) fn run(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     unsynced: bool,
     as_json: bool,
 ) -> Result<Outcome> {
-    let mut store = workspace.store()?;
+    let mut store = storage.transaction()?;
     let mut stored = store.documents()?.into_iter();
     let Some(document) = stored.find(|document| document.name == *name) else {
         bail!("no document `{name}` on this device; see `driftwood list --all`");
     };
-    let lost = changes_between(&store.ledger.saved(name).relay, &document.version);
+    let lost = document.version.ahead_of(&store.acknowledged(name));
     if !unsynced && document.damaged {
         bail!(
             "`{name}` is damaged and may have unsynced changes; `driftwood forget {name} --unsynced` deletes it anyway"
@@ -35,9 +33,14 @@ pub(super) fn run(
         );
     }
     // The list may be what is damaged.
-    let notebook = store.load(&note::notebook(), ReplicaId::new(0));
+    let notebook = store.read(&note::notebook());
     let is_listed = notebook.is_ok_and(|notebook| note::listed(&notebook).contains_key(name));
-    store.forget(&document)?;
+    store.remove(&document)?;
+    if let Err(error) = store.scrub() {
+        complain(format_args!(
+            "the deleted data could not be removed from the store's files yet: {error}"
+        ));
+    }
     let comes_back = if is_listed {
         format!(
             "; it is still on the list, so `driftwood sync` will download it again (`driftwood set {name} listed no` unlists it on all devices)"

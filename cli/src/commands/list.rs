@@ -1,18 +1,17 @@
-//! `driftwood list`: the notes, and what of them is only here.
+//! `driftwood list`: prints the notes and their unsynced changes.
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use driftwood_client::storage::{Storage, Transaction};
+use driftwood_client::DocumentName;
 use driftwood_crdt::VersionVector;
-use driftwood_sync::DocumentName;
 use serde_json::json;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::{now_ms, Outcome};
 use crate::note::{self, BODY};
 use crate::output::{one_line, stdout};
-use crate::session::changes_between;
-use crate::workspace::{OpenStore, Workspace};
 
 struct Row {
     name: DocumentName,
@@ -30,11 +29,10 @@ struct Here {
     damage: Option<String>,
 }
 
-pub(super) fn run(workspace: &Workspace, all: bool, as_json: bool) -> Result<Outcome> {
-    let store = workspace.store()?;
+pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome> {
+    let store = storage.transaction()?;
     let notebook = note::notebook();
-    let reader = driftwood_crdt::ReplicaId::new(0);
-    let listed = note::listed(&store.load(&notebook, reader)?);
+    let listed = note::listed(&store.read(&notebook)?);
     let stored = store.documents()?.into_iter();
     let stored: BTreeMap<_, _> = stored.map(|it| (it.name.clone(), it)).collect();
     let mut names: Vec<DocumentName> = listed.into_keys().collect();
@@ -61,17 +59,16 @@ pub(super) fn run(workspace: &Workspace, all: bool, as_json: bool) -> Result<Out
     Ok(Outcome::Done)
 }
 
-fn look(store: &OpenStore, name: &DocumentName, version: &VersionVector) -> Here {
-    let reader = driftwood_crdt::ReplicaId::new(0);
-    let (title, characters, damage) = match store.load(name, reader) {
+fn look(store: &Transaction, name: &DocumentName, version: &VersionVector) -> Here {
+    let (title, characters, damage) = match store.read(name) {
         Ok(doc) => (note::title(&doc), doc.text(BODY).len(), None),
-        Err(error) => (String::new(), 0, Some(error.root_cause().to_string())),
+        Err(error) => (String::new(), 0, Some(error.to_string())),
     };
     Here {
         title,
         characters,
-        changed_ms: store.ledger.changed_ms(name),
-        unsynced: changes_between(&store.ledger.saved(name).relay, version),
+        changed_ms: store.changed_ms(name),
+        unsynced: version.ahead_of(&store.acknowledged(name)),
         damage,
     }
 }

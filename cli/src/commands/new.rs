@@ -1,16 +1,16 @@
-//! `driftwood new`: makes a note and lists it.
+//! `driftwood new`: creates a note and lists it.
 
 use anyhow::{bail, Result};
-use driftwood_sync::DocumentName;
+use driftwood_client::storage::Storage;
+use driftwood_client::DocumentName;
 use serde_json::json;
 
 use super::{check_is_note, now_ms, Outcome};
 use crate::note;
 use crate::output::confirm;
-use crate::workspace::Workspace;
 
 pub(super) fn run(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     title: Option<&str>,
     text: Option<&str>,
@@ -21,10 +21,10 @@ pub(super) fn run(
         bail!("a name must not contain control characters, or leading or trailing whitespace");
     }
     let notebook = note::notebook();
-    let mut store = workspace.store()?;
+    let mut store = storage.transaction()?;
     let lease = store.lease()?;
-    let mut list = store.load(&notebook, lease.replica())?;
-    let mut doc = store.load(name, lease.replica())?;
+    let mut list = store.load(&notebook, &lease)?;
+    let mut doc = store.load(name, &lease)?;
     if note::listed(&list).contains_key(name) {
         bail!("note `{name}` already exists; open it with `driftwood edit {name}`");
     }
@@ -39,12 +39,12 @@ pub(super) fn run(
     if let Some(text) = text {
         edit.text(note::BODY).insert(0, text)?;
     }
-    store.append_commit(name, &edit.commit())?;
+    store.append(name, &edit.commit())?;
 
     let mut edit = list.edit(now);
     note::list(&mut edit, name, now)?;
-    store.append_commit(&notebook, &edit.commit())?;
-    store.finish()?;
+    store.append(&notebook, &edit.commit())?;
+    store.commit()?;
     confirm(
         as_json,
         &format!("created {name}"),

@@ -1,19 +1,19 @@
-//! `driftwood set`: changes something of a note beside its text.
+//! `driftwood set`: changes a note's fields, tags, to-dos or listing.
 
 use anyhow::{bail, Context as _, Result};
+use driftwood_client::storage::Storage;
+use driftwood_client::DocumentName;
 use driftwood_crdt::Doc;
-use driftwood_relay::json;
-use driftwood_sync::DocumentName;
 use serde_json::json;
 
 use super::{check_is_note, load_existing, now_ms, Outcome};
 use crate::args::SetKey;
+use crate::json;
 use crate::note::{self, Todo};
 use crate::output::confirm;
-use crate::workspace::Workspace;
 
 pub(super) fn run(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     key: &SetKey,
     value: &str,
@@ -21,12 +21,12 @@ pub(super) fn run(
 ) -> Result<Outcome> {
     check_is_note(name)?;
     if *key == SetKey::Listed {
-        return set_listed(workspace, name, value, as_json);
+        return set_listed(storage, name, value, as_json);
     }
     if matches!(key, SetKey::TagAdd | SetKey::TodoAdd) && value.trim().is_empty() {
         bail!("cannot add a tag or to-do without text");
     }
-    let mut store = workspace.store()?;
+    let mut store = storage.transaction()?;
     let lease = store.lease()?;
     let mut doc = load_existing(&store, name, Some(&lease))?;
     let todo = match key {
@@ -79,8 +79,8 @@ pub(super) fn run(
         }
     };
     let delta = edit.commit();
-    store.append_commit(name, &delta)?;
-    store.finish()?;
+    store.append(name, &delta)?;
+    store.commit()?;
     let part = key.part();
     let facts = json!({
         "name": name.as_str(),
@@ -92,7 +92,7 @@ pub(super) fn run(
 
 /// Puts a note on everybody's list or takes it off. Also one that is not here, such as one that was deleted for good.
 fn set_listed(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     value: &str,
     as_json: bool,
@@ -102,10 +102,10 @@ fn set_listed(
         "no" => false,
         _ => bail!("`listed` must be yes or no"),
     };
-    let mut store = workspace.store()?;
+    let mut store = storage.transaction()?;
     let lease = store.lease()?;
     let notebook = note::notebook();
-    let mut list = store.load(&notebook, lease.replica())?;
+    let mut list = store.load(&notebook, &lease)?;
     let was_listed = note::listed(&list).contains_key(name);
     if listed != was_listed {
         let now = now_ms();
@@ -116,8 +116,8 @@ fn set_listed(
         } else {
             note::unlist(&mut edit, name)?;
         }
-        store.append_commit(&notebook, &edit.commit())?;
-        store.finish()?;
+        store.append(&notebook, &edit.commit())?;
+        store.commit()?;
     } else if !listed {
         bail!("`{name}` is not on the list; see `driftwood list`");
     }

@@ -1,22 +1,22 @@
 //! `driftwood show`: prints a note.
 
 use anyhow::Result;
+use driftwood_client::storage::Storage;
+use driftwood_client::DocumentName;
 use driftwood_crdt::{Doc, Item, Kind, MapRef, TextRef, Value};
-use driftwood_relay::json;
-use driftwood_sync::DocumentName;
 
 use super::{load_existing, Outcome};
+use crate::json;
 use crate::note::{self, notebook, BODY};
 use crate::output::{one_line, stdout};
-use crate::workspace::Workspace;
 
 pub(super) fn run(
-    workspace: &Workspace,
+    storage: &Storage,
     name: &DocumentName,
     body: bool,
     as_json: bool,
 ) -> Result<Outcome> {
-    let doc = load_existing(&workspace.store()?, name, None)?;
+    let doc = load_existing(&storage.transaction()?, name, None)?;
     let mut out = stdout();
     if body {
         out.text(&doc.text(BODY).to_string())?;

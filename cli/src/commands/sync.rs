@@ -1,193 +1,187 @@
 //! `driftwood sync`: exchanges changes with a relay until both sides have everything.
 
-mod ended;
 mod progress;
+mod summary;
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use driftwood_relay::driver::{LinkState, Notice};
-use driftwood_sync::{DocumentName, Level, ProtocolError};
+use driftwood_client::storage::Storage;
+use driftwood_client::{Connection, DocumentName, Error, Event, Level, Repo, Subscription};
 use serde_json::json;
 
-use self::progress::Progress;
-use super::{relay_or_last, Outcome, Patience};
+use self::progress::{work_done, Progress};
+use self::summary::Summary;
+use super::Outcome;
 use crate::access::Access;
-use crate::note;
-use crate::output::{complain, stdout};
-use crate::problem::{explain, is_final};
-use crate::session::Session;
-use crate::workspace::Workspace;
+use crate::output::{complain, progress_bar, stdout};
+use crate::problem::{explain, warning};
 
-/// What was asked.
-pub(super) struct Options {
-    pub(super) names: Vec<DocumentName>,
-    pub(super) relay: Option<String>,
+const POLL_PERIOD: Duration = Duration::from_millis(10);
+
+pub(super) struct Options<'a> {
+    /// Empty means all documents.
+    pub(super) names: &'a [DocumentName],
+    pub(super) relay: &'a str,
     pub(super) wait: Level,
-    pub(super) patience: Duration,
-    pub(super) access: Access,
-    pub(super) json: bool,
+    /// The longest time without progress.
+    pub(super) timeout: Duration,
 }
 
-/// How it is going with the relay.
-#[derive(Default)]
-struct Contact {
+/// The result of a sync.
+pub(super) struct Report {
+    relay: String,
+    wait: Level,
+    progress: Progress,
     reached: bool,
-    /// Why it is not, or why it is no use.
-    trouble: Option<String>,
-    /// Nothing will come of waiting.
-    hopeless: bool,
-    /// Nor of trying again.
+    /// The latest connection problem.
+    problem: Option<String>,
+    /// Whether waiting longer is pointless.
+    gave_up: bool,
     refused: bool,
 }
 
-pub(super) async fn run(workspace: &Workspace, options: Options) -> Result<Outcome> {
-    let relay = relay_or_last(workspace, options.relay)?
-        .context("no relay is known yet; pass --relay ws://HOST:PORT")?;
-    let mut lease = Some(workspace.store()?.lease()?);
-    let all = options.names.is_empty();
-    let mut progress = Progress::new(workspace, options.names)?;
-    let mut client = options.access.client(Session::new(workspace.clone()))?;
-    client.dial(&relay).context("cannot connect to the relay")?;
+pub(super) async fn run(
+    storage: &Storage,
+    access: &Access,
+    options: Options<'_>,
+) -> Result<Report> {
+    let repo = Repo::with_storage(storage.clone(), access.options()?)?;
+    let mut events = repo.events();
+    let mut report = Report {
+        relay: options.relay.to_owned(),
+        wait: options.wait,
+        progress: Progress::start(&repo, options.names, options.wait)?,
+        reached: false,
+        problem: None,
+        gave_up: false,
+        refused: false,
+    };
+    repo.connect(options.relay)
+        .await
+        .context("cannot connect to the relay")?;
 
-    let mut patience = Patience::new(options.patience);
-    let mut contact = Contact::default();
-    let mut remembered = false;
-    let mut before = None;
-    while !contact.hopeless {
-        progress.begin(workspace, &mut client, lease.as_ref())?;
-        if progress.is_done() {
+    let bar = progress_bar(0, "documents");
+    // A flapping connection repeats earlier states, which do not count as progress.
+    let (mut milestones, mut advanced) = (BTreeSet::new(), Instant::now());
+    loop {
+        let status = repo.status().await?;
+        report.read_events(&mut events)?;
+        report.progress.update(&repo, &status)?;
+        let (pending, total) = (report.progress.pending(), report.progress.documents.len());
+        bar.set_length(total as u64);
+        bar.set_position((total - pending) as u64);
+        if pending == 0 || report.gave_up {
             break;
         }
-        if !patience.step(&mut client).await {
-            contact.trouble.get_or_insert_with(|| "no answer".into());
+        if milestones.insert((report.reached, pending, work_done(&status))) {
+            advanced = Instant::now();
+        } else if advanced.elapsed() >= options.timeout {
+            report.problem.get_or_insert_with(|| "no answer".into());
             break;
         }
-        while let Some(notice) = client.host_mut().notices.pop_front() {
-            if let Notice::Link { state, .. } = notice {
-                contact.note(state);
-            } else {
-                progress.note(notice, &mut client, &mut contact, &mut lease);
-            }
-        }
-        if let Some(trouble) = client.host_mut().trouble.take() {
-            client.close().await;
-            return Err(trouble);
-        }
-        if contact.reached && !std::mem::replace(&mut remembered, true) {
-            // At once, as the rest may take long and be interrupted.
-            client.host_mut().remember(&relay)?;
-        }
-        let done = progress.end_finished(&mut client, options.wait);
-        if all && done.contains(&note::notebook()) {
-            let listed = note::listed(client.host_mut().doc(&note::notebook())?);
-            progress.add(listed.into_keys());
-        }
-        // A relay that only comes and goes is no reason to wait longer.
-        let now = Some((contact.reached, progress.measure(&client)));
-        if now != before {
-            patience.renew();
-            before = now;
-        }
+        // A status costs O(documents), so a large sync asks less often.
+        tokio::time::sleep(POLL_PERIOD * (1 + total as u32 / 200)).await;
     }
-    if contact.reached {
-        client.host_mut().remember(&relay)?;
-    }
-    let session = client.close().await;
-    let finished = progress.is_done();
-    report(
-        &mut progress,
-        &session,
-        &relay,
-        &contact,
-        options.wait,
-        options.json,
-    )?;
-    Ok(match (finished, progress.has_failures()) {
-        (false, _) => Outcome::NotConfirmed,
-        (true, true) => Outcome::Wrong,
-        (true, false) => Outcome::Done,
-    })
+    drop(bar);
+    repo.close().await?;
+    report.read_events(&mut events)?;
+    report.progress.finish();
+    Ok(report)
 }
 
-impl Contact {
-    fn note(&mut self, state: LinkState) {
-        match state {
-            LinkState::Connecting => {}
-            LinkState::Online { .. } => {
-                self.reached = true;
-                self.trouble = None;
+impl Report {
+    fn read_events(&mut self, events: &mut Subscription<Event>) -> Result<()> {
+        while let Some(event) = events.try_next() {
+            match event {
+                Event::Connection(Connection::Online(_)) => {
+                    (self.reached, self.problem) = (true, None);
+                }
+                Event::Connection(Connection::Offline { reason, retry_in }) => {
+                    // Only a relay that was reachable a moment ago is worth waiting for.
+                    self.gave_up |= !self.reached || retry_in.is_none();
+                    self.problem = Some(reason);
+                }
+                Event::Connection(Connection::Refused(error)) => {
+                    (self.refused, self.gave_up) = (true, true);
+                    self.problem = Some(explain(error));
+                }
+                Event::Error {
+                    document: None,
+                    error,
+                } => match error {
+                    Error::Protocol(error) => self.problem = Some(explain(error)),
+                    error => return Err(error.into()),
+                },
+                event => warning(&event).into_iter().for_each(complain),
             }
-            LinkState::Offline { reason, retry_in } => {
-                // One that was there a moment ago comes back; one that never was need not be waited for.
-                self.hopeless |= !self.reached || retry_in.is_none();
-                self.trouble = Some(reason);
-            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        if self.progress.pending() > 0 {
+            Outcome::NotConfirmed
+        } else if self.progress.documents.values().any(Summary::is_failure) {
+            Outcome::Failed
+        } else {
+            Outcome::Done
         }
     }
 
-    /// Takes in a problem that is not about a document.
-    fn note_problem(&mut self, error: ProtocolError) {
-        self.trouble = Some(explain(error));
-        self.refused |= is_final(error);
-        self.hopeless |= self.refused;
-    }
-}
-
-fn report(
-    progress: &mut Progress,
-    session: &Session,
-    relay: &str,
-    contact: &Contact,
-    wait: Level,
-    as_json: bool,
-) -> Result<()> {
-    let is_done = progress.is_done();
-    let documents = progress.finish(session);
-    let mut out = stdout();
-    let printed = if as_json {
-        let documents: Vec<_> = documents
-            .iter()
-            .map(|(name, ended)| ended.to_json(name))
-            .collect();
-        out.pretty_json(&json!({
-            "relay": relay,
-            "reached": contact.reached,
-            "done": is_done,
-            "trouble": if is_done { None } else { contact.trouble.as_deref() },
-            "documents": documents,
-        }))
-    } else {
-        let mut told = documents
-            .iter()
-            .filter(|(_, ended)| contact.reached || ended.is_failure());
-        told.try_for_each(|(name, ended)| out.line(format_args!("{name}: {}", ended.describe())))
-    };
-    // Whoever has read enough still wants to know how it ended.
-    printed.or_else(|error| match error.kind() {
-        ErrorKind::BrokenPipe => Ok(()),
-        _ => Err(error),
-    })?;
-    if is_done {
-        return Ok(());
-    }
-    let trouble = contact.trouble.as_deref().unwrap_or("it did not answer");
-    let problem = match wait {
-        _ if contact.refused => format!("cannot sync with {relay}: {trouble}"),
-        _ if !contact.reached => format!("cannot reach the relay {relay}: {trouble}"),
-        Level::Replicated => {
-            format!("{relay} has not confirmed replication to two relays ({trouble})")
+    pub(super) fn print(&self, as_json: bool) -> Result<()> {
+        let (is_done, documents) = (self.progress.pending() == 0, self.progress.documents.iter());
+        let mut out = stdout();
+        let printed = if as_json {
+            let documents: Vec<_> = documents
+                .map(|(name, summary)| summary.to_json(name))
+                .collect();
+            out.pretty_json(&json!({
+                "relay": self.relay,
+                "reached": self.reached,
+                "done": is_done,
+                "trouble": if is_done { None } else { self.problem.as_deref() },
+                "documents": documents,
+            }))
+        } else {
+            let mut shown = documents.filter(|(_, summary)| self.reached || summary.is_failure());
+            shown.try_for_each(|(name, summary)| {
+                out.line(format_args!("{name}: {}", summary.describe()))
+            })
+        };
+        self.print_connection_problem();
+        // A closed pipe must not hide the exit code.
+        match printed {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+            _ => Ok(()),
         }
-        _ => format!("{relay} has not confirmed all changes ({trouble})"),
-    };
-    let advice = if contact.refused {
-        ""
-    } else {
-        ", sync again later"
-    };
-    complain(format_args!(
-        "{problem}; your changes are saved locally{advice}"
-    ));
-    Ok(())
+    }
+
+    fn print_connection_problem(&self) {
+        if self.progress.pending() == 0 {
+            return;
+        }
+        let (relay, reason) = (
+            &self.relay,
+            self.problem.as_deref().unwrap_or("it did not answer"),
+        );
+        let problem = match self.wait {
+            _ if self.refused => format!("cannot sync with {relay}: {reason}"),
+            _ if !self.reached => format!("cannot reach the relay {relay}: {reason}"),
+            Level::Replicated => {
+                format!("{relay} has not confirmed replication to two relays ({reason})")
+            }
+            _ => format!("{relay} has not confirmed all changes ({reason})"),
+        };
+        let advice = if self.refused {
+            ""
+        } else {
+            ", sync again later"
+        };
+        complain(format_args!(
+            "{problem}; your changes are saved locally{advice}"
+        ));
+    }
 }

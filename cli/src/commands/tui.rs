@@ -1,19 +1,16 @@
-//! `driftwood tui`: the notes on one screen, to read and write while others do.
-//!
-//! What is typed is in the document at once, and a moment later on disk and on its way to the relay, if there is one. The
-//! store is open only for that moment, so all other commands can work on the same folder meanwhile.
+//! `driftwood tui`: terminal setup and the event loop of the full-screen editor.
 
-mod desk;
+mod app;
 mod notes;
 mod presence;
 
 use std::io::{self, IsTerminal as _};
-use std::iter;
-use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{iter, thread};
 
 use anyhow::{bail, Context as _, Result};
-use driftwood_sync::DocumentName;
+use driftwood_client::storage::Storage;
+use driftwood_client::{DocumentName, Repo, Subscription};
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::clipboard::CopyToClipboard;
 use ratatui::crossterm::event::{self, DisableBracketedPaste, EnableBracketedPaste, Event};
@@ -22,29 +19,24 @@ use ratatui::crossterm::style::Colored;
 use ratatui::style::Color;
 use ratatui::DefaultTerminal;
 use tokio::sync::mpsc;
-use tokio::time::{interval, timeout, MissedTickBehavior};
+use tokio::time::{interval, sleep, MissedTickBehavior};
 
-use self::desk::Desk;
+use self::app::App;
 pub(super) use self::presence::identity;
 use super::show::page;
-use super::watch::interrupted;
-use super::{check_is_note, count, load_existing, relay_or_last, Outcome};
-use crate::access::Access;
+use super::{check_is_note, count, interrupted, load_existing, relay_or_last, Outcome};
+use crate::access::{Access, TokenFile, TOKEN_POLL_PERIOD};
 use crate::note::notebook;
-use crate::output::tell;
-use crate::session::Session;
+use crate::output::{complain, tell};
 use crate::tui::{draw, Action, Identity, Wish};
-use crate::workspace::Workspace;
 
-/// How long what is typed waits for more to be stored and sent with it.
-const WRITE_PERIOD: Duration = Duration::from_millis(200);
-/// How often to look for what other commands on this device have written.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// How long who leaves waits for the relay to have their last words.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// Keystrokes within this period are committed together.
+const COMMIT_PERIOD: Duration = Duration::from_millis(200);
+/// The longest wait for the relay's acknowledgement on exit.
+const UPLOAD_TIME: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
-    workspace: &Workspace,
+    storage: &Storage,
     name: Option<DocumentName>,
     relay: Option<String>,
     access: &Access,
@@ -55,51 +47,74 @@ pub(super) async fn run(
     }
     if let Some(name) = &name {
         check_is_note(name)?;
-        load_existing(&workspace.store()?, name, None)?;
+        load_existing(&storage.transaction()?, name, None)?;
     }
-    let relay = relay_or_last(workspace, relay)?;
-    let mut desk = Desk::open(workspace, relay, access, identity)?;
-    if let Some(name) = name.clone().or_else(|| desk.model.chosen_name()) {
-        desk.show(&name)?;
+    let relay = relay_or_last(storage, relay)?;
+    let token_file = access.token_file()?;
+    let repo = Repo::with_storage(storage.clone(), access.options()?)?;
+    let updates = repo.events();
+    let mut app = App::open(repo, identity).await?;
+    if let Some(name) = &name {
+        app.show(name).await?;
+        app.act(Action::Write).await?;
+    } else {
+        app.show_selected().await?;
     }
-    if name.is_some() {
-        desk.act(Action::Write)?;
+    if let Some(relay) = &relay {
+        app.repo
+            .connect(relay)
+            .await
+            .context("cannot connect to the relay")?;
     }
     let mut terminal = Terminal::take().context("cannot use the terminal")?;
     let screen = terminal.0.as_mut().expect("it was just taken");
-    let used = work(&mut desk, screen).await;
-    // Whatever happened, what was typed is kept; first of all, as the terminal may be gone.
-    let written = desk.keep();
-    let _ = timeout(SETTLE_TIME, desk.settle()).await;
-    let unsent = desk.unsent();
-    let mut session = desk.client.close().await;
-    let _ = session.remember_saved();
-    let kept = keep_drafts(workspace, &session);
+    let result = event_loop(&mut app, screen, updates, token_file).await;
+    // Edits are saved first, whatever ended the loop: the terminal may be gone.
+    let committed = app.finish().await;
+    let unsent = wait_for_upload(&app).await;
+    let closed = app.repo.close().await;
+    let drafts = save_drafts(&app);
     drop(terminal);
-    if unsent > 0 {
+    if let Ok(unsent @ 1..) = unsent {
         let notes = count(unsent, "note");
         tell(format_args!(
             "{notes} waiting for the relay; run `driftwood sync` or `driftwood tui` to upload"
         ));
     }
-    used.and(written)?;
-    match session.trouble {
-        Some(trouble) if !kept.is_empty() => Err(trouble.context(kept.join("; "))),
-        Some(trouble) => Err(trouble),
-        None => Ok(Outcome::Done),
+    drafts.into_iter().for_each(complain);
+    closed?;
+    result.and(committed).map(|()| Outcome::Done)
+}
+
+/// Gives the relay a moment to acknowledge the last edits. Returns the number of notes that are still unsent.
+async fn wait_for_upload(app: &App) -> Result<u64> {
+    let began = Instant::now();
+    loop {
+        let (unsent, is_reachable) = app.unsent().await?;
+        if unsent.is_empty() || !is_reachable || began.elapsed() > UPLOAD_TIME {
+            return Ok(unsent.iter().filter(|name| **name != notebook()).count() as u64);
+        }
+        sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Keeps the notes that could not be stored in files, to be read and taken over by hand; says where they are.
-fn keep_drafts(workspace: &Workspace, session: &Session) -> Vec<String> {
-    let notes = session.unstored().filter(|(name, _)| **name != notebook());
-    let kept = notes.map(
-        |(name, doc)| match workspace.keep_draft(name, &page(name, doc)) {
+/// Writes each note that could not be stored to a draft file. Returns a message for each.
+fn save_drafts(app: &App) -> Vec<String> {
+    let unsaved = app
+        .documents
+        .iter()
+        .filter(|(_, document)| document.status().saved.is_none());
+    let messages = unsaved.map(|(name, document)| {
+        match crate::drafts::save(
+            app.repo.storage(),
+            name,
+            &document.read(|doc| page(name, doc)),
+        ) {
             Ok(path) => format!("`{name}` is not saved; it is in {}", path.display()),
             Err(error) => format!("`{name}` is not saved: {error:#}"),
-        },
-    );
-    kept.collect()
+        }
+    });
+    messages.collect()
 }
 
 #[allow(clippy::disallowed_methods)]
@@ -181,24 +196,28 @@ fn typed(
     first.into_iter().chain(ahead).collect()
 }
 
-/// Until somebody wants to leave.
-async fn work(desk: &mut Desk, terminal: &mut DefaultTerminal) -> Result<()> {
+async fn event_loop(
+    app: &mut App,
+    terminal: &mut DefaultTerminal,
+    mut updates: Subscription<driftwood_client::Event>,
+    mut token_file: TokenFile,
+) -> Result<()> {
     let mut events = events();
-    let [mut write, mut look] = [WRITE_PERIOD, LOOK_PERIOD].map(|period| {
+    let [mut commit, mut poll] = [COMMIT_PERIOD, TOKEN_POLL_PERIOD].map(|period| {
         let mut ticks = interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
     });
     let mut ended = std::pin::pin!(ended());
     let has_colours = !Colored::ansi_color_disabled();
-    let mut is_new = true;
+    let mut needs_redraw = true;
     loop {
-        if std::mem::replace(&mut is_new, true) {
-            desk.hear();
-            if desk.may_leave() {
+        if std::mem::replace(&mut needs_redraw, true) {
+            app.refresh();
+            if app.should_quit() {
                 return Ok(());
             }
-            match desk.wish.take() {
+            match app.wish.take() {
                 Some(Wish::Redraw) => terminal.clear()?,
                 Some(Wish::Copy(text)) => {
                     // The terminal's own, also through `ssh`; one that does not know how ignores it.
@@ -207,33 +226,34 @@ async fn work(desk: &mut Desk, terminal: &mut DefaultTerminal) -> Result<()> {
                 _ => {}
             }
             let drawn = terminal.draw(|frame| {
-                draw(&desk.model, frame);
+                draw(&app.model, frame);
                 if !has_colours {
                     without_colours(frame.buffer_mut());
                 }
             });
             if let Err(error) = drawn {
                 // The last words count, also where the terminal is gone.
-                desk.happened(typed(None, &mut events).unwrap_or_default())?;
+                app.on_input(typed(None, &mut events).unwrap_or_default())
+                    .await?;
                 return Err(error.into());
             }
         }
         tokio::select! {
-            () = desk.client.step() => {}
+            Some(update) = updates.next() => {
+                app.on_event(update)?;
+                iter::from_fn(|| updates.try_next()).try_for_each(|update| app.on_event(update))?;
+            }
             event = events.recv() => {
                 let typed = typed(event, &mut events).context("cannot read the terminal")?;
-                desk.happened(typed)?;
+                app.on_input(typed).await?;
             }
-            _ = write.tick() => {
-                is_new = desk.write()?;
-                desk.announce();
-            }
-            _ = look.tick() => {
-                desk.renew_token()?;
-                is_new = desk.look_here();
+            _ = commit.tick() => needs_redraw = app.tick().await?,
+            _ = poll.tick() => {
+                token_file.reload(&app.repo);
+                needs_redraw = false;
             }
             () = &mut ended => {
-                return desk.happened(typed(None, &mut events).unwrap_or_default());
+                return app.on_input(typed(None, &mut events).unwrap_or_default()).await;
             }
         }
     }

@@ -1,6 +1,6 @@
-//! One line that is being written, such as a title: a value of which only the last write counts.
+//! A single-line editor for a last-writer-wins value, such as a title.
 //!
-//! What others write meanwhile is taken into the draft, so that the write that follows has the letters of all.
+//! Remote writes are merged into the draft, so saving it keeps the edits of both users.
 
 use driftwood_crdt::{ChangeKind, Doc, EditError, Kind, Path, ReplicaId, TextPatch};
 use ratatui::style::{Modifier, Style};

@@ -1,4 +1,4 @@
-//! What a key means, by where it goes.
+//! Maps keys to actions, depending on the focus.
 
 use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use ratatui_textarea::{Input, Key};

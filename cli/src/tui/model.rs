@@ -1,10 +1,10 @@
-//! All that is on the screen.
+//! The state of the screen.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use driftwood_client::{DocumentName, PeerId};
 use driftwood_crdt::Dot;
-use driftwood_sync::{DocumentName, PeerId};
 
 use super::draft::Draft;
 use super::open_note::{Left, OpenNote};

@@ -1,21 +1,18 @@
-//! A note that is open: its document, and the text area that shows its text.
-//!
-//! What is typed into the area is written into the document, and what others write there comes the other way, without
-//! moving the cursor away from the words it is at.
+//! Binds a note's document to the text area in both directions. Remote edits keep the cursor at its text.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use driftwood_client::DocumentName;
 use driftwood_crdt::{
     ChangeKind, Changes, Cursor, Delta, Doc, Dot, EditError, Kind, MergeError, Path, Side,
     TextPatch, UndoManager, Undone, Unit,
 };
-use driftwood_sync::DocumentName;
 use ratatui::style::{Modifier, Style};
 use ratatui_textarea::{CursorMove, Input, TextArea, WrapMode};
 
+use super::graphemes;
 use super::line_endings::LineEndings;
-use super::signs;
 use super::todos::{Chosen, Reworded};
 use crate::note::{self, BODY};
 
@@ -121,7 +118,7 @@ impl OpenNote {
 
     /// A key for the text.
     pub(crate) fn input(&mut self, input: &Input, now_ms: u64) -> Result<(), EditError> {
-        if signs::input(&mut self.area, input) {
+        if graphemes::input(&mut self.area, input) {
             return self.write_down(now_ms);
         }
         Ok(())

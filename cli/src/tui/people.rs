@@ -1,11 +1,12 @@
-//! Who else is here, and what the others are told of us. It is JSON of the same shape as on the demo page, so that each sees
-//! the other: in the notebook who somebody is and which note they have open, in a note who they are and where their cursor is.
+//! The presence format, shared with the web demo.
+//!
+//! Presence in the notebook names the user's open note. Presence in a note holds the user's selection.
 
 use std::collections::BTreeMap;
 
 use base64::prelude::{Engine as _, BASE64_STANDARD};
+use driftwood_client::{DocumentName, PeerId};
 use driftwood_crdt::Cursor;
-use driftwood_sync::{DocumentName, PeerId};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, Value};
 

@@ -1,7 +1,6 @@
-//! The to-dos and tags of the open note.
+//! Edits the to-dos and tags of the open note.
 //!
-//! Each thing that somebody does here is one step to undo. A to-do is known by its name in the list: while one is reworded,
-//! others may move or tick it.
+//! Each action is one undo step. A to-do is identified by its element ID, so other users can move it during an edit.
 
 use driftwood_crdt::{Dot, Edit, EditError};
 

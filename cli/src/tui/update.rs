@@ -1,14 +1,14 @@
-//! What an action does to the screen.
+//! Applies actions to the model.
 
+use driftwood_client::DocumentName;
 use driftwood_crdt::{Dot, EditError};
-use driftwood_sync::DocumentName;
 use ratatui_textarea::{Input, Key};
 
 use super::draft::Draft;
 use super::keys::Action;
 use super::model::{Focus, Listed, Model, Question};
 use super::view::HELP_LINES;
-use super::{signs, OpenNote};
+use super::{graphemes, OpenNote};
 use crate::note;
 
 /// The text area's key for it.
@@ -142,7 +142,7 @@ impl Model {
     fn input(&mut self, input: &Input, now_ms: u64) -> Result<(), EditError> {
         match (&mut self.asked, &mut self.open) {
             (Some((question, draft)), _) => {
-                signs::input(&mut draft.area, input);
+                graphemes::input(&mut draft.area, input);
                 if *question == Question::Find {
                     let words = draft.text();
                     self.find_words(&words);

@@ -1,4 +1,4 @@
-//! The screen: the list of notes on the left, the open one on the right, below them where it is saved and what can be done.
+//! Draws the note list, the open note and the status line.
 
 mod help;
 mod note;

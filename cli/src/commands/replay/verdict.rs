@@ -1,4 +1,4 @@
-//! Whether a replay came out as it should.
+//! Compares the replayed text with the trace's final text.
 
 use anyhow::Result;
 

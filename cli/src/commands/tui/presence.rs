@@ -1,37 +1,19 @@
-//! What the others are told of us: who we are, which note is open here, and where the cursor is in it.
+//! Publishes the user's identity, open note and selection.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use anyhow::{Context as _, Result};
-use driftwood_sync::{DocumentName, Input};
+use driftwood_client::storage::Storage;
+use driftwood_client::{Document, DocumentName};
 use tempfile::NamedTempFile;
 
-use super::desk::Desk;
-use crate::note::notebook;
-use crate::tui::{tidy, Identity};
-use crate::workspace::Workspace;
+use crate::tui::{tidy, Identity, OpenNote};
 
-/// What the others are told of us.
-pub(super) struct Presence {
-    identity: Identity,
-    /// What was said last, by document.
-    said: BTreeMap<DocumentName, Vec<u8>>,
-}
-
-impl Presence {
-    pub(super) fn new(identity: Identity) -> Self {
-        Self {
-            identity,
-            said: BTreeMap::new(),
-        }
-    }
-}
-
-/// Who somebody here is, with this name from now on if there is one.
-pub(in crate::commands) fn identity(workspace: &Workspace, name: Option<&str>) -> Result<Identity> {
-    let path = workspace.identity();
-    let known = driftwood_relay::text::read(&path).ok();
+/// Loads or generates the identity, and remembers a new display name.
+pub(in crate::commands) fn identity(storage: &Storage, name: Option<&str>) -> Result<Identity> {
+    let path = storage.path().join("identity.json");
+    let known = driftwood_client::text::read(&path).ok();
     let known: Option<Identity> = known.and_then(|text| serde_json::from_str(&text).ok());
     let mut identity = match &known {
         Some(known) => known.clone(),
@@ -55,29 +37,43 @@ pub(in crate::commands) fn identity(workspace: &Workspace, name: Option<&str>) -
     Ok(identity)
 }
 
-impl Desk {
-    /// Tells the others where we are, if that is news. A relay sends it to everybody, so this is asked for now and then only.
-    pub(super) fn announce(&mut self) {
-        let open = self.model.open.as_ref();
-        let identity = &self.presence.identity;
-        let about_notebook = identity.in_notebook(open.map(|open| &open.name));
-        let about_note = open.map(|open| {
-            let said = identity.in_note(open.shared_selection());
-            (open.name.clone(), said)
-        });
-        let now: BTreeMap<_, _> = [(notebook(), about_notebook)]
-            .into_iter()
-            .chain(about_note)
-            .collect();
-        let before = std::mem::replace(&mut self.presence.said, now.clone());
-        let gone = before.keys().filter(|name| !now.contains_key(*name));
-        let gone = gone.map(|name| (name.clone(), None));
-        let news = now
-            .iter()
-            .filter(|(name, said)| before.get(*name) != Some(*said));
-        let news = news.map(|(name, said)| (name.clone(), Some(said.as_slice().into())));
-        for (document, state) in gone.chain(news) {
-            self.client.handle(Input::Presence { document, state });
+pub(super) struct Presence {
+    identity: Identity,
+    /// The last state published for each document.
+    published: BTreeMap<DocumentName, Vec<u8>>,
+}
+
+impl Presence {
+    pub(super) fn new(identity: Identity) -> Self {
+        Self {
+            identity,
+            published: BTreeMap::new(),
         }
+    }
+
+    /// Publishes the open note's name in the notebook and the selection in the note, if they changed.
+    pub(super) fn publish(
+        &mut self,
+        notebook: &Document,
+        open: Option<(&OpenNote, &Document)>,
+    ) -> Result<()> {
+        let in_notebook = (
+            notebook,
+            self.identity.in_notebook(open.map(|(open, _)| &open.name)),
+        );
+        let in_note =
+            open.map(|(open, document)| (document, self.identity.in_note(open.shared_selection())));
+        for (document, state) in [in_notebook].into_iter().chain(in_note) {
+            if self.published.get(document.name()) != Some(&state) {
+                document.set_presence(&state)?;
+                self.published.insert(document.name().clone(), state);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn withdraw(&mut self, document: &Document) {
+        self.published.remove(document.name());
+        document.clear_presence();
     }
 }

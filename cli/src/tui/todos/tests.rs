@@ -1,5 +1,5 @@
+use driftwood_client::DocumentName;
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_sync::DocumentName;
 
 use super::*;
 

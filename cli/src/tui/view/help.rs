@@ -1,4 +1,4 @@
-//! What can be done: in the last line what is needed most, and all of it when somebody asks.
+//! Draws the key hints and the help screen.
 
 use ratatui::layout::Rect;
 use ratatui::style::Stylize as _;

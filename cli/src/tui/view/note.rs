@@ -1,4 +1,4 @@
-//! The open note: its text, its to-dos below, its tags in the frame, and who else is here.
+//! Draws the open note with its to-dos, tags and collaborators.
 
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Modifier, Style, Stylize as _};

@@ -1,5 +1,4 @@
-//! Where others are in the text: each has a colour, what they have selected is underlined in it, and their name stands at
-//! the end of the line, where there is room.
+//! Draws collaborators' cursors, selections and names.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

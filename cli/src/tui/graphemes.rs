@@ -1,4 +1,4 @@
-//! Signs that are several characters, such as a letter with its accent, a flag or a family: to whoever writes they are one.
+//! Treats a grapheme cluster, such as an accented letter or a flag, as one character when editing.
 
 use ratatui_textarea::{CursorMove, Input, Key, TextArea};
 use unicode_segmentation::UnicodeSegmentation as _;

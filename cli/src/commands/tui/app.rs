@@ -1,0 +1,356 @@
+//! Connects the screen's model to the repo.
+//!
+//! The editor works on its own copy of the open note, so remote changes never move the text between two keystrokes
+//! unnoticed. This module passes deltas between that copy and the repo's.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use driftwood_client::{
+    Connection, Document, DocumentName, DocumentStatus, Error, ErrorCode, Event, Level, Repo,
+};
+use driftwood_crdt::{Doc, EditError, MergeError};
+use ratatui::crossterm::event::Event as TerminalEvent;
+
+use super::notes::NoteList;
+use super::presence::Presence;
+use crate::commands::now_ms;
+use crate::note;
+use crate::problem::{describe, explain, warning};
+use crate::tui::{
+    action, after_escape, letter, Action, Identity, Model, OpenNote, SavedWhere, Wish,
+};
+
+pub(super) struct App {
+    pub(super) repo: Repo,
+    pub(super) model: Model,
+    /// The open note, and earlier ones whose edits are not on disk yet.
+    pub(super) documents: BTreeMap<DocumentName, Document>,
+    notes: NoteList,
+    presence: Presence,
+    /// The number of consecutive quit requests.
+    quits: usize,
+    /// The last storage error, until a write succeeds.
+    storage_error: Option<String>,
+    /// An effect that needs the terminal.
+    pub(super) wish: Option<Wish>,
+}
+
+impl App {
+    pub(super) async fn open(repo: Repo, identity: Identity) -> Result<Self> {
+        let mut app = Self {
+            notes: NoteList::open(&repo).await?,
+            repo,
+            model: Model::default(),
+            documents: BTreeMap::new(),
+            presence: Presence::new(identity),
+            quits: 0,
+            storage_error: None,
+            wish: None,
+        };
+        app.update_list()?;
+        Ok(app)
+    }
+
+    pub(super) async fn show(&mut self, name: &DocumentName) -> Result<()> {
+        if self
+            .model
+            .open
+            .as_ref()
+            .is_some_and(|open| open.name == *name)
+        {
+            return Ok(());
+        }
+        self.commit()?;
+        let document = self.repo.doc(name).await?;
+        self.model.show(
+            OpenNote::new(name.clone(), document.read(Doc::clone)),
+            now_ms(),
+        );
+        self.documents.retain(|_, document| {
+            self.presence.withdraw(document);
+            document.status().saved.is_none()
+        });
+        self.documents.insert(name.clone(), document);
+        Ok(())
+    }
+
+    pub(super) async fn show_selected(&mut self) -> Result<()> {
+        match self.model.chosen_name() {
+            Some(name) => self.show(&name).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Handles terminal input. Consecutive letters become one insertion, because some terminals paste as keystrokes.
+    pub(super) async fn on_input(&mut self, events: Vec<TerminalEvent>) -> Result<()> {
+        let mut typed = String::new();
+        for event in events {
+            if let Some(letter) = letter(&self.model, &event) {
+                typed.push(letter);
+                continue;
+            }
+            self.insert(&std::mem::take(&mut typed));
+            match event {
+                TerminalEvent::Key(mut key) => {
+                    if let Some(next) = after_escape(&self.model, key) {
+                        self.act(Action::Leave).await?;
+                        key = next;
+                    }
+                    if let Some(action) = action(&self.model, key) {
+                        self.act(action).await?;
+                    }
+                }
+                TerminalEvent::Paste(text) => {
+                    let result = self.model.paste(&text, now_ms());
+                    self.after_edit(result);
+                }
+                _ => {}
+            }
+        }
+        self.insert(&typed);
+        Ok(())
+    }
+
+    fn insert(&mut self, text: &str) {
+        if !text.is_empty() {
+            let result = self.model.put(text, now_ms());
+            self.after_edit(result);
+        }
+    }
+
+    fn after_edit(&mut self, result: Result<(), EditError>) {
+        self.quits = 0;
+        self.show_error(result.map_err(Into::into));
+    }
+
+    fn show_error(&mut self, result: Result<()>) {
+        if let Err(error) = result {
+            self.model.said = Some(format!("{error:#}"));
+        }
+    }
+
+    /// Quitting with unsaved edits takes a second request.
+    pub(super) fn should_quit(&self) -> bool {
+        let is_saved = self.model.open.is_none() || self.model.saved != SavedWhere::Nowhere;
+        self.quits > usize::from(!is_saved)
+    }
+
+    /// Lists the documents with changes that the relay can still accept, and tells whether it may be reachable.
+    pub(super) async fn unsent(&self) -> Result<(Vec<DocumentName>, bool)> {
+        let status = self.repo.status().await?;
+        let has_relay = !matches!(
+            status.connection,
+            Connection::Local | Connection::Refused(_)
+        );
+        let is_waiting = |it: &DocumentStatus| {
+            let code = it.error.as_ref().and_then(Error::code);
+            has_relay
+                && it.unsent > 0
+                && !matches!(code, Some(ErrorCode::Forbidden | ErrorCode::Purged))
+        };
+        let waiting = status
+            .documents
+            .into_iter()
+            .filter(|(_, it)| is_waiting(it));
+        Ok((
+            waiting.map(|(name, _)| name).collect(),
+            !matches!(status.connection, Connection::Offline { .. }),
+        ))
+    }
+
+    pub(super) async fn act(&mut self, action: Action) -> Result<()> {
+        if action != Action::Quit {
+            self.quits = 0;
+        }
+        let result = match self.model.update(action, now_ms()) {
+            Ok(None) => Ok(()),
+            Ok(Some(Wish::Quit)) => {
+                self.quits += 1;
+                return self.commit().map(drop);
+            }
+            Ok(Some(Wish::Open(name))) => self.show(&name).await,
+            Ok(Some(Wish::Make(title))) => self.create(&title).await,
+            Ok(Some(Wish::Unlist(name))) => self.unlist(&name).await,
+            Ok(Some(Wish::Search(query))) => self.search(&query).await,
+            Ok(wish @ Some(Wish::Copy(_) | Wish::Redraw)) => {
+                self.wish = wish;
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        };
+        self.show_error(result);
+        Ok(())
+    }
+
+    async fn create(&mut self, title: &str) -> Result<()> {
+        let number = getrandom::u64().context("the system random number generator failed")?;
+        let name = DocumentName::new(&format!("note-{number:016x}"))?;
+        self.show(&name).await?;
+        if let Some(open) = &mut self.model.open {
+            // The initial title is not an undo step.
+            note::set_title(&mut open.doc.edit(now_ms()), title)?;
+        }
+        self.commit()?;
+        self.notes
+            .notebook
+            .edit(|edit| note::list(edit, &name, now_ms()))?;
+        self.update_list()?;
+        let row = self.model.notes.iter().position(|note| note.name == name);
+        self.model.chosen = row.unwrap_or(self.model.chosen);
+        self.model.update(Action::Write, now_ms())?;
+        Ok(())
+    }
+
+    async fn unlist(&mut self, name: &DocumentName) -> Result<()> {
+        self.notes.notebook.edit(|edit| note::unlist(edit, name))?;
+        self.update_list()?;
+        self.show_selected().await
+    }
+
+    async fn search(&mut self, query: &str) -> Result<()> {
+        self.model.sought = (!query.is_empty()).then(|| query.to_owned());
+        self.notes.search(query, self.model.open.as_ref())?;
+        self.update_list()?;
+        self.show_selected().await
+    }
+
+    fn update_list(&mut self) -> Result<()> {
+        let rows = self.notes.rows(self.model.open.as_ref())?;
+        self.model.list(rows);
+        Ok(())
+    }
+
+    /// Commits all edits, including the text of an unfinished prompt.
+    pub(super) async fn finish(&mut self) -> Result<()> {
+        let prompt = match self.model.take_new_title() {
+            Some(title) => self.create(&title).await,
+            None => self.model.keep_answer(now_ms()).map_err(Into::into),
+        };
+        self.commit().and(prompt)
+    }
+
+    /// Passes the editor's new edits to the repo. Returns whether there were any.
+    fn commit(&mut self) -> Result<bool> {
+        let Some(open) = &mut self.model.open else {
+            return Ok(false);
+        };
+        let deltas = open.commits(now_ms());
+        let has_edits = !deltas.is_empty();
+        for delta in deltas {
+            self.documents[&open.name].merge(delta)?;
+        }
+        Ok(has_edits)
+    }
+
+    /// Commits edits, publishes presence and updates the list. Returns whether to redraw.
+    pub(super) async fn tick(&mut self) -> Result<bool> {
+        let has_edits = self.commit()?;
+        let open = self
+            .model
+            .open
+            .as_ref()
+            .map(|open| (open, &self.documents[&open.name]));
+        let published = self.presence.publish(&self.notes.notebook, open);
+        self.show_error(published);
+        if self.notes.stale.is_empty() {
+            return Ok(has_edits);
+        }
+        let mut result = self.update_list();
+        if self.model.open.is_none() {
+            // On a new device, the first notes come from the relay.
+            result = result.and(self.show_selected().await);
+        }
+        self.show_error(result);
+        Ok(true)
+    }
+
+    /// Brings the open note and its save indicator up to date.
+    pub(super) fn refresh(&mut self) {
+        let merged = self.merge_remote();
+        self.show_error(merged);
+        let Some(open) = &self.model.open else { return };
+        let document = &self.documents[&open.name];
+        let is_committed = document.read(|doc| doc.version().includes(open.doc.version()));
+        self.model.saved = match document.status().saved.filter(|_| is_committed) {
+            None => SavedWhere::Nowhere,
+            Some(_) if open.doc.version().is_empty() => SavedWhere::Here,
+            Some(Level::Local) => SavedWhere::Here,
+            Some(Level::Relay) => SavedWhere::Relay,
+            Some(Level::Replicated) => SavedWhere::Replicated,
+        };
+        let error = self
+            .storage_error
+            .clone()
+            .filter(|_| self.model.saved == SavedWhere::Nowhere);
+        self.model.trouble = error.map(|error| match self.quits {
+            0 => error,
+            _ => format!("^Q again quits and saves a draft file; {error}"),
+        });
+    }
+
+    fn merge_remote(&mut self) -> Result<()> {
+        let Some(open) = &mut self.model.open else {
+            return Ok(());
+        };
+        let (document, seen) = (&self.documents[&open.name], open.doc.version());
+        if let Some(delta) =
+            document.read(|doc| (!seen.includes(doc.version())).then(|| doc.delta_since(seen)))
+        {
+            match open.merge(&delta, now_ms()) {
+                // The repo's copy has restored collected tombstones from the relay.
+                Err(MergeError::MissingAnchors { .. }) => {
+                    open.merge(&document.read(Doc::whole), now_ms())?;
+                }
+                merged => merged?,
+            }
+            self.model.follow();
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_event(&mut self, event: Event) -> Result<()> {
+        if let Some(warning) = warning(&event) {
+            let earlier = self.model.said.take().map(|message| message + "; ");
+            self.model.said = Some(earlier.unwrap_or_default() + &warning);
+        }
+        match event {
+            Event::Connection(Connection::Online(_)) => self.model.link.clear(),
+            Event::Connection(Connection::Offline { reason, .. }) => {
+                self.model.link = format!("offline: {reason}");
+            }
+            Event::Connection(Connection::Refused(error)) => self.model.link = explain(error),
+            Event::Stored(name) => {
+                self.storage_error = None;
+                self.notes.stale.insert(name);
+            }
+            Event::Presence {
+                document,
+                peer,
+                state,
+            } => self.model.heard(document, peer, state.as_deref()),
+            Event::ReplicaChanged { replica, .. } => {
+                self.commit()?;
+                if let Some(open) = &mut self.model.open {
+                    let _empty = open.doc.set_replica(replica);
+                }
+            }
+            Event::Error { document, error } => match (document, error) {
+                (Some(name), error) => {
+                    self.model.said = Some(format!("`{name}`: {}", describe(&error)));
+                }
+                (None, Error::Protocol(error)) => {
+                    self.model.said = Some(format!("the relay: {}", explain(error)));
+                }
+                (None, error) => {
+                    self.storage_error = Some(format!("{}; trying again", describe(&error)));
+                    if self.model.saved != SavedWhere::Nowhere {
+                        self.model.said.clone_from(&self.storage_error);
+                    }
+                }
+            },
+            _ => {}
+        }
+        Ok(())
+    }
+}
