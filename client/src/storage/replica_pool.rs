@@ -35,6 +35,21 @@ impl Lease {
         self.replica
     }
 
+    /// Sets whether the ID returns to the pool when this lease ends, even by a crash. The default is `true`.
+    ///
+    /// Turn it off while a file outside the data folder refers to changes that are not stored yet. No other writer
+    /// can then reuse their dots, so the document's version tells whether they were stored.
+    ///
+    /// # Errors
+    /// If the ID's file cannot be written.
+    pub fn set_reusable(&self, reusable: bool) -> Result<()> {
+        // With an extra byte, the file no longer matches its identity, and the next lease retires it.
+        identity(&self.file)
+            .and_then(|it| self.file.set_len(it.len() as u64 + u64::from(!reusable)))
+            .and_then(|()| self.file.sync_all())
+            .map_err(Error::io("write", &self.path))
+    }
+
     /// Removes the ID from the pool permanently.
     pub(crate) fn retire(self) -> Result<()> {
         if self.is_retired() {
@@ -187,6 +202,20 @@ mod tests {
         fs::copy(folder.path().join(&name), copy.path().join(&name)).expect("copied");
         assert_ne!(lease_in(copy.path()), replica);
         assert_eq!(lease_in(folder.path()), replica);
+    }
+
+    #[test]
+    fn an_id_returns_to_the_pool_only_if_it_is_reusable() -> anyhow::Result<()> {
+        let folder = tempfile::tempdir()?;
+        for reusable in [true, false] {
+            let first = lease(folder.path())?;
+            first.set_reusable(false)?;
+            first.set_reusable(reusable)?;
+            let replica = first.replica();
+            drop(first);
+            assert_eq!(lease(folder.path())?.replica() == replica, reusable);
+        }
+        Ok(())
     }
 
     #[test]

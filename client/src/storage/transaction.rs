@@ -221,7 +221,11 @@ impl Transaction {
         self.flush()
     }
 
-    pub(crate) fn flush(&mut self) -> Result<()> {
+    /// Like [`commit`](Self::commit), but keeps the lock.
+    ///
+    /// # Errors
+    /// If the folder cannot be written.
+    pub fn flush(&mut self) -> Result<()> {
         if self.appended {
             self.storage.check(self.store.flush())?;
             self.appended = false;
