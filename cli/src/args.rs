@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum, ValueHint};
 use driftwood_client::{DocumentName, Level};
 
 use crate::access::Access;
+use crate::names::NoteName;
 use crate::note;
 
 /// Edit and sync Driftwood documents from a terminal, offline first.
@@ -30,7 +31,7 @@ pub(crate) struct Args {
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success, 1 failure, 2 usage error, 3 a relay could not be reached or did not confirm in time (all local \
-work is kept), 130 interrupted (`watch` exits with 0 when interrupted).";
+work is kept), 130 interrupted (`watch` and `mirror` exit with 0 when interrupted).";
 
 const KEYS: &str = "\
 Keys:
@@ -54,19 +55,22 @@ pub(crate) enum Command {
     New {
         /// Name that identifies the note on all devices
         #[arg(value_parser = name)]
-        name: DocumentName,
+        name: NoteName,
         /// Initial title
         #[arg(long, allow_hyphen_values = true)]
         title: Option<String>,
         /// Initial text
         #[arg(long, allow_hyphen_values = true)]
         text: Option<String>,
+        /// Read the text and front matter from this Markdown file (`-` for standard input)
+        #[arg(long, value_name = "FILE", conflicts_with = "text")]
+        from: Option<PathBuf>,
     },
     /// Edit a note's text in $VISUAL or $EDITOR, or replace it from a file
     Edit {
         /// The note
         #[arg(value_parser = name)]
-        name: DocumentName,
+        name: NoteName,
         /// Read the new text from this file (UTF-8 or UTF-16; `-` for standard input) instead of opening an editor
         #[arg(long, value_name = "FILE")]
         from: Option<PathBuf>,
@@ -75,7 +79,7 @@ pub(crate) enum Command {
     Show {
         /// The note
         #[arg(value_parser = name)]
-        name: DocumentName,
+        name: NoteName,
         /// Print only the raw text
         #[arg(long, conflicts_with = "json")]
         body: bool,
@@ -91,18 +95,65 @@ pub(crate) enum Command {
     Set {
         /// The note
         #[arg(value_parser = name)]
-        name: DocumentName,
+        name: NoteName,
         /// What to change; see below
         key: SetKey,
         /// The new value
         #[arg(allow_hyphen_values = true)]
         value: String,
     },
+    /// Search names, fields, tags, to-dos and text, ignoring case; exits with 1 if nothing matches
+    Search {
+        /// The text to find
+        query: String,
+        /// Treat the query as a regular expression
+        #[arg(long)]
+        regex: bool,
+    },
+    /// Rename a note on all devices; concurrent edits are kept
+    Rename {
+        /// The note
+        #[arg(value_parser = name)]
+        name: NoteName,
+        /// The new name, which is also its path in an exported folder
+        #[arg(value_parser = name)]
+        new_name: NoteName,
+    },
+    /// Create a note for each Markdown file in a folder
+    Import {
+        /// The folder, including its subfolders
+        #[arg(value_hint = ValueHint::DirPath)]
+        dir: PathBuf,
+        /// Replace the content of notes that differ from their file
+        #[arg(long)]
+        overwrite: bool,
+    },
+    /// Write each note to a Markdown file in a folder
+    Export {
+        /// The folder; created if it does not exist
+        #[arg(value_hint = ValueHint::DirPath)]
+        dir: PathBuf,
+        /// Replace files that differ from their note
+        #[arg(long)]
+        overwrite: bool,
+    },
+    /// Keep a folder of Markdown files and the notes in sync, both ways, until interrupted
+    Mirror {
+        /// The folder; created if it does not exist
+        #[arg(value_hint = ValueHint::DirPath)]
+        dir: PathBuf,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
+        relay: Option<String>,
+        /// Exit once the folder, the notes and the relay are in sync
+        #[arg(long)]
+        once: bool,
+    },
     /// Delete the local copy of a note; relays and other devices keep theirs
     Forget {
         /// The note
         #[arg(value_parser = name)]
-        name: DocumentName,
+        name: NoteName,
         /// Delete even if changes have not been uploaded; they are lost
         #[arg(long)]
         unsynced: bool,
@@ -111,9 +162,9 @@ pub(crate) enum Command {
     Sync {
         /// The documents [default: the notebook and everything in it]
         #[arg(value_parser = name)]
-        names: Vec<DocumentName>,
-        /// Relay URL [default: the last relay used]
-        #[arg(long, value_name = "WS[S]://HOST:PORT", env = "DRIFTWOOD_RELAY")]
+        names: Vec<NoteName>,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
         relay: Option<String>,
         /// Durability level to wait for
         #[arg(long, value_name = "LEVEL", default_value = "relay")]
@@ -126,9 +177,9 @@ pub(crate) enum Command {
     Tui {
         /// The note to open [default: the newest]
         #[arg(value_parser = name)]
-        name: Option<DocumentName>,
-        /// Relay URL [default: the last relay used]
-        #[arg(long, value_name = "WS[S]://HOST:PORT", env = "DRIFTWOOD_RELAY")]
+        name: Option<NoteName>,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
         relay: Option<String>,
         /// Display name shown to collaborators, remembered for later runs [default: a generated name]
         #[arg(long = "as", value_name = "YOU")]
@@ -138,9 +189,9 @@ pub(crate) enum Command {
     Watch {
         /// The note
         #[arg(value_parser = name)]
-        name: DocumentName,
-        /// Relay URL [default: the last relay used]
-        #[arg(long, value_name = "WS[S]://HOST:PORT", env = "DRIFTWOOD_RELAY")]
+        name: NoteName,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
         relay: Option<String>,
     },
     /// Replay a recorded editing session into a note
@@ -149,9 +200,9 @@ pub(crate) enum Command {
         trace: PathBuf,
         /// The note; created if it does not exist
         #[arg(value_parser = name)]
-        name: DocumentName,
+        name: NoteName,
         /// Send every edit to this relay as it is made
-        #[arg(long, value_name = "WS[S]://HOST:PORT")]
+        #[arg(long, value_name = "URL")]
         relay: Option<String>,
         /// Edits per second, such as 20/s [default: as fast as possible]
         #[arg(long, value_name = "N/s")]
@@ -160,22 +211,34 @@ pub(crate) enum Command {
         #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
         batch: u32,
     },
+    /// Print a shell completion script
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Print the main man page, or write all man pages to a folder
+    Man {
+        /// The folder, such as ~/.local/share/man/man1
+        #[arg(value_hint = ValueHint::DirPath)]
+        dir: Option<PathBuf>,
+    },
 }
 
 impl Command {
     /// The note names among the arguments.
-    pub(crate) fn notes_mut(&mut self) -> &mut [DocumentName] {
+    pub(crate) fn notes_mut(&mut self) -> &mut [NoteName] {
         match self {
             Self::New { name, .. }
             | Self::Edit { name, .. }
             | Self::Show { name, .. }
             | Self::Set { name, .. }
             | Self::Forget { name, .. }
+            | Self::Rename { name, .. }
             | Self::Watch { name, .. }
             | Self::Replay { name, .. } => std::slice::from_mut(name),
             Self::Sync { names, .. } => names,
             Self::Tui { name, .. } => name.as_mut_slice(),
-            Self::List { .. } => &mut [],
+            _ => &mut [],
         }
     }
 
@@ -192,18 +255,27 @@ impl Command {
             Self::Tui { .. } => "tui",
             Self::Watch { .. } => "watch",
             Self::Replay { .. } => "replay",
+            Self::Search { .. } => "search",
+            Self::Rename { .. } => "rename",
+            Self::Import { .. } => "import",
+            Self::Export { .. } => "export",
+            Self::Mirror { .. } => "mirror",
+            Self::Completions { .. } => "completions",
+            Self::Man { .. } => "man",
         }
     }
 }
 
-fn name(text: &str) -> Result<DocumentName, String> {
+fn name(text: &str) -> Result<NoteName, String> {
     if ["ws://", "wss://", "quic://"]
         .iter()
         .any(|scheme| text.starts_with(scheme))
     {
         return Err("this is a relay URL; pass it with --relay".into());
     }
-    DocumentName::new(text).map_err(|error| error.to_string())
+    DocumentName::new(text)
+        .map(NoteName::from)
+        .map_err(|error| error.to_string())
 }
 
 /// Where everything is to be saved before `sync` ends.

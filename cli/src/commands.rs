@@ -3,16 +3,22 @@
 mod edit;
 mod forget;
 mod list;
+mod manual;
+mod mirror;
 mod new;
+mod rename;
 mod replay;
+mod search;
 mod set;
 mod show;
 mod sync;
+mod transfer;
 mod tui;
 mod watch;
 
 use std::future::Future;
-use std::path::PathBuf;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -22,7 +28,9 @@ use driftwood_client::DocumentName;
 use driftwood_crdt::Doc;
 use etcetera::BaseStrategy as _;
 
+use crate::access::Access;
 use crate::args::{Args, Command};
+use crate::names::NoteName;
 use crate::note::notebook;
 use crate::output::complain;
 
@@ -49,29 +57,65 @@ impl From<Outcome> for ExitCode {
 }
 
 pub(crate) fn run(mut args: Args) -> Result<Outcome> {
+    match &args.command {
+        Command::Completions { shell } => return manual::completions(*shell),
+        Command::Man { dir } => return manual::man(dir.as_deref()),
+        _ => {}
+    }
     let storage = open_storage(args.data, args.command.name())?;
-    let (json, access) = (args.json, args.access);
     crate::names::resolve(&storage, args.command.notes_mut())?;
     let collects = matches!(
         args.command,
-        Command::Edit { .. } | Command::Sync { .. } | Command::Tui { .. }
+        Command::Edit { .. } | Command::Sync { .. } | Command::Tui { .. } | Command::Mirror { .. }
     );
-    let outcome = match args.command {
-        Command::New { name, title, text } => {
-            new::run(&storage, &name, title.as_deref(), text.as_deref(), json)
+    let outcome = dispatch(args.command, &storage, &args.access, args.json)?;
+    if collects && outcome == Outcome::Done {
+        if let Err(error) = storage.collect_garbage() {
+            complain(format_args!(
+                "warning: garbage collection skipped: {error:#}"
+            ));
         }
-        Command::Edit { name, from } => edit::run(&storage, &name, from.as_deref(), json),
-        Command::Show { name, body } => show::run(&storage, &name, body, json),
-        Command::List { all } => list::run(&storage, all, json),
-        Command::Set { name, key, value } => set::run(&storage, &name, &key, &value, json),
-        Command::Forget { name, unsynced } => forget::run(&storage, &name, unsynced, json),
+    }
+    Ok(outcome)
+}
+
+fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) -> Result<Outcome> {
+    match command {
+        Command::New {
+            name,
+            title,
+            text,
+            from,
+        } => new::run(
+            storage,
+            &name,
+            title.as_deref(),
+            text.as_deref(),
+            from.as_deref(),
+            json,
+        ),
+        Command::Edit { name, from } => edit::run(storage, &name, from.as_deref(), json),
+        Command::Show { name, body } => show::run(storage, &name, body, json),
+        Command::List { all } => list::run(storage, all, json),
+        Command::Set { name, key, value } => set::run(storage, &name, &key, &value, json),
+        Command::Search { query, regex } => search::run(storage, &query, regex, json),
+        Command::Rename { name, new_name } => rename::run(storage, &name, &new_name, json),
+        Command::Import { dir, overwrite } => transfer::import(storage, &dir, overwrite, json),
+        Command::Export { dir, overwrite } => transfer::export(storage, &dir, overwrite, json),
+        Command::Mirror { dir, relay, once } => {
+            block_on(mirror::run(storage, &dir, relay, access, once, json))
+        }
+        Command::Completions { .. } | Command::Man { .. } => {
+            unreachable!("they need no data folder")
+        }
+        Command::Forget { name, unsynced } => forget::run(storage, &name, unsynced, json),
         Command::Sync {
             names,
             relay,
             wait,
             timeout,
         } => {
-            let relay = relay_or_last(&storage, relay)?
+            let relay = relay_or_last(storage, relay)?
                 .context("no relay is known yet; pass --relay ws://HOST:PORT")?;
             let options = sync::Options {
                 names: &names,
@@ -79,7 +123,7 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
                 wait: wait.into(),
                 timeout: Duration::from_secs(timeout.into()),
             };
-            let report = block_on(sync::run(&storage, &access, options))?;
+            let report = block_on(sync::run(storage, access, options))?;
             report.print(json).map(|()| report.outcome())
         }
         Command::Tui {
@@ -87,12 +131,10 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
             relay,
             called,
         } => {
-            let identity = tui::identity(&storage, called.as_deref())?;
-            block_on(tui::run(&storage, name, relay, &access, identity))
+            let identity = tui::identity(storage, called.as_deref())?;
+            block_on(tui::run(storage, name, relay, access, identity))
         }
-        Command::Watch { name, relay } => {
-            block_on(watch::run(&storage, &name, relay, &access, json))
-        }
+        Command::Watch { name, relay } => block_on(watch::run(storage, &name, relay, access, json)),
         Command::Replay {
             trace,
             name,
@@ -102,24 +144,36 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
         } => {
             let options = replay::Options {
                 trace,
-                name,
+                name: name.document,
                 relay,
                 rate,
                 batch: batch as usize,
-                access,
+                access: access.clone(),
                 json,
             };
-            block_on(replay::run(&storage, options))
-        }
-    }?;
-    if collects && outcome == Outcome::Done {
-        if let Err(error) = storage.collect_garbage() {
-            complain(format_args!(
-                "warning: garbage collection skipped: {error:#}"
-            ));
+            block_on(replay::run(storage, options))
         }
     }
-    Ok(outcome)
+}
+
+/// The file name that means standard input.
+const STDIN: &str = "-";
+
+/// Reads and parses a file or standard input.
+fn read_input<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+    let (bytes, source) = if path == Path::new(STDIN) {
+        let mut bytes = Vec::new();
+        (
+            std::io::stdin().read_to_end(&mut bytes).map(|_| bytes),
+            "standard input".into(),
+        )
+    } else {
+        (std::fs::read(path), path.to_string_lossy())
+    };
+    bytes
+        .map_err(Into::into)
+        .and_then(|bytes| parse(&bytes))
+        .with_context(|| format!("cannot read {source}"))
 }
 
 fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
@@ -156,7 +210,7 @@ fn check_is_note(name: &DocumentName) -> Result<()> {
 }
 
 /// Loads a document that must exist. Editing it needs a lease.
-fn load_existing(store: &Transaction, name: &DocumentName, lease: Option<&Lease>) -> Result<Doc> {
+fn load_existing(store: &Transaction, name: &NoteName, lease: Option<&Lease>) -> Result<Doc> {
     if store.version(name)?.is_empty() {
         bail!(
             "no note `{name}` on this device; see `driftwood list`, download it with `driftwood sync {name}`, or create it with `driftwood new {name}`"

@@ -4,10 +4,14 @@
 
 mod access;
 mod args;
+mod batch;
 mod commands;
 mod describe;
 mod drafts;
+mod folder;
 mod json;
+mod markdown;
+mod mirror;
 mod names;
 mod note;
 mod output;

@@ -1,7 +1,8 @@
 //! The note schema, shared with the web demo.
 //!
 //! A note is a document with a text `body`, a map `meta` with a `title`, a set `tags`, a list `todos` of `{text, done}`
-//! maps and a counter `likes`. In the document `notebook`, the map `notes` holds the creation time of each listed note.
+//! maps and a counter `likes`. In the document `notebook`, the map `notes` holds the creation time of each listed note,
+//! and the map `names` the name of each renamed note.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,20 @@ pub(crate) const TAGS: &str = "tags";
 pub(crate) const TODOS: &str = "todos";
 /// How many like it.
 pub(crate) const LIKES: &str = "likes";
+/// The text of a rich-text page from the web demo.
+pub(crate) const PAGE: &str = "page";
 const NOTES: &str = "notes";
+const NAMES: &str = "names";
+
+/// Returns `false` for the notebook, and for the web demo's pages and boards, which have no Markdown body.
+pub(crate) fn is_markdown(document: &DocumentName) -> bool {
+    match document.as_str().split_once('-') {
+        Some(("page" | "board", id)) => {
+            id.len() != 16 || !id.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+        }
+        _ => *document != notebook(),
+    }
+}
 
 /// The name of the document that lists the notes.
 pub(crate) fn notebook() -> DocumentName {
@@ -129,6 +143,38 @@ pub(crate) fn list(edit: &mut Edit<'_>, name: &DocumentName, now_ms: u64) -> Res
     let created = i64::try_from(now_ms).unwrap_or(i64::MAX);
     let note = BTreeMap::from([("created".to_owned(), Value::Int(created))]);
     edit.map(NOTES).set(name.as_str(), note)
+}
+
+/// Lists a note, or rewrites its entry so that it survives a concurrent deletion.
+pub(crate) fn relist(
+    notebook: &mut Doc,
+    name: &DocumentName,
+    now_ms: u64,
+) -> Result<(), EditError> {
+    match notebook.map(NOTES).get(name.as_str()) {
+        Some(Item::Value(entry)) => notebook.edit(now_ms).map(NOTES).set(name.as_str(), entry),
+        _ => list(&mut notebook.edit(now_ms), name, now_ms),
+    }
+}
+
+pub(crate) fn recorded_names(notebook: &Doc) -> BTreeMap<DocumentName, String> {
+    let entries = notebook.map(NAMES).entries().into_iter();
+    entries
+        .filter_map(|(document, name)| {
+            Some((
+                DocumentName::new(&document).ok()?,
+                name.as_str()?.to_owned(),
+            ))
+        })
+        .collect()
+}
+
+pub(crate) fn record_name(
+    edit: &mut Edit<'_>,
+    document: &DocumentName,
+    name: &str,
+) -> Result<(), EditError> {
+    edit.map(NAMES).set(document.as_str(), name)
 }
 
 /// Takes a note off the list; it stays a document.

@@ -66,7 +66,26 @@ pub(crate) fn replacements(old: &str, new: &str) -> Vec<Replacement> {
     found.into_iter().rev().map(replacement).collect()
 }
 
-/// Carries replacements out.
+/// Merges two edited versions of `base`. Every insertion is kept, and one that both sides made appears once.
+pub(crate) fn merge(base: &str, ours: &str, theirs: &str) -> String {
+    if ours == base || ours == theirs {
+        return theirs.to_owned();
+    }
+    let mut edits = [replacements(base, ours), replacements(base, theirs)].concat();
+    edits.sort_by_key(|edit| edit.range.start);
+    edits.dedup();
+    let base: Vec<char> = base.chars().collect();
+    let (mut merged, mut at) = (String::new(), 0);
+    for Replacement { range, text } in edits {
+        merged.extend(base.get(at..range.start).unwrap_or_default());
+        merged += &text;
+        at = at.max(range.end);
+    }
+    merged.extend(&base[at..]);
+    merged
+}
+
+/// Applies replacements in the order that [`replacements`] returns them.
 pub(crate) fn write(
     text: &mut TextEdit<'_>,
     replacements: &[Replacement],
@@ -137,6 +156,18 @@ mod tests {
             "A trip to Skye\nb\nc\nBoots!\n",
         );
         assert_eq!(first_and_last, [(22..22, "!".into()), (0..1, "A t".into())]);
+    }
+
+    #[test]
+    fn a_three_way_merge_keeps_both_sides() {
+        for (ours, theirs, merged) in [
+            ("A\nb\nc\n", "a\nb\nC\n", "A\nb\nC\n"),
+            ("a\nb\nc\nx\n", "a\nb\nc\ny\n", "a\nb\nc\nx\ny\n"),
+            ("A\nb\nc\nx\n", "a\nb\nc\nx\n", "A\nb\nc\nx\n"),
+            ("", "a\nx\nb\nc\n", "x\n"),
+        ] {
+            assert_eq!(merge("a\nb\nc\n", ours, theirs), merged);
+        }
     }
 
     #[test]

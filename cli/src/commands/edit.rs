@@ -3,27 +3,25 @@
 //! The diff is committed on the version that the editor received, so it merges with changes made in the meantime.
 
 use std::ffi::OsString;
-use std::io::{self, Read as _};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::{text, DocumentName};
+use driftwood_client::text;
 use driftwood_crdt::Doc;
 use serde_json::json;
 
-use super::{check_is_note, count, load_existing, now_ms, Outcome};
+use super::{check_is_note, count, load_existing, now_ms, read_input, Outcome, STDIN};
+use crate::names::NoteName;
 use crate::note::BODY;
 use crate::output::confirm;
 use crate::text_edits::{replacements, write, Replacement};
 
-/// The name that means standard input.
-const STDIN: &str = "-";
-
 pub(super) fn run(
     storage: &Storage,
-    name: &DocumentName,
+    name: &NoteName,
     from: Option<&Path>,
     as_json: bool,
 ) -> Result<Outcome> {
@@ -33,8 +31,13 @@ pub(super) fn run(
     let mut doc = load_existing(&store, name, Some(&lease))?;
     drop(store);
     let old = doc.text(BODY).to_string();
+    if !crate::note::is_markdown(name) {
+        crate::output::complain(format_args!(
+            "warning: the web demo shows `{name}` as a page or board, without this text"
+        ));
+    }
     if let Some(path) = from {
-        let new = read(path)?;
+        let new = read_input(path, |bytes| Ok(text::decode(bytes)?.into_owned()))?;
         if new.is_empty() && !old.is_empty() && path == Path::new(STDIN) {
             // What comes before it in a pipe may have failed.
             bail!("standard input was empty, so `{name}` is unchanged; to clear it, pass an empty file");
@@ -65,7 +68,7 @@ pub(super) fn run(
     }
 }
 
-fn said(name: &DocumentName, edits: &[Replacement], as_json: bool) -> Outcome {
+fn said(name: &NoteName, edits: &[Replacement], as_json: bool) -> Outcome {
     let words = if edits.is_empty() {
         format!("{name}: nothing changed")
     } else {
@@ -98,12 +101,7 @@ fn hold_interrupts() -> io::Result<impl Sized> {
     tokio::signal::windows::ctrl_c()
 }
 
-fn save(
-    storage: &Storage,
-    name: &DocumentName,
-    doc: &mut Doc,
-    edits: &[Replacement],
-) -> Result<()> {
+fn save(storage: &Storage, name: &NoteName, doc: &mut Doc, edits: &[Replacement]) -> Result<()> {
     if edits.is_empty() {
         return Ok(());
     }
@@ -119,17 +117,6 @@ fn save(
     Ok(store.commit()?)
 }
 
-fn read(path: &Path) -> Result<String> {
-    if path == Path::new(STDIN) {
-        let mut bytes = Vec::new();
-        let read = io::stdin().read_to_end(&mut bytes);
-        return read
-            .and_then(|_| Ok(text::decode(&bytes)?.into_owned()))
-            .context("cannot read standard input");
-    }
-    text::read(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
 /// The text while an editor has it.
 struct Draft {
     path: PathBuf,
@@ -139,7 +126,7 @@ struct Draft {
 }
 
 impl Draft {
-    fn make(storage: &Storage, name: &DocumentName, old: &str) -> Result<Self> {
+    fn make(storage: &Storage, name: &NoteName, old: &str) -> Result<Self> {
         let line_break_added = !old.is_empty() && !old.ends_with('\n');
         let line_break = if line_break_added { "\n" } else { "" };
         let path = crate::drafts::save(storage, name, &format!("{old}{line_break}"))?;

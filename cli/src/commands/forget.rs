@@ -2,22 +2,22 @@
 
 use anyhow::{bail, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::DocumentName;
 use serde_json::json;
 
 use super::{count, Outcome};
+use crate::names::NoteName;
 use crate::note;
 use crate::output::{complain, confirm};
 
 pub(super) fn run(
     storage: &Storage,
-    name: &DocumentName,
+    name: &NoteName,
     unsynced: bool,
     as_json: bool,
 ) -> Result<Outcome> {
     let mut store = storage.transaction()?;
     let mut stored = store.documents()?.into_iter();
-    let Some(document) = stored.find(|document| document.name == *name) else {
+    let Some(document) = stored.find(|document| document.name == name.document) else {
         bail!("no document `{name}` on this device; see `driftwood list --all`");
     };
     let lost = document.version.ahead_of(&store.acknowledged(name));
@@ -34,7 +34,8 @@ pub(super) fn run(
     }
     // The list may be what is damaged.
     let notebook = store.read(&note::notebook());
-    let is_listed = notebook.is_ok_and(|notebook| note::listed(&notebook).contains_key(name));
+    let is_listed =
+        notebook.is_ok_and(|notebook| note::listed(&notebook).contains_key(&name.document));
     store.remove(&document)?;
     if let Err(error) = store.scrub() {
         complain(format_args!(

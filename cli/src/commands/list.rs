@@ -10,11 +10,13 @@ use serde_json::json;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::{now_ms, Outcome};
+use crate::names::Names;
 use crate::note::{self, BODY};
 use crate::output::{one_line, stdout};
 
 struct Row {
-    name: DocumentName,
+    name: String,
+    document: DocumentName,
     /// Nothing when the note is in the notebook, but not on this device.
     here: Option<Here>,
 }
@@ -32,10 +34,10 @@ struct Here {
 pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome> {
     let store = storage.transaction()?;
     let notebook = note::notebook();
-    let listed = note::listed(&store.read(&notebook)?);
+    let index = Names::of(&store.read(&notebook)?);
     let stored = store.documents()?.into_iter();
     let stored: BTreeMap<_, _> = stored.map(|it| (it.name.clone(), it)).collect();
-    let mut names: Vec<DocumentName> = listed.into_keys().collect();
+    let mut names: Vec<DocumentName> = index.listed.keys().cloned().collect();
     let unlisted = stored.values().filter(|document| {
         // A damaged document is never passed over in silence.
         document.name != notebook && (all || document.damaged)
@@ -48,9 +50,14 @@ pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome
     for name in names {
         let document = stored.get(&name);
         let here = document.map(|document| look(&store, &name, &document.version));
-        rows.push(Row { name, here });
+        rows.push(Row {
+            name: index.name(&name).to_owned(),
+            document: name,
+            here,
+        });
     }
     drop(store);
+    rows.sort_by(|a, b| a.name.cmp(&b.name));
     if as_json {
         print_json(&rows)?;
     } else {
@@ -81,8 +88,8 @@ fn print(rows: &[Row]) -> Result<()> {
     }
     let now = now_ms();
     let mut table = vec![["NAME", "TITLE", "SIZE", "CHANGED", "UNSYNCED"].map(str::to_owned)];
-    for Row { name, here } in rows {
-        let name = name.to_string();
+    for Row { name, here, .. } in rows {
+        let name = name.clone();
         let cells = match here {
             None => [
                 name,
@@ -137,18 +144,30 @@ fn print(rows: &[Row]) -> Result<()> {
 fn print_json(rows: &[Row]) -> Result<()> {
     let rows: Vec<serde_json::Value> = rows
         .iter()
-        .map(|Row { name, here }| match here {
-            None => json!({ "name": name.as_str(), "here": false }),
-            Some(here) => json!({
-                "name": name.as_str(),
-                "here": true,
-                "title": here.title,
-                "characters": here.characters,
-                "changedMs": here.changed_ms,
-                "unsynced": here.unsynced,
-                "damage": here.damage,
-            }),
-        })
+        .map(
+            |Row {
+                 name,
+                 document,
+                 here,
+             }| {
+                let mut row = match here {
+                    None => json!({ "name": name.as_str(), "here": false }),
+                    Some(here) => json!({
+                        "name": name.as_str(),
+                        "here": true,
+                        "title": here.title,
+                        "characters": here.characters,
+                        "changedMs": here.changed_ms,
+                        "unsynced": here.unsynced,
+                        "damage": here.damage,
+                    }),
+                };
+                if name != document.as_str() {
+                    row["document"] = document.as_str().into();
+                }
+                row
+            },
+        )
         .collect();
     stdout().pretty_json(&rows.into())?;
     Ok(())

@@ -1,54 +1,70 @@
 //! `driftwood new`: creates a note and lists it.
 
-use anyhow::{bail, Result};
+use std::path::Path;
+
+use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::DocumentName;
 use serde_json::json;
 
-use super::{check_is_note, now_ms, Outcome};
+use super::{check_is_note, read_input, Outcome};
+use crate::batch::Batch;
+use crate::markdown::Markdown;
+use crate::names::{check_new, NoteName};
 use crate::note;
-use crate::output::confirm;
+use crate::output::{complain, confirm};
 
 pub(super) fn run(
     storage: &Storage,
-    name: &DocumentName,
+    name: &NoteName,
     title: Option<&str>,
     text: Option<&str>,
+    from: Option<&Path>,
     as_json: bool,
 ) -> Result<Outcome> {
     check_is_note(name)?;
-    if name.as_str().chars().any(char::is_control) || name.as_str().trim() != name.as_str() {
-        bail!("a name must not contain control characters, or leading or trailing whitespace");
-    }
-    let notebook = note::notebook();
-    let mut store = storage.transaction()?;
-    let lease = store.lease()?;
-    let mut list = store.load(&notebook, &lease)?;
-    let mut doc = store.load(name, &lease)?;
-    if note::listed(&list).contains_key(name) {
+    check_new(name.as_str())?;
+    let file = from.map(read_markdown).transpose()?.unwrap_or_default();
+    let mut batch = Batch::begin(storage)?;
+    if batch.names.find(name.as_str()).is_some() {
         bail!("note `{name}` already exists; open it with `driftwood edit {name}`");
     }
-    if !doc.version().is_empty() {
-        bail!("note `{name}` already exists but is unlisted; restore it with `driftwood set {name} listed yes`");
-    }
-    let now = now_ms();
-
-    let mut edit = doc.edit(now);
-    // A title even when none is given: so that the note is there and has something to show.
-    note::set_title(&mut edit, title.unwrap_or_default())?;
-    if let Some(text) = text {
-        edit.text(note::BODY).insert(0, text)?;
-    }
-    store.append(name, &edit.commit())?;
-
-    let mut edit = list.edit(now);
-    note::list(&mut edit, name, now)?;
-    store.append(&notebook, &edit.commit())?;
-    store.commit()?;
+    // A renamed note frees its name, but keeps its document.
+    let recorded = batch.names.recorded.get(&name.document);
+    let document = if recorded.is_some_and(|recorded| recorded != name.as_str()) {
+        batch.allocate(name.as_str())
+    } else {
+        name.document.clone()
+    };
+    batch.edit(&document, |doc, now_ms| {
+        if !doc.version().is_empty() {
+            bail!("note `{name}` already exists but is unlisted; restore it with `driftwood set {name} listed yes`");
+        }
+        let mut edit = doc.edit(now_ms);
+        file.write(&mut edit, &Markdown::default())?;
+        // A document exists only once it has a change, so a blank note gets an empty title.
+        if title.is_some() || from.is_none() {
+            note::set_title(&mut edit, title.unwrap_or_default())?;
+        }
+        if let Some(text) = text {
+            edit.text(note::BODY).insert(0, text)?;
+        }
+        Ok(())
+    })?;
+    batch.list_as(&document, name.as_str())?;
+    batch.store()?;
+    drop(batch);
     confirm(
         as_json,
         &format!("created {name}"),
         &json!({ "name": name.as_str() }),
     );
     Ok(Outcome::Done)
+}
+
+fn read_markdown(path: &Path) -> Result<Markdown> {
+    let file = read_input(path, Markdown::parse).context("no note was created")?;
+    if let Some(warning) = &file.warning {
+        complain(format_args!("warning: {}: {warning}", path.display()));
+    }
+    Ok(file)
 }

@@ -2,19 +2,19 @@
 
 use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::DocumentName;
 use driftwood_crdt::Doc;
 use serde_json::json;
 
 use super::{check_is_note, load_existing, now_ms, Outcome};
 use crate::args::SetKey;
 use crate::json;
+use crate::names::NoteName;
 use crate::note::{self, Todo};
 use crate::output::confirm;
 
 pub(super) fn run(
     storage: &Storage,
-    name: &DocumentName,
+    name: &NoteName,
     key: &SetKey,
     value: &str,
     as_json: bool,
@@ -91,12 +91,7 @@ pub(super) fn run(
 }
 
 /// Puts a note on everybody's list or takes it off. Also one that is not here, such as one that was deleted for good.
-fn set_listed(
-    storage: &Storage,
-    name: &DocumentName,
-    value: &str,
-    as_json: bool,
-) -> Result<Outcome> {
+fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) -> Result<Outcome> {
     let listed = match value {
         "yes" => true,
         "no" => false,
@@ -106,7 +101,7 @@ fn set_listed(
     let lease = store.lease()?;
     let notebook = note::notebook();
     let mut list = store.load(&notebook, &lease)?;
-    let was_listed = note::listed(&list).contains_key(name);
+    let was_listed = note::listed(&list).contains_key(&name.document);
     if listed != was_listed {
         let now = now_ms();
         let mut edit = list.edit(now);

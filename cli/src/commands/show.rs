@@ -2,17 +2,17 @@
 
 use anyhow::Result;
 use driftwood_client::storage::Storage;
-use driftwood_client::DocumentName;
 use driftwood_crdt::{Doc, Item, Kind, MapRef, TextRef, Value};
 
 use super::{load_existing, Outcome};
 use crate::json;
+use crate::names::NoteName;
 use crate::note::{self, notebook, BODY};
 use crate::output::{one_line, stdout};
 
 pub(super) fn run(
     storage: &Storage,
-    name: &DocumentName,
+    name: &NoteName,
     body: bool,
     as_json: bool,
 ) -> Result<Outcome> {
@@ -20,16 +20,16 @@ pub(super) fn run(
     let mut out = stdout();
     if body {
         out.text(&doc.text(BODY).to_string())?;
-    } else if as_json || *name == notebook() {
+    } else if as_json || name.document == notebook() {
         out.pretty_json(&json::from_value(&doc.to_value()))?;
     } else {
-        out.text(&page(name, &doc))?;
+        out.text(&page(name.as_str(), &doc))?;
     }
     Ok(Outcome::Done)
 }
 
 /// A note for people to read.
-pub(super) fn page(name: &DocumentName, doc: &Doc) -> String {
+pub(super) fn page(name: &str, doc: &Doc) -> String {
     let title = note::title(doc);
     let mut lines = vec![if title.is_empty() {
         name.to_string()
@@ -67,7 +67,7 @@ pub(super) fn page(name: &DocumentName, doc: &Doc) -> String {
     }
     // All but the text are lines, whatever is in them.
     let mut lines: Vec<String> = lines.iter().map(|line| one_line(line)).collect();
-    let body = readable(doc.text(BODY));
+    let body = readable(doc.text(BODY)) + &readable(doc.text(note::PAGE));
     if !body.is_empty() {
         lines.push(String::new());
         lines.push(body.strip_suffix('\n').unwrap_or(&body).to_owned());
@@ -133,9 +133,8 @@ mod tests {
         let image = Value::Map([("image".to_owned(), "x".into())].into_iter().collect());
         edit.text(BODY).embed(Unit::Chars, 4, image).expect("fits");
         edit.commit();
-        let name = DocumentName::new("trip").expect("a name");
         assert_eq!(
-            page(&name, &doc),
+            page("trip", &doc),
             "trip\n[trip]\n\noutline:\n  - Trip\n    - {\"done\":false}\n\nsee [image]\n"
         );
     }

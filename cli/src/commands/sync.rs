@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::{Connection, DocumentName, Error, Event, Level, Repo, Subscription};
+use driftwood_client::{Connection, Error, Event, Level, Repo, Subscription};
 use serde_json::json;
 
 use self::progress::{work_done, Progress};
 use self::summary::Summary;
 use super::Outcome;
 use crate::access::Access;
+use crate::names::{Names, NoteName};
 use crate::output::{complain, progress_bar, stdout};
 use crate::problem::{explain, warning};
 
@@ -23,7 +24,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(10);
 
 pub(super) struct Options<'a> {
     /// Empty means all documents.
-    pub(super) names: &'a [DocumentName],
+    pub(super) names: &'a [NoteName],
     pub(super) relay: &'a str,
     pub(super) wait: Level,
     /// The longest time without progress.
@@ -35,6 +36,7 @@ pub(super) struct Report {
     relay: String,
     wait: Level,
     progress: Progress,
+    names: Names,
     reached: bool,
     /// The latest connection problem.
     problem: Option<String>,
@@ -54,6 +56,7 @@ pub(super) async fn run(
         relay: options.relay.to_owned(),
         wait: options.wait,
         progress: Progress::start(&repo, options.names, options.wait)?,
+        names: Names::default(),
         reached: false,
         problem: None,
         gave_up: false,
@@ -89,10 +92,39 @@ pub(super) async fn run(
     repo.close().await?;
     report.read_events(&mut events)?;
     report.progress.finish();
+    report.names = Names::read(&storage.transaction()?);
     Ok(report)
 }
 
+/// Syncs on behalf of another command, and prints only the problems.
+pub(super) async fn quietly(
+    storage: &Storage,
+    access: &Access,
+    relay: &str,
+    names: &[NoteName],
+) -> Result<Outcome> {
+    let options = Options {
+        names,
+        relay,
+        wait: Level::Relay,
+        timeout: Duration::from_secs(30),
+    };
+    let report = run(storage, access, options).await?;
+    for (name, summary) in report.summaries().filter(|(_, it)| it.is_failure()) {
+        complain(format_args!("{name}: {}", summary.describe()));
+    }
+    report.print_connection_problem();
+    Ok(report.outcome())
+}
+
 impl Report {
+    fn summaries(&self) -> impl Iterator<Item = (&str, &Summary)> {
+        self.progress
+            .documents
+            .iter()
+            .map(|(document, summary)| (self.names.name(document), summary))
+    }
+
     fn read_events(&mut self, events: &mut Subscription<Event>) -> Result<()> {
         while let Some(event) = events.try_next() {
             match event {
@@ -132,7 +164,7 @@ impl Report {
     }
 
     pub(super) fn print(&self, as_json: bool) -> Result<()> {
-        let (is_done, documents) = (self.progress.pending() == 0, self.progress.documents.iter());
+        let (is_done, documents) = (self.progress.pending() == 0, self.summaries());
         let mut out = stdout();
         let printed = if as_json {
             let documents: Vec<_> = documents

@@ -10,7 +10,7 @@ use std::{iter, thread};
 
 use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::{DocumentName, Repo, Subscription};
+use driftwood_client::{Repo, Subscription};
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::clipboard::CopyToClipboard;
 use ratatui::crossterm::event::{self, DisableBracketedPaste, EnableBracketedPaste, Event};
@@ -26,6 +26,7 @@ pub(super) use self::presence::identity;
 use super::show::page;
 use super::{check_is_note, count, interrupted, load_existing, relay_or_last, Outcome};
 use crate::access::{Access, TokenFile, TOKEN_POLL_PERIOD};
+use crate::names::{self, NoteName};
 use crate::note::notebook;
 use crate::output::{complain, tell};
 use crate::tui::{draw, Action, Identity, Wish};
@@ -37,7 +38,7 @@ const UPLOAD_TIME: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     storage: &Storage,
-    name: Option<DocumentName>,
+    mut name: Option<NoteName>,
     relay: Option<String>,
     access: &Access,
     identity: Identity,
@@ -45,11 +46,19 @@ pub(super) async fn run(
     if !is_terminal() {
         bail!("`driftwood tui` needs an interactive terminal; use `driftwood edit` in scripts");
     }
-    if let Some(name) = &name {
+    let relay = relay_or_last(storage, relay)?;
+    if let Some(name) = &mut name {
         check_is_note(name)?;
+        let is_missing = storage.transaction()?.version(name)?.is_empty();
+        if let Some(relay) = relay.as_ref().filter(|_| is_missing) {
+            let wanted = std::slice::from_mut(name);
+            match super::sync::quietly(storage, access, relay, wanted).await? {
+                Outcome::Done => names::resolve(storage, wanted)?,
+                failed => return Ok(failed),
+            }
+        }
         load_existing(&storage.transaction()?, name, None)?;
     }
-    let relay = relay_or_last(storage, relay)?;
     let token_file = access.token_file()?;
     let repo = Repo::with_storage(storage.clone(), access.options()?)?;
     let updates = repo.events();
@@ -108,7 +117,7 @@ fn save_drafts(app: &App) -> Vec<String> {
         match crate::drafts::save(
             app.repo.storage(),
             name,
-            &document.read(|doc| page(name, doc)),
+            &document.read(|doc| page(name.as_str(), doc)),
         ) {
             Ok(path) => format!("`{name}` is not saved; it is in {}", path.display()),
             Err(error) => format!("`{name}` is not saved: {error:#}"),

@@ -6,8 +6,11 @@
 mod damage;
 mod editor;
 mod encodings;
+mod folders;
 mod guarded;
 mod limits;
+mod mirror;
+mod naming;
 mod notes;
 mod replay;
 mod sessions;

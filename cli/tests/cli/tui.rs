@@ -166,6 +166,7 @@ fn a_note_is_made_and_written_in_while_others_write() {
     let list: serde_json::Value =
         serde_json::from_str(&device.run(&["list", "--json"])).expect("JSON");
     assert_eq!(list[0]["title"], "Trip to Skye");
+    assert_eq!(list[0]["name"], "trip-to-skye");
     let name = list[0]["name"].as_str().expect("a name").to_owned();
     until("it is on disk", || device.body(&name) == "Boots\nMap");
 
@@ -616,4 +617,16 @@ fn escape_may_come_with_the_next_key() {
 fn it_wants_a_terminal() {
     let device = Device::new();
     assert!(device.fails(1, &["tui"]).contains("interactive terminal"));
+}
+
+#[test]
+fn a_named_note_is_fetched_on_a_new_device() {
+    let (relay, here) = (Relay::start(), Device::new());
+    here.run(&["new", "draft", "--text", "Boots"]);
+    here.run(&["rename", "draft", "trip"]);
+    here.run(&["new", "newer"]);
+    here.run(&["sync", "--relay", &relay.url()]);
+    for (name, expected) in [("trip", "Boots"), ("tirp", "not found")] {
+        Screen::start(&Device::new(), &["tui", name, "--relay", &relay.url()]).shows(expected);
+    }
 }

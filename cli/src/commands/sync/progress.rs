@@ -6,11 +6,14 @@ use anyhow::Result;
 use driftwood_client::{DocumentName, DocumentStatus, Error, ErrorCode, Level, Repo, Status};
 
 use super::summary::{State, Summary};
+use crate::names::NoteName;
 use crate::note::{listed, notebook};
 use crate::problem::explain;
 
 pub(super) struct Progress {
     /// The names on the command line. Empty means all documents.
+    typed: Vec<NoteName>,
+    /// The documents that those names refer to.
     requested: BTreeSet<DocumentName>,
     level: Level,
     /// Whether the notebook has settled. It may list more notes, or resolve the requested names differently.
@@ -19,9 +22,10 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn start(repo: &Repo, names: &[DocumentName], level: Level) -> Result<Self> {
+    pub(super) fn start(repo: &Repo, names: &[NoteName], level: Level) -> Result<Self> {
         let mut progress = Self {
-            requested: names.iter().cloned().collect(),
+            typed: names.to_vec(),
+            requested: names.iter().map(|it| it.document.clone()).collect(),
             level,
             has_notebook: false,
             documents: BTreeMap::new(),
@@ -36,7 +40,7 @@ impl Progress {
         progress.add(
             repo,
             stored
-                .filter(|name| names.is_empty() || names.contains(name))
+                .filter(|name| names.is_empty() || names.iter().any(|it| it.document == *name))
                 .collect(),
         );
         Ok(progress)
@@ -81,9 +85,10 @@ impl Progress {
             return Ok(());
         };
         self.has_notebook = true;
-        let mut names = self.requested.iter().cloned().collect::<Vec<_>>();
-        if !names.is_empty() {
-            crate::names::resolve(repo.storage(), &mut names)?;
+        let mut names = Vec::new();
+        if !self.typed.is_empty() {
+            crate::names::resolve(repo.storage(), &mut self.typed)?;
+            names.extend(self.typed.iter().map(|it| it.document.clone()));
             self.requested.extend(names.iter().cloned());
         } else if !matches!(list.error, Some(Error::Damaged { .. })) {
             names.extend(listed(&repo.storage().transaction()?.read(&notebook())?).into_keys());

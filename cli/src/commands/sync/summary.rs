@@ -1,6 +1,5 @@
 //! The sync result of one document.
 
-use driftwood_client::DocumentName;
 use serde_json::json;
 
 use crate::commands::count;
@@ -51,14 +50,14 @@ impl Summary {
         }
     }
 
-    pub(super) fn to_json(&self, name: &DocumentName) -> serde_json::Value {
+    pub(super) fn to_json(&self, name: &str) -> serde_json::Value {
         let trouble = match &self.state {
             State::Done | State::Pending => None,
             State::Missing { .. } => Some(NOT_FOUND),
             State::Skipped(trouble) | State::Failed(trouble) => Some(&**trouble),
         };
         json!({
-            "name": name.as_str(),
+            "name": name,
             "came": self.received,
             "sent": self.sent,
             "done": matches!(self.state, State::Done),

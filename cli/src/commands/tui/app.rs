@@ -15,6 +15,7 @@ use ratatui::crossterm::event::Event as TerminalEvent;
 use super::notes::NoteList;
 use super::presence::Presence;
 use crate::commands::now_ms;
+use crate::names::{first_free, slug, Names};
 use crate::note;
 use crate::problem::{describe, explain, warning};
 use crate::tui::{
@@ -72,6 +73,10 @@ impl App {
             document.status().saved.is_none()
         });
         self.documents.insert(name.clone(), document);
+        if !note::is_markdown(name) {
+            self.model.said =
+                Some("this is a rich-text page or board; edit it in the web demo".into());
+        }
         Ok(())
     }
 
@@ -184,17 +189,23 @@ impl App {
     }
 
     async fn create(&mut self, title: &str) -> Result<()> {
-        let number = getrandom::u64().context("the system random number generator failed")?;
-        let name = DocumentName::new(&format!("note-{number:016x}"))?;
+        let number = getrandom::u32().context("the system random number generator failed")?;
+        let names = self.notes.notebook.read(Names::of);
+        let slug = first_free(&slug(title), |it| {
+            it != note::notebook().as_str() && names.find(it).is_none()
+        });
+        // The random part keeps two notes apart that were created offline with the same title.
+        let name = DocumentName::new(&format!("{slug}-{number:08x}"))?;
         self.show(&name).await?;
         if let Some(open) = &mut self.model.open {
             // The initial title is not an undo step.
             note::set_title(&mut open.doc.edit(now_ms()), title)?;
         }
         self.commit()?;
-        self.notes
-            .notebook
-            .edit(|edit| note::list(edit, &name, now_ms()))?;
+        self.notes.notebook.edit(|edit| {
+            note::record_name(edit, &name, &slug)?;
+            note::list(edit, &name, now_ms())
+        })?;
         self.update_list()?;
         let row = self.model.notes.iter().position(|note| note.name == name);
         self.model.chosen = row.unwrap_or(self.model.chosen);

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use driftwood_client::{Document, DocumentName, Level, Repo};
 
+use crate::names::Names;
 use crate::note;
 use crate::tui::{Listed, OpenNote};
 
@@ -58,10 +59,11 @@ impl NoteList {
             }
         }
         let shown = names.filter(|name| self.matches.as_ref().is_none_or(|it| it.contains(*name)));
+        let index = self.notebook.read(Names::of);
         let row = |name: &DocumentName| Listed {
             name: name.clone(),
             title: match self.titles[name].as_str() {
-                "" => name.to_string(),
+                "" => index.name(name).to_owned(),
                 title => title.to_owned(),
             },
         };

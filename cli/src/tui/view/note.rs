@@ -22,7 +22,7 @@ pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
         return frame.render_widget(hint.block(frame_of("", false)), place);
     };
     let is_here = model.focus != Focus::Notes;
-    let title = title(open);
+    let title = title(model, open);
     let mut block = frame_of(&title, is_here);
     let room = usize::from(place.width).saturating_sub(Line::from(title).width() + 4);
     // The names, or else a sign for each, or what is most needed alone.
@@ -56,9 +56,12 @@ pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
 }
 
 /// The title, or else the name, and what others called it at the same time.
-fn title(open: &OpenNote) -> String {
+fn title(model: &Model, open: &OpenNote) -> String {
+    let row = model.notes.iter().find(|row| row.name == open.name);
     let title = match note::title(&open.doc) {
-        title if title.is_empty() => open.name.to_string(),
+        title if title.is_empty() => {
+            row.map_or_else(|| open.name.to_string(), |row| row.title.clone())
+        }
         title => title,
     };
     match note::other_titles(&open.doc) {

@@ -1,5 +1,5 @@
-use driftwood_client::{DocumentName, NodeId};
 use driftwood_crdt::{Doc, ReplicaId, Side, Unit};
+use driftwood_sync::{DocumentName, NodeId};
 use ratatui::backend::TestBackend;
 use ratatui::Terminal;
 use ratatui_textarea::{Input, Key};

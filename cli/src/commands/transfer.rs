@@ -1,0 +1,219 @@
+//! `driftwood import` and `driftwood export`: one-way copies between a folder and the notes.
+//!
+//! Neither deletes anything, and neither replaces different content without `--overwrite`.
+
+use std::path::Path;
+
+use anyhow::{ensure, Context as _, Result};
+use driftwood_client::storage::Storage;
+use driftwood_crdt::Doc;
+use serde_json::{json, Value};
+
+use super::{count, Outcome};
+use crate::batch::{Batch, BATCH_NOTES};
+use crate::folder::paths::{to_name, Layout};
+use crate::folder::Folder;
+use crate::markdown::Markdown;
+use crate::names::Names;
+use crate::note;
+use crate::output::{complain, confirm, progress_bar};
+
+const NOT_DOWNLOADED: &str = "the note is not on this device yet; run `driftwood sync` first";
+
+enum Copied {
+    Created,
+    Updated,
+    Unchanged,
+}
+
+#[derive(Default)]
+struct Totals {
+    created: u64,
+    updated: u64,
+    unchanged: u64,
+    /// The number of files or notes that are not Markdown.
+    ignored: u64,
+    skipped: Vec<Value>,
+}
+
+impl Totals {
+    fn add(&mut self, path: &str, result: Result<Copied>) {
+        match result {
+            Ok(Copied::Created) => self.created += 1,
+            Ok(Copied::Updated) => self.updated += 1,
+            Ok(Copied::Unchanged) => self.unchanged += 1,
+            Err(error) => {
+                complain(format_args!("{path}: skipped: {error:#}"));
+                self.skipped
+                    .push(json!({ "path": path, "reason": format!("{error:#}") }));
+            }
+        }
+    }
+
+    fn report(self, noun: &str, as_json: bool) -> Outcome {
+        let Self {
+            created,
+            updated,
+            unchanged,
+            ignored,
+            skipped,
+        } = self;
+        let others = [
+            (updated, "updated"),
+            (unchanged, "unchanged"),
+            (skipped.len() as u64, "skipped"),
+            (ignored, "ignored (not Markdown)"),
+        ];
+        let mut parts = vec![format!("{} created", count(created, noun))];
+        parts.extend(
+            others
+                .iter()
+                .filter(|(number, _)| *number > 0)
+                .map(|(number, label)| format!("{number} {label}")),
+        );
+        let facts = json!({ "created": created, "updated": updated, "unchanged": unchanged, "ignored": ignored, "skipped": skipped });
+        confirm(as_json, &parts.join(", "), &facts);
+        if skipped.is_empty() {
+            Outcome::Done
+        } else {
+            Outcome::Failed
+        }
+    }
+}
+
+pub(super) fn import(
+    storage: &Storage,
+    root: &Path,
+    overwrite: bool,
+    as_json: bool,
+) -> Result<Outcome> {
+    let folder = Folder::open(root)?;
+    let listing = folder.list()?;
+    let mut totals = Totals {
+        ignored: listing.ignored,
+        ..Totals::default()
+    };
+    for (path, reason) in listing.skipped {
+        totals.add(&path, Err(anyhow::Error::msg(reason)));
+    }
+    let bar = progress_bar(listing.files.len(), "files");
+    for chunk in listing
+        .files
+        .into_keys()
+        .collect::<Vec<_>>()
+        .chunks(BATCH_NOTES)
+    {
+        let read = |path: &String| {
+            Markdown::parse(
+                &folder
+                    .read(path)?
+                    .context("the file was deleted meanwhile")?,
+            )
+        };
+        let files = chunk.iter().map(read).collect::<Vec<_>>();
+        let mut batch = Batch::begin(storage)?;
+        let layout = Layout::of(&batch.names);
+        for (path, file) in chunk.iter().zip(files) {
+            totals.add(
+                path,
+                file.and_then(|file| import_file(&mut batch, &layout, path, &file, overwrite)),
+            );
+            bar.inc(1);
+        }
+        batch.store()?;
+    }
+    drop(bar);
+    Ok(totals.report("note", as_json))
+}
+
+fn import_file(
+    batch: &mut Batch,
+    layout: &Layout,
+    path: &str,
+    file: &Markdown,
+    overwrite: bool,
+) -> Result<Copied> {
+    if let Some(warning) = &file.warning {
+        complain(format_args!("warning: {path}: {warning}"));
+    }
+    let Some(document) = layout.owner(path) else {
+        return batch.import(to_name(path), file).map(|_| Copied::Created);
+    };
+    let doc = batch.transaction.read(document)?;
+    ensure!(!doc.version().is_empty(), NOT_DOWNLOADED);
+    let current = Markdown::of(&doc);
+    if current.render() == file.render() {
+        return Ok(Copied::Unchanged);
+    }
+    ensure!(
+        overwrite,
+        "the note exists with different content; --overwrite replaces it"
+    );
+    batch.edit(document, |doc, now_ms| {
+        Ok(file.write(&mut doc.edit(now_ms), &current)?)
+    })?;
+    Ok(Copied::Updated)
+}
+
+pub(super) fn export(
+    storage: &Storage,
+    root: &Path,
+    overwrite: bool,
+    as_json: bool,
+) -> Result<Outcome> {
+    let folder = Folder::create(root)?;
+    let names = Names::of(&storage.transaction()?.read(&note::notebook())?);
+    let notes = Vec::from_iter(Layout::of(&names).paths);
+    let mut totals = Totals {
+        ignored: (names.listed.len() - notes.len()) as u64,
+        ..Totals::default()
+    };
+    let mut partial = 0;
+    let bar = progress_bar(notes.len(), "notes");
+    for chunk in notes.chunks(BATCH_NOTES) {
+        let transaction = storage.transaction()?;
+        let docs = chunk
+            .iter()
+            .map(|(document, path)| (path, transaction.read(document)))
+            .collect::<Vec<_>>();
+        drop(transaction);
+        for (path, doc) in docs {
+            partial += u64::from(
+                doc.as_ref()
+                    .is_ok_and(|doc| !note::todos(doc).is_empty() || note::likes(doc) != 0),
+            );
+            totals.add(
+                path,
+                doc.map_err(Into::into)
+                    .and_then(|doc| export_note(&folder, path, &doc, overwrite)),
+            );
+            bar.inc(1);
+        }
+    }
+    folder.sync_parents(notes.iter().map(|(_, path)| path.as_str()))?;
+    drop(bar);
+    if partial > 0 {
+        complain(format_args!(
+            "warning: the to-dos and likes of {} are not exported; see `driftwood show --json`",
+            count(partial, "note")
+        ));
+    }
+    Ok(totals.report("file", as_json))
+}
+
+fn export_note(folder: &Folder, path: &str, doc: &Doc, overwrite: bool) -> Result<Copied> {
+    ensure!(!doc.version().is_empty(), NOT_DOWNLOADED);
+    let bytes = Markdown::of(doc).render();
+    let copied = match folder.read(path)? {
+        None => Copied::Created,
+        Some(existing) if existing == bytes => return Ok(Copied::Unchanged),
+        Some(_) => {
+            ensure!(
+                overwrite,
+                "the file exists with different content; --overwrite replaces it"
+            );
+            Copied::Updated
+        }
+    };
+    folder.write(path, &bytes).map(|()| copied)
+}

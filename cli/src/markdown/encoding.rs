@@ -1,0 +1,62 @@
+//! Detects and reproduces a file's character encoding and line ending. Unknown names mean UTF-8 and LF.
+
+use anyhow::{Context as _, Result};
+use driftwood_client::text;
+
+const ENCODINGS: [&str; 6] = [
+    "utf-8",
+    "utf-8-bom",
+    "utf-16le-bom",
+    "utf-16be-bom",
+    "utf-16le",
+    "utf-16be",
+];
+
+/// Returns the name of the encoding that reproduces the bytes, and the text.
+pub(super) fn decode(bytes: &[u8]) -> Result<(&'static str, String)> {
+    let text = text::decode(bytes)?.into_owned();
+    let encoding = ENCODINGS
+        .into_iter()
+        .find(|encoding| encode(encoding, &text) == bytes);
+    Ok((
+        encoding.context("the encoding is not supported; save the text as UTF-8")?,
+        text,
+    ))
+}
+
+pub(super) fn encode(encoding: &str, text: &str) -> Vec<u8> {
+    // Without a byte order mark, UTF-16 is recognisable only by two leading ASCII characters.
+    let needs_mark =
+        encoding.starts_with("utf-16") && !matches!(text.as_bytes(), [1..=0x7f, 1..=0x7f, ..]);
+    let mark = if needs_mark || encoding.ends_with("-bom") {
+        "\u{feff}"
+    } else {
+        ""
+    };
+    let text = format!("{mark}{text}");
+    match encoding.trim_end_matches("-bom") {
+        "utf-16le" => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        "utf-16be" => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        _ => text.into_bytes(),
+    }
+}
+
+/// Converts uniform CRLF or CR line endings to LF, and names the original. Mixed line endings stay as they are.
+pub(super) fn normalize_newlines(text: &str) -> (&'static str, String) {
+    for (name, ending) in [("crlf", "\r\n"), ("cr", "\r")] {
+        let normalized = text.replace(ending, "\n");
+        if normalized != text && restore_newlines(name, normalized.clone()) == text {
+            return (name, normalized);
+        }
+    }
+    ("", text.to_owned())
+}
+
+pub(super) fn restore_newlines(name: &str, text: String) -> String {
+    let ending = match name {
+        "crlf" => "\r\n",
+        "cr" => "\r",
+        _ => return text,
+    };
+    text.replace("\r\n", "\n").replace('\n', ending)
+}

@@ -1,0 +1,234 @@
+//! Parses YAML front matter, and updates single keys without reformatting the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{anyhow, bail, ensure, Context as _, Result};
+use serde_json::Value as Json;
+use yaml_rust2::parser::{Event, Parser};
+use yaml_rust2::{ScanError, Yaml, YamlLoader};
+
+const TITLE: &str = "title";
+const TAGS: &str = "tags";
+const EMPTY_BLOCK: &str = "---\n---\n";
+
+// These bounds keep every field within a document's limits.
+const BYTES_MAX: usize = 128 << 10;
+const KEY_BYTES_MAX: usize = 1 << 10;
+const DEPTH_MAX: usize = 32;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Metadata {
+    pub(super) fields: BTreeMap<String, Json>,
+    pub(super) tags: BTreeSet<String>,
+}
+
+impl Metadata {
+    /// Extracts `tags`, which is a list or a string with commas or spaces. The title becomes a non-empty string.
+    pub(super) fn new(mut fields: BTreeMap<String, Json>) -> Self {
+        if let Some(title) = fields
+            .remove(TITLE)
+            .as_ref()
+            .and_then(scalar_text)
+            .filter(|it| !it.is_empty())
+        {
+            fields.insert(TITLE.into(), title.into());
+        }
+        let tags = match fields.remove(TAGS).unwrap_or_default() {
+            Json::Array(tags) => tags.iter().filter_map(scalar_text).collect(),
+            other => {
+                let text = scalar_text(&other).unwrap_or_default();
+                let tags = text.split(if text.contains(',') { ',' } else { ' ' });
+                tags.map(|tag| tag.trim().to_owned())
+                    .filter(|tag| !tag.is_empty())
+                    .collect()
+            }
+        };
+        Self { fields, tags }
+    }
+
+    /// Returns the fields that differ from `old`, with `None` for a removed field.
+    pub(super) fn changed_fields<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> BTreeMap<&'a str, Option<&'a Json>> {
+        let keys = self.fields.keys().chain(old.fields.keys());
+        keys.filter(|key| self.fields.get(*key) != old.fields.get(*key))
+            .map(|key| (key.as_str(), self.fields.get(key)))
+            .collect()
+    }
+}
+
+fn scalar_text(value: &Json) -> Option<String> {
+    match value {
+        Json::String(text) => Some(text.clone()),
+        Json::Number(_) | Json::Bool(_) => Some(value.to_string()),
+        _ => None,
+    }
+}
+
+/// Parses the block at the start of a text. Returns its length in bytes, which is 0 if there is none.
+pub(super) fn parse(text: &str) -> Result<(usize, Metadata)> {
+    let mut lines = text.split_inclusive('\n');
+    let Some(opening) = lines.next().filter(|line| line.trim_end() == "---") else {
+        return Ok((0, Metadata::default()));
+    };
+    let mut end = opening.len();
+    for line in lines {
+        if matches!(line.trim_end(), "---" | "...") {
+            return Ok((
+                end + line.len(),
+                Metadata::new(parse_yaml(&text[opening.len()..end])?),
+            ));
+        }
+        end += line.len();
+    }
+    bail!("it has no closing `---` line")
+}
+
+fn parse_yaml(yaml: &str) -> Result<BTreeMap<String, Json>> {
+    ensure!(yaml.len() <= BYTES_MAX, "it exceeds {BYTES_MAX} bytes");
+    // The opening fence is line 1 of the file.
+    let invalid = |error: ScanError| {
+        anyhow!(
+            "invalid YAML at line {}: {}",
+            error.marker().line() + 1,
+            error.info()
+        )
+    };
+    // The loader recurses and expands aliases, so both are checked first.
+    let (mut parser, mut depth) = (Parser::new_from_str(yaml), 0);
+    loop {
+        match parser.next_token().map_err(invalid)?.0 {
+            Event::StreamEnd => break,
+            Event::Alias(_) => bail!("YAML aliases are not supported"),
+            Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,
+            Event::MappingEnd | Event::SequenceEnd => depth -= 1,
+            _ => {}
+        }
+        ensure!(
+            depth <= DEPTH_MAX,
+            "it is nested more than {DEPTH_MAX} levels deep"
+        );
+    }
+    match YamlLoader::load_from_str(yaml).map_err(invalid)?.as_slice() {
+        [] => Ok(BTreeMap::new()),
+        [Yaml::Hash(fields)] => fields
+            .iter()
+            .map(|(key, value)| to_field(key, value))
+            .collect(),
+        _ => bail!("it does not consist of `key: value` lines"),
+    }
+}
+
+fn to_field(key: &Yaml, value: &Yaml) -> Result<(String, Json)> {
+    let key = scalar_text(&to_json(key)?)
+        .context("a key is not text; quote values that start with `{`")?;
+    ensure!(
+        key.len() <= KEY_BYTES_MAX,
+        "a key exceeds {KEY_BYTES_MAX} bytes"
+    );
+    match value {
+        // A title such as 1.10 is text.
+        Yaml::Real(text) if key == TITLE => Ok((key, text.as_str().into())),
+        _ => Ok((key, to_json(value)?)),
+    }
+}
+
+fn to_json(yaml: &Yaml) -> Result<Json> {
+    Ok(match yaml {
+        Yaml::String(text) => text.as_str().into(),
+        Yaml::Integer(number) => (*number).into(),
+        Yaml::Real(text) => yaml
+            .as_f64()
+            .filter(|it| it.is_finite())
+            .map_or_else(|| text.as_str().into(), Json::from),
+        Yaml::Boolean(value) => (*value).into(),
+        Yaml::Array(items) => items.iter().map(to_json).collect::<Result<_>>()?,
+        Yaml::Hash(fields) => fields
+            .iter()
+            .map(|(key, value)| to_field(key, value))
+            .collect::<Result<_>>()?,
+        Yaml::Null | Yaml::Alias(_) | Yaml::BadValue => Json::Null,
+    })
+}
+
+/// Renders a block for `metadata`, reusing the lines of `original` for all unchanged keys.
+pub(super) fn render(original: &str, metadata: &Metadata) -> String {
+    let parse_block = |block: &str| {
+        parse(block)
+            .ok()
+            .filter(|(length, _)| *length == block.len())
+            .map(|(_, it)| it)
+    };
+    let updated = match parse_block(original) {
+        Some(old) if old == *metadata => return original.to_owned(),
+        old => old.map(|old| update(original, &old, metadata)),
+    };
+    // Some layouts, such as one `{...}` mapping, cannot be updated line by line.
+    updated
+        .filter(|block| parse_block(block).as_ref() == Some(metadata))
+        .unwrap_or_else(|| update(EMPTY_BLOCK, &Metadata::default(), metadata))
+}
+
+fn update(block: &str, old: &Metadata, new: &Metadata) -> String {
+    let tags = new.tags.iter().cloned().collect::<Json>();
+    let mut changes = new.changed_fields(old);
+    if new.tags != old.tags {
+        changes.insert(TAGS, Some(&tags).filter(|_| !new.tags.is_empty()));
+    }
+    let lines = block.split_inclusive('\n').collect::<Vec<_>>();
+    let [opening, lines @ .., closing] = lines.as_slice() else {
+        return update(EMPTY_BLOCK, old, new);
+    };
+    let mut output = (*opening).to_owned();
+    for entry in lines.chunk_by(|_, next| next.starts_with([' ', '\t', '\r', '\n', '-', ']', '}']))
+    {
+        let entry = entry.concat();
+        let key = parse_yaml(&entry)
+            .ok()
+            .and_then(|fields| fields.into_keys().next());
+        output += &key
+            .and_then(|key| changes.remove_entry(key.as_str()))
+            .map_or(entry, format_entry);
+    }
+    output.extend(
+        changes
+            .remove_entry(TITLE)
+            .into_iter()
+            .chain(changes)
+            .map(format_entry),
+    );
+    output + closing
+}
+
+fn format_entry((key, value): (&str, Option<&Json>)) -> String {
+    let key = format_value(&key.into());
+    match value {
+        None => String::new(),
+        Some(Json::Array(items)) if !items.is_empty() => {
+            format!(
+                "{key}:\n  - {}\n",
+                items
+                    .iter()
+                    .map(format_value)
+                    .collect::<Vec<_>>()
+                    .join("\n  - ")
+            )
+        }
+        Some(value) => format!("{key}: {}\n", format_value(value)),
+    }
+}
+
+/// Writes a string without quotes if it reads back unchanged. Anything else is written as JSON, which is valid YAML.
+fn format_value(value: &Json) -> String {
+    let is_plain = |text: &&str| {
+        text.starts_with(char::is_alphanumeric)
+            && !text.contains(char::is_control)
+            && parse_yaml(&format!("key: {text}"))
+                .is_ok_and(|fields| fields.get("key") == Some(value))
+    };
+    value
+        .as_str()
+        .filter(is_plain)
+        .map_or_else(|| value.to_string(), str::to_owned)
+}

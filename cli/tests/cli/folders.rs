@@ -1,0 +1,228 @@
+//! `import` and `export`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use crate::support::{Device, Relay};
+
+/// A temporary folder of files.
+pub(crate) struct Files(tempfile::TempDir);
+
+impl Files {
+    pub(crate) fn new() -> Self {
+        Self(tempfile::tempdir().expect("a temporary folder"))
+    }
+
+    pub(crate) fn root(&self) -> &str {
+        self.0.path().to_str().expect("UTF-8")
+    }
+
+    pub(crate) fn path(&self, path: &str) -> PathBuf {
+        self.0.path().join(path)
+    }
+
+    pub(crate) fn write(&self, path: &str, bytes: impl AsRef<[u8]>) {
+        let path = self.path(path);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("writable");
+        fs::write(path, bytes).expect("writable");
+    }
+
+    /// A missing file reads as empty.
+    pub(crate) fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.path(path)).unwrap_or_default()
+    }
+
+    pub(crate) fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).expect("the file exists");
+    }
+
+    pub(crate) fn remove(&self, path: &str) {
+        fs::remove_file(self.path(path)).expect("the file exists");
+    }
+
+    /// Reads all visible files under a prefix that is empty or ends with `/`.
+    pub(crate) fn all(&self, prefix: &str) -> BTreeMap<String, Vec<u8>> {
+        let mut files = BTreeMap::new();
+        for entry in fs::read_dir(self.path(prefix)).expect("readable").flatten() {
+            match entry.file_name().to_string_lossy() {
+                name if name.starts_with('.') => {}
+                name if entry.path().is_dir() => {
+                    files.extend(self.all(&format!("{prefix}{name}/")))
+                }
+                name => drop(files.insert(
+                    format!("{prefix}{name}"),
+                    fs::read(entry.path()).expect("readable"),
+                )),
+            }
+        }
+        files
+    }
+}
+
+pub(crate) fn scaled(default: usize, full: usize) -> usize {
+    std::env::var_os("DRIFTWOOD_FULL_SCALE").map_or(default, |_| full)
+}
+
+/// One of 35 combinations of front matter, encoding and line ending.
+fn sample(number: usize) -> Vec<u8> {
+    let front_matter = [
+        "---\ntitle:  'Zoë'  # a comment\ntags: [sea, hills]\nplace: {lat: 57.30}\n---\n",
+        "",
+        "---\ntitle: [broken\n---\n",
+        "---\nnever: closed\n",
+        "---\na: &x [1]\nb: *x\n---\n",
+    ];
+    let text = format!(
+        "{}# Note {number}\n\n{}end",
+        front_matter[number % 5],
+        "Boots 🌊 and a map.  \n".repeat(number % 150)
+    );
+    match number % 7 {
+        0 => text.into(),
+        1 => text.replace('\n', "\r\n").into(),
+        2 => text.replacen('\n', "\r\n", 1).into(),
+        3 => text.replace('\n', "\r").into(),
+        4 => format!("\u{feff}{text}").into(),
+        5 => format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect(),
+        _ => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    }
+}
+
+#[test]
+fn a_folder_reaches_another_device_byte_for_byte() {
+    let (relay, here, there) = (Relay::start(), Device::new(), Device::new());
+    let (source, copy) = (Files::new(), Files::new());
+    for number in 0..scaled(260, 2_000) {
+        source.write(&format!("{}/{number}.md", number % 5), sample(number));
+    }
+    let long = format!("{0}/{0}.md", "é".repeat(120));
+    let mut names = vec![
+        "notebook.md",
+        "a.md",
+        "a.md.md",
+        "b.MD",
+        "a.markdown",
+        " 100%2E .md",
+        "-x.md",
+        "page-0123456789abcdef.md",
+        &long,
+    ];
+    if cfg!(target_os = "linux") {
+        names.extend(["A.md", "what?: a\\b.md", "caf\u{e9}.md", "cafe\u{301}.md"]);
+    }
+    for name in names {
+        source.write(name, name);
+    }
+    source.write("empty.md", "");
+
+    let warnings = here.fails(0, &["import", source.root()]);
+    for cause in [
+        "2/2.md: the front matter is kept as plain text: invalid YAML at line",
+        "no closing",
+        "aliases",
+    ] {
+        assert!(warnings.contains(cause), "{warnings}");
+    }
+    for device in [&here, &there] {
+        device.run(&["sync", "--relay", &relay.url()]);
+    }
+    there.run(&["export", copy.root()]);
+    assert!(copy.all("") == source.all(""), "{:?}", copy.all("").keys());
+    assert!(there
+        .run(&["import", source.root()])
+        .starts_with("0 notes created"));
+    for number in (0..35).step_by(5) {
+        let note = there.json(&format!("0/{number}"));
+        assert_eq!(
+            note["meta"],
+            json!({ "title": "Zoë", "place": { "lat": 57.3 } })
+        );
+        assert_eq!(note["tags"].as_array().map(Vec::len), Some(2));
+        assert!(note["body"]
+            .as_str()
+            .is_some_and(|body| body.starts_with(&format!("# Note {number}\n"))));
+    }
+}
+
+#[test]
+fn two_devices_that_import_the_same_file_get_one_text() {
+    let (relay, files) = (Relay::start(), Files::new());
+    files.write("trip.md", "Boots\n");
+    for device in [Device::new(), Device::new()] {
+        device.run(&["import", files.root()]);
+        device.run(&["sync", "--relay", &relay.url()]);
+        assert_eq!(device.body("trip"), "Boots\n");
+    }
+}
+
+#[test]
+fn different_content_is_replaced_only_on_request() {
+    let (device, files) = (Device::new(), Files::new());
+    device.run(&["new", "trip", "--text", "note"]);
+    files.write("trip.md", "file");
+    for command in ["import", "export"] {
+        assert!(device
+            .fails(1, &[command, files.root()])
+            .contains("--overwrite"));
+    }
+    assert_eq!(
+        [device.body("trip"), files.read("trip.md")],
+        ["note", "file"]
+    );
+    device.run(&["import", files.root(), "--overwrite"]);
+    device.run(&["set", "trip", "title", "Skye"]);
+    device.run(&["export", files.root(), "--overwrite"]);
+    assert_eq!(files.read("trip.md"), "---\ntitle: Skye\n---\nfile");
+}
+
+#[test]
+fn an_unreadable_file_is_named_and_the_rest_is_imported() {
+    let (device, files) = (Device::new(), Files::new());
+    files.write("latin.md", b"ok\nCaf\xe9");
+    files.write("trip.md", "Boots");
+    assert!(device
+        .fails(1, &["import", files.root()])
+        .contains("latin.md: skipped: line 2 is not UTF-8"));
+    assert_eq!(device.body("trip"), "Boots");
+}
+
+#[cfg(unix)]
+#[test]
+fn names_and_links_never_lead_outside_the_folder() {
+    for command in [&["export"][..], &["mirror", "--once"]] {
+        let (device, files) = (Device::new(), Files::new());
+        files.write("outside/private.md", "private");
+        files.write("inside/.keep", "");
+        std::os::unix::fs::symlink(files.path("outside"), files.path("inside/link"))
+            .expect("writable");
+        for name in [
+            "../outside/a",
+            &format!("{}/outside/b", files.root()),
+            "link/c",
+            ".git/d",
+            "e",
+            "e.md",
+        ] {
+            device.run(&["new", name, "--text", name]);
+        }
+        let errors = device.fails(
+            1,
+            &[command, &[&format!("{}/inside", files.root())]].concat(),
+        );
+        assert!(
+            errors.contains("link/c.md: skipped") && errors.contains("symbolic link"),
+            "{errors}"
+        );
+        assert_eq!(files.all("outside/").len(), 1);
+        device.fails(1, &["search", "private"]);
+        let written = ["%2E./outside/a.md", "%2Egit/d.md", "e.md", "e~2.md"]
+            .map(|path| files.read(&format!("inside/{path}")));
+        assert_eq!(written, ["../outside/a", ".git/d", "e", "e.md"]);
+    }
+}
