@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
 
-/// What wasm-pack names the module after the crate `driftwood-wasm`.
+/// The module that wasm-bindgen writes.
 const MODULE: &str = "wasm/pkg/driftwood_wasm_bg.wasm";
 
 /// How wasm-opt makes the module small *as gzip sends it*, which is not the same as small.
@@ -72,25 +72,15 @@ pub(crate) fn package(workspace: &Workspace) -> Result<()> {
 
 fn compile(workspace: &Workspace) -> Result<()> {
     println!("Build: the wasm module (about a minute the first time)");
-    let mut wasm_pack = workspace.command("wasm-pack");
-    rustflags::apply(workspace, &mut wasm_pack);
-    process::run(wasm_pack.args([
-        "--log-level",
-        "warn",
-        "build",
-        "wasm",
-        "--mode",
-        "no-install",
-        "--no-opt",
-        "--no-pack",
-        "--no-gitignore",
-        "--target",
-        "web",
-        "--profile",
-        "wasm-release",
-        "--",
-        "--locked",
-    ]))
+    let mut cargo = workspace.cargo("build", &["--package", "driftwood-wasm"]);
+    rustflags::apply(workspace, &mut cargo);
+    process::run(cargo.args(["--target", WASM_TARGET, "--profile", "wasm-release"]))?;
+    let built = workspace.target().join(WASM_TARGET);
+    let mut bindgen = workspace.command("wasm-bindgen");
+    bindgen.arg(built.join("wasm-release/driftwood_wasm.wasm"));
+    // The TypeScript API locates the module, so bundlers must not find a second path in the glue code.
+    bindgen.arg("--omit-default-module-path");
+    process::run(bindgen.args(["--target", "web", "--out-dir", "wasm/pkg"]))
 }
 
 fn bundle(workspace: &Workspace) -> Result<()> {
@@ -115,7 +105,8 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
     let module = workspace.path(MODULE);
     let cache = workspace.cache().join(WASM_TARGET);
     let (raw, optimised) = (cache.join("raw"), cache.join("optimised.wasm"));
-    let bytes = fs::read(&module).with_context(|| format!("wasm-pack did not produce {MODULE}"))?;
+    let bytes =
+        fs::read(&module).with_context(|| format!("wasm-bindgen did not produce {MODULE}"))?;
     let of = [SMALL.join(" ").as_bytes(), &bytes].concat();
     if !optimised.is_file() || fs::read(&raw).ok().as_ref() != Some(&of) {
         println!("Build: optimising the wasm module (about a minute)");

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 pub(crate) const WASM_TARGET: &str = "wasm32-unknown-unknown";
 
 /// The binaries of the `tools` crate.
-const TOOLS: [&str; 3] = ["wasm-pack", "wasm-bindgen", "wasm-bindgen-test-runner"];
+const TOOLS: [&str; 2] = ["wasm-bindgen", "wasm-bindgen-test-runner"];
 
 /// Installs the wasm target, the wasm tools and the npm packages, each where it is missing.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
@@ -43,9 +43,7 @@ fn wasm_target(workspace: &Workspace) -> Result<()> {
 
 fn tools(workspace: &Workspace) -> Result<()> {
     if TOOLS.iter().any(|tool| !workspace.bin(tool).is_file()) {
-        println!(
-            "Setup: wasm-pack and wasm-bindgen from Cargo.lock (the first time, 1 to 3 minutes)"
-        );
+        println!("Setup: wasm-bindgen from Cargo.lock (about a minute the first time)");
     }
     // What wasm-bindgen's test server depends on will not please some Rust to come. That is not news for our users.
     let quiet = "future-incompat-report.frequency=\"never\"";
