@@ -1,16 +1,17 @@
-//! Rules of the house that no linter knows: file sizes, paths of somebody's machine, leftovers, lock files.
+//! Project rules that no linter checks: layers, machine-specific paths, debug leftovers and lock files.
 
-use crate::process;
 use crate::workspace::Workspace;
+use crate::{layers, process};
 use anyhow::{bail, Context, Result};
 use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;
 
-/// How many lines a source file should have at most, tests aside: one subject fits. Beyond it is a remark.
-const LINES_AIM: usize = 400;
-/// Beyond this it is an error.
-const LINES_MAX: usize = 650;
+/// A source file with more lines than this, tests aside, gets a remark. It is never an error, because a hard limit
+/// encourages slicing one job over several files.
+const LONG_FILE: usize = 700;
+/// The crates that must declare their layers.
+const LAYERED: [&str; 4] = ["crdt", "sync", "relay", "wasm"];
 const SOURCES: [&str; 7] = ["rs", "ts", "tsx", "js", "mjs", "css", "html"];
 const TEXTS: [&str; 7] = ["md", "toml", "json", "yml", "yaml", "sh", "svg"];
 /// Files that other programs write.
@@ -43,6 +44,9 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
         };
         files += 1;
         complaints.extend(look_at(name, &text));
+    }
+    for folder in LAYERED {
+        complaints.extend(layers::violations(&workspace.path(folder))?);
     }
     for complaint in &complaints {
         println!("  {complaint}");
@@ -78,9 +82,7 @@ fn look_at(name: &str, text: &str) -> Vec<String> {
     } else {
         0
     };
-    if lines > LINES_MAX {
-        complaints.push(format!("{name}: {lines} lines, more than {LINES_MAX}"));
-    } else if lines > LINES_AIM {
+    if lines > LONG_FILE {
         println!("  Note: {name} has {lines} lines; check that it has a single responsibility");
     }
     for (number, line) in (1..).zip(text.lines()) {

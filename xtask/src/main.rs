@@ -12,6 +12,7 @@ mod dist;
 mod docs;
 mod fuzz;
 mod hygiene;
+mod layers;
 mod mutants;
 mod native;
 mod order;
