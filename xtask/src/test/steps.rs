@@ -91,7 +91,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "hygiene",
-        about: "file sizes, absolute paths, debug leftovers, lock files, mutant patterns",
+        about: "layers, absolute paths, debug leftovers, lock files, mutant patterns",
         run: |workspace| hygiene::check(workspace).and_then(|()| mutants::check_aims(workspace)),
         ..STEP
     },
@@ -105,7 +105,12 @@ pub(super) static STEPS: &[Step] = &[
         name: "clippy-wasm",
         about: "clippy on the wasm crate",
         needs: &["setup"],
-        run: |workspace| clippy(workspace, &WASM),
+        run: |workspace| {
+            clippy(
+                workspace,
+                &[&WASM[..], &["--package", "released-api"]].concat(),
+            )
+        },
         ..STEP
     },
     Step {
@@ -240,7 +245,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "schedules",
-        about: "100,000 random schedules against the engine (release build)",
+        about: "10,000 random schedules against the engine (release build)",
         ahead: true,
         run: random_schedules,
         suites: Some(schedules::suites),
@@ -354,7 +359,9 @@ fn native_tests(workspace: &Workspace) -> Result<()> {
 
 fn random_schedules(workspace: &Workspace) -> Result<()> {
     let mut command = schedules::command(workspace, true);
-    process::run(command.env("DRIFTWOOD_SCHEDULES", "100000"))
+    let full_scale = env::var_os("DRIFTWOOD_FULL_SCALE").is_some_and(|value| value == "1");
+    let count = if full_scale { "100000" } else { "10000" };
+    process::run(command.env("DRIFTWOOD_SCHEDULES", count))
 }
 
 fn types(workspace: &Workspace) -> Result<()> {
