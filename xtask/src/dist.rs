@@ -14,9 +14,12 @@ use std::path::{Path, PathBuf};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 2] = ["driftwood", "driftwood-relay"];
-const CRATES: [&str; 4] = [
+const CRATES: [&str; 7] = [
     "driftwood-crdt",
     "driftwood-sync",
+    "driftwood-net",
+    "driftwood-store",
+    "driftwood-client",
     "driftwood-relay",
     "driftwood-cli",
 ];
