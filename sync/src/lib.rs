@@ -83,73 +83,35 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod access;
-mod ack;
-mod admission;
-mod assembly;
-mod authors;
-mod backoff;
-mod capacity;
-mod config;
-mod conflict;
-mod control;
-mod deserted;
-mod document;
-mod error;
-mod event;
-mod exchange;
-mod feed;
-mod few;
-mod flow;
-mod frames;
-mod gossip;
-mod held;
-mod input;
-mod limits;
-mod link;
-mod loading;
-mod login;
-mod mark;
-mod message;
-mod name;
+mod algo;
+mod base;
+mod compat;
 mod node;
-mod notice;
-mod opening;
-mod outbox;
-mod output;
-mod pacing;
-mod presence;
-mod purge;
-mod rate;
-mod rights;
-mod session;
-mod sketch;
-mod storage;
-mod subscription;
-mod survey;
-mod time;
-mod timer;
-mod transfer;
-mod wire;
-mod writers;
+mod protocol;
+mod relay;
+mod replication;
+mod state;
 
-pub use backoff::Backoff;
-pub use capacity::{is_near_limit, Capacity, Quota};
-pub use config::{Config, Role};
-pub use control::{Control, NOTICE_BYTES_MAX, PROTOCOL_VERSION_MAX};
-pub use error::{Denial, ErrorCode, ProtocolError, Reporter};
-pub use event::Event;
-pub use input::{Input, LinkKind};
-pub use limits::{Allowance, Limits, Pace};
-pub use mark::{Mark, MarkId, RelayId};
-pub use message::{
-    Changes, Channel, Hello, Listed, Marks, Message, Part, Symbols, PROTOCOL_VERSIONS,
-};
-pub use name::{DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
+#[doc(hidden)]
+pub use compat::*;
+
+pub use algo::rate_limit::RateLimiter;
+pub use algo::riblt::Symbol;
+pub use base::backoff::Backoff;
+pub use base::capacity::{is_near_limit, Capacity, Quota};
+pub use base::config::{Config, Role};
+pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
+pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
+pub use base::limits::{Limits, Rate, RateLimit};
+pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
+pub use base::rights::{Grant, Right, Rights, Scope, Token};
+pub use base::time::Time;
 pub use node::{LinkInfo, Node};
-pub use output::{Frame, Level, Output};
-pub use rate::Meters;
-pub use rights::{Grant, Right, Rights, Scope, Token};
-pub use sketch::Symbol;
-pub use time::Time;
-pub use wire::WireError;
+pub use protocol::control::{Control, NOTICE_BYTES_MAX, PROTOCOL_VERSION_MAX};
+pub use protocol::event::Event;
+pub use protocol::input::{Input, LinkKind};
+pub use protocol::message::{
+    FeedEntry, FeedPage, Hello, Message, Part, PurgeRecords, Symbols, PROTOCOL_VERSIONS,
+};
+pub use protocol::output::{Frame, Level, Output};
+pub use protocol::wire::WireError;

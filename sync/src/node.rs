@@ -1,28 +1,38 @@
 //! [`Node`]: the state machine that a relay, a tab and a terminal share.
 
+pub(crate) mod access;
+pub(crate) mod connection;
+pub(crate) mod idle;
+pub(crate) mod ingest;
+pub(crate) mod login;
+pub(crate) mod storage;
+pub(crate) mod subscribe;
+
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::admission::Admission;
-use crate::assembly::Assembly;
-use crate::config::RELAY;
-use crate::document::{Documents, Key, Party};
-use crate::feed::Feed;
-use crate::frames::Frames;
-use crate::link::Link;
-use crate::message::Message;
-use crate::notice::Notices;
-use crate::outbox::Outbox;
-use crate::purge::Known;
-use crate::rate::Meters;
-use crate::timer::{Alarm, Timers};
-use crate::{
-    Config, DocumentName, Event, Input, Level, LinkId, LinkKind, NodeId, Output, RelayId, Role,
-    Time,
-};
+use crate::algo::rate_limit::RateLimiter;
+use crate::algo::reassembly::Reassembly;
+use crate::algo::timer::{Alarm, Timers};
+use crate::base::config::{Config, Role, RELAY};
+use crate::base::error::Denial;
+use crate::base::ids::{DocumentKey, DocumentName, LinkId, NodeId};
+use crate::base::purge_record::RelayId;
+use crate::base::time::Time;
+use crate::protocol::event::Event;
+use crate::protocol::input::{Input, LinkKind};
+use crate::protocol::message::Message;
+use crate::protocol::output::{Level, Output};
+use crate::relay::admission::Admission;
+use crate::relay::change_feed::Feed;
+use crate::relay::notice::Notices;
+use crate::relay::purge::Purges;
+use crate::state::document::{Documents, Peer};
+use crate::state::frame_cache::FrameCache;
+use crate::state::link::Link;
+use crate::state::outbox::Outbox;
 
 /// One participant: any number of documents on any number of links.
 ///
@@ -35,15 +45,15 @@ pub struct Node {
     pub(crate) now: Time,
     pub(crate) documents: Documents,
     pub(crate) feed: Feed,
-    pub(crate) known: Known,
+    pub(crate) known: Purges,
     /// In boxes, as documents are.
     pub(crate) links: BTreeMap<LinkId, Box<Link>>,
     /// Those of them that lead to other relays and are ready; few beside those to clients.
     pub(crate) mesh: BTreeSet<LinkId>,
     pub(crate) timers: Timers,
-    pub(crate) assembly: Assembly,
-    pub(crate) meters: Meters,
-    pub(crate) frames: Frames,
+    pub(crate) assembly: Reassembly,
+    pub(crate) meters: RateLimiter,
+    pub(crate) frames: FrameCache,
     pub(crate) outbox: Outbox,
     pub(crate) events: Vec<Event>,
     pub(crate) admission: Admission,
@@ -87,13 +97,13 @@ impl Node {
             now: Time::default(),
             documents: Documents::default(),
             feed: Feed::default(),
-            known: Known::default(),
+            known: Purges::default(),
             links: BTreeMap::new(),
             mesh: BTreeSet::new(),
             timers: Timers::default(),
-            assembly: Assembly::default(),
-            meters: Meters::default(),
-            frames: Frames::default(),
+            assembly: Reassembly::default(),
+            meters: RateLimiter::default(),
+            frames: FrameCache::default(),
             outbox: Outbox::default(),
             events: Vec::new(),
             admission: Admission::default(),
@@ -120,8 +130,8 @@ impl Node {
         self.events.clear();
     }
 
-    pub(crate) fn party_mut(&mut self, link: LinkId, key: Key) -> Option<&mut Party> {
-        Some(self.documents.get_mut(key)?.parties.get_mut(&link)?)
+    pub(crate) fn peer_mut(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut Peer> {
+        Some(self.documents.get_mut(key)?.peers.get_mut(&link)?)
     }
 
     pub(crate) fn knows_control(&self, link: LinkId) -> bool {
@@ -142,7 +152,7 @@ impl Node {
             Input::Connected { link, kind } => self.connected(link, kind),
             Input::Address { link, address } => self.called_from(link, address),
             Input::Admitted { link, rights } => self.admitted(link, rights),
-            Input::Denied { link } => self.denied(link, crate::Denial::Unspecified),
+            Input::Denied { link } => self.denied(link, Denial::Unspecified),
             Input::Token { token } => self.show(&token),
             Input::Bound {
                 document,
@@ -217,13 +227,13 @@ impl Node {
     /// Whether a relay refuses a document, or what was written in it, and no other takes it.
     pub fn is_refused(&self, document: &DocumentName) -> bool {
         let document = self.documents.by_name(document);
-        let parties = document.into_iter().flat_map(|it| &it.parties);
-        let mut up = parties.filter(|&(&link, _)| {
+        let peers = document.into_iter().flat_map(|it| &it.peers);
+        let mut up = peers.filter(|&(&link, _)| {
             let link = self.links.get(&link);
             link.is_some_and(|link| link.kind == LinkKind::Up)
         });
-        up.clone().any(|(_, party)| party.refused.is_some())
-            && up.all(|(_, party)| party.theirs.is_none())
+        up.clone().any(|(_, peer)| peer.refused.is_some())
+            && up.all(|(_, peer)| peer.theirs.is_none())
     }
 
     /// How much has come of a large delta for this document, and how much there is, in bytes; none
@@ -235,8 +245,8 @@ impl Node {
     /// How much has left of a large delta of this document, and how much there is, in bytes; none when none is on its way. No
     /// more leaves than the link carries in a few seconds beyond what has arrived.
     pub fn sending(&self, document: &DocumentName) -> Option<(u64, u64)> {
-        let parties = self.documents.by_name(document)?.parties.values();
-        let transfers = parties.filter_map(|party| party.transfer.as_ref());
+        let peers = self.documents.by_name(document)?.peers.values();
+        let transfers = peers.filter_map(|peer| peer.transfer.as_ref());
         transfers.map(|transfer| transfer.progress()).max()
     }
 
@@ -271,9 +281,9 @@ impl Node {
     }
 
     /// Whether the other side will not take part in a document.
-    fn refuses(&self, link: LinkId, key: Key) -> bool {
-        let party = self.documents.get(key).and_then(|it| it.parties.get(&link));
-        party.is_some_and(|party| party.refused.is_some())
+    fn refuses(&self, link: LinkId, key: DocumentKey) -> bool {
+        let peer = self.documents.get(key).and_then(|it| it.peers.get(&link));
+        peer.is_some_and(|peer| peer.refused.is_some())
     }
 
     /// How the node was set up.
@@ -304,8 +314,8 @@ impl Node {
             return;
         };
         if self.config.role() == Role::Relay || again {
-            let parties: Vec<LinkId> = document.parties.keys().copied().collect();
-            for link in parties {
+            let peers: Vec<LinkId> = document.peers.keys().copied().collect();
+            for link in peers {
                 self.catch_up(link, key);
             }
             return;
@@ -323,14 +333,14 @@ impl Node {
         let Some(document) = self.documents.get_mut(key) else {
             return;
         };
-        let parties: Vec<(LinkId, bool, bool)> = document
-            .parties
+        let peers: Vec<(LinkId, bool, bool)> = document
+            .peers
             .iter()
-            .map(|(&link, party)| (link, party.introduced, party.takes_part()))
+            .map(|(&link, peer)| (link, peer.introduced, peer.takes_part()))
             .collect();
         document.open = false;
         document.version = VersionVector::new();
-        for (link, introduced, made_room) in parties {
+        for (link, introduced, made_room) in peers {
             if introduced {
                 self.outbox.send(link, &Message::Shut { channel: key });
             }
@@ -352,7 +362,7 @@ impl Node {
             match alarm {
                 Alarm::Link(link) => self.link_alarm(link),
                 Alarm::Document(key) => self.document_alarm(key),
-                Alarm::Assembly => self.assembly_alarm(),
+                Alarm::Reassembly => self.assembly_alarm(),
             }
         }
     }

@@ -1,0 +1,9 @@
+//! Data structures and algorithms that know nothing of messages.
+
+pub(crate) mod congestion;
+pub(crate) mod peer_version;
+pub(crate) mod rate_limit;
+pub(crate) mod reassembly;
+pub(crate) mod riblt;
+pub(crate) mod small_map;
+pub(crate) mod timer;

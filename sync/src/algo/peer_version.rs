@@ -1,0 +1,140 @@
+//! What the other end of a link holds, in little memory where many hold the same.
+//!
+//! A version takes 16 bytes for every replica that ever wrote, and a relay would keep one for each reader of a
+//! document: of 10,000 replicas and 1,000 readers, 160 MB. Nearly all of them are up to date or a few changes
+//! behind, so they share one version and note what was raised since.
+
+use std::sync::{Arc, Weak};
+
+use driftwood_crdt::{ReplicaId, VersionVector};
+
+use crate::base::config::RELAY;
+
+/// From so many entries on a version is worth sharing.
+const SHARED_MIN: usize = 32;
+
+/// A version, of which some part may be shared.
+#[derive(Debug, Default)]
+pub(crate) struct PeerVersion {
+    shared: Option<Arc<VersionVector>>,
+    /// What goes beyond it.
+    own: VersionVector,
+}
+
+impl From<VersionVector> for PeerVersion {
+    fn from(own: VersionVector) -> Self {
+        Self { shared: None, own }
+    }
+}
+
+impl PeerVersion {
+    /// Only relays share, and a browser is spared the code.
+    fn shared(&self) -> Option<&VersionVector> {
+        self.shared.as_deref().filter(|_| RELAY)
+    }
+
+    /// The highest seq of a replica.
+    pub(crate) fn get(&self, replica: ReplicaId) -> u64 {
+        let shared = self.shared().map_or(0, |it| it.get(replica));
+        shared.max(self.own.get(replica))
+    }
+
+    /// Whether all of this is held.
+    pub(crate) fn includes(&self, version: &VersionVector) -> bool {
+        match self.shared() {
+            None => self.own.includes(version),
+            Some(shared) => {
+                let mut more = version.beyond(shared);
+                more.all(|(replica, seq)| seq <= self.own.get(replica))
+            }
+        }
+    }
+
+    /// This is held as well.
+    pub(crate) fn merge(&mut self, version: &VersionVector) {
+        match &self.shared {
+            Some(shared) if RELAY => {
+                let more = version.beyond(shared);
+                more.for_each(|(replica, seq)| self.own.advance(replica, seq));
+            }
+            _ => self.own.merge(version),
+        }
+    }
+
+    /// All of it.
+    pub(crate) fn version(&self) -> VersionVector {
+        let mut version = self.own.clone();
+        if let Some(shared) = self.shared() {
+            version.merge(shared);
+        }
+        version
+    }
+
+    /// Keeps in one place what many hold, if all of `now` is held. `known` is what others share, and is made anew
+    /// when too much has changed since.
+    pub(crate) fn share(&mut self, known: &mut Weak<VersionVector>, now: &VersionVector) {
+        if self.own.len() < SHARED_MIN || !self.includes(now) {
+            return;
+        }
+        let version = self.version();
+        let beyond = |known: Arc<VersionVector>| {
+            let own: VersionVector = version.beyond(&known).collect();
+            (known, own)
+        };
+        let near = known.upgrade().filter(|known| version.includes(known));
+        let near = near.map(beyond).filter(|(_, own)| own.len() < SHARED_MIN);
+        let (shared, own) = near.unwrap_or_else(|| beyond(Arc::new(now.clone())));
+        *known = Arc::downgrade(&shared);
+        self.shared = Some(shared);
+        self.own = own;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    fn version(entries: &[(u64, u64)]) -> VersionVector {
+        let entries = entries.iter();
+        entries
+            .map(|&(replica, seq)| (ReplicaId::new(replica), seq))
+            .collect()
+    }
+
+    fn entries() -> impl Strategy<Value = Vec<(u64, u64)>> {
+        prop::collection::vec((0u64..80, 1u64..5), 0..80)
+    }
+
+    proptest! {
+        /// Two who hold different things, and share what they can whenever they are up to date.
+        #[test]
+        fn is_a_version_like_any_other(steps in prop::collection::vec((entries(), any::<bool>()), 1..12)) {
+            let mut now = VersionVector::new();
+            let mut known = Weak::new();
+            let mut held = [PeerVersion::default(), PeerVersion::default()];
+            let mut models = [VersionVector::new(), VersionVector::new()];
+            for (step, (entries, all)) in steps.iter().enumerate() {
+                let more = version(entries);
+                let who = step % 2;
+                prop_assert_eq!(held[who].includes(&more), models[who].includes(&more));
+                held[who].merge(&more);
+                models[who].merge(&more);
+                now.merge(&more);
+                if *all {
+                    held[who].merge(&now);
+                    models[who].merge(&now);
+                    held[who].share(&mut known, &now);
+                    prop_assert!(held[who].own.len() < SHARED_MIN);
+                }
+                for (held, model) in held.iter().zip(&models) {
+                    prop_assert_eq!(&held.version(), model);
+                    let replicas = (0..80).map(ReplicaId::new);
+                    prop_assert!(replicas.clone().all(|replica| held.get(replica) == model.get(replica)));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! How much may be sent: by one connection, and by all of a principal or an address together.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::ordered::BTreeMap;
+
+use crate::base::limits::{Limits, Rate, RateLimit};
+use crate::base::time::Time;
+
+/// A token costs as much as so many changes: to check it takes longer.
+pub(crate) const LOGIN_CHANGES: u64 = 100;
+
+/// A token bucket in thousandths of what it counts.
+#[derive(Debug)]
+pub(crate) struct TokenBucket {
+    level: i64,
+    filled: Time,
+}
+
+/// How a bucket stands after something was taken out; the later, the worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Balance {
+    /// It is half full or better.
+    Plenty,
+    Enough,
+    /// Below zero: a warning is due.
+    Short {
+        wait_ms: u64,
+    },
+    /// A whole burst below zero: it is plain that they do not listen.
+    Exhausted {
+        wait_ms: u64,
+    },
+}
+
+impl TokenBucket {
+    pub(crate) fn new(now: Time, pace: Rate) -> Self {
+        Self {
+            level: thousandths(pace.burst),
+            filled: now,
+        }
+    }
+
+    pub(crate) fn take(&mut self, now: Time, amount: u64, pace: Rate) -> Balance {
+        self.fill(now, pace);
+        self.level = self.level.saturating_sub(thousandths(amount));
+        let (burst, rate) = (thousandths(pace.burst), rate(pace));
+        let wait_ms = (burst / 2).saturating_sub(self.level) / rate;
+        let wait_ms = wait_ms.max(1).unsigned_abs();
+        if self.level < -burst {
+            Balance::Exhausted { wait_ms }
+        } else if self.level < 0 {
+            Balance::Short { wait_ms }
+        } else if self.level < burst / 2 {
+            Balance::Enough
+        } else {
+            Balance::Plenty
+        }
+    }
+
+    fn fill(&mut self, now: Time, pace: Rate) {
+        let elapsed = i64::try_from(now.since(self.filled).as_millis()).unwrap_or(i64::MAX);
+        self.filled = now;
+        let more = elapsed.saturating_mul(rate(pace));
+        self.level = self.level.saturating_add(more).min(thousandths(pace.burst));
+    }
+
+    fn is_full(&mut self, now: Time, pace: Rate) -> bool {
+        self.fill(now, pace);
+        self.level >= thousandths(pace.burst)
+    }
+}
+
+fn thousandths(amount: u64) -> i64 {
+    i64::try_from(amount)
+        .unwrap_or(i64::MAX)
+        .saturating_mul(1_000)
+}
+
+/// In thousandths a millisecond, which is the same as whole ones a second.
+fn rate(pace: Rate) -> i64 {
+    i64::try_from(pace.per_second).unwrap_or(i64::MAX).max(1)
+}
+
+/// Whom several connections have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RateScope {
+    Address(IpAddr),
+    Principal(Arc<str>),
+    /// The logins from an address: those of one principal, or the refused ones.
+    Logins(IpAddr, Option<Arc<str>>),
+}
+
+impl RateScope {
+    /// Of the newer addresses somebody has a whole net, and may use each of its numbers once.
+    pub(crate) fn address(address: IpAddr) -> Self {
+        Self::Address(match address.to_canonical() {
+            IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() >> 64 << 64).into()),
+            v4 @ IpAddr::V4(_) => v4,
+        })
+    }
+
+    fn allowance<'a>(&self, limits: &'a Limits) -> &'a RateLimit {
+        match self {
+            Self::Address(_) | Self::Logins(..) => &limits.address,
+            Self::Principal(_) => &limits.principal,
+        }
+    }
+}
+
+/// What principals and addresses have left of what they may bring. One that is forgotten begins with full buckets, so only those
+/// are forgotten whose buckets are full. A [`Node`](crate::Node) counts what comes over its links; this is for what comes
+/// otherwise, as over HTTP.
+#[derive(Debug, Default)]
+pub struct RateLimiter {
+    meters: BTreeMap<RateScope, Meter>,
+    sweep_at: usize,
+}
+
+#[derive(Debug)]
+struct Meter {
+    changes: TokenBucket,
+    bytes: TokenBucket,
+}
+
+/// Below so many sources nothing is swept.
+const SWEEP_MIN: usize = 64;
+
+impl RateLimiter {
+    /// Counts so many changes and bytes, if whoever brings them has something left. O(log n) of those who brought something lately.
+    ///
+    /// # Errors
+    /// How long they are to wait, if not. Then it does not count.
+    pub fn admit(
+        &mut self,
+        (address, principal): (IpAddr, Option<&Arc<str>>),
+        amount: (u64, u64),
+        now: Time,
+        limits: &Limits,
+    ) -> Result<(), Duration> {
+        let principal = principal.map(|name| RateScope::Principal(name.clone()));
+        let sources = [Some(RateScope::address(address)), principal];
+        for source in sources.iter().flatten() {
+            let balance = self.take(source, now, (0, 0), limits);
+            if let Balance::Short { wait_ms } | Balance::Exhausted { wait_ms } = balance {
+                return Err(Duration::from_millis(wait_ms));
+            }
+        }
+        for source in sources.iter().flatten() {
+            self.take(source, now, amount, limits);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take(
+        &mut self,
+        source: &RateScope,
+        now: Time,
+        (changes, bytes): (u64, u64),
+        limits: &Limits,
+    ) -> Balance {
+        let allowance = source.allowance(limits);
+        if !self.meters.contains_key(source) {
+            self.sweep(now, limits);
+            let meter = Meter {
+                changes: TokenBucket::new(now, allowance.changes),
+                bytes: TokenBucket::new(now, allowance.bytes),
+            };
+            self.meters.insert(source.clone(), meter);
+        }
+        let Some(meter) = self.meters.get_mut(source) else {
+            return Balance::Plenty;
+        };
+        let changes = meter.changes.take(now, changes, allowance.changes);
+        changes.max(meter.bytes.take(now, bytes, allowance.bytes))
+    }
+
+    /// Like `take`, but a refused amount is not charged. Retries therefore cannot deepen the debt.
+    pub(crate) fn take_unless_broke(
+        &mut self,
+        source: &RateScope,
+        now: Time,
+        amount: (u64, u64),
+        limits: &Limits,
+    ) -> Balance {
+        let balance = self.take(source, now, amount, limits);
+        if let Balance::Exhausted { .. } = balance {
+            if let Some(meter) = self.meters.get_mut(source) {
+                meter.changes.level += thousandths(amount.0);
+                meter.bytes.level += thousandths(amount.1);
+            }
+        }
+        balance
+    }
+
+    fn sweep(&mut self, now: Time, limits: &Limits) {
+        if self.meters.len() < self.sweep_at.max(SWEEP_MIN) {
+            return;
+        }
+        self.meters.retain(|source, meter| {
+            let allowance = source.allowance(limits);
+            !(meter.changes.is_full(now, allowance.changes)
+                && meter.bytes.is_full(now, allowance.bytes))
+        });
+        self.sweep_at = self.meters.len() * 2;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    const AT: Time = Time::from_millis(5_000);
+
+    #[test]
+    fn a_bucket_warns_below_zero_and_gives_up_a_burst_later() {
+        let pace = Rate {
+            per_second: 10,
+            burst: 100,
+        };
+        let mut bucket = TokenBucket::new(AT, pace);
+        assert_eq!(bucket.take(AT, 50, pace), Balance::Plenty);
+        assert_eq!(bucket.take(AT, 50, pace), Balance::Enough);
+        let wait_ms = 5_100;
+        assert_eq!(bucket.take(AT, 1, pace), Balance::Short { wait_ms });
+        let wait_ms = 15_100;
+        assert_eq!(bucket.take(AT, 100, pace), Balance::Exhausted { wait_ms });
+        let later = Time::from_millis(5_000 + wait_ms);
+        assert_eq!(bucket.take(later, 0, pace), Balance::Plenty);
+    }
+
+    #[test]
+    fn an_address_stands_for_its_net() {
+        let source = |text: &str| RateScope::address(text.parse().unwrap());
+        assert_eq!(source("2001:db8::1"), source("2001:db8::2:3"));
+        assert_ne!(source("2001:db8::1"), source("2001:db8:0:1::1"));
+        assert_eq!(source("::ffff:10.0.0.1"), source("10.0.0.1"));
+        assert_ne!(source("10.0.0.1"), source("10.0.0.2"));
+    }
+
+    #[test]
+    fn only_sources_with_full_buckets_are_forgotten() {
+        let limits = Limits::default();
+        let mut meters = RateLimiter::default();
+        let busy = RateScope::Principal("busy".into());
+        meters.take(&busy, AT, (100, 0), &limits);
+        for number in 0..10_000_u32 {
+            let source = RateScope::address(IpAddr::V4(number.into()));
+            meters.take(&source, AT, (0, 0), &limits);
+        }
+        assert!(meters.meters.len() <= 2 * SWEEP_MIN);
+        assert!(meters.meters.contains_key(&busy));
+    }
+
+    #[test]
+    fn who_has_used_it_up_waits_and_others_do_not() {
+        let allowance = RateLimit {
+            changes: Rate::of(1),
+            bytes: Rate::of(1_000),
+        };
+        let limits = Limits {
+            address: allowance,
+            principal: allowance,
+            ..Limits::default()
+        };
+        let mut meters = RateLimiter::default();
+        let mut admit = |second: u64, address: u8, name: &str, bytes| {
+            let who = (IpAddr::from([10, 0, 0, address]), Some(&name.into()));
+            let now = Time::from_millis(5_000 + second * 1_000);
+            let wait = meters.admit(who, (1, bytes), now, &limits).err();
+            wait.map(|wait| wait.as_secs())
+        };
+        for _ in 0..6 {
+            assert_eq!(admit(0, 1, "ann", 1), None);
+        }
+        assert_eq!(admit(0, 1, "ann", 1), Some(3));
+        assert_eq!(admit(0, 2, "ann", 1), Some(3), "from elsewhere");
+        assert_eq!(admit(0, 1, "bob", 1), Some(3), "from the same place");
+        // What is more than all of it passes once, and is waited for.
+        assert_eq!(admit(0, 3, "eve", 20_000), None);
+        assert_eq!(
+            admit(2, 1, "ann", 1),
+            None,
+            "nothing that was refused counts"
+        );
+        assert_eq!(admit(2, 3, "eve", 1), Some(15));
+        assert_eq!(admit(18, 3, "eve", 1), None);
+    }
+}

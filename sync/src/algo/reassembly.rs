@@ -1,0 +1,396 @@
+//! Deltas that come in parts, put together.
+//!
+//! What is announced is not reserved: only bytes that came take room. What a broken link left behind
+//! is kept for a while, so that the next link goes on where it stopped, and given up first when room
+//! is short. A link brings one delta of a document at a time.
+
+use driftwood_crdt::ordered::BTreeMap;
+
+use crate::base::hash::fnv1a;
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::base::limits::Limits;
+use crate::base::time::Time;
+
+/// Beyond so many deltas a link may begin only a few more: each part has all of them looked at.
+const PARTIALS_MAX: usize = 2_048;
+/// So many, of which less than a whole part has come.
+const BEGUN_MIN: usize = 2;
+
+/// Which delta it is: the document, a hash of all its bytes, and how many there are.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TransferId {
+    pub(crate) document: DocumentName,
+    pub(crate) hash: u64,
+    pub(crate) total: u64,
+}
+
+/// What to do after a part came.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Assembled {
+    /// Ask for what follows these bytes.
+    Continue { held: u64 },
+    /// All is here.
+    Whole(Vec<u8>),
+    /// All is here, and it is not what was announced.
+    Damaged,
+    /// There is no room now, or another link is bringing it: ask again later.
+    Wait,
+    /// A part that does not follow what is held: it was given up meanwhile.
+    Stray,
+}
+
+/// All deltas that are being put together.
+#[derive(Debug, Default)]
+pub(crate) struct Reassembly {
+    partials: BTreeMap<TransferId, Partial>,
+    /// Who was told nothing, for want of room.
+    waiting: Vec<(LinkId, DocumentKey)>,
+}
+
+#[derive(Debug)]
+struct Partial {
+    bytes: Vec<u8>,
+    /// Who brings it; none when that link broke.
+    link: Option<LinkId>,
+    /// When its link last brought a part, of whichever.
+    touched: Time,
+}
+
+impl Reassembly {
+    /// Takes in a part. The caller has made sure that it lies within the total. A relay has its share whatever others hold.
+    pub(crate) fn take(
+        &mut self,
+        subject: &TransferId,
+        (link, is_mesh): (LinkId, bool),
+        (offset, bytes): (u64, &[u8]),
+        now: Time,
+        limits: &Limits,
+    ) -> Assembled {
+        if offset > 0 && !self.partials.contains_key(subject) {
+            return Assembled::Stray;
+        }
+        if offset == 0
+            && self
+                .partials
+                .get(subject)
+                .is_none_or(|it| it.link != Some(link))
+        {
+            self.orphan(link, &subject.document);
+        }
+        let fresh = || Partial {
+            bytes: Vec::new(),
+            link: Some(link),
+            touched: now,
+        };
+        let partial = self.partials.entry(subject.clone()).or_insert_with(fresh);
+        if partial.link.is_some_and(|other| other != link) {
+            return Assembled::Wait;
+        }
+        let was_orphan = partial.link.replace(link).is_none();
+        let held = partial.bytes.len() as u64;
+        if offset > held {
+            return Assembled::Stray;
+        }
+        let known = (held - offset).min(bytes.len() as u64) as usize;
+        partial.bytes.extend_from_slice(&bytes[known..]);
+        let held = partial.bytes.len() as u64;
+        if known < bytes.len() || was_orphan {
+            // A link brings one after the other: the others are not stalled meanwhile.
+            let own = self
+                .partials
+                .values_mut()
+                .filter(|it| it.link == Some(link));
+            own.for_each(|partial| partial.touched = now);
+        }
+        if held < subject.total {
+            if self.make_room(subject, (link, is_mesh), limits) {
+                return Assembled::Continue { held };
+            }
+            self.partials.remove(subject);
+            return Assembled::Wait;
+        }
+        let partial = self.partials.remove(subject).expect("it was just added to");
+        if fnv1a(&partial.bytes) == subject.hash {
+            Assembled::Whole(partial.bytes)
+        } else {
+            Assembled::Damaged
+        }
+    }
+
+    /// Whether everything fits, after giving up what broken links left if need be.
+    fn make_room(
+        &mut self,
+        subject: &TransferId,
+        (link, is_mesh): (LinkId, bool),
+        limits: &Limits,
+    ) -> bool {
+        if self.bytes(limits, |partial| partial.link == Some(link)) > limits.delta_bytes {
+            return false;
+        }
+        if !self.fits(subject, None, limits) {
+            self.partials
+                .retain(|known, partial| known == subject || partial.link.is_some());
+        }
+        is_mesh || self.fits(subject, Some(link), limits)
+    }
+
+    /// Whether it fits as it is, or else as one of the few that a link may always begin.
+    fn fits(&self, subject: &TransferId, link: Option<LinkId>, limits: &Limits) -> bool {
+        let is_small = |partial: &Partial| partial.bytes.len() < limits.part_bytes;
+        let is_one_of_few = || {
+            let own = self.partials.values().filter(|it| it.link == link);
+            link.is_some() && own.filter(|it| is_small(it)).count() <= BEGUN_MIN
+        };
+        let is_counted = self.partials.get(subject).is_some_and(is_small);
+        (self.partials.len() <= PARTIALS_MAX || !is_counted || is_one_of_few())
+            && self.bytes(limits, |_| true) <= limits.assembly_bytes
+    }
+
+    /// The bytes that count towards a bound. One delta above `delta_bytes` is exempt, or it could never finish.
+    fn bytes(&self, limits: &Limits, counts: impl Fn(&Partial) -> bool) -> usize {
+        let (mut sum, mut exempt) = (0, 0);
+        for (subject, partial) in self.partials.iter().filter(|(_, partial)| counts(partial)) {
+            sum += partial.bytes.len();
+            if subject.total > limits.delta_bytes as u64 {
+                exempt = partial.bytes.len().max(exempt);
+            }
+        }
+        sum - exempt
+    }
+
+    /// Remembers somebody who has to be asked again.
+    pub(crate) fn wait(&mut self, link: LinkId, key: DocumentKey) {
+        if !self.waiting.contains(&(link, key)) {
+            self.waiting.push((link, key));
+        }
+    }
+
+    /// All who have to be asked again, now that there is room.
+    pub(crate) fn waiting(&mut self) -> Vec<(LinkId, DocumentKey)> {
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// A link no longer brings anything for this document. True if it did.
+    pub(crate) fn lose(&mut self, link: LinkId, document: &DocumentName, key: DocumentKey) -> bool {
+        self.waiting.retain(|&waiting| waiting != (link, key));
+        self.orphan(link, document)
+    }
+
+    /// Lets any link go on with a delta, if the one that brings it is taken for dead.
+    pub(crate) fn release(&mut self, subject: &TransferId, is_dead: impl FnOnce(LinkId) -> bool) {
+        if let Some(partial) = self.partials.get_mut(subject) {
+            partial.link.take_if(|link| is_dead(*link));
+        }
+    }
+
+    fn orphan(&mut self, link: LinkId, document: &DocumentName) -> bool {
+        let mut lost = false;
+        for (subject, partial) in &mut self.partials {
+            if partial.link == Some(link) && subject.document == *document {
+                partial.link = None;
+                lost = true;
+            }
+        }
+        lost
+    }
+
+    /// Gives up all that came for a document.
+    pub(crate) fn forget(&mut self, document: &DocumentName) {
+        self.partials
+            .retain(|subject, _| subject.document != *document);
+    }
+
+    /// Gives up what nobody has gone on with for too long; gives the links that were bringing it, and for which document.
+    pub(crate) fn expire(&mut self, now: Time, limits: &Limits) -> Vec<(LinkId, DocumentName)> {
+        let mut stalled = Vec::new();
+        self.partials.retain(|subject, partial| {
+            let is_old = now >= partial.touched + limits.assembly_time;
+            if let Some(link) = partial.link.filter(|_| is_old) {
+                stalled.push((link, subject.document.clone()));
+            }
+            !is_old
+        });
+        stalled
+    }
+
+    /// When to look again for what nobody goes on with.
+    pub(crate) fn deadline(&self, limits: &Limits) -> Option<Time> {
+        let touched = self.partials.values().map(|partial| partial.touched);
+        Some(touched.min()? + limits.assembly_time)
+    }
+
+    /// How much of the largest delta for a document has come, and how much there is.
+    pub(crate) fn progress(&self, document: &DocumentName) -> Option<(u64, u64)> {
+        let here = self
+            .partials
+            .iter()
+            .filter(|(subject, _)| subject.document == *document);
+        here.map(|(subject, partial)| (partial.bytes.len() as u64, subject.total))
+            .max_by_key(|&(_, total)| total)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    const NOW: Time = Time::from_millis(1_000);
+
+    fn subject(bytes: &[u8]) -> TransferId {
+        let document = DocumentName::new("a").expect("a short name");
+        TransferId {
+            document,
+            hash: fnv1a(bytes),
+            total: bytes.len() as u64,
+        }
+    }
+
+    #[test]
+    fn parts_make_the_whole_and_repeated_ones_do_no_harm() {
+        let (mut assembly, limits) = (Reassembly::default(), Limits::default());
+        let bytes: Vec<u8> = (0..100).collect();
+        let mut take = |from: usize, to: usize| {
+            let part = (from as u64, &bytes[from..to]);
+            assembly.take(&subject(&bytes), (LinkId(1), false), part, NOW, &limits)
+        };
+        assert_eq!(take(10, 20), Assembled::Stray);
+        assert_eq!(take(0, 40), Assembled::Continue { held: 40 });
+        assert_eq!(take(10, 30), Assembled::Continue { held: 40 });
+        assert_eq!(take(60, 80), Assembled::Stray);
+        assert_eq!(take(30, 99), Assembled::Continue { held: 99 });
+        assert_eq!(take(99, 100), Assembled::Whole(bytes.clone()));
+        assert_eq!(take(99, 100), Assembled::Stray);
+    }
+
+    #[test]
+    fn another_link_waits_until_the_first_one_breaks_and_then_goes_on() {
+        let (mut assembly, limits) = (Reassembly::default(), Limits::default());
+        let bytes = [7; 100];
+        let name = subject(&bytes).document;
+        let take = |assembly: &mut Reassembly, link: u64, count: usize| {
+            assembly.take(
+                &subject(&bytes),
+                (LinkId(link), false),
+                (0, &bytes[..count]),
+                NOW,
+                &limits,
+            )
+        };
+        assert_eq!(take(&mut assembly, 1, 50), Assembled::Continue { held: 50 });
+        assert_eq!(take(&mut assembly, 2, 50), Assembled::Wait);
+        assert!(assembly.lose(LinkId(1), &name, 1));
+        assert_eq!(assembly.progress(&name), Some((50, 100)));
+        let step = take(&mut assembly, 2, 10);
+        assert_eq!(
+            step,
+            Assembled::Continue { held: 50 },
+            "what came before is still here"
+        );
+        assembly.lose(LinkId(2), &name, 1);
+        assert_eq!(assembly.deadline(&limits), Some(NOW + limits.assembly_time));
+        assembly.expire(NOW + limits.assembly_time, &limits);
+        assert_eq!(assembly.progress(&name), None);
+    }
+
+    #[test]
+    fn room_is_bounded_and_leftovers_go_first() {
+        let limits = Limits {
+            delta_bytes: 100,
+            assembly_bytes: 150,
+            ..Limits::default()
+        };
+        let mut assembly = Reassembly::default();
+        let take = |assembly: &mut Reassembly, seed: u8, link: u64, count: usize| {
+            let bytes = [seed; 100];
+            assembly.take(
+                &subject(&bytes),
+                (LinkId(link), false),
+                (0, &bytes[..count]),
+                NOW,
+                &limits,
+            )
+        };
+        assert_eq!(
+            take(&mut assembly, 1, 1, 90),
+            Assembled::Continue { held: 90 }
+        );
+        let mut of_another = |link, count| {
+            let document = DocumentName::new("b").expect("a short name");
+            let subject = TransferId {
+                document,
+                ..subject(&[2; 100])
+            };
+            assembly.take(&subject, link, (0, &[2; 100][..count]), NOW, &limits)
+        };
+        assert_eq!(
+            of_another((LinkId(1), false), 20),
+            Assembled::Wait,
+            "the link has its share"
+        );
+        assert_eq!(
+            of_another((LinkId(9), true), 99),
+            Assembled::Continue { held: 99 },
+            "so has a relay"
+        );
+        assembly.forget(&DocumentName::new("b").expect("a short name"));
+        assert_eq!(
+            take(&mut assembly, 3, 2, 80),
+            Assembled::Wait,
+            "all links together have"
+        );
+        assert!(assembly.lose(LinkId(1), &subject(&[1; 100]).document, 1));
+        assert_eq!(
+            take(&mut assembly, 3, 2, 80),
+            Assembled::Continue { held: 80 }
+        );
+        assert_eq!(
+            take(&mut assembly, 1, 3, 10),
+            Assembled::Continue { held: 10 },
+            "anew"
+        );
+    }
+
+    #[test]
+    fn what_is_begun_and_not_gone_on_with_does_not_add_up() {
+        let (mut assembly, limits) = (Reassembly::default(), Limits::default());
+        for hash in 0..PARTIALS_MAX as u64 + 9 {
+            let subject = TransferId {
+                hash,
+                ..subject(&[7; 2])
+            };
+            let step = assembly.take(&subject, (LinkId(1), false), (0, &[7]), NOW, &limits);
+            assert_eq!(step, Assembled::Continue { held: 1 });
+        }
+        assert!(assembly.partials.len() < 10);
+        let stalled = assembly.expire(NOW + limits.assembly_time, &limits);
+        assert_eq!((stalled.len(), assembly.partials.len()), (1, 0));
+    }
+
+    #[test]
+    fn who_begins_thousands_keeps_nobody_out() {
+        let (mut assembly, limits) = (Reassembly::default(), Limits::default());
+        let mut begin = |link, number: usize| {
+            let subject = TransferId {
+                document: DocumentName::new(&number.to_string()).expect("a short name"),
+                ..subject(&[7; 2])
+            };
+            assembly.take(&subject, (LinkId(link), false), (0, &[7]), NOW, &limits)
+        };
+        let taken = (0..PARTIALS_MAX + 9).filter(|&number| begin(1, number) != Assembled::Wait);
+        assert_eq!(taken.count(), PARTIALS_MAX);
+        assert_eq!(begin(2, 2 * PARTIALS_MAX), Assembled::Continue { held: 1 });
+    }
+
+    #[test]
+    fn bytes_that_are_not_what_was_announced_are_damaged() {
+        let (mut assembly, limits) = (Reassembly::default(), Limits::default());
+        let wrong = TransferId {
+            hash: 1,
+            ..subject(&[7; 10])
+        };
+        let step = assembly.take(&wrong, (LinkId(1), false), (0, &[7; 10]), NOW, &limits);
+        assert_eq!(step, Assembled::Damaged);
+    }
+}

@@ -1,0 +1,12 @@
+//! Identifiers, time, settings, rights and errors.
+
+pub(crate) mod backoff;
+pub(crate) mod capacity;
+pub(crate) mod config;
+pub(crate) mod error;
+pub(crate) mod hash;
+pub(crate) mod ids;
+pub(crate) mod limits;
+pub(crate) mod purge_record;
+pub(crate) mod rights;
+pub(crate) mod time;

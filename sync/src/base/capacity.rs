@@ -1,0 +1,201 @@
+//! Storage limits of a relay: the document size limit and quotas per name prefix.
+
+use driftwood_crdt::ordered::BTreeMap;
+
+use crate::base::error::ErrorCode;
+use crate::base::ids::DocumentName;
+
+/// Whether `used` has reached 75 % of `limit`, the threshold of every warning.
+pub const fn is_near_limit(used: u64, limit: u64) -> bool {
+    used >= limit - limit / 4
+}
+
+/// How much clients may store on a relay. See [`Node::set_capacity`](crate::Node::set_capacity).
+///
+/// ```
+/// use driftwood_sync::{Capacity, Quota};
+/// let per_user = Quota::new("users/*/").with_bytes(100 << 20).with_documents(500);
+/// let capacity = Capacity::default().with_document_bytes(10 << 20).with_quota(per_user);
+/// assert_eq!(capacity.document_bytes(), 10 << 20);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    document_bytes: u64,
+    quotas: Vec<Quota>,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Self {
+            document_bytes: Self::DOCUMENT_BYTES_DEFAULT,
+            quotas: Vec::new(),
+        }
+    }
+}
+
+impl Capacity {
+    /// The default document size limit, 48 MiB. It leaves a margin below the 64 MiB that clients of
+    /// protocol versions 1 and 2 can download.
+    pub const DOCUMENT_BYTES_DEFAULT: u64 = 48 << 20;
+
+    /// The highest document size limit, 512 MiB: half of what protocol version 3 can deliver.
+    pub const DOCUMENT_BYTES_MAX: u64 = 512 << 20;
+
+    /// Sets the document size limit, capped at [`Self::DOCUMENT_BYTES_MAX`].
+    #[must_use]
+    pub fn with_document_bytes(mut self, bytes: u64) -> Self {
+        self.document_bytes = bytes.min(Self::DOCUMENT_BYTES_MAX);
+        self
+    }
+
+    /// Adds a quota. A write must fit every quota that matches its document.
+    #[must_use]
+    pub fn with_quota(mut self, quota: Quota) -> Self {
+        self.quotas.push(quota);
+        self
+    }
+
+    /// The document size limit in bytes.
+    pub fn document_bytes(&self) -> u64 {
+        self.document_bytes
+    }
+}
+
+/// A limit on all documents whose names share a prefix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Quota {
+    pattern: Box<str>,
+    bytes: u64,
+    documents: u64,
+}
+
+impl Quota {
+    /// An unlimited quota for a prefix. A `*` matches up to the next `/`, and each value that it
+    /// matches has a separate quota.
+    pub fn new(pattern: &str) -> Self {
+        Self {
+            pattern: pattern.into(),
+            bytes: u64::MAX,
+            documents: u64::MAX,
+        }
+    }
+
+    /// Limits the total stored size.
+    #[must_use]
+    pub fn with_bytes(mut self, bytes: u64) -> Self {
+        self.bytes = bytes;
+        self
+    }
+
+    /// Limits the number of documents that have been written to.
+    #[must_use]
+    pub fn with_documents(mut self, documents: u64) -> Self {
+        self.documents = documents;
+        self
+    }
+
+    /// The start of `name` that the pattern matches.
+    fn prefix<'a>(&self, name: &'a DocumentName) -> Option<&'a str> {
+        let name = name.as_str();
+        let mut literals = self.pattern.split('*');
+        let mut rest = name.strip_prefix(literals.next()?)?;
+        for literal in literals {
+            rest = rest
+                .trim_start_matches(|letter| letter != '/')
+                .strip_prefix(literal)?;
+        }
+        name.strip_suffix(rest)
+    }
+}
+
+/// One limit and how much of it is in use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gauge<'a> {
+    pub(crate) code: ErrorCode,
+    pub(crate) used: u64,
+    pub(crate) limit: u64,
+    /// The prefix of a quota; `None` for the document size limit.
+    pub(crate) prefix: Option<&'a str>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Total {
+    bytes: u64,
+    documents: u64,
+}
+
+/// A capacity and the running totals of its quotas.
+#[derive(Debug)]
+pub(crate) struct Usage {
+    pub(crate) capacity: Capacity,
+    /// For each quota, the totals by matched prefix.
+    totals: Vec<BTreeMap<Box<str>, Total>>,
+}
+
+impl Usage {
+    pub(crate) fn new(capacity: Capacity) -> Self {
+        let totals = capacity.quotas.iter().map(|_| BTreeMap::new()).collect();
+        Self { capacity, totals }
+    }
+
+    /// Records a change of a document's size. A document of size 0 does not exist.
+    pub(crate) fn resize(&mut self, name: &DocumentName, before: u64, after: u64) {
+        for (quota, totals) in self.capacity.quotas.iter().zip(&mut self.totals) {
+            let Some(prefix) = quota.prefix(name) else {
+                continue;
+            };
+            let total = totals.entry(prefix.into()).or_default();
+            total.bytes = total.bytes - before + after;
+            total.documents = total.documents - u64::from(before > 0) + u64::from(after > 0);
+            if total.documents == 0 {
+                totals.remove(prefix);
+            }
+        }
+    }
+
+    /// Every limit that applies to a document of `size` bytes.
+    pub(crate) fn gauges<'a>(
+        &'a self,
+        name: &'a DocumentName,
+        size: u64,
+    ) -> impl Iterator<Item = Gauge<'a>> {
+        let document = Gauge {
+            code: ErrorCode::LIMIT_DOCUMENT_SIZE,
+            used: size,
+            limit: self.capacity.document_bytes,
+            prefix: None,
+        };
+        let quotas = self.capacity.quotas.iter().zip(&self.totals);
+        let quotas = quotas.filter_map(move |(quota, totals)| {
+            let prefix = quota.prefix(name)?;
+            let total = totals.get(prefix).copied().unwrap_or_default();
+            let gauge = |code, used, limit| Gauge {
+                code,
+                used,
+                limit,
+                prefix: Some(prefix),
+            };
+            Some([
+                gauge(ErrorCode::QUOTA_DOCUMENTS, total.documents, quota.documents),
+                gauge(ErrorCode::QUOTA_BYTES, total.bytes, quota.bytes),
+            ])
+        });
+        std::iter::once(document).chain(quotas.flatten())
+    }
+
+    /// The limits that a document of `size` bytes would exceed if it grew by `growth` bytes.
+    pub(crate) fn exceeded<'a>(
+        &'a self,
+        name: &'a DocumentName,
+        size: u64,
+        growth: u64,
+    ) -> impl Iterator<Item = Gauge<'a>> {
+        self.gauges(name, size).filter(move |gauge| {
+            let more = match gauge.code {
+                ErrorCode::QUOTA_DOCUMENTS => u64::from(size == 0),
+                _ => growth,
+            };
+            more > 0 && gauge.used.saturating_add(more) > gauge.limit
+        })
+    }
+}

@@ -1,0 +1,8 @@
+//! The names of release 0.1.0 that have since been replaced.
+
+pub use crate::algo::rate_limit::RateLimiter as Meters;
+pub use crate::base::limits::{Rate as Pace, RateLimit as Allowance};
+pub use crate::base::purge_record::{PurgeId as MarkId, PurgeRecord as Mark};
+pub use crate::protocol::message::{
+    FeedEntry as Listed, FeedPage as Changes, PurgeRecords as Marks,
+};

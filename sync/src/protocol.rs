@@ -1,0 +1,8 @@
+//! The wire messages, and the inputs, outputs and events that a node exchanges with its shell.
+
+pub(crate) mod control;
+pub(crate) mod event;
+pub(crate) mod input;
+pub(crate) mod message;
+pub(crate) mod output;
+pub(crate) mod wire;

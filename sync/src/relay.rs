@@ -1,0 +1,9 @@
+//! The parts that only a relay uses.
+
+pub(crate) mod admission;
+pub(crate) mod anti_entropy;
+pub(crate) mod change_feed;
+pub(crate) mod notice;
+pub(crate) mod ownership;
+pub(crate) mod purge;
+pub(crate) mod reconcile;

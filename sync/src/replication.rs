@@ -1,0 +1,9 @@
+//! Replication of one open document, common to clients and relays.
+
+pub(crate) mod acks;
+pub(crate) mod catch_up;
+pub(crate) mod fork_detection;
+pub(crate) mod pacing;
+pub(crate) mod presence;
+pub(crate) mod transfer;
+pub(crate) mod uplink;
