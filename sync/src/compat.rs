@@ -6,3 +6,11 @@ pub use crate::base::purge_record::{PurgeId as MarkId, PurgeRecord as Mark};
 pub use crate::protocol::message::{
     FeedEntry as Listed, FeedPage as Changes, PurgeRecords as Marks,
 };
+
+impl crate::node::Node {
+    /// Use [`Self::purge_record`].
+    #[doc(hidden)]
+    pub fn mark(&self, document: &crate::base::ids::DocumentName) -> Option<&Mark> {
+        self.purge_record(document)
+    }
+}

@@ -1,38 +1,36 @@
 //! [`Node`]: the state machine that a relay, a tab and a terminal share.
 
-pub(crate) mod access;
-pub(crate) mod connection;
-pub(crate) mod idle;
-pub(crate) mod ingest;
-pub(crate) mod login;
-pub(crate) mod storage;
-pub(crate) mod subscribe;
+mod connection;
+mod ingest;
+mod purge;
+mod subscribe;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, VersionVector};
 
 use crate::algo::rate_limit::RateLimiter;
 use crate::algo::reassembly::Reassembly;
-use crate::algo::timer::{Alarm, Timers};
+use crate::algo::timer::Alarm;
+use crate::base::capacity::Capacity;
 use crate::base::config::{Config, Role, RELAY};
-use crate::base::error::Denial;
+use crate::base::error::{Denial, ErrorCode, ProtocolError};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId, NodeId};
-use crate::base::purge_record::RelayId;
+use crate::base::purge_record::{PurgeRecord, RelayId};
+use crate::base::rights::Right;
 use crate::base::time::Time;
+use crate::protocol::control::NOTICE_BYTES_MAX;
 use crate::protocol::event::Event;
 use crate::protocol::input::{Input, LinkKind};
-use crate::protocol::message::Message;
 use crate::protocol::output::{Level, Output};
-use crate::relay::admission::Admission;
+use crate::relay::admission::{Admission, Arrival, HeldDelta};
 use crate::relay::change_feed::Feed;
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
-use crate::state::document::{Documents, Peer};
-use crate::state::frame_cache::FrameCache;
-use crate::state::link::Link;
-use crate::state::outbox::Outbox;
+use crate::relay::{access, anti_entropy, ownership};
+use crate::replication::{acks, catch_up, incoming, opens, presence, uplink};
+use crate::state::context::Context;
 
 /// One participant: any number of documents on any number of links.
 ///
@@ -41,24 +39,13 @@ use crate::state::outbox::Outbox;
 /// [`Input::Tick`] when [`Node::next_deadline`] has come. See the crate's front page for an example.
 #[derive(Debug)]
 pub struct Node {
-    pub(crate) config: Config,
-    pub(crate) now: Time,
-    pub(crate) documents: Documents,
-    pub(crate) feed: Feed,
-    pub(crate) known: Purges,
-    /// In boxes, as documents are.
-    pub(crate) links: BTreeMap<LinkId, Box<Link>>,
-    /// Those of them that lead to other relays and are ready; few beside those to clients.
-    pub(crate) mesh: BTreeSet<LinkId>,
-    pub(crate) timers: Timers,
-    pub(crate) assembly: Reassembly,
-    pub(crate) meters: RateLimiter,
-    pub(crate) frames: FrameCache,
-    pub(crate) outbox: Outbox,
-    pub(crate) events: Vec<Event>,
-    pub(crate) admission: Admission,
-    pub(crate) notices: Notices,
-    pub(crate) defers_opens: bool,
+    pub(crate) cx: Context,
+    reassembly: Reassembly,
+    rate_limiter: RateLimiter,
+    admission: Admission,
+    feed: Feed,
+    purges: Purges,
+    notices: Notices,
 }
 
 /// What a node knows about one of its links.
@@ -93,52 +80,352 @@ impl Node {
             "Role::Relay requires the `relay` feature"
         );
         Self {
-            config,
-            now: Time::default(),
-            documents: Documents::default(),
-            feed: Feed::default(),
-            known: Purges::default(),
-            links: BTreeMap::new(),
-            mesh: BTreeSet::new(),
-            timers: Timers::default(),
-            assembly: Reassembly::default(),
-            meters: RateLimiter::default(),
-            frames: FrameCache::default(),
-            outbox: Outbox::default(),
-            events: Vec::new(),
+            cx: Context::new(config),
+            reassembly: Reassembly::default(),
+            rate_limiter: RateLimiter::default(),
             admission: Admission::default(),
+            feed: Feed::default(),
+            purges: Purges::default(),
             notices: Notices::default(),
-            defers_opens: false,
         }
     }
 
     /// Takes in what happened and says what to do. All of it is to be done, in order, before the
     /// next call; what the caller leaves in the iterator is lost.
     pub fn handle(&mut self, now: Time, input: Input) -> impl Iterator<Item = Output> + '_ {
-        self.start_call(now);
-        self.react(input);
-        self.outbox.drain()
+        self.cx.start_call(now);
+        self.dispatch_input(input);
+        self.cx.outbox.drain()
     }
 
     /// Takes the events of the last call that returned outputs. The next such call discards them.
     pub fn events(&mut self) -> impl Iterator<Item = Event> + '_ {
-        self.events.drain(..)
+        self.cx.events.drain(..)
     }
 
-    pub(crate) fn start_call(&mut self, now: Time) {
-        self.now = self.now.max(now);
-        self.events.clear();
+    /// The next moment at which something is due without any other input.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.cx.timers.next()
     }
 
-    pub(crate) fn peer_mut(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut Peer> {
-        Some(self.documents.get_mut(key)?.peers.get_mut(&link)?)
+    /// What is held of a document; none when it is not open.
+    pub fn version(&self, document: &DocumentName) -> Option<&VersionVector> {
+        let document = self.cx.documents.by_name(document)?;
+        document.open.then_some(&document.version)
     }
 
-    pub(crate) fn knows_control(&self, link: LinkId) -> bool {
-        self.links.get(&link).is_some_and(|it| it.knows_control())
+    /// How much of a document is saved at a level, as far as is known here. On a relay
+    /// [`Level::Local`] and [`Level::Relay`] are the same.
+    pub fn saved(&self, document: &DocumentName, level: Level) -> VersionVector {
+        let document = self.cx.documents.by_name(document);
+        document.map_or_else(VersionVector::new, |document| {
+            document.saved_version(self.cx.config.role(), level)
+        })
     }
 
-    fn react(&mut self, input: Input) {
+    /// What of this is not known to be saved at a level. O(`version`), however many replicas have written.
+    pub fn unsaved(
+        &self,
+        document: &DocumentName,
+        level: Level,
+        version: &VersionVector,
+    ) -> VersionVector {
+        let (document, role) = (self.cx.documents.by_name(document), self.cx.config.role());
+        let saved = |replica| document.map_or(0, |it| it.saved(role, level, replica));
+        let unsaved = version
+            .iter()
+            .filter(|&(replica, seq)| saved(replica) < seq);
+        unsaved.collect()
+    }
+
+    /// Whether a relay refuses a document, or what was written in it, and no other takes it.
+    pub fn is_refused(&self, document: &DocumentName) -> bool {
+        let document = self.cx.documents.by_name(document);
+        let peers = document.into_iter().flat_map(|it| &it.peers);
+        let mut up = peers.filter(|&(&link, _)| {
+            let link = self.cx.links.get(&link);
+            link.is_some_and(|link| link.kind == LinkKind::Up)
+        });
+        up.clone().any(|(_, peer)| peer.refused.is_some())
+            && up.all(|(_, peer)| peer.theirs.is_none())
+    }
+
+    /// How much has come of a large delta for this document, and how much there is, in bytes; none
+    /// when none is on its way.
+    pub fn receiving(&self, document: &DocumentName) -> Option<(u64, u64)> {
+        self.reassembly.progress(document)
+    }
+
+    /// How much has left of a large delta of this document, and how much there is, in bytes; none when none is on its way. No
+    /// more leaves than the link carries in a few seconds beyond what has arrived.
+    pub fn sending(&self, document: &DocumentName) -> Option<(u64, u64)> {
+        let peers = self.cx.documents.by_name(document)?.peers.values();
+        let transfers = peers.filter_map(|peer| peer.transfer.as_ref());
+        transfers.map(|transfer| transfer.progress()).max()
+    }
+
+    /// The documents that are open, in order of name.
+    pub fn documents(&self) -> impl Iterator<Item = &DocumentName> + '_ {
+        let all = self.cx.documents.all();
+        all.filter(|document| document.open)
+            .map(|document| &document.name)
+    }
+
+    /// How many documents are known; a relay has all of them open.
+    pub fn document_count(&self) -> usize {
+        self.cx.documents.len()
+    }
+
+    /// The links that are up, in order of number.
+    pub fn links(&self) -> impl Iterator<Item = LinkInfo> + '_ {
+        self.cx.links.iter().map(|(&link, session)| LinkInfo {
+            link,
+            kind: session.kind,
+            node: session.remote,
+            answered: session.channels.len() > 0
+                || session
+                    .documents
+                    .keys()
+                    .any(|key| uplink::refuses(&self.cx, link, key)),
+            agent: session.agent.clone(),
+            principal: session
+                .rights
+                .as_ref()
+                .map(|rights| rights.principal.clone()),
+            relay: session.relay,
+            busy: session.is_busy(),
+        })
+    }
+
+    /// How the node was set up.
+    pub fn config(&self) -> &Config {
+        &self.cx.config
+    }
+
+    /// Makes this relay ask its shell about every Open for which the client's token grants less than
+    /// write access. The Open waits, without delaying other documents, until the shell answers the
+    /// [`Event::AccessRequest`] with [`Node::set_access`].
+    pub fn defer_opens(&mut self) {
+        self.cx.defers_opens = true;
+    }
+
+    /// Sets the access that a client has to a document in addition to its token's grants. This resumes
+    /// or refuses a waiting Open, and upgrades, downgrades or closes an open document. It does nothing
+    /// unless [`Node::has_open`].
+    pub fn set_access(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        document: &DocumentName,
+        right: Option<Right>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if access::has_open(&self.cx, link, document) {
+            self.decide(link, document, right);
+        }
+        self.cx.outbox.drain()
+    }
+
+    /// Fails closed: suspends a client's document until the next [`Node::set_access`], and sends the
+    /// client [`ErrorCode::ACCESS_UNAVAILABLE`].
+    pub fn access_unavailable(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        document: &DocumentName,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        let key = self.cx.documents.key(document);
+        self.suspend(link, document);
+        if let Some(access) = self.cx.link_access(link) {
+            access.forget(document);
+            if let Some(channel) = access.parked_channel(document) {
+                let code = ErrorCode::ACCESS_UNAVAILABLE;
+                self.cx.outbox.problem(Some(document), Some(link), code, 0);
+                self.cx
+                    .outbox
+                    .send_error(link, key, (code, Some(channel), 0));
+            }
+        }
+        self.cx.outbox.drain()
+    }
+
+    /// Closes a link with `UNAUTHENTICATED` and tells the peer why. This may also answer
+    /// [`Output::Login`], in place of [`Input::Denied`](crate::Input::Denied).
+    pub fn deny(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        reason: Denial,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.denied(link, reason);
+        self.cx.outbox.drain()
+    }
+
+    /// Tells a relay at start-up that its copy of a document is corrupt. Until a peer or client uploads
+    /// the document again, clients without a copy get an error instead of an empty document.
+    pub fn set_lost(&mut self, document: &DocumentName) {
+        let key = self
+            .cx
+            .documents
+            .key(document)
+            .unwrap_or_else(|| self.cx.documents.add(document.clone()));
+        if let Some(document) = self.cx.documents.get_mut(key) {
+            document.lost = true;
+        }
+    }
+
+    /// Corrects a document's stored size, at start-up and after compaction.
+    pub fn set_size(&mut self, document: &DocumentName, bytes: u64) {
+        if let Some(key) = self.cx.documents.key(document) {
+            self.admission.resize(&mut self.cx, key, |_| bytes);
+        }
+    }
+
+    /// Answers [`Event::Measure`]: merging the delta would grow the compacted document by `growth`
+    /// bytes. A shell that cannot tell passes the delta's length.
+    pub fn measured(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        growth: u64,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(HeldDelta {
+            link,
+            key,
+            delta,
+            waiting,
+        }) = self.admission.release(document)
+        {
+            if let Some(channel) = self.cx.peer_mut(link, key).and_then(|it| it.their_channel) {
+                // Every check runs again: access and versions may have changed meanwhile.
+                self.delta_arrived(link, channel, delta, Arrival::Measured { growth });
+            }
+            if let Some(key) = self.cx.documents.key(document) {
+                for link in waiting {
+                    if self.cx.peer_mut(link, key).is_some() {
+                        self.cx.send_gap(link, key);
+                    }
+                }
+            }
+        }
+        self.cx.outbox.drain()
+    }
+
+    /// Sends `payload` to every relay that is linked, directly or not, now or within ten minutes.
+    /// Each reports it once as [`Event::Notice`]. `id` must be a fresh random number.
+    ///
+    /// A payload above [`NOTICE_BYTES_MAX`] yields an [`Output::Problem`] instead. Relays that do not
+    /// speak protocol version 3 neither receive nor forward notices.
+    pub fn publish(
+        &mut self,
+        now: Time,
+        id: u64,
+        payload: &[u8],
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if payload.len() > NOTICE_BYTES_MAX {
+            self.cx.outbox.problem(
+                None,
+                None,
+                ErrorCode::FrameTooLarge,
+                NOTICE_BYTES_MAX as u64,
+            );
+        } else {
+            self.notices
+                .flood(&mut self.cx, None, id, Duration::MAX, payload.into());
+        }
+        self.cx.outbox.drain()
+    }
+
+    /// The highest access that a connected relay has stated for a document. `None` if there is no
+    /// access, no connection, or no relay that speaks protocol version 3.
+    pub fn access(&self, document: &DocumentName) -> Option<Right> {
+        uplink::relay_peers(&self.cx, document)
+            .filter_map(|it| it.subscription.as_ref()?.right)
+            .max()
+    }
+
+    /// Bytes received, and estimated bytes in all, while the initial download from a relay runs.
+    pub fn download_progress(&self, document: &DocumentName) -> Option<(u64, u64)> {
+        let loading = uplink::relay_peers(&self.cx, document).filter(|it| it.target.is_some());
+        let downloads = loading.filter_map(|it| Some(&it.subscription.as_ref()?.download));
+        downloads
+            .filter(|it| it.total > 0)
+            .map(|it| (it.received, it.total))
+            .max()
+    }
+
+    /// Whether a client has a document open, or has asked for it and is waiting or was refused.
+    pub fn has_open(&self, link: LinkId, document: &DocumentName) -> bool {
+        access::has_open(&self.cx, link, document)
+    }
+
+    /// The documents for which [`Node::has_open`] is true.
+    pub fn open_documents(&self, link: LinkId) -> Vec<DocumentName> {
+        access::open_documents(&self.cx, link)
+    }
+
+    /// Limits what clients may store on this relay. Without this call there is no limit. The shell
+    /// must report stored sizes with [`Node::set_size`] and answer [`Event::Measure`]. O(documents).
+    pub fn set_capacity(&mut self, capacity: Capacity) {
+        self.admission.set_capacity(&self.cx, capacity);
+    }
+
+    /// The limits given to [`Node::set_capacity`].
+    pub fn capacity(&self) -> Option<&Capacity> {
+        self.admission.capacity()
+    }
+
+    /// A document's stored size on a relay: the last [`Node::set_size`] plus the deltas stored since.
+    pub fn size(&self, document: &DocumentName) -> u64 {
+        self.cx.size(document)
+    }
+
+    /// Checks a write that the relay makes itself, before [`Input::Local`](crate::Input::Local).
+    /// `growth` is the delta's length, or its measured effect on the compacted document.
+    ///
+    /// # Errors
+    /// The limit that the write would exceed.
+    pub fn admit(
+        &mut self,
+        document: &DocumentName,
+        delta: &Delta,
+        growth: u64,
+    ) -> Result<(), ProtocolError> {
+        self.admission.admit(&mut self.cx, document, delta, growth)
+    }
+
+    /// The documents to compact before a write of `growth` bytes to `document` is measured: those that
+    /// count towards an exceeded limit and have changed since this method last returned them.
+    pub fn take_compactable(&mut self, document: &DocumentName, growth: u64) -> Vec<DocumentName> {
+        self.admission
+            .take_compactable(&mut self.cx, document, growth)
+    }
+
+    /// How many documents have reached 75 % of the replica limit, and of the size limit. O(documents).
+    pub fn documents_near_limits(&self) -> (usize, usize) {
+        self.admission.documents_near_limits(&self.cx)
+    }
+
+    /// What is known of a document that was purged once. O(length of the name + log marks).
+    pub fn purge_record(&self, document: &DocumentName) -> Option<&PurgeRecord> {
+        self.purges.purge_record(document)
+    }
+
+    /// Whether a document is refused because it was purged.
+    pub fn is_purged(&self, document: &DocumentName) -> bool {
+        self.purges.is_purged(document)
+    }
+
+    /// Whether this client holds everything that a connected relay had when it opened the document.
+    pub fn is_synced(&self, document: &DocumentName) -> bool {
+        uplink::is_synced(&self.cx, document)
+    }
+
+    fn dispatch_input(&mut self, input: Input) {
         match input {
             Input::Open {
                 document,
@@ -146,19 +433,19 @@ impl Node {
                 own,
             } => self.open(&document, &version, own),
             Input::Shut { document } => self.shut(&document),
-            Input::Mark { mark } => self.restore_mark(mark),
-            Input::Purge { document, lift } => self.ask_purge(&document, lift),
+            Input::Mark { mark } => self.purges.restore(&mut self.cx, mark),
+            Input::Purge { document, lift } => self.request_purge(&document, lift),
             Input::Purged { ids } => self.purged(&ids),
             Input::Connected { link, kind } => self.connected(link, kind),
-            Input::Address { link, address } => self.called_from(link, address),
+            Input::Address { link, address } => self.set_address(link, address),
             Input::Admitted { link, rights } => self.admitted(link, rights),
             Input::Denied { link } => self.denied(link, Denial::Unspecified),
-            Input::Token { token } => self.show(&token),
+            Input::Token { token } => self.renew_token(&token),
             Input::Bound {
                 document,
                 replica,
                 principal,
-            } => self.bound(&document, replica, principal),
+            } => ownership::bind(&mut self.cx, &document, replica, principal),
             Input::Disconnected { link } => self.disconnected(link),
             Input::Received { link, bytes } => self.received(link, &bytes),
             Input::ReceivedText { link } => self.fail_text(link),
@@ -170,7 +457,10 @@ impl Node {
                 link,
                 document,
                 deltas,
-            } => self.loaded(link, &document, &deltas),
+            } => {
+                catch_up::loaded(&mut self.cx, link, &document, &deltas);
+                anti_entropy::send_feed(&mut self.cx, &self.feed, link);
+            }
             Input::Refused {
                 document,
                 link,
@@ -180,7 +470,9 @@ impl Node {
             } => {
                 self.refused(&document, link, code, version, anchors);
             }
-            Input::Presence { document, state } => self.announce(&document, state),
+            Input::Presence { document, state } => {
+                presence::announce(&mut self.cx, &document, state);
+            }
             Input::Congested { link } => self.congested(link),
             Input::Drained { link } => self.drained(link),
             Input::Crowded { link, channel } => self.crowded(link, channel),
@@ -189,181 +481,37 @@ impl Node {
         }
     }
 
-    /// The next moment at which something is due without any other input.
-    pub fn next_deadline(&self) -> Option<Time> {
-        self.timers.next()
-    }
-
-    /// What is held of a document; none when it is not open.
-    pub fn version(&self, document: &DocumentName) -> Option<&VersionVector> {
-        let document = self.documents.by_name(document)?;
-        document.open.then_some(&document.version)
-    }
-
-    /// How much of a document is saved at a level, as far as is known here. On a relay
-    /// [`Level::Local`] and [`Level::Relay`] are the same.
-    pub fn saved(&self, document: &DocumentName, level: Level) -> VersionVector {
-        let document = self.documents.by_name(document);
-        document.map_or_else(VersionVector::new, |document| {
-            document.saved_version(self.config.role(), level)
-        })
-    }
-
-    /// What of this is not known to be saved at a level. O(`version`), however many replicas have written.
-    pub fn unsaved(
-        &self,
-        document: &DocumentName,
-        level: Level,
-        version: &VersionVector,
-    ) -> VersionVector {
-        let (document, role) = (self.documents.by_name(document), self.config.role());
-        let saved = |replica| document.map_or(0, |it| it.saved(role, level, replica));
-        let unsaved = version
-            .iter()
-            .filter(|&(replica, seq)| saved(replica) < seq);
-        unsaved.collect()
-    }
-
-    /// Whether a relay refuses a document, or what was written in it, and no other takes it.
-    pub fn is_refused(&self, document: &DocumentName) -> bool {
-        let document = self.documents.by_name(document);
-        let peers = document.into_iter().flat_map(|it| &it.peers);
-        let mut up = peers.filter(|&(&link, _)| {
-            let link = self.links.get(&link);
-            link.is_some_and(|link| link.kind == LinkKind::Up)
-        });
-        up.clone().any(|(_, peer)| peer.refused.is_some())
-            && up.all(|(_, peer)| peer.theirs.is_none())
-    }
-
-    /// How much has come of a large delta for this document, and how much there is, in bytes; none
-    /// when none is on its way.
-    pub fn receiving(&self, document: &DocumentName) -> Option<(u64, u64)> {
-        self.assembly.progress(document)
-    }
-
-    /// How much has left of a large delta of this document, and how much there is, in bytes; none when none is on its way. No
-    /// more leaves than the link carries in a few seconds beyond what has arrived.
-    pub fn sending(&self, document: &DocumentName) -> Option<(u64, u64)> {
-        let peers = self.documents.by_name(document)?.peers.values();
-        let transfers = peers.filter_map(|peer| peer.transfer.as_ref());
-        transfers.map(|transfer| transfer.progress()).max()
-    }
-
-    /// The documents that are open, in order of name.
-    pub fn documents(&self) -> impl Iterator<Item = &DocumentName> + '_ {
-        let all = self.documents.all();
-        all.filter(|document| document.open)
-            .map(|document| &document.name)
-    }
-
-    /// How many documents are known; a relay has all of them open.
-    pub fn document_count(&self) -> usize {
-        self.documents.len()
-    }
-
-    /// The links that are up, in order of number.
-    pub fn links(&self) -> impl Iterator<Item = LinkInfo> + '_ {
-        self.links.iter().map(|(&link, session)| LinkInfo {
-            link,
-            kind: session.kind,
-            node: session.remote,
-            answered: session.channels.len() > 0
-                || session.documents.keys().any(|key| self.refuses(link, key)),
-            agent: session.agent.clone(),
-            principal: session
-                .rights
-                .as_ref()
-                .map(|rights| rights.principal.clone()),
-            relay: session.relay,
-            busy: session.is_busy(),
-        })
-    }
-
-    /// Whether the other side will not take part in a document.
-    fn refuses(&self, link: LinkId, key: DocumentKey) -> bool {
-        let peer = self.documents.get(key).and_then(|it| it.peers.get(&link));
-        peer.is_some_and(|peer| peer.refused.is_some())
-    }
-
-    /// How the node was set up.
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-
-    fn open(&mut self, name: &DocumentName, version: &VersionVector, own: Option<ReplicaId>) {
-        if self.is_purged(name) {
-            return;
-        }
-        let key = self
-            .documents
-            .key(name)
-            .unwrap_or_else(|| self.documents.add(name.clone()));
-        let document = self.documents.get_mut(key).expect("just found or made");
-        let again = std::mem::replace(&mut document.open, true);
-        document.version.merge(version);
-        document.durable.merge(version);
-        let new_id = document.own != own;
-        document.own = own;
-        self.list(key);
-        self.warn_of_replicas(key);
-        if again && new_id {
-            self.introduce_again(key);
-        }
-        let Some(document) = self.documents.get(key) else {
-            return;
-        };
-        if self.config.role() == Role::Relay || again {
-            let peers: Vec<LinkId> = document.peers.keys().copied().collect();
-            for link in peers {
-                self.catch_up(link, key);
-            }
-            return;
-        }
-        for link in self.client_links() {
-            self.queue_open(link, key);
-            self.begin(link, key);
-        }
-    }
-
-    fn shut(&mut self, name: &DocumentName) {
-        let Some(key) = self.documents.key(name) else {
-            return;
-        };
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let peers: Vec<(LinkId, bool, bool)> = document
-            .peers
-            .iter()
-            .map(|(&link, peer)| (link, peer.introduced, peer.takes_part()))
-            .collect();
-        document.open = false;
-        document.version = VersionVector::new();
-        for (link, introduced, made_room) in peers {
-            if introduced {
-                self.outbox.send(link, &Message::Shut { channel: key });
-            }
-            self.leave(link, key);
-            if made_room {
-                self.use_room(link);
-            }
-        }
-        self.timers.set(Alarm::Document(key), None);
-        self.resize(key, |_| 0);
-        let removed = self.documents.remove(key);
-        if let Some((entry, document)) = removed.and_then(|it| Some((it.listed?, it))) {
-            self.unlist(&document.name, entry);
-        }
-    }
-
     fn tick(&mut self) {
-        while let Some(alarm) = self.timers.pop_due(self.now) {
+        while let Some(alarm) = self.cx.timers.pop_due(self.cx.now) {
             match alarm {
                 Alarm::Link(link) => self.link_alarm(link),
                 Alarm::Document(key) => self.document_alarm(key),
-                Alarm::Reassembly => self.assembly_alarm(),
+                Alarm::Reassembly => incoming::assembly_alarm(&mut self.cx, &mut self.reassembly),
             }
         }
+    }
+
+    /// What is due on a document.
+    fn document_alarm(&mut self, key: DocumentKey) {
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        // A client's documents live on in memory when its store fails.
+        let due = document.failed_until.take_if(|until| self.cx.now >= *until);
+        if document.synced_due.take().is_some() {
+            uplink::check_synced(&mut self.cx, key);
+        }
+        if self.cx.config.role() == Role::Client {
+            uplink::retry_due(&mut self.cx, key);
+        }
+        if RELAY && due.is_some() {
+            catch_up::request_missing(&mut self.cx, key);
+            // Those relays with which it was not open yet.
+            opens::open_to_mesh(&mut self.cx, key);
+        }
+        presence::renew_presences(&mut self.cx, key);
+        acks::send_batch(&mut self.cx, key);
+        self.cx.arm_document(key);
+        self.close_if_abandoned(key);
     }
 }

@@ -1,8 +1,10 @@
 //! The parts that only a relay uses.
 
+pub(crate) mod access;
 pub(crate) mod admission;
 pub(crate) mod anti_entropy;
 pub(crate) mod change_feed;
+pub(crate) mod idle;
 pub(crate) mod notice;
 pub(crate) mod ownership;
 pub(crate) mod purge;

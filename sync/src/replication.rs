@@ -3,7 +3,9 @@
 pub(crate) mod acks;
 pub(crate) mod catch_up;
 pub(crate) mod fork_detection;
-pub(crate) mod pacing;
+pub(crate) mod forward;
+pub(crate) mod incoming;
+pub(crate) mod opens;
 pub(crate) mod presence;
 pub(crate) mod transfer;
 pub(crate) mod uplink;

@@ -1,7 +1,14 @@
 //! The state that all parts of a node share: its links, its documents and their peers.
 
+pub(crate) mod context;
 pub(crate) mod document;
+pub(crate) mod fingerprints;
 pub(crate) mod frame_cache;
 pub(crate) mod header_compression;
 pub(crate) mod link;
+pub(crate) mod link_access;
+pub(crate) mod mesh_link;
 pub(crate) mod outbox;
+pub(crate) mod outgoing;
+pub(crate) mod peer;
+pub(crate) mod presence_table;

@@ -178,7 +178,7 @@ impl RateLimiter {
     }
 
     /// Like `take`, but a refused amount is not charged. Retries therefore cannot deepen the debt.
-    pub(crate) fn take_unless_broke(
+    pub(crate) fn take_unless_exhausted(
         &mut self,
         source: &RateScope,
         now: Time,

@@ -1,5 +1,7 @@
 //! One link: the hello, the heartbeat, how much it may carry, and how it ends.
 
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::algo::rate_limit::{Balance, RateScope, LOGIN_CHANGES};
@@ -7,8 +9,7 @@ use crate::algo::timer::Alarm;
 use crate::base::config::{Role, RELAY};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentKey, LinkId};
-use crate::base::rights::Token;
-use crate::node::ingest::Arrival;
+use crate::base::rights::{Rights, Token};
 use crate::node::Node;
 use crate::protocol::control::{Control, PROTOCOL_VERSION_MAX};
 use crate::protocol::event::Event;
@@ -16,7 +17,10 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Hello, Message, PROTOCOL_VERSIONS};
 use crate::protocol::output::Output;
 use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
-use crate::replication::pacing::BATCH_PING;
+use crate::relay::admission::Arrival;
+use crate::relay::{access, anti_entropy, reconcile};
+use crate::replication::opens::BATCH_PING;
+use crate::replication::{acks, catch_up, fork_detection, opens, presence, transfer, uplink};
 use crate::state::document::Document;
 use crate::state::link::Link;
 
@@ -26,33 +30,39 @@ const HEARTBEAT: u64 = 0;
 /// The longest pause that a peer's `RATE_LIMITED` is obeyed for, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60_000;
 
+/// At most the first `max` bytes of `text`, whole characters.
+fn shorten(text: &str, max: usize) -> &str {
+    let mut ends = (0..=text.len().min(max)).rev();
+    ends.find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
 impl Node {
-    pub(crate) fn connected(&mut self, link: LinkId, kind: LinkKind) {
+    pub(super) fn connected(&mut self, link: LinkId, kind: LinkKind) {
         // Whoever a relay dials is a relay.
-        let relays = kind == LinkKind::Up && self.config.role() == Role::Relay;
+        let relays = kind == LinkKind::Up && self.cx.config.role() == Role::Relay;
         let kind = if relays { LinkKind::Mesh } else { kind };
-        let session = Link::new(kind, self.now, &self.config.limits);
+        let session = Link::new(kind, self.cx.now, &self.cx.config.limits);
         let dialled = session.dialled;
-        self.links.insert(link, Box::new(session));
+        self.cx.links.insert(link, Box::new(session));
         let hello = Hello {
             version_min: PROTOCOL_VERSIONS.0,
             version_max: PROTOCOL_VERSION_MAX,
-            role: self.config.role(),
-            node: self.config.node,
+            role: self.cx.config.role(),
+            node: self.cx.config.node,
             // Whoever dials us is a stranger until they have logged in.
-            token: dialled.then(|| self.config.token.clone()).flatten(),
-            agent: shorten(&self.config.agent, AGENT_BYTES_MAX).to_owned(),
+            token: dialled.then(|| self.cx.config.token.clone()).flatten(),
+            agent: shorten(&self.cx.config.agent, AGENT_BYTES_MAX).to_owned(),
         };
-        self.outbox.send(link, &Message::Hello(hello));
-        self.arm_link(link);
+        self.cx.outbox.send(link, &Message::Hello(hello));
+        self.cx.arm_link(link);
     }
 
-    pub(crate) fn received(&mut self, link: LinkId, bytes: &[u8]) {
-        let limits = &self.config.limits;
-        let Some(session) = self.links.get_mut(&link) else {
+    pub(super) fn received(&mut self, link: LinkId, bytes: &[u8]) {
+        let limits = &self.cx.config.limits;
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        session.heard = self.now;
+        session.heard = self.cx.now;
         session.pinged = None;
         let bound = if session.is_ready() {
             limits.message_bytes
@@ -84,9 +94,11 @@ impl Node {
             }
         };
         match (session.is_ready(), message) {
-            (false, Message::Hello(hello)) if session.remote.is_none() => self.greeted(link, hello),
+            (false, Message::Hello(hello)) if session.remote.is_none() => {
+                self.on_hello(link, hello);
+            }
             (false, Message::Login { token }) if session.remote.is_some() => {
-                self.outbox.push(Output::Login { link, token });
+                self.cx.outbox.push(Output::Login { link, token });
             }
             (false, _) => self.fail(link, ErrorCode::Unauthenticated, 0),
             (true, Message::Hello(_)) => self.fail(link, ErrorCode::BadFrame, 0),
@@ -98,21 +110,22 @@ impl Node {
         }
     }
 
-    pub(crate) fn fail_text(&mut self, link: LinkId) {
-        if self.links.contains_key(&link) {
+    pub(super) fn fail_text(&mut self, link: LinkId) {
+        if self.cx.links.contains_key(&link) {
             self.fail(link, ErrorCode::BadFrame, 0);
         }
     }
 
-    fn greeted(&mut self, link: LinkId, hello: Hello) {
-        if hello.node == self.config.node {
+    fn on_hello(&mut self, link: LinkId, hello: Hello) {
+        if hello.node == self.cx.config.node {
             return self.fail(link, ErrorCode::NodeIdClash, 0);
         }
         let session = self
+            .cx
             .links
             .get_mut(&link)
             .expect("the message came on this link");
-        let relays = (self.config.role(), hello.role) == (Role::Relay, Role::Relay);
+        let relays = (self.cx.config.role(), hello.role) == (Role::Relay, Role::Relay);
         if session.kind == LinkKind::Down && relays {
             session.kind = LinkKind::Mesh;
         }
@@ -129,8 +142,8 @@ impl Node {
         session.version = hello.version_max;
         session.agent = hello.agent;
         match hello.token {
-            _ if !self.config.is_guarded() => self.welcome(link),
-            Some(token) => self.outbox.push(Output::Login {
+            _ if !self.cx.config.is_guarded() => self.complete_handshake(link),
+            Some(token) => self.cx.outbox.push(Output::Login {
                 link,
                 token: Token(token),
             }),
@@ -141,18 +154,19 @@ impl Node {
     }
 
     /// They may come in.
-    pub(crate) fn welcome(&mut self, link: LinkId) {
-        let Some(session) = self.links.get_mut(&link) else {
+    fn complete_handshake(&mut self, link: LinkId) {
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
         session.admitted = true;
         if let Some(token) = self
+            .cx
             .config
             .token
             .as_ref()
             .filter(|_| session.token_is_stale)
         {
-            self.outbox.send(
+            self.cx.outbox.send(
                 link,
                 &Message::Login {
                     token: Token(token.clone()),
@@ -160,20 +174,24 @@ impl Node {
             );
         }
         if session.is_mesh() {
-            self.join_mesh(link);
-        } else if self.config.role() == Role::Client {
+            anti_entropy::join_mesh(&mut self.cx, &self.feed, &self.purges, &self.notices, link);
+        } else if self.cx.config.role() == Role::Client {
             // The link may not last for all of them: first come those in which something waits that was written here.
-            let waits =
-                |key: &DocumentKey| self.documents.get(*key).is_some_and(Document::has_unsaved);
-            let first = self.documents.open().filter(waits);
+            let waits = |key: &DocumentKey| {
+                self.cx
+                    .documents
+                    .get(*key)
+                    .is_some_and(Document::has_unsaved)
+            };
+            let first = self.cx.documents.open().filter(waits);
             let open: Vec<DocumentKey> = first
-                .chain(self.documents.open().filter(|key| !waits(key)))
+                .chain(self.cx.documents.open().filter(|key| !waits(key)))
                 .collect();
             for key in open {
-                self.queue_open(link, key);
+                opens::queue_open(&mut self.cx, link, key);
             }
         }
-        self.arm_link(link);
+        self.cx.arm_link(link);
     }
 
     /// Control messages are only believed when they come from a relay.
@@ -183,15 +201,17 @@ impl Node {
                 about,
                 right,
                 bytes,
-            } if self.is_uplink(link) => self.on_status(link, about, right, bytes),
+            } if self.cx.is_uplink(link) => {
+                uplink::on_status(&mut self.cx, link, about, right, bytes);
+            }
             Control::Warning {
                 about,
                 code,
                 used,
                 limit,
-            } if self.is_uplink(link) => {
-                if let Some(document) = self.documents.get(about).map(|it| it.name.clone()) {
-                    self.events.push(Event::NearLimit {
+            } if self.cx.is_uplink(link) => {
+                if let Some(document) = self.cx.documents.get(about).map(|it| it.name.clone()) {
+                    self.cx.events.push(Event::NearLimit {
                         document,
                         code,
                         used,
@@ -203,8 +223,14 @@ impl Node {
                 id,
                 ttl_ms,
                 payload,
-            } if RELAY && self.mesh.contains(&link) => {
-                self.flood(Some(link), id, Duration::from_millis(ttl_ms), payload);
+            } if RELAY && self.cx.mesh.contains(&link) => {
+                self.notices.flood(
+                    &mut self.cx,
+                    Some(link),
+                    id,
+                    Duration::from_millis(ttl_ms),
+                    payload,
+                );
             }
             _ => {}
         }
@@ -212,7 +238,7 @@ impl Node {
 
     fn dispatch(&mut self, link: LinkId, message: Message) {
         match message {
-            Message::Pong { number: BATCH_PING } => self.batch_arrived(link),
+            Message::Pong { number: BATCH_PING } => opens::batch_arrived(&mut self.cx, link),
             // The one was answered before, as only the first message may be one; of the other one it
             // is enough that it came.
             Message::Hello(_) | Message::Pong { .. } => {}
@@ -234,26 +260,44 @@ impl Node {
                 channel,
                 hash,
                 offset,
-            } => self.on_want(link, channel, hash, offset),
+            } => transfer::on_want(&mut self.cx, link, channel, hash, offset),
             Message::Ack {
                 channel,
                 level,
                 version,
-            } => self.on_ack(link, channel, level, &version),
-            Message::Gap { channel, version } => self.on_gap(link, channel, version),
+            } => acks::on_ack(&mut self.cx, link, channel, level, &version),
+            Message::Gap { channel, version } => {
+                catch_up::on_gap(&mut self.cx, link, channel, version);
+            }
             Message::Error { code, about, value } => self.on_error(link, code, about, value),
             Message::NeedSkeleton { channel, dots } => {
-                self.on_need_skeleton(link, channel, dots);
+                catch_up::on_need_skeleton(&mut self.cx, link, channel, dots);
             }
-            Message::Since { after } => self.on_since(link, after),
-            Message::Changes(changes) => self.on_changes(link, changes),
-            Message::Survey { from, number } => self.on_survey(link, from, number),
-            Message::Symbols(symbols) => self.on_symbols(link, &symbols),
+            Message::Since { after } => {
+                anti_entropy::on_since(&mut self.cx, &self.feed, link, after);
+            }
+            Message::Changes(changes) => {
+                if let Err(code) = anti_entropy::on_changes(
+                    &mut self.cx,
+                    &mut self.feed,
+                    &self.purges,
+                    link,
+                    changes,
+                ) {
+                    self.fail(link, code, 0);
+                }
+            }
+            Message::Survey { from, number } => {
+                reconcile::on_survey(&mut self.cx, &mut self.feed, link, from, number);
+            }
+            Message::Symbols(symbols) => {
+                reconcile::on_symbols(&mut self.cx, &mut self.feed, link, &symbols);
+            }
             Message::Unmatched {
                 number,
                 head,
                 items,
-            } => self.on_unmatched(link, number, head, &items),
+            } => reconcile::on_unmatched(&mut self.cx, &mut self.feed, link, number, head, &items),
             Message::Marks(marks) => self.on_marks(link, marks),
             Message::Presence {
                 channel,
@@ -261,124 +305,124 @@ impl Node {
                 count,
                 state,
             } => {
-                self.on_presence(link, channel, peer, count, state);
+                presence::on_presence(&mut self.cx, link, channel, peer, count, state);
             }
             Message::Login { token } => self.on_login(link, token),
-            Message::Ping { number } => self.outbox.send(link, &Message::Pong { number }),
+            Message::Ping { number } => self.cx.outbox.send(link, &Message::Pong { number }),
         }
     }
 
     /// An error is never answered with an error.
     fn on_error(&mut self, link: LinkId, code: ErrorCode, about: Option<Channel>, value: u64) {
         let document = about
-            .and_then(|key| self.documents.get(key))
+            .and_then(|key| self.cx.documents.get(key))
             .map(|doc| doc.name.clone());
         let error = ProtocolError {
             code,
             value,
             reporter: Reporter::Peer,
         };
-        self.outbox.push(Output::Problem {
+        self.cx.outbox.push(Output::Problem {
             document,
             link: Some(link),
             error,
         });
         if code == ErrorCode::RateLimited {
-            if let Some(session) = self.links.get_mut(&link) {
+            if let Some(session) = self.cx.links.get_mut(&link) {
                 let pause = Duration::from_millis(value.min(PAUSE_MS_MAX));
-                session.paused = Some(self.now + pause);
-                self.events.push(Event::RetryAfter { link, wait: pause });
+                session.paused = Some(self.cx.now + pause);
+                self.cx.events.push(Event::RetryAfter { link, wait: pause });
             }
-            self.arm_link(link);
+            self.cx.arm_link(link);
         }
         let Some(key) = about else { return };
         match code {
             // Another relay learns of it when it takes the mark, and asks again when that is lifted.
-            ErrorCode::Purged if self.mesh_link(link).is_some() => self.leave(link, key),
+            ErrorCode::Purged if self.cx.mesh_link(link).is_some() => self.leave(link, key),
             ErrorCode::Forbidden
             | ErrorCode::Purged
             | ErrorCode::LimitDocuments
             | ErrorCode::LimitName
             | ErrorCode::LimitReplicas
             | ErrorCode::LimitDelta
-            | ErrorCode::FormatTooNew => self.refused_there(link, key, code),
+            | ErrorCode::FormatTooNew => uplink::on_refusal(&mut self.cx, link, key, code),
             ErrorCode::LIMIT_DOCUMENT_SIZE
             | ErrorCode::QUOTA_BYTES
             | ErrorCode::QUOTA_DOCUMENTS
             | ErrorCode::UNDELIVERABLE
-                if self.is_uplink(link) =>
+                if self.cx.is_uplink(link) =>
             {
-                self.retry_later(link, key, code);
+                uplink::retry_later(&mut self.cx, link, key, code);
             }
             // The relay repeats its Open when it has a decision.
             ErrorCode::ACCESS_UNAVAILABLE => {
-                if let Some(peer) = self.peer_mut(link, key) {
+                if let Some(peer) = self.cx.peer_mut(link, key) {
                     peer.synced = false;
                 }
             }
             ErrorCode::DotConflict | ErrorCode::ReplicaForked | ErrorCode::ForgedReplica => {
-                self.forked(key);
+                fork_detection::forked(&mut self.cx, key);
             }
             _ => {}
         }
     }
 
-    pub(crate) fn congested(&mut self, link: LinkId) {
-        let now = self.now;
-        if let Some(session) = self.links.get_mut(&link) {
+    pub(super) fn congested(&mut self, link: LinkId) {
+        let now = self.cx.now;
+        if let Some(session) = self.cx.links.get_mut(&link) {
             session.congested.get_or_insert(now);
-            self.arm_link(link);
+            self.cx.arm_link(link);
         }
     }
 
-    pub(crate) fn drained(&mut self, link: LinkId) {
-        if let Some(session) = self.links.get_mut(&link) {
+    pub(super) fn drained(&mut self, link: LinkId) {
+        if let Some(session) = self.cx.links.get_mut(&link) {
             session.congested = None;
             session.opened_unread = 0;
             self.resume(link);
         }
     }
 
-    pub(crate) fn crowded(&mut self, link: LinkId, key: DocumentKey) {
-        let now = self.now;
-        let session = self.links.get_mut(&link).filter(|_| RELAY);
+    pub(super) fn crowded(&mut self, link: LinkId, key: DocumentKey) {
+        let now = self.cx.now;
+        let session = self.cx.links.get_mut(&link).filter(|_| RELAY);
         // One that is no longer there has nothing that could wait.
         if let Some(session) = session.filter(|it| it.documents.contains(key)) {
             session.crowded.entry(key).or_insert(now);
-            self.arm_link(link);
+            self.cx.arm_link(link);
         }
     }
 
-    pub(crate) fn cleared(&mut self, link: LinkId, key: DocumentKey) {
-        let session = self.links.get_mut(&link).filter(|_| RELAY);
+    pub(super) fn cleared(&mut self, link: LinkId, key: DocumentKey) {
+        let session = self.cx.links.get_mut(&link).filter(|_| RELAY);
         if session.is_some_and(|it| it.crowded.remove(&key).is_some()) {
-            self.arm_link(link);
-            self.resume_transfers(link);
-            self.pump(link);
+            self.cx.arm_link(link);
+            transfer::resume_transfers(&mut self.cx, link);
+            catch_up::start_loads(&mut self.cx, link);
         }
     }
 
     fn resume(&mut self, link: LinkId) {
-        self.arm_link(link);
-        self.resume_transfers(link);
-        self.pump(link);
-        self.answer_since(link);
-        self.send_queued_opens(link);
+        self.cx.arm_link(link);
+        transfer::resume_transfers(&mut self.cx, link);
+        catch_up::start_loads(&mut self.cx, link);
+        anti_entropy::send_feed(&mut self.cx, &self.feed, link);
+        opens::send_queued_opens(&mut self.cx, link);
     }
 
     /// What is due on a link, and when to look again.
-    pub(crate) fn link_alarm(&mut self, link: LinkId) {
-        let limits = &self.config.limits;
-        let Some(session) = self.links.get_mut(&link) else {
+    pub(super) fn link_alarm(&mut self, link: LinkId) {
+        let limits = &self.cx.config.limits;
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
         // Who comes late to its own alarm was busy, and did not hear what was said meanwhile: the answer gets its time anew.
         let late = limits.pong_time / 50;
         if !session.is_ready() {
             let due = session.connected + limits.hello_time;
-            if self.now > due + late {
-                session.connected = self.now;
-            } else if self.now >= due {
+            if self.cx.now > due + late {
+                session.connected = self.cx.now;
+            } else if self.cx.now >= due {
                 // Whom we called is slow, and no stranger.
                 let code = match session.kind {
                     LinkKind::Up | LinkKind::Tab => ErrorCode::Timeout,
@@ -386,57 +430,51 @@ impl Node {
                 };
                 return self.fail(link, code, 0);
             }
-            return self.arm_link(link);
+            return self.cx.arm_link(link);
         }
-        if RELAY && session.expires().is_some_and(|at| self.now >= at) {
+        if RELAY && session.expires().is_some_and(|at| self.cx.now >= at) {
             return self.fail(link, ErrorCode::Unauthenticated, Denial::Expired as u64);
         }
         let stuck = session
             .stuck_since()
-            .is_some_and(|at| self.now >= at + limits.congested_time);
+            .is_some_and(|at| self.cx.now >= at + limits.congested_time);
         let due = session.pinged.map(|at| at + limits.pong_time);
-        let overdue = due.filter(|&due| self.now >= due);
-        let was_busy = overdue.is_some_and(|due| self.now > due + late);
+        let overdue = due.filter(|&due| self.cx.now >= due);
+        let was_busy = overdue.is_some_and(|due| self.cx.now > due + late);
         if stuck || overdue.is_some() && !was_busy {
             return self.fail(link, ErrorCode::Timeout, 0);
         }
         if was_busy {
-            session.pinged = Some(self.now);
+            session.pinged = Some(self.cx.now);
         }
-        if session.pinged.is_none() && self.now >= session.ping_due(limits) {
-            session.pinged = Some(self.now);
-            self.outbox.send(link, &Message::Ping { number: HEARTBEAT });
+        if session.pinged.is_none() && self.cx.now >= session.ping_due(limits) {
+            session.pinged = Some(self.cx.now);
+            self.cx
+                .outbox
+                .send(link, &Message::Ping { number: HEARTBEAT });
         }
-        if session.paused.is_some_and(|until| self.now >= until) {
+        if session.paused.is_some_and(|until| self.cx.now >= until) {
             session.paused = None;
         }
-        let due = session.early.take_if(|at| RELAY && self.now >= *at);
+        let due = session.early.take_if(|at| RELAY && self.cx.now >= *at);
         if due.is_some() {
             for key in session.documents.clone().keys() {
-                self.ask_again(key);
+                catch_up::request_missing(&mut self.cx, key);
             }
         }
-        self.exchange_alarm(link);
+        anti_entropy::exchange_alarm(&mut self.cx, &self.feed, &self.purges, link);
         self.resume(link);
     }
 
-    pub(crate) fn arm_link(&mut self, link: LinkId) {
-        let deadline = self
-            .links
-            .get(&link)
-            .map(|session| session.deadline(&self.config.limits));
-        self.timers.set(Alarm::Link(link), deadline);
-    }
-
     fn within_rate(&mut self, link: LinkId, message: Option<&Message>, bytes: usize) -> bool {
-        let limits = &self.config.limits;
-        let Some(session) = self.links.get_mut(&link) else {
+        let limits = &self.cx.config.limits;
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return false;
         };
         if !RELAY || session.kind != LinkKind::Down {
             return true;
         }
-        let mut balance = session.bucket.take(self.now, 1, limits.messages);
+        let mut balance = session.bucket.take(self.cx.now, 1, limits.messages);
         let principal = session.rights.as_ref().map(|rights| &rights.principal);
         let principal = principal.map(|name| RateScope::Principal(name.clone()));
         for source in session.address.iter().chain(&principal) {
@@ -455,21 +493,23 @@ impl Node {
                 _ => 0,
             };
             let amount = (changes, bytes as u64);
-            balance = balance.max(
-                self.meters
-                    .take_unless_broke(source, self.now, amount, limits),
-            );
+            balance = balance.max(self.rate_limiter.take_unless_exhausted(
+                source,
+                self.cx.now,
+                amount,
+                limits,
+            ));
         }
         match balance {
-            Balance::Plenty => session.throttled_until = self.now,
+            Balance::Plenty => session.throttled_until = self.cx.now,
             Balance::Enough => {}
             Balance::Short { wait_ms } => {
-                if self.now >= session.throttled_until {
+                if self.cx.now >= session.throttled_until {
                     session.throttled_until =
-                        self.now + Duration::from_millis(wait_ms.min(PAUSE_MS_MAX));
+                        self.cx.now + Duration::from_millis(wait_ms.min(PAUSE_MS_MAX));
                     let code = ErrorCode::RateLimited;
-                    self.outbox.problem(None, Some(link), code, wait_ms);
-                    self.outbox.send_error(link, None, (code, None, wait_ms));
+                    self.cx.outbox.problem(None, Some(link), code, wait_ms);
+                    self.cx.outbox.send_error(link, None, (code, None, wait_ms));
                 }
             }
             Balance::Exhausted { wait_ms } => {
@@ -481,22 +521,22 @@ impl Node {
     }
 
     /// Says what is wrong and ends the link.
-    pub(crate) fn fail(&mut self, link: LinkId, code: ErrorCode, value: u64) {
-        self.outbox.problem(None, Some(link), code, value);
+    pub(super) fn fail(&mut self, link: LinkId, code: ErrorCode, value: u64) {
+        self.cx.outbox.problem(None, Some(link), code, value);
         self.end(link, code, None, value);
     }
 
     /// The last words on a link.
-    pub(crate) fn end(
+    pub(super) fn end(
         &mut self,
         link: LinkId,
         code: ErrorCode,
         about: Option<Channel>,
         value: u64,
     ) {
-        self.outbox.send_error(link, None, (code, about, value));
+        self.cx.outbox.send_error(link, None, (code, about, value));
         let close = code.close_code().unwrap_or(4400);
-        self.outbox.push(Output::Disconnect {
+        self.cx.outbox.push(Output::Disconnect {
             link,
             code: close,
             reason: code,
@@ -504,23 +544,128 @@ impl Node {
         self.disconnected(link);
     }
 
-    pub(crate) fn disconnected(&mut self, link: LinkId) {
-        let Some(session) = self.links.remove(&link) else {
+    pub(super) fn disconnected(&mut self, link: LinkId) {
+        let Some(session) = self.cx.links.remove(&link) else {
             return;
         };
-        self.mesh.remove(&link);
-        self.timers.set(Alarm::Link(link), None);
+        self.cx.mesh.remove(&link);
+        self.cx.timers.set(Alarm::Link(link), None);
         for key in session.documents.keys() {
-            self.remove_party(link, key);
+            self.remove_peer(link, key);
         }
         if session.is_mesh_primary() {
-            self.promote_spare(session.remote);
+            anti_entropy::promote_standby(&mut self.cx, &self.feed, session.remote);
         }
     }
-}
 
-/// At most the first `max` bytes of `text`, whole characters.
-fn shorten(text: &str, max: usize) -> &str {
-    let mut ends = (0..=text.len().min(max)).rev();
-    ends.find_map(|end| text.get(..end)).unwrap_or_default()
+    pub(super) fn set_address(&mut self, link: LinkId, address: IpAddr) {
+        if let Some(session) = self.cx.links.get_mut(&link).filter(|_| RELAY) {
+            session.address = Some(RateScope::address(address));
+        }
+    }
+
+    /// Counts a link's first login, and closes the link if there were too many. Each principal has its
+    /// own budget per address, and so have refused logins: neither can lock out another user.
+    fn within_login_rate(&mut self, link: LinkId, principal: Option<Arc<str>>) -> bool {
+        let session = self.cx.links.get(&link).filter(|it| !it.is_ready());
+        let Some(&RateScope::Address(address)) = session.and_then(|it| it.address.as_ref()) else {
+            return true;
+        };
+        let source = RateScope::Logins(address, principal);
+        let balance = self.rate_limiter.take_unless_exhausted(
+            &source,
+            self.cx.now,
+            (LOGIN_CHANGES, 0),
+            &self.cx.config.limits,
+        );
+        let Balance::Exhausted { wait_ms } = balance else {
+            return true;
+        };
+        self.fail(link, ErrorCode::RateLimited, wait_ms);
+        false
+    }
+
+    /// A token came after the first one. Where nobody has to log in, it is of no use.
+    fn on_login(&mut self, link: LinkId, token: Token) {
+        if self.cx.config.is_guarded() {
+            self.cx.outbox.push(Output::Login { link, token });
+        }
+    }
+
+    pub(super) fn denied(&mut self, link: LinkId, reason: Denial) {
+        if RELAY && self.cx.links.contains_key(&link) && self.within_login_rate(link, None) {
+            self.fail(link, ErrorCode::Unauthenticated, reason as u64);
+        }
+    }
+
+    /// Their token was good. A second one takes the place of the first, if it is the same person's.
+    pub(super) fn admitted(&mut self, link: LinkId, rights: Rights) {
+        if RELAY && !self.within_login_rate(link, Some(rights.principal.clone())) {
+            return;
+        }
+        let Some(session) = self.cx.links.get_mut(&link).filter(|_| RELAY) else {
+            return;
+        };
+        let known = session.rights.as_ref();
+        let other = known.is_some_and(|known| known.principal != rights.principal);
+        let expired = rights.expires.is_some_and(|at| self.cx.now >= at);
+        if expired {
+            return self.fail(link, ErrorCode::Unauthenticated, Denial::Expired as u64);
+        }
+        if other || session.is_mesh() && !rights.relay {
+            return self.fail(link, ErrorCode::Unauthenticated, 0);
+        }
+        if session.rights.is_some() {
+            self.apply_rights(link, rights);
+            return self.cx.arm_link(link);
+        }
+        session.rights = Some(rights);
+        if session.is_mesh() && !session.dialled {
+            // They dialled us and have shown that they are a relay: now we do.
+            if let Some(token) = self.cx.config.token.clone().map(Token) {
+                self.cx.outbox.send(link, &Message::Login { token });
+            }
+        }
+        self.complete_handshake(link);
+    }
+
+    /// What changes with a new token: documents that are no longer theirs are shut, and what they could
+    /// not hand in before is asked for.
+    fn apply_rights(&mut self, link: LinkId, rights: Rights) {
+        let names = access::open_documents(&self.cx, link);
+        let Some(session) = self.cx.links.get_mut(&link) else {
+            return;
+        };
+        let before: Vec<_> = names.iter().map(|name| session.right(name)).collect();
+        session.rights = Some(rights);
+        for (name, before) in names.iter().zip(before) {
+            if self
+                .cx
+                .links
+                .get(&link)
+                .is_some_and(|it| it.right(name) != before)
+            {
+                self.access_changed(link, name, before);
+            }
+        }
+    }
+
+    /// Our own token is another one from now on. What was refused to the old one is asked for again.
+    pub(super) fn renew_token(&mut self, token: &Token) {
+        self.cx.config.token = Some(token.0.clone());
+        for session in self.cx.links.values_mut() {
+            session.token_is_stale = session.kind == LinkKind::Up && !session.is_ready();
+        }
+        let up = self.cx.links.iter();
+        let up =
+            up.filter(|(_, session)| (session.dialled || session.is_mesh()) && session.is_ready());
+        let up: Vec<(LinkId, LinkKind)> = up.map(|(&link, session)| (link, session.kind)).collect();
+        for (link, kind) in up {
+            let token = token.clone();
+            self.cx.outbox.send(link, &Message::Login { token });
+            if kind == LinkKind::Up {
+                opens::retry_refused(&mut self.cx, link);
+            }
+        }
+    }
 }

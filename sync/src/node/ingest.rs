@@ -7,338 +7,25 @@
 use std::sync::Arc;
 
 use driftwood_crdt::limits::Limit;
-use driftwood_crdt::{DecodeError, Delta, Stamp, VersionVector};
+use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, Stamp, VersionVector};
 
+use crate::algo::reassembly::{Assembled, TransferId};
 use crate::base::capacity::is_near_limit;
-use crate::base::config::Role;
+use crate::base::config::{Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::event::Event;
-use crate::protocol::message::Message;
-use crate::protocol::output::{Frame, Output};
+use crate::protocol::message::{Message, Part};
+use crate::protocol::output::{Level, Output};
+use crate::relay::admission::Arrival;
+use crate::relay::ownership;
+use crate::replication::{acks, catch_up, fork_detection, forward, incoming, opens, uplink};
 use crate::state::document::Unsent;
-use crate::state::header_compression;
 use crate::state::header_compression::LastWrite;
-
-/// How a delta came.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Arrival {
-    /// In one message.
-    Whole,
-    /// Put together, with other messages in between.
-    InParts,
-    /// Earlier, and was held until the shell had measured how many bytes it adds.
-    Measured { growth: u64 },
-}
-
-impl Node {
-    /// A delta is here.
-    pub(crate) fn delta_arrived(
-        &mut self,
-        link: LinkId,
-        channel: Channel,
-        bytes: Arc<[u8]>,
-        came: Arrival,
-    ) {
-        let Some(key) = self.key_of(link, channel) else {
-            return;
-        };
-        let delta = match Delta::decode(&bytes) {
-            Ok(delta) => delta,
-            Err(error) => return self.bad_delta(link, channel, &error),
-        };
-        let (from, to) = (delta.from(), delta.to());
-        // Whatever becomes of it: the sender has noted it too.
-        if let Some(step) = LastWrite::of(&bytes, to).filter(|_| came == Arrival::Whole) {
-            let document = self.documents.get_mut(key);
-            if let Some(peer) = document.and_then(|it| it.peers.get_mut(&link)) {
-                peer.heard.note(step);
-            }
-        }
-        self.learn(link, key, to);
-        if !self.may_write(link, key) {
-            return self.of_reader(link, key, to);
-        }
-        let limits = &self.config.limits;
-        let replicas_max = limits.replicas;
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        if !document.open || document.failed_until.is_some() {
-            return; // not ours, or it was said that nothing is taken now
-        }
-        if self.is_early(link, &delta) {
-            let code = ErrorCode::ClockAhead;
-            return self.reject(link, key, code, self.now.as_millis());
-        }
-        if self.is_conflict(link, key, &delta, &bytes) {
-            return;
-        }
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        if document.version.includes(to) {
-            self.note_delta(link, key, to);
-            return self.settle(key);
-        }
-        if !document.version.includes(from) {
-            if !self.wait_for_measurement(link, key) {
-                self.report_gap(link, key);
-            }
-            return;
-        }
-        let new = to
-            .iter()
-            .filter(|&(replica, _)| document.version.get(replica) == 0)
-            .count();
-        if document.version.len() + new > replicas_max {
-            let max = replicas_max as u64;
-            return self.reject(link, key, ErrorCode::LimitReplicas, max);
-        }
-        if !self.has_room(link, key, (&delta, &bytes), came) || !self.own_work(link, key, to) {
-            return;
-        }
-        self.count_download(link, key, bytes.len() as u64, bytes.len() as u64);
-        self.check_fork(key, to);
-        self.note_step(key, &delta, &bytes);
-        self.take(key, (from, to), bytes, Some(link));
-    }
-
-    /// Whether a client's change is stamped too far ahead for a relay, which asks for it again when it no
-    /// longer is. What another relay took was acknowledged there: to refuse it would keep the two apart.
-    fn is_early(&mut self, link: LinkId, delta: &Delta) -> bool {
-        if self.config.role() == Role::Client {
-            return false;
-        }
-        let stamp = Time::from_millis(delta.max_stamp().map_or(0, Stamp::millis));
-        let wait = stamp - (self.now + self.config.limits.clock_ahead);
-        let session = self.links.get_mut(&link).filter(|it| !it.is_mesh());
-        let Some(session) = session.filter(|_| !wait.is_zero()) else {
-            return false;
-        };
-        let taken_at = self.now + wait;
-        session.early = Some(session.early.map_or(taken_at, |at| at.min(taken_at)));
-        self.arm_link(link);
-        true
-    }
-
-    /// A relay remembers the last step of each replica: who says something else of it is found out.
-    fn note_step(&mut self, key: DocumentKey, delta: &Delta, bytes: &Arc<[u8]>) {
-        if self.config.role() == Role::Relay {
-            if let Some(document) = self.documents.get_mut(key) {
-                document.steps.note(delta, bytes);
-            }
-        }
-    }
-
-    /// A delta that is news, by where it starts and what it raises: to store, and for a relay to pass on.
-    fn take(
-        &mut self,
-        key: DocumentKey,
-        (from, to): (&VersionVector, &VersionVector),
-        bytes: Arc<[u8]>,
-        origin: Option<LinkId>,
-    ) {
-        self.count_stored(key, bytes.len(), origin);
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        // What is erased is not to be offered again.
-        document.begun.take_if(|_| Delta::is_erasing(&bytes));
-        document.version.merge(to);
-        self.outbox.push(Output::Store {
-            document: document.name.clone(),
-            delta: Arc::clone(&bytes),
-            from: from.clone(),
-            to: to.clone(),
-            origin,
-        });
-        // Where replica ids have owners, others cannot bring back what this relay may yet lose.
-        if self.config.role() == Role::Relay && origin.is_some() && !self.config.is_guarded() {
-            self.broadcast(key, &bytes, from, to, origin);
-        } else {
-            let unsent = Unsent {
-                delta: bytes,
-                from: from.clone(),
-                to: to.clone(),
-                origin,
-            };
-            document.push_unsent(unsent);
-        }
-        if let Some(link) = origin {
-            self.progress(link, key);
-            self.note_delta(link, key, to);
-        }
-        self.ask_withheld(key);
-        self.warn_of_replicas(key);
-        match self.config.role() {
-            Role::Relay => self.check_synced(key),
-            Role::Client => {
-                self.check_synced_soon(key);
-                self.retry_soon(key, origin.is_some_and(|link| self.is_uplink(link)));
-            }
-        }
-    }
-
-    /// Warns once when a document has used 75 % of its replica IDs.
-    pub(crate) fn warn_of_replicas(&mut self, key: DocumentKey) {
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let (used, limit) = (
-            document.version.len() as u64,
-            self.config.limits.replicas as u64,
-        );
-        if is_near_limit(used, limit) && !std::mem::replace(&mut document.near_replica_limit, true)
-        {
-            self.events.push(Event::NearLimit {
-                document: document.name.clone(),
-                code: ErrorCode::LimitReplicas,
-                used,
-                limit,
-            });
-        }
-    }
-
-    /// A local commit.
-    pub(crate) fn local(&mut self, name: &DocumentName, bytes: Arc<[u8]>) {
-        let Some(key) = self.documents.key(name) else {
-            return;
-        };
-        // A client has just written what a relay may have been handed.
-        let span = match self.config.role() {
-            Role::Client => Delta::span(&bytes),
-            Role::Relay => Delta::decode(&bytes).map(|delta| {
-                self.note_step(key, &delta, &bytes);
-                (delta.from().clone(), delta.to().clone())
-            }),
-        };
-        let Ok((from, to)) = span else {
-            return self
-                .outbox
-                .problem(Some(name), None, ErrorCode::BadFrame, 0);
-        };
-        if to.is_empty() {
-            return;
-        }
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        // Who commits a change holds what it starts from.
-        document.version.merge(&from);
-        self.take(key, (&from, &to), bytes, None);
-    }
-
-    /// Sends a delta to everybody who takes part and does not have it.
-    pub(crate) fn broadcast(
-        &mut self,
-        key: DocumentKey,
-        delta: &Arc<[u8]>,
-        from: &VersionVector,
-        to: &VersionVector,
-        origin: Option<LinkId>,
-    ) {
-        if self.config.role() == Role::Relay {
-            self.introduce_to_mesh(key);
-            self.tell_news_along(key);
-        }
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let fits = delta.len() <= self.config.limits.chunk_bytes;
-        let step = LastWrite::of(delta, to);
-        // Each is made once, for all who are sent it.
-        let (mut signed, mut unsigned): (Option<Frame>, Option<Frame>) = (None, None);
-        let mut late = Vec::new();
-        for (&link, peer) in &mut document.peers {
-            let Some(session) = self.links.get(&link) else {
-                continue;
-            };
-            if Some(link) == origin || !session.pushes() || !peer.takes_part() {
-                continue;
-            }
-            let Some(theirs) = &peer.theirs else {
-                continue;
-            };
-            if theirs.includes(to) {
-                continue;
-            }
-            if session.is_busy_with(key) || !fits || !theirs.includes(from) {
-                late.push(link);
-                continue;
-            }
-            peer.sent(to, session.is_mesh());
-            let step = step.filter(|_| session.knows_next());
-            let frame = if step.is_some_and(|step| peer.said.note(step)) {
-                unsigned.get_or_insert_with(|| header_compression::next(key, delta))
-            } else {
-                signed.get_or_insert_with(|| self.frames.of(key, delta))
-            };
-            self.outbox.send_frame(link, Some(key), Arc::clone(frame));
-        }
-        for link in late {
-            self.catch_up(link, key);
-        }
-    }
-
-    /// The other end of the link holds this, and so do its other links.
-    fn learn(&mut self, link: LinkId, key: DocumentKey, to: &VersionVector) {
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let Some(session) = self.links.get(&link) else {
-            return;
-        };
-        if let Some(peer) = document.peers.get_mut(&link) {
-            peer.learn(to);
-        }
-        if !session.is_mesh() {
-            return;
-        }
-        for (other, peer) in &mut document.peers {
-            let other = self.links.get(other);
-            if other.is_some_and(|other| other.remote == session.remote) {
-                peer.learn(to);
-            }
-        }
-    }
-
-    /// Bytes that are no delta end the link; one that wants too much is refused, and that is all. One
-    /// that comes to too much when it is read was made to do harm.
-    fn bad_delta(&mut self, link: LinkId, channel: Channel, error: &DecodeError) {
-        if error.is_over_expanded() {
-            let max = self.config.limits.delta_bytes as u64;
-            return self.fail(link, ErrorCode::FrameTooLarge, max);
-        }
-        if let (Some(limit), Some(key)) = (error.limit(), self.key_of(link, channel)) {
-            return self.reject(link, key, limit_code(error.exceeded()), limit);
-        }
-        let header = Message::Delta {
-            channel,
-            delta: Arc::from([]),
-        }
-        .encode()
-        .len();
-        self.fail(link, ErrorCode::BadFrame, (header + error.offset()) as u64);
-    }
-
-    /// Says that a delta was not taken; the link goes on.
-    pub(crate) fn reject(&mut self, link: LinkId, key: DocumentKey, code: ErrorCode, value: u64) {
-        let Some(document) = self.documents.get(key) else {
-            return;
-        };
-        let about = document
-            .peers
-            .get(&link)
-            .and_then(|peer| peer.their_channel);
-        self.outbox
-            .problem(Some(&document.name), Some(link), code, value);
-        self.outbox
-            .send_error(link, Some(key), (code, about, value));
-    }
-}
+use crate::state::peer::{Loading, Peer};
 
 /// The wire code for a limit that a delta exceeds.
 fn limit_code(limit: Option<Limit>) -> ErrorCode {
@@ -351,5 +38,509 @@ fn limit_code(limit: Option<Limit>) -> ErrorCode {
         Some(Limit::Replicas) => ErrorCode::LimitReplicas,
         Some(Limit::Changes) => ErrorCode::LimitSeq,
         _ => ErrorCode::LimitDelta,
+    }
+}
+
+impl Node {
+    /// A delta is here.
+    pub(super) fn delta_arrived(
+        &mut self,
+        link: LinkId,
+        channel: Channel,
+        bytes: Arc<[u8]>,
+        came: Arrival,
+    ) {
+        let Some(key) = self.cx.key_of(link, channel) else {
+            return;
+        };
+        let delta = match Delta::decode(&bytes) {
+            Ok(delta) => delta,
+            Err(error) => return self.bad_delta(link, channel, &error),
+        };
+        let (from, to) = (delta.from(), delta.to());
+        // Whatever becomes of it: the sender has noted it too.
+        if let Some(step) = LastWrite::of(&bytes, to).filter(|_| came == Arrival::Whole) {
+            let document = self.cx.documents.get_mut(key);
+            if let Some(peer) = document.and_then(|it| it.peers.get_mut(&link)) {
+                peer.headers_received.note(step);
+            }
+        }
+        forward::learn(&mut self.cx, link, key, to);
+        if !self.cx.may_write(link, key) {
+            return ownership::on_read_only_delta(&mut self.cx, link, key, to);
+        }
+        let limits = &self.cx.config.limits;
+        let replicas_max = limits.replicas;
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        if !document.open || document.failed_until.is_some() {
+            return; // not ours, or it was said that nothing is taken now
+        }
+        if self.is_clock_ahead(link, &delta) {
+            let code = ErrorCode::ClockAhead;
+            return self.cx.reject(link, key, code, self.cx.now.as_millis());
+        }
+        if fork_detection::is_conflict(&mut self.cx, link, key, &delta, &bytes) {
+            return;
+        }
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        if document.version.includes(to) {
+            acks::owe_for_delta(&mut self.cx, link, key, to);
+            return acks::send_owed(&mut self.cx, key);
+        }
+        if !document.version.includes(from) {
+            if !self.admission.wait_for_measurement(&self.cx, link, key) {
+                self.cx.report_gap(link, key);
+            }
+            return;
+        }
+        let new = to
+            .iter()
+            .filter(|&(replica, _)| document.version.get(replica) == 0)
+            .count();
+        if document.version.len() + new > replicas_max {
+            let max = replicas_max as u64;
+            return self.cx.reject(link, key, ErrorCode::LimitReplicas, max);
+        }
+        if !self
+            .admission
+            .has_room(&mut self.cx, link, key, (&delta, &bytes), came)
+            || !self.check_ownership(link, key, to)
+        {
+            return;
+        }
+        uplink::count_download(
+            &mut self.cx,
+            link,
+            key,
+            bytes.len() as u64,
+            bytes.len() as u64,
+        );
+        fork_detection::check_fork(&mut self.cx, key, to);
+        fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
+        self.accept_delta(key, (from, to), bytes, Some(link));
+    }
+
+    /// Whether a client's change is stamped too far ahead for a relay, which asks for it again when it no
+    /// longer is. What another relay took was acknowledged there: to refuse it would keep the two apart.
+    fn is_clock_ahead(&mut self, link: LinkId, delta: &Delta) -> bool {
+        if self.cx.config.role() == Role::Client {
+            return false;
+        }
+        let stamp = Time::from_millis(delta.max_stamp().map_or(0, Stamp::millis));
+        let wait = stamp - (self.cx.now + self.cx.config.limits.clock_ahead);
+        let session = self.cx.links.get_mut(&link).filter(|it| !it.is_mesh());
+        let Some(session) = session.filter(|_| !wait.is_zero()) else {
+            return false;
+        };
+        let taken_at = self.cx.now + wait;
+        session.early = Some(session.early.map_or(taken_at, |at| at.min(taken_at)));
+        self.cx.arm_link(link);
+        true
+    }
+
+    /// A delta that is news, by where it starts and what it raises: to store, and for a relay to pass on.
+    fn accept_delta(
+        &mut self,
+        key: DocumentKey,
+        (from, to): (&VersionVector, &VersionVector),
+        bytes: Arc<[u8]>,
+        origin: Option<LinkId>,
+    ) {
+        self.admission
+            .count_stored(&mut self.cx, key, bytes.len(), origin);
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        // What is erased is not to be offered again.
+        document
+            .resumable_upload
+            .take_if(|_| Delta::is_erasing(&bytes));
+        document.version.merge(to);
+        self.cx.outbox.push(Output::Store {
+            document: document.name.clone(),
+            delta: Arc::clone(&bytes),
+            from: from.clone(),
+            to: to.clone(),
+            origin,
+        });
+        // Where replica ids have owners, others cannot bring back what this relay may yet lose.
+        if self.cx.config.role() == Role::Relay && origin.is_some() && !self.cx.config.is_guarded()
+        {
+            forward::broadcast(&mut self.cx, key, &bytes, from, to, origin);
+        } else {
+            let unsent = Unsent {
+                delta: bytes,
+                from: from.clone(),
+                to: to.clone(),
+                origin,
+            };
+            document.push_unsent(unsent);
+        }
+        if let Some(link) = origin {
+            self.cx.clear_gap(link, key);
+            acks::owe_for_delta(&mut self.cx, link, key, to);
+        }
+        ownership::request_withheld(&mut self.cx, key);
+        self.warn_of_replicas(key);
+        match self.cx.config.role() {
+            Role::Relay => uplink::check_synced(&mut self.cx, key),
+            Role::Client => {
+                uplink::check_synced_soon(&mut self.cx, key);
+                let from_relay = origin.is_some_and(|link| self.cx.is_uplink(link));
+                uplink::retry_soon(&mut self.cx, key, from_relay);
+            }
+        }
+    }
+
+    /// Warns once when a document has used 75 % of its replica IDs.
+    pub(super) fn warn_of_replicas(&mut self, key: DocumentKey) {
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        let (used, limit) = (
+            document.version.len() as u64,
+            self.cx.config.limits.replicas as u64,
+        );
+        if is_near_limit(used, limit) && !std::mem::replace(&mut document.near_replica_limit, true)
+        {
+            self.cx.events.push(Event::NearLimit {
+                document: document.name.clone(),
+                code: ErrorCode::LimitReplicas,
+                used,
+                limit,
+            });
+        }
+    }
+
+    /// A local commit.
+    pub(super) fn local(&mut self, name: &DocumentName, bytes: Arc<[u8]>) {
+        let Some(key) = self.cx.documents.key(name) else {
+            return;
+        };
+        // A client has just written what a relay may have been handed.
+        let span = match self.cx.config.role() {
+            Role::Client => Delta::span(&bytes),
+            Role::Relay => Delta::decode(&bytes).map(|delta| {
+                fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
+                (delta.from().clone(), delta.to().clone())
+            }),
+        };
+        let Ok((from, to)) = span else {
+            return self
+                .cx
+                .outbox
+                .problem(Some(name), None, ErrorCode::BadFrame, 0);
+        };
+        if to.is_empty() {
+            return;
+        }
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        // Who commits a change holds what it starts from.
+        document.version.merge(&from);
+        self.accept_delta(key, (&from, &to), bytes, None);
+    }
+
+    /// Bytes that are no delta end the link; one that wants too much is refused, and that is all. One
+    /// that comes to too much when it is read was made to do harm.
+    fn bad_delta(&mut self, link: LinkId, channel: Channel, error: &DecodeError) {
+        if error.is_over_expanded() {
+            let max = self.cx.config.limits.delta_bytes as u64;
+            return self.fail(link, ErrorCode::FrameTooLarge, max);
+        }
+        if let (Some(limit), Some(key)) = (error.limit(), self.cx.key_of(link, channel)) {
+            return self
+                .cx
+                .reject(link, key, limit_code(error.exceeded()), limit);
+        }
+        let header = Message::Delta {
+            channel,
+            delta: Arc::from([]),
+        }
+        .encode()
+        .len();
+        self.fail(link, ErrorCode::BadFrame, (header + error.offset()) as u64);
+    }
+
+    /// What is durable now.
+    pub(super) fn flushed(&mut self, name: &DocumentName, version: &VersionVector) {
+        let Some(key) = self.cx.documents.key(name) else {
+            return;
+        };
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        let raised = version
+            .iter()
+            .filter(|&(replica, seq)| seq > document.durable.get(replica));
+        let raised: Vec<ReplicaId> = raised.map(|(replica, _)| replica).collect();
+        document.durable.merge(version);
+        document.version.merge(version);
+        if self.cx.config.role() == Role::Client {
+            self.cx.outbox.push(Output::Saved {
+                document: name.clone(),
+                level: Level::Local,
+                version: document.durable.clone(),
+            });
+        }
+        if !raised.is_empty() {
+            self.feed.list(&mut self.cx, key);
+            // A relay that came up since this was taken has not heard of it.
+            opens::open_to_mesh(&mut self.cx, key);
+        }
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        for peer in document.peers.values_mut() {
+            if let Some(loading) = peer.loading.as_mut().filter(|_| !raised.is_empty()) {
+                *loading = Loading::Outdated;
+            }
+        }
+        let is_durable = |_: &mut _| document.durable.includes(&document.version);
+        if document.synced_due.take_if(is_durable).is_some() {
+            uplink::check_synced(&mut self.cx, key);
+            self.cx.arm_document(key);
+        }
+        forward::release(&mut self.cx, key);
+        acks::send_owed(&mut self.cx, key);
+        let Some(document) = self.cx.documents.get(key) else {
+            return;
+        };
+        // Who was behind before is being loaded for, or the last load found nothing. More is behind only where
+        // things are not passed on at once.
+        let waits = self.cx.config.role() == Role::Client || self.cx.config.is_guarded();
+        let lacks = |peer: &Peer| {
+            let of = |replica| document.durable.get(replica);
+            waits
+                && raised
+                    .iter()
+                    .any(|&replica| peer.lacks(replica, of(replica)))
+        };
+        let behind = document.peers.iter();
+        let behind = behind.filter(|(_, peer)| peer.stalled || lacks(peer));
+        let behind: Vec<LinkId> = behind.map(|(&link, _)| link).collect();
+        acks::queue_batch(&mut self.cx, key, raised);
+        for link in behind {
+            catch_up::schedule(&mut self.cx, link, key);
+        }
+    }
+
+    /// Storing failed. A relay takes back what was not durable and is deaf to the document for a
+    /// while; a client's documents live on in memory, and its shell tries again.
+    pub(super) fn store_failed(&mut self, name: &DocumentName, code: ErrorCode) {
+        self.cx.outbox.problem(Some(name), None, code, 0);
+        let Some(key) = self.cx.documents.key(name) else {
+            return;
+        };
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        if self.cx.config.role() == Role::Client {
+            return;
+        }
+        document.version = document.durable.clone();
+        document.unsent.clear();
+        document.failed_until = Some(self.cx.now + self.cx.config.limits.store_retry_time);
+        for (&link, peer) in &document.peers {
+            let about = peer.their_channel;
+            if about.is_some() {
+                self.cx.outbox.send_error(link, Some(key), (code, about, 0));
+            }
+        }
+        self.cx.arm_document(key);
+    }
+
+    /// What a relay held is gone: it is asked for again, from everybody who takes part.
+    pub(super) fn lost(&mut self, name: &DocumentName) {
+        if !RELAY {
+            return;
+        }
+        let key = self.cx.documents.key(name);
+        if let Some(document) = key.and_then(|key| self.cx.documents.get_mut(key)) {
+            document.durable = VersionVector::new();
+            document.lost = true;
+            if let Some(entry) = document.listed.take() {
+                self.feed.unlist(name, entry);
+            }
+        }
+        self.set_size(name, 0);
+        self.store_failed(name, ErrorCode::StoreCorrupt);
+    }
+
+    /// The host's document did not take what it was given.
+    pub(super) fn refused(
+        &mut self,
+        name: &DocumentName,
+        link: Option<LinkId>,
+        code: ErrorCode,
+        version: VersionVector,
+        anchors: Vec<Dot>,
+    ) {
+        let Some(key) = self.cx.documents.key(name) else {
+            return;
+        };
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        document.version = version;
+        document.unsent.clear();
+        let Some(link) = link else {
+            return self.cx.outbox.problem(Some(name), None, code, 0);
+        };
+        match code {
+            ErrorCode::Gap => self.cx.report_gap(link, key),
+            ErrorCode::NeedSkeleton => {
+                catch_up::request_tombstones(&mut self.cx, link, key, anchors);
+            }
+            code => {
+                // What follows leaves a gap, and to ask for that would bring the same again.
+                if let Some(peer) = document.peers.get_mut(&link) {
+                    peer.gap = Some(self.cx.now);
+                }
+                self.cx.reject(link, key, code, 0);
+            }
+        }
+    }
+
+    /// Sees to it that a delta has no changes of somebody else's, and remembers whose a replica is that
+    /// writes for the first time. False when it is not taken.
+    fn check_ownership(&mut self, link: LinkId, key: DocumentKey, to: &VersionVector) -> bool {
+        if !RELAY {
+            return true;
+        }
+        let (Some(session), Some(document)) =
+            (self.cx.links.get(&link), self.cx.documents.get(key))
+        else {
+            return true;
+        };
+        let Some(rights) = session.rights.as_ref().filter(|rights| !rights.relay) else {
+            return true;
+        };
+        let name = document.name.clone();
+        let is_news = |replica| to.get(replica) > document.version.get(replica);
+        let peer = document.peers.get(&link);
+        let own = peer.and_then(|peer| peer.own);
+        if !session.may(&name, Right::Admin) {
+            let news = to.iter().filter(|&(replica, _)| is_news(replica));
+            let forged =
+                news.filter(|&(replica, _)| ownership::is_forged(&self.cx, link, key, replica));
+            let forged: VersionVector = forged.collect();
+            if own.is_some_and(|own| forged.get(own) > 0) {
+                let channel = peer.and_then(|peer| peer.their_channel);
+                self.forged(link, &name, channel);
+                return false;
+            }
+            let is_mutual =
+                |(replica, seq)| ownership::waits_for(&self.cx, link, key, Dot::new(replica, seq));
+            if !forged.iter().all(is_mutual) {
+                ownership::withhold(&mut self.cx, link, key, forged);
+                ownership::break_deadlock(&mut self.cx, link, key);
+                return false;
+            }
+        }
+        let own = own.filter(|own| is_news(*own) && !document.authors.contains_key(own));
+        if let Some(replica) = own {
+            let principal = rights.principal.clone();
+            ownership::bind(&mut self.cx, &name, replica, principal.clone());
+            self.cx.outbox.push(Output::Bind {
+                document: name,
+                replica,
+                principal,
+            });
+        }
+        true
+    }
+
+    pub(super) fn on_part(&mut self, link: LinkId, part: &Part) {
+        let Some(key) = self.cx.key_of(link, part.channel) else {
+            return;
+        };
+        let Some(document) = self.cx.documents.get(key) else {
+            return;
+        };
+        if !document.open || document.failed_until.is_some() {
+            return;
+        }
+        if !self.cx.may_write(link, key) {
+            return self.cx.reject(link, key, ErrorCode::Forbidden, 0);
+        }
+        let max = self
+            .admission
+            .incoming_bytes_max(&self.cx, link, &document.name);
+        if part.total > max {
+            return match self
+                .admission
+                .capacity()
+                .filter(|_| RELAY && !self.cx.mesh.contains(&link))
+            {
+                Some(it) => self.cx.reject_for_now(
+                    link,
+                    key,
+                    ErrorCode::LIMIT_DOCUMENT_SIZE,
+                    it.document_bytes(),
+                ),
+                None => self.cx.reject(link, key, ErrorCode::LimitDelta, max),
+            };
+        }
+        let document = document.name.clone();
+        let subject = TransferId {
+            document,
+            hash: part.hash,
+            total: part.total,
+        };
+        if RELAY && part.offset == 0 {
+            incoming::take_over(&self.cx, &mut self.reassembly, link, &subject);
+        }
+        let limits = &self.cx.config.limits;
+        let from = (link, RELAY && self.cx.mesh.contains(&link));
+        match self.reassembly.take(
+            &subject,
+            from,
+            (part.offset, &part.bytes),
+            self.cx.now,
+            limits,
+        ) {
+            Assembled::Continue { held } => {
+                let want = Message::Want {
+                    channel: key,
+                    hash: part.hash,
+                    offset: held,
+                };
+                self.cx.outbox.send(link, &want);
+                uplink::count_download(&mut self.cx, link, key, held, part.total);
+            }
+            Assembled::Whole(bytes) => {
+                self.delta_arrived(link, part.channel, bytes.into(), Arrival::InParts);
+                incoming::resume_waiting(&mut self.cx, &mut self.reassembly);
+            }
+            Assembled::Damaged => {
+                incoming::request_again(&mut self.cx, link, key);
+                incoming::resume_waiting(&mut self.cx, &mut self.reassembly);
+            }
+            Assembled::Wait => self.reassembly.wait(link, key),
+            Assembled::Stray => {}
+        }
+        incoming::arm_assembly(&mut self.cx, &self.reassembly);
+    }
+
+    /// A step came without its signature.
+    pub(super) fn on_next(&mut self, link: LinkId, channel: Channel, unsigned: &[u8]) {
+        let Some(key) = self.cx.key_of(link, channel) else {
+            return;
+        };
+        let peer = self
+            .cx
+            .documents
+            .get(key)
+            .and_then(|it| it.peers.get(&link));
+        match peer.and_then(|peer| peer.headers_received.sign(unsigned)) {
+            Some(step) => self.delta_arrived(link, channel, step.into(), Arrival::Whole),
+            None => self.cx.report_gap(link, key),
+        }
     }
 }

@@ -3,8 +3,6 @@
 //! Each side opens once and so names its channel; whoever opens second thereby answers. A client
 //! remembers what siblings opened although it has not, since they will not open again when it does.
 
-use std::sync::Arc;
-
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::algo::peer_version::PeerVersion;
@@ -13,56 +11,208 @@ use crate::base::config::{Role, RELAY};
 use crate::base::error::{Denial, ErrorCode};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::rights::Right;
-use crate::node::access::ParkedOpen;
 use crate::node::Node;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
-use crate::protocol::output::Output;
-use crate::replication::fork_detection::Fingerprints;
-use crate::state::document::{Document, SentAcks};
+use crate::relay::{access, idle, ownership};
+use crate::replication::{
+    acks, catch_up, fork_detection, incoming, opens, presence, transfer, uplink,
+};
+use crate::state::fingerprints::Fingerprints;
 use crate::state::header_compression::HeaderTable;
+use crate::state::link_access::ParkedOpen;
+use crate::state::peer::SentAcks;
 
 /// A congested client may send this many Opens, or twice as many as it has documents open.
 const UNREAD_OPENS_MIN: usize = 512;
 
 impl Node {
-    /// Sends our open, once, and with it what a relay has saved.
-    pub(crate) fn introduce(&mut self, link: LinkId, key: DocumentKey) {
-        let (Some(session), Some(document)) =
-            (self.links.get_mut(&link), self.documents.get_mut(key))
+    pub(super) fn open(
+        &mut self,
+        name: &DocumentName,
+        version: &VersionVector,
+        own: Option<ReplicaId>,
+    ) {
+        if self.purges.is_purged(name) {
+            return;
+        }
+        let key = self
+            .cx
+            .documents
+            .key(name)
+            .unwrap_or_else(|| self.cx.documents.add(name.clone()));
+        let document = self.cx.documents.get_mut(key).expect("just found or made");
+        let again = std::mem::replace(&mut document.open, true);
+        document.version.merge(version);
+        document.durable.merge(version);
+        let new_id = document.own != own;
+        document.own = own;
+        self.feed.list(&mut self.cx, key);
+        self.warn_of_replicas(key);
+        if again && new_id {
+            opens::reopen(&mut self.cx, key);
+        }
+        let Some(document) = self.cx.documents.get(key) else {
+            return;
+        };
+        if self.cx.config.role() == Role::Relay || again {
+            let peers: Vec<LinkId> = document.peers.keys().copied().collect();
+            for link in peers {
+                catch_up::schedule(&mut self.cx, link, key);
+            }
+            return;
+        }
+        for link in self.cx.client_links() {
+            opens::queue_open(&mut self.cx, link, key);
+            self.begin(link, key);
+        }
+    }
+
+    pub(super) fn shut(&mut self, name: &DocumentName) {
+        let Some(key) = self.cx.documents.key(name) else {
+            return;
+        };
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        let peers: Vec<(LinkId, bool, bool)> = document
+            .peers
+            .iter()
+            .map(|(&link, peer)| (link, peer.open_sent, peer.is_subscribed()))
+            .collect();
+        document.open = false;
+        document.version = VersionVector::new();
+        for (link, open_sent, made_room) in peers {
+            if open_sent {
+                self.cx.outbox.send(link, &Message::Shut { channel: key });
+            }
+            self.leave(link, key);
+            if made_room {
+                opens::retry_over_limit(&mut self.cx, link);
+            }
+        }
+        self.cx.timers.set(Alarm::Document(key), None);
+        self.admission.resize(&mut self.cx, key, |_| 0);
+        let removed = self.cx.documents.remove(key);
+        if let Some((entry, document)) = removed.and_then(|it| Some((it.listed?, it))) {
+            self.feed.unlist(&document.name, entry);
+        }
+    }
+
+    /// Unsubscribes a client from a document and parks an equivalent Open.
+    pub(super) fn suspend(&mut self, link: LinkId, name: &DocumentName) {
+        let peer = self
+            .cx
+            .documents
+            .by_name(name)
+            .and_then(|it| it.peers.get(&link));
+        let open = peer.and_then(|peer| {
+            Some(ParkedOpen {
+                channel: peer.their_channel?,
+                version: peer
+                    .theirs
+                    .as_ref()
+                    .map(PeerVersion::version)
+                    .unwrap_or_default(),
+                own: peer.own,
+            })
+        });
+        if let Some(open) = open {
+            self.on_shut(link, open.channel);
+            access::park(&mut self.cx, link, name, open);
+        }
+    }
+
+    pub(super) fn decide(&mut self, link: LinkId, name: &DocumentName, right: Option<Right>) {
+        let Some(session) = self.cx.links.get_mut(&link) else {
+            return;
+        };
+        let before = session.right(name);
+        let is_repeat = session
+            .access
+            .get_or_insert_default()
+            .decided
+            .insert(name.clone(), right)
+            == Some(right);
+        if !is_repeat {
+            self.access_changed(link, name, before);
+        }
+    }
+
+    /// Applies a client's current access to a document that is open or parked.
+    pub(super) fn access_changed(
+        &mut self,
+        link: LinkId,
+        name: &DocumentName,
+        before: Option<Right>,
+    ) {
+        if access::needs_decision(&self.cx, link, name) {
+            self.suspend(link, name);
+            return access::request_access(&mut self.cx, link, name);
+        }
+        let right = self.cx.links.get(&link).and_then(|it| it.right(name));
+        let Some(channel) = self.cx.their_channel(link, name) else {
+            return self.resume_parked(link, name, right);
+        };
+        if right.is_none() {
+            access::forbid(&mut self.cx, link, name, channel, Denial::Revoked);
+            if self.cx.defers_opens {
+                self.suspend(link, name);
+                self.cx
+                    .link_access(link)
+                    .map(|it| it.decided.insert(name.clone(), None));
+            } else {
+                self.on_shut(link, channel);
+            }
+        } else if right != before {
+            access::send_status(&mut self.cx, link, name, channel);
+            // Ask again for the changes that were refused under the lower access level.
+            if let Some(key) = self.cx.documents.key(name).filter(|_| right > before) {
+                self.cx.send_gap(link, key);
+            }
+        }
+    }
+
+    fn resume_parked(&mut self, link: LinkId, name: &DocumentName, right: Option<Right>) {
+        let Some(access) = self.cx.link_access(link) else {
+            return;
+        };
+        if right.is_none() {
+            if let Some(channel) = access.parked_channel(name) {
+                access::forbid(&mut self.cx, link, name, channel, Denial::Unspecified);
+            }
+        } else if let Some(open) = access.unpark(name) {
+            self.on_open(link, open.channel, name, open.version, open.own);
+            if !access::has_open(&self.cx, link, name) {
+                if let Some(access) = self.cx.link_access(link) {
+                    access.forget(name);
+                }
+            }
+        }
+    }
+
+    /// Shuts a document that is deserted, on all links. Not while an answer to our open is under way: it would be taken for a
+    /// question, and so would the answer to that.
+    pub(super) fn close_if_abandoned(&mut self, key: DocumentKey) {
+        let Some(document) = self
+            .cx
+            .documents
+            .get(key)
+            .filter(|_| idle::is_abandoned(&self.cx, key))
         else {
             return;
         };
-        let peer = document.peers.entry(link).or_default();
-        session.documents.insert(key, ());
-        if std::mem::replace(&mut peer.introduced, true) {
-            return;
+        let mut peers = document.peers.values();
+        if peers.any(|peer| peer.their_channel.is_none() && peer.refused.is_none()) {
+            return idle::arm_if_abandoned(&mut self.cx, key);
         }
-        let open = open(key, document);
-        self.outbox.send(link, &open);
-        self.send_first_acks(link, key);
-    }
-
-    /// Repeats our Open on one link.
-    pub(crate) fn send_open(&mut self, link: LinkId, key: DocumentKey) {
-        if let Some(document) = self.documents.get(key) {
-            self.outbox.send(link, &open(key, document));
+        for link in document.peers.keys().copied().collect::<Vec<LinkId>>() {
+            self.cx.outbox.send(link, &Message::Shut { channel: key });
+            self.leave(link, key);
         }
     }
 
-    /// States anew what is held here and who writes it.
-    pub(crate) fn introduce_again(&mut self, key: DocumentKey) {
-        let Some(document) = self.documents.get(key) else {
-            return;
-        };
-        let open = open(key, document).encode();
-        let peers = document.peers.iter();
-        for (&link, _) in peers.filter(|(_, peer)| peer.introduced) {
-            self.outbox.send_frame(link, Some(key), Arc::clone(&open));
-        }
-    }
-
-    pub(crate) fn on_open(
+    pub(super) fn on_open(
         &mut self,
         link: LinkId,
         channel: Channel,
@@ -73,13 +223,13 @@ impl Node {
         if self.is_outdated(link, channel, name) {
             return;
         }
-        let limits = &self.config.limits;
-        let Some(session) = self.links.get_mut(&link) else {
+        let limits = &self.cx.config.limits;
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        let known = self.documents.key(name);
+        let known = self.cx.documents.key(name);
         let opened = known
-            .and_then(|key| self.documents.get(key))
+            .and_then(|key| self.cx.documents.get(key))
             .is_some_and(|it| it.open);
         if session.kind == LinkKind::Up && !opened {
             // A relay answers. We have shut the document since, and no Shut of theirs will follow.
@@ -106,11 +256,14 @@ impl Node {
                 access.parked_count()
             });
         if taken.is_none() && session.channels.len() + parked >= max {
-            return self.refuse(link, name, channel, ErrorCode::LimitDocuments, max as u64);
+            return self
+                .cx
+                .refuse(link, name, channel, ErrorCode::LimitDocuments, max as u64);
         }
         let may_read = session.may(name, Right::Read);
-        if self.needs_decision(link, name) {
-            self.park(
+        if access::needs_decision(&self.cx, link, name) {
+            access::park(
+                &mut self.cx,
                 link,
                 name,
                 ParkedOpen {
@@ -119,16 +272,16 @@ impl Node {
                     own,
                 },
             );
-            return self.request_access(link, name);
+            return access::request_access(&mut self.cx, link, name);
         }
         if !may_read {
-            return self.forbid(link, name, channel, Denial::Unspecified);
+            return access::forbid(&mut self.cx, link, name, channel, Denial::Unspecified);
         }
-        if self.is_purged(name) {
-            return self.refuse(link, name, channel, ErrorCode::Purged, 0);
+        if self.purges.is_purged(name) {
+            return self.cx.refuse(link, name, channel, ErrorCode::Purged, 0);
         }
         if let (Some(key), Some(own)) = (known, own) {
-            if self.is_forged(link, key, own) {
+            if ownership::is_forged(&self.cx, link, key, own) {
                 return self.forged(link, name, Some(channel));
             }
         }
@@ -144,8 +297,8 @@ impl Node {
         version: VersionVector,
         own: Option<ReplicaId>,
     ) {
-        let known = self.documents.key(name);
-        let Some(session) = self.links.get_mut(&link) else {
+        let known = self.cx.documents.key(name);
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
         // Each is answered, with versions that may be long. Nobody has so many to open who reads what comes.
@@ -155,22 +308,22 @@ impl Node {
                 return self.fail(link, ErrorCode::RateLimited, 0);
             }
         }
-        let key = known.unwrap_or_else(|| self.documents.add(name.clone()));
-        let document = self.documents.get_mut(key).expect("just found or made");
-        document.open |= self.config.role() == Role::Relay;
+        let key = known.unwrap_or_else(|| self.cx.documents.add(name.clone()));
+        let document = self.cx.documents.get_mut(key).expect("just found or made");
+        document.open |= self.cx.config.role() == Role::Relay;
         let peer = document.peers.entry(link).or_default();
         session.documents.insert(key, ());
         let previous = peer.their_channel.replace(channel);
         if previous != Some(channel) {
             previous.map(|previous| session.channels.remove(previous));
-            peer.heard = HeaderTable::default();
+            peer.headers_received = HeaderTable::default();
         }
         // They may have begun anew.
-        peer.said = HeaderTable::default();
+        peer.headers_sent = HeaderTable::default();
         session.channels.insert(channel, key);
         if session.is_mesh() && !document.version.includes(&version) {
             // They send it when they have our answer, unasked.
-            peer.gap = Some(self.now);
+            peer.gap = Some(self.cx.now);
         }
         let is_lost = RELAY
             && document.lost
@@ -188,22 +341,22 @@ impl Node {
         peer.undeliverable = false;
         let is_retry = RELAY && std::mem::take(&mut peer.owes_gap);
         let is_open = document.open;
-        self.end_transfer(link, key);
+        transfer::end_transfer(&mut self.cx, link, key);
         if is_open {
             if previous.is_none() || !is_lost {
-                self.send_status(link, name, channel);
+                access::send_status(&mut self.cx, link, name, channel);
             }
             if is_lost {
-                let code = if self.knows_control(link) {
+                let code = if self.cx.knows_control(link) {
                     ErrorCode::UNDELIVERABLE
                 } else {
                     ErrorCode::StoreCorrupt
                 };
-                self.reject(link, key, code, 0);
+                self.cx.reject(link, key, code, 0);
             }
-            self.introduce(link, key);
+            opens::open_once(&mut self.cx, link, key);
             if is_retry {
-                self.send_gap(link, key);
+                self.cx.send_gap(link, key);
             }
             self.begin(link, key);
         }
@@ -218,12 +371,13 @@ impl Node {
             return false;
         }
         if let Some(parked) = self
+            .cx
             .link_access(link)
             .and_then(|it| it.parked_channel(name))
         {
             return channel < parked;
         }
-        let document = self.documents.by_name(name);
+        let document = self.cx.documents.by_name(name);
         let peer = document.and_then(|document| document.peers.get(&link));
         let Some(before) = peer.and_then(|peer| peer.their_channel) else {
             return false;
@@ -235,8 +389,8 @@ impl Node {
     }
 
     /// Both sides have opened: brings the other one up to date.
-    pub(crate) fn begin(&mut self, link: LinkId, key: DocumentKey) {
-        let Some(document) = self.documents.get_mut(key) else {
+    fn begin(&mut self, link: LinkId, key: DocumentKey) {
+        let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
         let Some(peer) = document.peers.get_mut(&link) else {
@@ -248,32 +402,32 @@ impl Node {
         // Two who write under one id: as long as neither is ahead, versions do not tell. Tabs in a browser lock their ids,
         // and one that was put away says its old one before it has a new one: there it means nothing.
         let shared = RELAY && peer.own.is_some() && peer.own == document.own;
-        self.note_open(link, key, &theirs);
+        acks::owe_for_open(&mut self.cx, link, key, &theirs);
         if shared {
-            self.forked(key);
+            fork_detection::forked(&mut self.cx, key);
         }
-        self.check_fork(key, &theirs);
-        self.check_synced(key);
-        self.send_presences(link, key);
-        self.catch_up(link, key);
+        fork_detection::check_fork(&mut self.cx, key, &theirs);
+        uplink::check_synced(&mut self.cx, key);
+        presence::send_presences(&mut self.cx, link, key);
+        catch_up::schedule(&mut self.cx, link, key);
     }
 
-    pub(crate) fn on_shut(&mut self, link: LinkId, channel: Channel) {
-        let Some(session) = self.links.get_mut(&link) else {
+    pub(super) fn on_shut(&mut self, link: LinkId, channel: Channel) {
+        let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
         // A channel that we do not know was shut on our side already: the messages crossed.
         if let Some(key) = session.channels.remove(channel) {
             self.leave(link, key);
-        } else if let Some(access) = self.link_access(link) {
+        } else if let Some(access) = self.cx.link_access(link) {
             access.shut(channel);
         }
     }
 
     /// Forgets a document on a link.
-    pub(crate) fn leave(&mut self, link: LinkId, key: DocumentKey) {
-        if let Some(session) = self.links.get_mut(&link) {
-            if let Some(document) = self.documents.get(key) {
+    pub(super) fn leave(&mut self, link: LinkId, key: DocumentKey) {
+        if let Some(session) = self.cx.links.get_mut(&link) {
+            if let Some(document) = self.cx.documents.get(key) {
                 if let Some(channel) = document.peers.get(&link).and_then(|it| it.their_channel) {
                     session.channels.remove(channel);
                 }
@@ -287,148 +441,34 @@ impl Node {
                 session.crowded.remove(&key);
             }
         }
-        self.remove_party(link, key);
-    }
-
-    /// The other side will not take part in this document.
-    pub(crate) fn refused_there(&mut self, link: LinkId, key: DocumentKey, code: ErrorCode) {
-        if let Some(document) = self.documents.get_mut(key) {
-            if let Some(peer) = document.peers.get_mut(&link) {
-                peer.refused = Some(code);
-                peer.theirs = None;
-            }
-        }
-        if let Some(session) = self.links.get_mut(&link) {
-            session.was_full |= code == ErrorCode::LimitDocuments;
-        }
-        self.end_transfer(link, key);
-    }
-
-    /// A document was shut: one for which there was no room is opened in its place.
-    pub(crate) fn use_room(&mut self, link: LinkId) {
-        let Some(session) = self.links.get(&link).filter(|it| it.was_full) else {
-            return;
-        };
-        for key in session.documents.clone().keys() {
-            let document = self.documents.get_mut(key);
-            let peer = document.and_then(|document| document.peers.get_mut(&link));
-            if let Some(peer) = peer.filter(|it| it.refused == Some(ErrorCode::LimitDocuments)) {
-                peer.refused = None;
-                peer.introduced = false;
-                return self.introduce(link, key);
-            }
-        }
-    }
-
-    /// Says that a document will not be opened here.
-    pub(crate) fn refuse(
-        &mut self,
-        link: LinkId,
-        name: &DocumentName,
-        channel: Channel,
-        code: ErrorCode,
-        value: u64,
-    ) {
-        self.outbox.problem(Some(name), Some(link), code, value);
-        let key = self.documents.key(name);
-        self.outbox
-            .send_error(link, key, (code, Some(channel), value));
-    }
-
-    pub(crate) fn check_fork(&mut self, key: DocumentKey, theirs: &VersionVector) {
-        let Some(document) = self.documents.get(key) else {
-            return;
-        };
-        if document
-            .own
-            .is_some_and(|own| theirs.get(own) > document.version.get(own))
-        {
-            self.forked(key);
-        }
-    }
-
-    /// The own id was used twice: says so once, until the host opens under another one.
-    pub(crate) fn forked(&mut self, key: DocumentKey) {
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        if let Some(replica) = document.own.take() {
-            self.outbox.push(Output::Forked {
-                document: document.name.clone(),
-                replica,
-            });
-        }
-    }
-
-    /// A client's host may still refuse the delta that completes a download. `Synced` therefore waits for
-    /// the flush, or for the next tick if storage is slower.
-    pub(crate) fn check_synced_soon(&mut self, key: DocumentKey) {
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let mut targets = document.peers.values().filter_map(|it| it.target.as_ref());
-        if targets.any(|target| document.version.includes(target)) {
-            document.synced_due = Some(self.now);
-            self.arm_document(key);
-        }
-    }
-
-    pub(crate) fn check_synced(&mut self, key: DocumentKey) {
-        let Some(Document {
-            name,
-            version,
-            peers,
-            ..
-        }) = self.documents.get_mut(key)
-        else {
-            return;
-        };
-        for (&link, peer) in peers {
-            if peer
-                .subscription
-                .as_ref()
-                .is_some_and(|it| it.undeliverable)
-            {
-                continue;
-            }
-            if peer
-                .target
-                .take_if(|target| version.includes(target))
-                .is_some()
-            {
-                peer.synced = true;
-                self.events.extend(
-                    peer.subscription
-                        .as_mut()
-                        .and_then(|it| it.finish_download(name)),
-                );
-                self.outbox.push(Output::Synced {
-                    document: name.clone(),
-                    link,
-                });
-            }
-        }
+        self.remove_peer(link, key);
     }
 
     /// Forgets a document on a link, and the document if nothing speaks for keeping it.
-    pub(crate) fn remove_party(&mut self, link: LinkId, key: DocumentKey) {
+    pub(super) fn remove_peer(&mut self, link: LinkId, key: DocumentKey) {
         let Some(name) = self
+            .cx
             .documents
             .get(key)
             .map(|document| document.name.clone())
         else {
             return;
         };
-        self.end_transfer(link, key);
-        self.transfers_lost(link, &name, key);
-        self.presence_lost(link, key);
-        let Some(document) = self.documents.get_mut(key) else {
+        transfer::end_transfer(&mut self.cx, link, key);
+        incoming::transfers_lost(&mut self.cx, &mut self.reassembly, link, &name, key);
+        presence::presence_lost(&mut self.cx, link, key);
+        let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
         if let Some(peer) = document.peers.remove(&link) {
-            match self.links.get_mut(&link).filter(|_| peer.loading.is_some()) {
+            match self
+                .cx
+                .links
+                .get_mut(&link)
+                .filter(|_| peer.loading.is_some())
+            {
                 // It counts until it is answered: else who opens and shuts could have any number under way.
-                Some(session) if RELAY && self.config.role() == Role::Relay => {
+                Some(session) if RELAY && self.cx.config.role() == Role::Relay => {
                     session.abandoned += 1;
                 }
                 Some(session) => session.loads -= 1,
@@ -436,48 +476,21 @@ impl Node {
             }
         }
         if document.peers.is_empty() {
-            document.steps = Fingerprints::default();
+            document.fingerprints = Fingerprints::default();
         }
-        if document.is_idle(self.config.role()) {
-            self.timers.set(Alarm::Document(key), None);
-            self.resize(key, |_| 0);
-            self.documents.remove(key);
+        if document.is_idle(self.cx.config.role()) {
+            self.cx.timers.set(Alarm::Document(key), None);
+            self.admission.resize(&mut self.cx, key, |_| 0);
+            self.cx.documents.remove(key);
         }
-        self.arm_if_deserted(key);
+        idle::arm_if_abandoned(&mut self.cx, key);
     }
 
-    /// Our number of the document that the peer calls `channel`. An unknown one is nothing bad: it
-    /// was shut while the message was under way.
-    pub(crate) fn key_of(&self, link: LinkId, channel: Channel) -> Option<DocumentKey> {
-        self.links.get(&link)?.channels.get(channel).copied()
-    }
-
-    pub(crate) fn introduce_to_mesh(&mut self, key: DocumentKey) {
-        if !RELAY {
-            return;
-        }
-        let pushes = |link| self.links.get(link).is_some_and(|link| link.pushes());
-        let links = self.mesh.iter().filter(|&link| pushes(link));
-        for link in links.copied().collect::<Vec<LinkId>>() {
-            self.introduce(link, key);
-        }
-    }
-
-    /// Links on which a client opens its documents.
-    pub(crate) fn client_links(&self) -> Vec<LinkId> {
-        let ready = self.links.iter().filter(|(_, link)| link.is_ready());
-        ready
-            .filter(|(_, link)| link.kind != LinkKind::Mesh)
-            .map(|(&link, _)| link)
-            .collect()
-    }
-}
-
-fn open(key: DocumentKey, document: &Document) -> Message {
-    Message::Open {
-        channel: key,
-        document: document.name.clone(),
-        version: document.version.clone(),
-        own: document.own,
+    /// They write in somebody else's name. An honest client that was handed an id of somebody who used
+    /// this device before takes another one.
+    pub(super) fn forged(&mut self, link: LinkId, name: &DocumentName, about: Option<Channel>) {
+        let code = ErrorCode::ForgedReplica;
+        self.cx.outbox.problem(Some(name), Some(link), code, 0);
+        self.end(link, code, about, 0);
     }
 }

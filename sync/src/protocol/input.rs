@@ -53,7 +53,7 @@ pub enum Input {
         mark: PurgeRecord,
     },
     /// A document is to be deleted for good on all relays, or may be there again. Whether it is so,
-    /// [`Node::mark`](crate::Node::mark) says. Relays only.
+    /// [`Node::purge_record`](crate::Node::purge_record) says. Relays only.
     Purge {
         /// Which document.
         document: DocumentName,

@@ -15,36 +15,24 @@ use crate::base::capacity::{is_near_limit, Capacity, Usage};
 use crate::base::config::{Role, RELAY};
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
-use crate::base::time::Time;
-use crate::node::ingest::Arrival;
-use crate::node::Node;
 use crate::protocol::control::Control;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
-use crate::protocol::output::Output;
+use crate::state::context::Context;
+use crate::state::document::Size;
 
 /// Tombstones take space, so pure deletions may exceed a limit: by an eighth of the document's size,
 /// and at least by this many bytes.
 const OVERDRAFT_BYTES_MIN: u64 = 64 << 10;
 
-/// The storage that one document uses.
-#[derive(Debug, Default)]
-pub(crate) struct Size {
-    bytes: u64,
-    /// Bytes of deletions accepted beyond a limit since a write last fitted.
-    overdraft: u64,
-    /// Whether nothing was stored since [`Node::take_compactable`] returned the document.
-    compacted: bool,
-}
-
 /// A delta that waits for [`Node::measured`].
 #[derive(Debug)]
-struct HeldDelta {
-    link: LinkId,
-    key: DocumentKey,
-    delta: Arc<[u8]>,
+pub(crate) struct HeldDelta {
+    pub(crate) link: LinkId,
+    pub(crate) key: DocumentKey,
+    pub(crate) delta: Arc<[u8]>,
     /// Links whose deltas were dropped meanwhile and must be requested again.
-    waiting: Vec<LinkId>,
+    pub(crate) waiting: Vec<LinkId>,
 }
 
 #[derive(Debug, Default)]
@@ -54,55 +42,52 @@ pub(crate) struct Admission {
     held_bytes: usize,
 }
 
-impl Node {
-    /// Limits what clients may store on this relay. Without this call there is no limit. The shell
-    /// must report stored sizes with [`Node::set_size`] and answer [`Event::Measure`]. O(documents).
-    pub fn set_capacity(&mut self, capacity: Capacity) {
+/// How a delta came.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Arrival {
+    /// In one message.
+    Whole,
+    /// Put together, with other messages in between.
+    InParts,
+    /// Earlier, and was held until the shell had measured how many bytes it adds.
+    Measured { growth: u64 },
+}
+
+impl Admission {
+    /// Takes the delta that was held for measurement.
+    pub(crate) fn release(&mut self, document: &DocumentName) -> Option<HeldDelta> {
+        let held = self.held.remove(document)?;
+        self.held_bytes -= held.delta.len();
+        Some(held)
+    }
+
+    pub(crate) fn set_capacity(&mut self, cx: &Context, capacity: Capacity) {
         let mut usage = Usage::new(capacity);
-        for document in self.documents.all() {
+        for document in cx.documents.all() {
             usage.resize(&document.name, 0, document.size.bytes);
         }
-        self.admission.usage = Some(usage);
+        self.usage = Some(usage);
     }
 
-    /// The limits given to [`Node::set_capacity`].
-    pub fn capacity(&self) -> Option<&Capacity> {
-        Some(&self.admission.usage.as_ref()?.capacity)
+    pub(crate) fn capacity(&self) -> Option<&Capacity> {
+        Some(&self.usage.as_ref()?.capacity)
     }
 
-    /// A document's stored size on a relay: the last [`Node::set_size`] plus the deltas stored since.
-    pub fn size(&self, document: &DocumentName) -> u64 {
-        self.documents
-            .by_name(document)
-            .map_or(0, |it| it.size.bytes)
-    }
-
-    /// Corrects a document's stored size, at start-up and after compaction.
-    pub fn set_size(&mut self, document: &DocumentName, bytes: u64) {
-        if let Some(key) = self.documents.key(document) {
-            self.resize(key, |_| bytes);
-        }
-    }
-
-    /// Checks a write that the relay makes itself, before [`Input::Local`](crate::Input::Local).
-    /// `growth` is the delta's length, or its measured effect on the compacted document.
-    ///
-    /// # Errors
-    /// The limit that the write would exceed.
-    pub fn admit(
-        &mut self,
+    pub(crate) fn admit(
+        &self,
+        cx: &mut Context,
         document: &DocumentName,
         delta: &Delta,
         growth: u64,
     ) -> Result<(), ProtocolError> {
-        let Some(usage) = &self.admission.usage else {
+        let Some(usage) = &self.usage else {
             return Ok(());
         };
         let mut absent = Size::default();
-        let known = self
+        let known = cx
             .documents
             .key(document)
-            .and_then(|key| self.documents.get_mut(key));
+            .and_then(|key| cx.documents.get_mut(key));
         let size = known.map_or(&mut absent, |it| &mut it.size);
         let Some(gauge) = usage.exceeded(document, size.bytes, growth).next() else {
             if growth > 0 {
@@ -125,64 +110,33 @@ impl Node {
         })
     }
 
-    /// The documents to compact before a write of `growth` bytes to `document` is measured: those that
-    /// count towards an exceeded limit and have changed since this method last returned them.
-    pub fn take_compactable(&mut self, document: &DocumentName, growth: u64) -> Vec<DocumentName> {
-        let size = self.size(document);
+    pub(crate) fn take_compactable(
+        &self,
+        cx: &mut Context,
+        document: &DocumentName,
+        growth: u64,
+    ) -> Vec<DocumentName> {
+        let size = cx.size(document);
         let exceeded = self
-            .admission
             .usage
             .iter()
             .flat_map(|it| it.exceeded(document, size, growth));
         let widest = exceeded.filter_map(|gauge| gauge.prefix).min();
         let keys: Vec<DocumentKey> = match widest {
-            Some(prefix) => self.documents.with_prefix(prefix).collect(),
-            None => self.documents.key(document).into_iter().collect(),
+            Some(prefix) => cx.documents.with_prefix(prefix).collect(),
+            None => cx.documents.key(document).into_iter().collect(),
         };
         let take = |key| {
-            let document = self.documents.get_mut(key).filter(|it| it.size.bytes > 0)?;
+            let document = cx.documents.get_mut(key).filter(|it| it.size.bytes > 0)?;
             (!std::mem::replace(&mut document.size.compacted, true)).then(|| document.name.clone())
         };
         keys.into_iter().filter_map(take).collect()
     }
 
-    /// Answers [`Event::Measure`]: merging the delta would grow the compacted document by `growth`
-    /// bytes. A shell that cannot tell passes the delta's length.
-    pub fn measured(
-        &mut self,
-        now: Time,
-        document: &DocumentName,
-        growth: u64,
-    ) -> impl Iterator<Item = Output> + '_ {
-        self.start_call(now);
-        if let Some(HeldDelta {
-            link,
-            key,
-            delta,
-            waiting,
-        }) = self.admission.held.remove(document)
-        {
-            self.admission.held_bytes -= delta.len();
-            if let Some(channel) = self.peer_mut(link, key).and_then(|it| it.their_channel) {
-                // Every check runs again: access and versions may have changed meanwhile.
-                self.delta_arrived(link, channel, delta, Arrival::Measured { growth });
-            }
-            if let Some(key) = self.documents.key(document) {
-                for link in waiting {
-                    if self.peer_mut(link, key).is_some() {
-                        self.send_gap(link, key);
-                    }
-                }
-            }
-        }
-        self.outbox.drain()
-    }
-
-    /// How many documents have reached 75 % of the replica limit, and of the size limit. O(documents).
-    pub fn documents_near_limits(&self) -> (usize, usize) {
-        let replicas_max = self.config.limits.replicas as u64;
+    pub(crate) fn documents_near_limits(&self, cx: &Context) -> (usize, usize) {
+        let replicas_max = cx.config.limits.replicas as u64;
         let bytes_max = self.capacity().map_or(u64::MAX, Capacity::document_bytes);
-        self.documents.all().fold((0, 0), |(replicas, size), it| {
+        cx.documents.all().fold((0, 0), |(replicas, size), it| {
             (
                 replicas + usize::from(is_near_limit(it.version.len() as u64, replicas_max)),
                 size + usize::from(is_near_limit(it.size.bytes, bytes_max)),
@@ -190,31 +144,42 @@ impl Node {
         })
     }
 
-    pub(crate) fn resize(&mut self, key: DocumentKey, bytes: impl FnOnce(u64) -> u64) {
-        let Some(document) = self.documents.get_mut(key).filter(|_| RELAY) else {
+    pub(crate) fn resize(
+        &mut self,
+        cx: &mut Context,
+        key: DocumentKey,
+        bytes: impl FnOnce(u64) -> u64,
+    ) {
+        let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
             return;
         };
         let before = document.size.bytes;
         document.size.bytes = bytes(before);
-        if let Some(usage) = &mut self.admission.usage {
+        if let Some(usage) = &mut self.usage {
             usage.resize(&document.name, before, document.size.bytes);
         }
     }
 
     /// Counts a stored delta, and warns its sender if a limit is near.
-    pub(crate) fn count_stored(&mut self, key: DocumentKey, bytes: usize, origin: Option<LinkId>) {
-        if self.config.role() != Role::Relay {
+    pub(crate) fn count_stored(
+        &mut self,
+        cx: &mut Context,
+        key: DocumentKey,
+        bytes: usize,
+        origin: Option<LinkId>,
+    ) {
+        if cx.config.role() != Role::Relay {
             return;
         }
-        self.resize(key, |size| size + bytes as u64);
-        let Some(document) = self.documents.get_mut(key) else {
+        self.resize(cx, key, |size| size + bytes as u64);
+        let Some(document) = cx.documents.get_mut(key) else {
             return;
         };
         document.size.compacted = false;
-        let (Some(link), Some(usage)) = (origin, &self.admission.usage) else {
+        let (Some(link), Some(usage)) = (origin, &self.usage) else {
             return;
         };
-        let session = self
+        let session = cx
             .links
             .get(&link)
             .filter(|it| it.kind == LinkKind::Down && it.knows_control());
@@ -233,15 +198,20 @@ impl Node {
                     used: gauge.used,
                     limit: gauge.limit,
                 };
-                self.outbox.send_frame(link, Some(key), warning.encode());
+                cx.outbox.send_frame(link, Some(key), warning.encode());
             }
         }
     }
 
     /// If a delta of this document is being measured, arranges to ask `link` again afterwards.
-    pub(crate) fn wait_for_measurement(&mut self, link: LinkId, key: DocumentKey) -> bool {
-        let document = self.documents.get(key).filter(|_| RELAY);
-        let Some(held) = document.and_then(|it| self.admission.held.get_mut(&it.name)) else {
+    pub(crate) fn wait_for_measurement(
+        &mut self,
+        cx: &Context,
+        link: LinkId,
+        key: DocumentKey,
+    ) -> bool {
+        let document = cx.documents.get(key).filter(|_| RELAY);
+        let Some(held) = document.and_then(|it| self.held.get_mut(&it.name)) else {
             return false;
         };
         if !held.waiting.contains(&link) {
@@ -253,15 +223,16 @@ impl Node {
     /// Whether a peer's delta may be stored now. If not, it has been refused, held or postponed.
     pub(crate) fn has_room(
         &mut self,
+        cx: &mut Context,
         link: LinkId,
         key: DocumentKey,
         (delta, bytes): (&Delta, &Arc<[u8]>),
         came: Arrival,
     ) -> bool {
-        let document = self
+        let document = cx
             .documents
             .get(key)
-            .filter(|_| RELAY && !self.mesh.contains(&link));
+            .filter(|_| RELAY && !cx.mesh.contains(&link));
         let Some(name) = document.map(|it| it.name.clone()) else {
             return true;
         };
@@ -269,22 +240,23 @@ impl Node {
             Arrival::Measured { growth } => Some(growth),
             Arrival::Whole | Arrival::InParts => None,
         };
-        let Err(error) = self.admit(&name, delta, measured.unwrap_or(bytes.len() as u64)) else {
+        let Err(error) = self.admit(cx, &name, delta, measured.unwrap_or(bytes.len() as u64))
+        else {
             return true;
         };
-        let is_overloaded = self.admission.held_bytes > self.config.limits.assembly_bytes;
+        let is_overloaded = self.held_bytes > cx.config.limits.assembly_bytes;
         if measured.is_some() || error.code == ErrorCode::QUOTA_DOCUMENTS || is_overloaded {
-            self.reject_for_now(link, key, error.code, error.value);
-        } else if !self.wait_for_measurement(link, key) {
-            self.admission.held_bytes += bytes.len();
+            cx.reject_for_now(link, key, error.code, error.value);
+        } else if !self.wait_for_measurement(cx, link, key) {
+            self.held_bytes += bytes.len();
             let held = HeldDelta {
                 link,
                 key,
                 delta: Arc::clone(bytes),
                 waiting: Vec::new(),
             };
-            self.admission.held.insert(name.clone(), held);
-            self.events.push(Event::Measure {
+            self.held.insert(name.clone(), held);
+            cx.events.push(Event::Measure {
                 document: name,
                 delta: Arc::clone(bytes),
             });
@@ -292,26 +264,25 @@ impl Node {
         false
     }
 
-    /// Sends an error that the client may retry by repeating its Open. Older clients ignore unknown
-    /// codes, so they get `LIMIT_DELTA`, which they treat as a refusal.
-    pub(crate) fn reject_for_now(
-        &mut self,
+    /// The longest delta that is accepted on a link. A client may always upload a whole document that is
+    /// within the size limit or no larger than the stored one.
+    pub(crate) fn incoming_bytes_max(
+        &self,
+        cx: &Context,
         link: LinkId,
-        key: DocumentKey,
-        code: ErrorCode,
-        limit: u64,
-    ) {
-        let now = self.now;
-        if let Some(peer) = self.peer_mut(link, key) {
-            peer.owes_gap = true;
-            // Deltas in flight depend on the refused one. Reporting that gap would only fetch it again.
-            peer.gap = Some(now);
+        name: &DocumentName,
+    ) -> u64 {
+        let limits = &cx.config.limits;
+        match cx.links.get(&link) {
+            Some(session) if !RELAY || session.kind != LinkKind::Down => {
+                session.delta_bytes(limits) as u64
+            }
+            _ => {
+                let document = self
+                    .capacity()
+                    .map_or(0, |it| it.document_bytes().max(cx.size(name)));
+                document.max(limits.delta_bytes as u64)
+            }
         }
-        let code = if self.knows_control(link) {
-            code
-        } else {
-            ErrorCode::LimitDelta
-        };
-        self.reject(link, key, code, limit);
     }
 }

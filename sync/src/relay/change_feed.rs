@@ -9,9 +9,9 @@ use crate::algo::riblt::Sketch;
 use crate::base::config::{Role, RELAY};
 use crate::base::hash::HashKey;
 use crate::base::ids::{DocumentKey, DocumentName, NodeId};
-use crate::node::Node;
 use crate::protocol::message::{FeedEntry, FeedPage};
-use crate::state::document::Document;
+use crate::state::context::Context;
+use crate::state::document::{Document, FeedPosition};
 
 /// Of so many relays that we met it is known what they told us.
 const CURSORS_MAX: usize = 64;
@@ -22,13 +22,6 @@ const SYMBOLS_MAX: usize = 1 << 16;
 
 /// In a sketch of so many documents there is one symbol. Who needs more is better served with a list.
 const DOCUMENTS_A_SYMBOL: usize = 20;
-
-/// What we list of a document.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FeedPosition {
-    pub(crate) number: u64,
-    pub(crate) digest: u64,
-}
 
 /// All that is listed.
 #[derive(Debug, Default)]
@@ -108,15 +101,13 @@ impl Feed {
         self.order.insert(self.head, key);
         self.head
     }
-}
 
-impl Node {
     /// Lists a document of which more is durable than before.
-    pub(crate) fn list(&mut self, key: DocumentKey) {
-        if !RELAY || self.config.role() == Role::Client {
+    pub(crate) fn list(&mut self, cx: &mut Context, key: DocumentKey) {
+        if !RELAY || cx.config.role() == Role::Client {
             return;
         }
-        let Some(document) = self.documents.get_mut(key) else {
+        let Some(document) = cx.documents.get_mut(key) else {
             return;
         };
         let digest = document.durable.digest();
@@ -124,9 +115,9 @@ impl Node {
         if document.durable.is_empty() || old.is_some_and(|old| old.digest == digest) {
             return;
         }
-        let number = self.feed.number(key, old);
+        let number = self.number(key, old);
         document.listed = Some(FeedPosition { number, digest });
-        if let Some(sketch) = &mut self.feed.sketch {
+        if let Some(sketch) = &mut self.sketch {
             let secret = sketch.secret();
             let name = &document.name;
             let items = old.into_iter().map(|old| secret.item(name, old.digest));
@@ -136,8 +127,8 @@ impl Node {
     }
 
     /// Lists a document anew, as others are to look at it again.
-    pub(crate) fn list_again(&mut self, key: DocumentKey) {
-        let document = self.documents.get_mut(key);
+    pub(crate) fn renumber(&mut self, cx: &mut Context, key: DocumentKey) {
+        let document = cx.documents.get_mut(key);
         let Some(Document {
             listed: Some(entry),
             ..
@@ -145,7 +136,7 @@ impl Node {
         else {
             return;
         };
-        entry.number = self.feed.number(key, Some(*entry));
+        entry.number = self.number(key, Some(*entry));
     }
 
     /// A document is no longer stored here.
@@ -153,19 +144,19 @@ impl Node {
         if !RELAY {
             return;
         }
-        self.feed.order.remove(&entry.number);
-        if let Some(sketch) = &mut self.feed.sketch {
+        self.order.remove(&entry.number);
+        if let Some(sketch) = &mut self.sketch {
             let item = sketch.secret().item(name, entry.digest);
             sketch.toggle(item);
         }
     }
 
     /// What has a number above `after`, as far as one message holds it.
-    pub(crate) fn changes(&self, after: u64) -> FeedPage {
-        let max = self.config.limits.listed.max(1);
-        let range = self.feed.range(after, self.feed.head);
+    pub(crate) fn changes(&self, cx: &Context, after: u64) -> FeedPage {
+        let max = cx.config.limits.listed.max(1);
+        let range = self.range(after, self.head);
         let listed = |(number, key)| {
-            let document = self.documents.get(key)?;
+            let document = cx.documents.get(key)?;
             Some(FeedEntry {
                 number,
                 document: document.name.clone(),
@@ -178,7 +169,7 @@ impl Node {
         let last = documents.last().map(|listed| listed.number);
         FeedPage {
             after,
-            upto: last.filter(|_| more).unwrap_or(self.feed.head),
+            upto: last.filter(|_| more).unwrap_or(self.head),
             more,
             documents,
         }
@@ -186,26 +177,27 @@ impl Node {
 
     /// The sketch of all that is listed. The first time, or when it has become too short, it costs
     /// O(documents); from then on it is kept up to date.
-    pub(crate) fn sketch(&mut self) -> &Sketch {
-        let len = self.feed.symbols();
+    pub(crate) fn sketch(&mut self, cx: &Context) -> &Sketch {
+        let len = self.symbols();
         let fits = |sketch: &Sketch| sketch.symbols().len() * 2 > len;
-        if !self.feed.sketch.as_ref().is_some_and(fits) {
-            let sketch = self.sketch_under(self.config.secret(), len).0;
-            self.feed.sketch = Some(sketch);
+        if !self.sketch.as_ref().is_some_and(fits) {
+            let sketch = self.sketch_under(cx, cx.config.secret(), len).0;
+            self.sketch = Some(sketch);
         }
-        self.feed.sketch.as_ref().expect("just made")
+        self.sketch.as_ref().expect("just made")
     }
 
     /// A sketch of all that is listed, and its items. O(documents · log symbols).
     pub(crate) fn sketch_under(
         &self,
+        cx: &Context,
         secret: HashKey,
         len: usize,
     ) -> (Sketch, Vec<(u64, DocumentKey)>) {
         let mut sketch = Sketch::new(secret, len);
-        let mut items = Vec::with_capacity(self.feed.len());
-        for (_, key) in self.feed.range(0, self.feed.head) {
-            let document = self.documents.get(key);
+        let mut items = Vec::with_capacity(self.len());
+        for (_, key) in self.range(0, self.head) {
+            let document = cx.documents.get(key);
             if let Some((document, entry)) = document.and_then(|it| Some((it, it.listed?))) {
                 let item = secret.item(&document.name, entry.digest);
                 sketch.toggle(item);

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeSet;
 
-use crate::base::error::ErrorCode;
 use crate::base::ids::LinkId;
 use crate::base::time::Time;
-use crate::node::Node;
-use crate::protocol::control::{Control, NOTICE_BYTES_MAX};
+use crate::protocol::control::Control;
 use crate::protocol::event::Event;
-use crate::protocol::output::{Frame, Output};
+use crate::protocol::output::Frame;
+use crate::state::context::Context;
 
 /// How long a notice is replayed.
 const REPLAY_TIME: Duration = Duration::from_secs(600);
@@ -49,78 +48,49 @@ impl Notice {
     }
 }
 
-impl Node {
-    /// Sends `payload` to every relay that is linked, directly or not, now or within ten minutes.
-    /// Each reports it once as [`Event::Notice`]. `id` must be a fresh random number.
-    ///
-    /// A payload above [`NOTICE_BYTES_MAX`] yields an [`Output::Problem`] instead. Relays that do not
-    /// speak protocol version 3 neither receive nor forward notices.
-    pub fn publish(
-        &mut self,
-        now: Time,
-        id: u64,
-        payload: &[u8],
-    ) -> impl Iterator<Item = Output> + '_ {
-        self.start_call(now);
-        if payload.len() > NOTICE_BYTES_MAX {
-            self.outbox.problem(
-                None,
-                None,
-                ErrorCode::FrameTooLarge,
-                NOTICE_BYTES_MAX as u64,
-            );
-        } else {
-            self.flood(None, id, REPLAY_TIME, payload.into());
-        }
-        self.outbox.drain()
-    }
-
+impl Notices {
     /// Records a notice and forwards it, unless it is a duplicate.
     pub(crate) fn flood(
         &mut self,
+        cx: &mut Context,
         origin: Option<LinkId>,
         id: u64,
         ttl: Duration,
         payload: Arc<[u8]>,
     ) {
-        if !self.notices.ids.insert(id) {
+        if !self.ids.insert(id) {
             return;
         }
         if origin.is_some() {
-            self.events.push(Event::Notice {
+            cx.events.push(Event::Notice {
                 payload: Arc::clone(&payload),
             });
         }
         let notice = Notice {
             id,
-            expires: self.now + ttl.min(REPLAY_TIME),
+            expires: cx.now + ttl.min(REPLAY_TIME),
             payload,
         };
-        let frame = notice.encode(self.now);
-        for &link in &self.mesh {
-            if Some(link) != origin && self.knows_control(link) {
-                self.outbox.send_frame(link, None, Arc::clone(&frame));
+        let frame = notice.encode(cx.now);
+        for &link in &cx.mesh {
+            if Some(link) != origin && cx.knows_control(link) {
+                cx.outbox.send_frame(link, None, Arc::clone(&frame));
             }
         }
-        if self.notices.recent.len() == NOTICES_MAX {
-            if let Some(oldest) = self.notices.recent.pop_front() {
-                self.notices.ids.remove(&oldest.id);
+        if self.recent.len() == NOTICES_MAX {
+            if let Some(oldest) = self.recent.pop_front() {
+                self.ids.remove(&oldest.id);
             }
         }
-        self.notices.recent.push_back(notice);
+        self.recent.push_back(notice);
     }
 
-    pub(crate) fn replay_notices(&mut self, link: LinkId) {
-        if !self.knows_control(link) {
+    pub(crate) fn replay_notices(&self, cx: &mut Context, link: LinkId) {
+        if !cx.knows_control(link) {
             return;
         }
-        for notice in self
-            .notices
-            .recent
-            .iter()
-            .filter(|it| it.expires > self.now)
-        {
-            self.outbox.send_frame(link, None, notice.encode(self.now));
+        for notice in self.recent.iter().filter(|it| it.expires > cx.now) {
+            cx.outbox.send_frame(link, None, notice.encode(cx.now));
         }
     }
 }

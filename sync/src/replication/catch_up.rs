@@ -10,300 +10,266 @@ use crate::algo::peer_version::PeerVersion;
 use crate::base::config::{Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
-use crate::node::Node;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
-use crate::replication::transfer::{ResumableUpload, Transfer};
-use crate::state::document::Loading;
+use crate::replication::{acks, transfer};
+use crate::state::context::Context;
 use crate::state::header_compression::{HeaderTable, LastWrite};
+use crate::state::outgoing::{ResumableUpload, Transfer};
+use crate::state::peer::Loading;
 
 /// So much of what was asked for before is asked for again.
 const ASKED_MAX: usize = 4_096;
 
-impl Node {
-    /// Sees to it that this link gets what it lacks.
-    pub(crate) fn catch_up(&mut self, link: LinkId, key: DocumentKey) {
-        let role = self.config.role();
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let Some(peer) = document.peers.get(&link) else {
-            return;
-        };
-        if document.open && peer.needs(document.sendable(role)) {
-            if let Some(session) = self.links.get_mut(&link) {
-                session.queue.insert(key);
-                self.pump(link);
-            }
-        } else if RELAY {
-            document.share(link);
+/// Sees to it that this link gets what it lacks.
+pub(crate) fn schedule(cx: &mut Context, link: LinkId, key: DocumentKey) {
+    let role = cx.config.role();
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    let Some(peer) = document.peers.get(&link) else {
+        return;
+    };
+    if document.open && peer.needs(document.sendable(role)) {
+        if let Some(session) = cx.links.get_mut(&link) {
+            session.queue.insert(key);
+            start_loads(cx, link);
         }
+    } else if RELAY {
+        document.share(link);
     }
+}
 
-    /// Starts loads while there is room for more.
-    pub(crate) fn pump(&mut self, link: LinkId) {
-        let role = self.config.role();
-        if self.has_backlog(link) {
-            return;
-        }
-        let Some(session) = self.links.get_mut(&link) else {
-            return;
-        };
-        while !session.is_busy() && session.loads < self.config.limits.loads {
-            let mut queue = session.queue.iter();
-            let next = queue.find(|&&key| !session.is_crowded(key));
-            let Some(key) = next.copied() else {
-                break;
-            };
-            session.queue.remove(&key);
-            let Some(document) = self.documents.get_mut(key) else {
-                continue;
-            };
-            // One that is being loaded already will be looked at again then.
-            let due = document
-                .peers
-                .get(&link)
-                .is_some_and(|peer| peer.needs(document.sendable(role)));
-            let Some(peer) = document.peers.get_mut(&link).filter(|_| due) else {
-                continue;
-            };
-            let Some(since) = peer.theirs.as_ref().map(PeerVersion::version) else {
-                continue;
-            };
-            let anchors = std::mem::take(&mut peer.anchors);
-            peer.loading = Some(Loading::Fresh);
-            session.loads += 1;
-            self.outbox.push(Output::Load {
-                link,
-                document: document.name.clone(),
-                since,
-                anchors,
-            });
-        }
+/// Starts loads while there is room for more.
+pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
+    let role = cx.config.role();
+    if transfer::has_backlog(cx, link) {
+        return;
     }
-
-    /// The answer to a load. Each delta is looked at again, since both sides may have moved on.
-    pub(crate) fn loaded(&mut self, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
-        // It may be of use all the same: the answer before it was taken for that to who opened anew.
-        let made_room = RELAY && self.was_abandoned(link, name);
-        self.send_loaded(link, name, deltas);
-        if made_room {
-            self.pump(link);
-        }
+    let Some(session) = cx.links.get_mut(&link) else {
+        return;
+    };
+    while !session.is_busy() && session.loads < cx.config.limits.loads {
+        let mut queue = session.queue.iter();
+        let next = queue.find(|&&key| !session.is_stream_congested(key));
+        let Some(key) = next.copied() else {
+            break;
+        };
+        session.queue.remove(&key);
+        let Some(document) = cx.documents.get_mut(key) else {
+            continue;
+        };
+        // One that is being loaded already will be looked at again then.
+        let due = document
+            .peers
+            .get(&link)
+            .is_some_and(|peer| peer.needs(document.sendable(role)));
+        let Some(peer) = document.peers.get_mut(&link).filter(|_| due) else {
+            continue;
+        };
+        let Some(since) = peer.theirs.as_ref().map(PeerVersion::version) else {
+            continue;
+        };
+        let anchors = std::mem::take(&mut peer.anchors);
+        peer.loading = Some(Loading::Fresh);
+        session.loads += 1;
+        cx.outbox.push(Output::Load {
+            link,
+            document: document.name.clone(),
+            since,
+            anchors,
+        });
     }
+}
 
-    fn send_loaded(&mut self, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
-        let Some(key) = self.documents.key(name) else {
-            return;
-        };
-        let Some(session) = self.links.get_mut(&link) else {
-            return;
-        };
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let Some(peer) = document.peers.get_mut(&link) else {
-            return;
-        };
-        let loading = peer.loading.take();
-        if loading.is_some() {
-            session.loads -= 1;
-        }
-        // What was asked for before they said what they need is of no use to them.
-        let outdated = !peer.anchors.is_empty();
-        let flushed = loading == Some(Loading::Outdated);
-        let deltas = if outdated { &[] } else { deltas };
-        let max = session.delta_bytes(&self.config.limits);
-        let (mut progress, mut too_large) = (false, false);
-        for bytes in deltas {
-            let Some(theirs) = &peer.theirs else {
-                break;
-            };
-            // It was wholly validated when it came to the store, which has checksums.
-            let Ok((from, to)) = Delta::span(bytes) else {
-                self.outbox
-                    .problem(Some(name), None, ErrorCode::StoreCorrupt, 0);
-                break;
-            };
-            if theirs.includes(&to) {
-                continue;
-            }
-            if !theirs.includes(&from) {
-                break;
-            }
-            if bytes.len() > max {
-                too_large = true;
-                break;
-            }
-            progress = true;
-            if bytes.len() > session.whole_bytes(&self.config.limits) {
-                let bytes = Arc::clone(bytes);
-                let transfer = if session.kind == LinkKind::Up {
-                    let delta = ResumableUpload { bytes, from, to };
-                    delta.or_earlier(&mut document.begun, theirs, &document.version)
-                } else {
-                    Transfer::new(bytes, to)
-                };
-                session.transfers.insert(key);
-                // What follows it is loaded again when it has been sent.
-                peer.transfer = Some(Box::new(transfer));
-                break;
-            }
-            // With its signature: a crowd that comes back is sent the same message.
-            if let Some(step) = LastWrite::of(bytes, &to).filter(|_| session.knows_next()) {
-                peer.said.note(step);
-            }
-            let frame = self.frames.of(key, bytes);
-            self.outbox.send_frame(link, Some(key), frame);
-            peer.sent(&to, session.is_mesh());
-        }
-        // Without progress the next flush tries again, or one that was too late for this: asking at once
-        // would go in circles.
-        peer.stalled = !progress;
-        if too_large && self.config.role() == Role::Relay {
-            peer.undeliverable = true;
-            let code = if session.knows_control() {
-                ErrorCode::UNDELIVERABLE
-            } else {
-                ErrorCode::LimitDelta
-            };
-            self.reject(link, key, code, max as u64);
-        } else if too_large {
-            self.outbox
-                .problem(Some(name), None, ErrorCode::LimitDelta, max as u64);
-        }
-        if progress {
-            self.settle(key);
-            self.resume_transfers(link);
-        }
-        if progress || outdated || flushed {
-            self.catch_up(link, key);
-        }
-        self.pump(link);
-        self.answer_since(link);
+/// The answer to a load. Each delta is looked at again, since both sides may have moved on.
+pub(crate) fn loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
+    // It may be of use all the same: the answer before it was taken for that to who opened anew.
+    let made_room = RELAY && was_abandoned(cx, link, name);
+    send_loaded(cx, link, name, deltas);
+    if made_room {
+        start_loads(cx, link);
     }
+}
 
-    /// Whether a load has ended that nobody waits for any more.
-    fn was_abandoned(&mut self, link: LinkId, name: &DocumentName) -> bool {
-        let peer = self
-            .documents
-            .by_name(name)
-            .and_then(|it| it.peers.get(&link));
-        let is_awaited = peer.is_some_and(|peer| peer.loading.is_some());
-        let Some(session) = self
-            .links
-            .get_mut(&link)
-            .filter(|it| it.abandoned > 0 && !is_awaited)
-        else {
-            return false;
-        };
-        session.abandoned -= 1;
+fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
+    let Some(key) = cx.documents.key(name) else {
+        return;
+    };
+    let Some(session) = cx.links.get_mut(&link) else {
+        return;
+    };
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    let Some(peer) = document.peers.get_mut(&link) else {
+        return;
+    };
+    let loading = peer.loading.take();
+    if loading.is_some() {
         session.loads -= 1;
-        true
     }
-
-    pub(crate) fn on_gap(&mut self, link: LinkId, channel: Channel, version: VersionVector) {
-        let Some(key) = self.key_of(link, channel) else {
-            return;
+    // What was asked for before they said what they need is of no use to them.
+    let outdated = !peer.anchors.is_empty();
+    let flushed = loading == Some(Loading::Outdated);
+    let deltas = if outdated { &[] } else { deltas };
+    let max = session.delta_bytes(&cx.config.limits);
+    let (mut progress, mut too_large) = (false, false);
+    for bytes in deltas {
+        let Some(theirs) = &peer.theirs else {
+            break;
         };
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
+        // It was wholly validated when it came to the store, which has checksums.
+        let Ok((from, to)) = Delta::span(bytes) else {
+            cx.outbox
+                .problem(Some(name), None, ErrorCode::StoreCorrupt, 0);
+            break;
         };
-        if let Some(peer) = document.peers.get_mut(&link) {
-            peer.theirs = Some(version.into());
-            peer.undeliverable = false;
-            peer.said = HeaderTable::default();
-            self.end_transfer(link, key);
-            self.catch_up(link, key);
+        if theirs.includes(&to) {
+            continue;
         }
-    }
-
-    /// They have dropped what a delta hangs on. From where to send again, a gap says that follows.
-    pub(crate) fn on_need_skeleton(&mut self, link: LinkId, channel: Channel, dots: Vec<Dot>) {
-        let Some(key) = self.key_of(link, channel) else {
-            return;
-        };
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        document.begun = None;
-        if let Some(peer) = document.peers.get_mut(&link) {
-            peer.anchors = dots;
+        if !theirs.includes(&from) {
+            break;
         }
-    }
-
-    /// Tells a peer what was dropped here that its delta hangs on, and where to send from; as often as
-    /// [`Self::report_gap`] does. What was asked for before is named again: the answer has all that we lack, may hang on more
-    /// than the first delta of it, and is refused as a whole. Else the next would lack what this one brought, and so on for ever.
-    pub(crate) fn report_dropped(&mut self, link: LinkId, key: DocumentKey, dots: Vec<Dot>) {
-        let document = self.documents.get_mut(key);
-        let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) else {
-            return;
-        };
-        let asked = &mut peer.asked;
-        let new: DotSet = dots.iter().copied().collect();
-        asked.retain(|&dot| !new.contains(dot));
-        asked.drain(..asked.len().saturating_sub(ASKED_MAX));
-        asked.extend(dots);
-        if peer.may_report(self.now, self.config.limits.gap_time) {
-            let (channel, dots) = (key, peer.asked.clone());
-            self.outbox
-                .send(link, &Message::NeedSkeleton { channel, dots });
-            self.report_gap(link, key);
+        if bytes.len() > max {
+            too_large = true;
+            break;
         }
-    }
-
-    /// Tells a peer, once until there is progress or time has passed, where to send from.
-    pub(crate) fn report_gap(&mut self, link: LinkId, key: DocumentKey) {
-        let Some(document) = self.documents.get_mut(key) else {
-            return;
-        };
-        let Some(peer) = document.peers.get_mut(&link) else {
-            return;
-        };
-        if peer.may_report(self.now, self.config.limits.gap_time) {
-            peer.gap = Some(self.now);
-            self.send_gap(link, key);
+        progress = true;
+        if bytes.len() > session.whole_bytes(&cx.config.limits) {
+            let bytes = Arc::clone(bytes);
+            let transfer = if session.kind == LinkKind::Up {
+                let delta = ResumableUpload { bytes, from, to };
+                delta.or_earlier(&mut document.resumable_upload, theirs, &document.version)
+            } else {
+                Transfer::new(bytes, to)
+            };
+            session.transfers.insert(key);
+            // What follows it is loaded again when it has been sent.
+            peer.transfer = Some(Box::new(transfer));
+            break;
         }
-    }
-
-    /// Tells a peer where to send from.
-    pub(crate) fn send_gap(&mut self, link: LinkId, key: DocumentKey) {
-        if let Some(document) = self.documents.get(key) {
-            let (channel, version) = (key, document.version.clone());
-            self.outbox.send(link, &Message::Gap { channel, version });
+        // With its signature: a crowd that comes back is sent the same message.
+        if let Some(step) = LastWrite::of(bytes, &to).filter(|_| session.compresses_headers()) {
+            peer.headers_sent.note(step);
         }
+        let frame = cx.frames.of(key, bytes);
+        cx.outbox.send_frame(link, Some(key), frame);
+        peer.sent(&to, session.is_mesh());
     }
-
-    pub(crate) fn progress(&mut self, link: LinkId, key: DocumentKey) {
-        let peer = self
-            .documents
-            .get_mut(key)
-            .and_then(|document| document.peers.get_mut(&link));
-        if let Some(peer) = peer {
-            peer.gap = None;
-        }
-    }
-
-    /// Asks everybody who is known to hold more to send it again.
-    pub(crate) fn ask_again(&mut self, key: DocumentKey) {
-        let Some(document) = self.documents.get(key) else {
-            return;
+    // Without progress the next flush tries again, or one that was too late for this: asking at once
+    // would go in circles.
+    peer.stalled = !progress;
+    if too_large && cx.config.role() == Role::Relay {
+        peer.undeliverable = true;
+        let code = if session.knows_control() {
+            ErrorCode::UNDELIVERABLE
+        } else {
+            ErrorCode::LimitDelta
         };
-        for (&link, peer) in &document.peers {
-            if peer.takes_part()
-                && !peer
-                    .theirs
-                    .as_ref()
-                    .is_some_and(|theirs| document.version.includes(&theirs.version()))
-            {
-                let gap = Message::Gap {
-                    channel: key,
-                    version: document.version.clone(),
-                };
-                self.outbox.send(link, &gap);
-            }
+        cx.reject(link, key, code, max as u64);
+    } else if too_large {
+        cx.outbox
+            .problem(Some(name), None, ErrorCode::LimitDelta, max as u64);
+    }
+    if progress {
+        acks::send_owed(cx, key);
+        transfer::resume_transfers(cx, link);
+    }
+    if progress || outdated || flushed {
+        schedule(cx, link, key);
+    }
+    start_loads(cx, link);
+}
+
+/// Whether a load has ended that nobody waits for any more.
+fn was_abandoned(cx: &mut Context, link: LinkId, name: &DocumentName) -> bool {
+    let peer = cx
+        .documents
+        .by_name(name)
+        .and_then(|it| it.peers.get(&link));
+    let is_awaited = peer.is_some_and(|peer| peer.loading.is_some());
+    let Some(session) = cx
+        .links
+        .get_mut(&link)
+        .filter(|it| it.abandoned > 0 && !is_awaited)
+    else {
+        return false;
+    };
+    session.abandoned -= 1;
+    session.loads -= 1;
+    true
+}
+
+pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: VersionVector) {
+    let Some(key) = cx.key_of(link, channel) else {
+        return;
+    };
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    if let Some(peer) = document.peers.get_mut(&link) {
+        peer.theirs = Some(version.into());
+        peer.undeliverable = false;
+        peer.headers_sent = HeaderTable::default();
+        transfer::end_transfer(cx, link, key);
+        schedule(cx, link, key);
+    }
+}
+
+/// They have dropped what a delta hangs on. From where to send again, a gap says that follows.
+pub(crate) fn on_need_skeleton(cx: &mut Context, link: LinkId, channel: Channel, dots: Vec<Dot>) {
+    let Some(key) = cx.key_of(link, channel) else {
+        return;
+    };
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    document.resumable_upload = None;
+    if let Some(peer) = document.peers.get_mut(&link) {
+        peer.anchors = dots;
+    }
+}
+
+/// Tells a peer what was dropped here that its delta hangs on, and where to send from; as often as
+/// [`Self::report_gap`] does. What was asked for before is named again: the answer has all that we lack, may hang on more
+/// than the first delta of it, and is refused as a whole. Else the next would lack what this one brought, and so on for ever.
+pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKey, dots: Vec<Dot>) {
+    let document = cx.documents.get_mut(key);
+    let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) else {
+        return;
+    };
+    let asked = &mut peer.asked;
+    let new: DotSet = dots.iter().copied().collect();
+    asked.retain(|&dot| !new.contains(dot));
+    asked.drain(..asked.len().saturating_sub(ASKED_MAX));
+    asked.extend(dots);
+    if peer.may_report(cx.now, cx.config.limits.gap_time) {
+        let (channel, dots) = (key, peer.asked.clone());
+        cx.outbox
+            .send(link, &Message::NeedSkeleton { channel, dots });
+        cx.report_gap(link, key);
+    }
+}
+
+/// Asks everybody who is known to hold more to send it again.
+pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
+    let Some(document) = cx.documents.get(key) else {
+        return;
+    };
+    for (&link, peer) in &document.peers {
+        if peer.is_subscribed()
+            && !peer
+                .theirs
+                .as_ref()
+                .is_some_and(|theirs| document.version.includes(&theirs.version()))
+        {
+            let gap = Message::Gap {
+                channel: key,
+                version: document.version.clone(),
+            };
+            cx.outbox.send(link, &gap);
         }
     }
 }

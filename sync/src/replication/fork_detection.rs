@@ -8,95 +8,84 @@
 //! away at the moment when both are there: clones of a machine, or somebody who means harm. Who writes under
 //! an id that goes on elsewhere while they are away is found by their versions (`Node::check_fork`).
 
-use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::{Delta, ReplicaId};
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::config::{Role, RELAY};
 use crate::base::error::ErrorCode;
-use crate::base::hash::fnv1a;
 use crate::base::ids::{DocumentKey, LinkId};
-use crate::node::Node;
+use crate::protocol::output::Output;
+use crate::state::context::Context;
 
-/// Whether these are the bytes of a step that removes one run at most: see docs/reference/encoding.md. Of what
-/// removes several, nobody promises the order.
-fn is_step(bytes: &[u8]) -> bool {
-    bytes.first().is_some_and(|first| first & 0x80 != 0)
-}
-
-/// The last step of a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Fingerprint {
-    seq: u64,
-    from: u64,
-    bytes: u64,
-}
-
-/// The last step of each replica of a document.
-#[derive(Debug, Default)]
-pub(crate) struct Fingerprints(BTreeMap<ReplicaId, Fingerprint>);
-
-impl Fingerprints {
-    /// Whose step it is, and which; none where it is not a step.
-    fn read(delta: &Delta, bytes: &[u8]) -> Option<(ReplicaId, Fingerprint)> {
-        if !RELAY || !is_step(bytes) {
-            return None;
+/// A relay remembers the last step of each replica: who says something else of it is found out.
+pub(crate) fn record_fingerprint(
+    cx: &mut Context,
+    key: DocumentKey,
+    delta: &Delta,
+    bytes: &Arc<[u8]>,
+) {
+    if cx.config.role() == Role::Relay {
+        if let Some(document) = cx.documents.get_mut(key) {
+            document.fingerprints.note(delta, bytes);
         }
-        let (replica, seq) = delta.to().iter().next()?;
-        let step = Fingerprint {
-            seq,
-            from: delta.from().digest(),
-            bytes: fnv1a(bytes),
-        };
-        Some((replica, step))
-    }
-
-    /// Remembers a step that is news.
-    pub(crate) fn note(&mut self, delta: &Delta, bytes: &[u8]) {
-        if let Some((replica, step)) = Self::read(delta, bytes) {
-            self.0.insert(replica, step);
-        }
-    }
-
-    /// Whose known step this contradicts.
-    fn contradicted(&self, delta: &Delta, bytes: &[u8]) -> Option<ReplicaId> {
-        let (replica, step) = Self::read(delta, bytes)?;
-        let known = self.0.get(&replica)?;
-        let same = (known.seq, known.from) == (step.seq, step.from);
-        (same && known.bytes != step.bytes).then_some(replica)
     }
 }
 
-impl Node {
-    /// Whether a delta says something else of a change than was said before, or follows on one that did.
-    /// Then nothing more of that replica is taken from them until they open the document anew, under
-    /// another id. Another relay hears of it too, but stands for all its clients.
-    pub(crate) fn is_conflict(
-        &mut self,
-        link: LinkId,
-        key: DocumentKey,
-        delta: &Delta,
-        bytes: &[u8],
-    ) -> bool {
-        let mesh = self.mesh_link(link).is_some();
-        let document = self.documents.get_mut(key).filter(|_| RELAY);
-        let Some(document) = document.filter(|_| self.config.role() == Role::Relay) else {
-            return false;
-        };
-        let Some(peer) = document.peers.get_mut(&link) else {
-            return false;
-        };
-        let known = document.version.includes(delta.to());
-        let found = known
-            .then(|| document.steps.contradicted(delta, bytes))
-            .flatten();
-        if found.is_some() && !mesh {
-            peer.conflict = found;
-        }
-        let follows = |replica| delta.to().get(replica) > 0;
-        if found.is_some() || peer.conflict.is_some_and(follows) {
-            self.reject(link, key, ErrorCode::DotConflict, 0);
-            return true;
-        }
-        false
+pub(crate) fn check_fork(cx: &mut Context, key: DocumentKey, theirs: &VersionVector) {
+    let Some(document) = cx.documents.get(key) else {
+        return;
+    };
+    if document
+        .own
+        .is_some_and(|own| theirs.get(own) > document.version.get(own))
+    {
+        forked(cx, key);
     }
+}
+
+/// The own id was used twice: says so once, until the host opens under another one.
+pub(crate) fn forked(cx: &mut Context, key: DocumentKey) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    if let Some(replica) = document.own.take() {
+        cx.outbox.push(Output::Forked {
+            document: document.name.clone(),
+            replica,
+        });
+    }
+}
+
+/// Whether a delta says something else of a change than was said before, or follows on one that did.
+/// Then nothing more of that replica is taken from them until they open the document anew, under
+/// another id. Another relay hears of it too, but stands for all its clients.
+pub(crate) fn is_conflict(
+    cx: &mut Context,
+    link: LinkId,
+    key: DocumentKey,
+    delta: &Delta,
+    bytes: &[u8],
+) -> bool {
+    let mesh = cx.mesh_link(link).is_some();
+    let document = cx.documents.get_mut(key).filter(|_| RELAY);
+    let Some(document) = document.filter(|_| cx.config.role() == Role::Relay) else {
+        return false;
+    };
+    let Some(peer) = document.peers.get_mut(&link) else {
+        return false;
+    };
+    let known = document.version.includes(delta.to());
+    let found = known
+        .then(|| document.fingerprints.contradicted(delta, bytes))
+        .flatten();
+    if found.is_some() && !mesh {
+        peer.conflict = found;
+    }
+    let follows = |replica| delta.to().get(replica) > 0;
+    if found.is_some() || peer.conflict.is_some_and(follows) {
+        cx.reject(link, key, ErrorCode::DotConflict, 0);
+        return true;
+    }
+    false
 }

@@ -3,24 +3,18 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::algo::peer_version::PeerVersion;
 use crate::base::config::Role;
-use crate::base::error::ErrorCode;
-use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::protocol::output::Level;
-use crate::relay::admission::Size;
-use crate::relay::change_feed::FeedPosition;
-use crate::replication::fork_detection::Fingerprints;
-use crate::replication::presence::Presences;
-use crate::replication::transfer::{ResumableUpload, Transfer};
-use crate::replication::uplink::UplinkState;
-use crate::state::header_compression::HeaderTable;
+use crate::state::fingerprints::Fingerprints;
+use crate::state::outgoing::ResumableUpload;
+use crate::state::peer::Peer;
+use crate::state::presence_table::Presences;
 
 /// Deltas that wait for the flush that lets them leave. What no longer fits is loaded instead.
 const UNSENT_MAX: usize = 1_024;
@@ -111,7 +105,7 @@ pub(crate) struct Document {
     /// For a client: what two relays have, as one of them said.
     pub(crate) replicated: VersionVector,
     /// The last steps that came.
-    pub(crate) steps: Fingerprints,
+    pub(crate) fingerprints: Fingerprints,
     /// What a relay lists of it.
     pub(crate) listed: Option<FeedPosition>,
     pub(crate) own: Option<ReplicaId>,
@@ -121,14 +115,14 @@ pub(crate) struct Document {
     pub(crate) peers: BTreeMap<LinkId, Box<Peer>>,
     /// What is stored, may not leave before it is durable, and is to be passed on then.
     pub(crate) unsent: VecDeque<Unsent>,
-    pub(crate) begun: Option<Box<ResumableUpload>>,
+    pub(crate) resumable_upload: Option<Box<ResumableUpload>>,
     /// The store failed: nothing is taken until then.
     pub(crate) failed_until: Option<Time>,
     pub(crate) presences: Presences,
     /// Of whom something was saved since all who take part were last told.
-    pub(crate) news: BTreeSet<ReplicaId>,
+    pub(crate) ack_batch: BTreeSet<ReplicaId>,
     /// When they are told.
-    pub(crate) news_due: Option<Time>,
+    pub(crate) ack_batch_due: Option<Time>,
     /// When a client reports `Synced` if its host has neither flushed nor refused the last delta.
     pub(crate) synced_due: Option<Time>,
     /// Whether the warning about the replica limit has been given.
@@ -147,67 +141,6 @@ pub(crate) struct Unsent {
     pub(crate) origin: Option<LinkId>,
 }
 
-/// A load that is under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loading {
-    /// It will bring all that is durable.
-    Fresh,
-    /// More has become durable, and it may be without that.
-    Outdated,
-}
-
-/// A document on one link.
-#[derive(Debug, Default)]
-#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub(crate) struct Peer {
-    /// Their number of the document, once they opened it.
-    pub(crate) their_channel: Option<Channel>,
-    /// The replica under which they write.
-    pub(crate) own: Option<ReplicaId>,
-    /// Whether we sent our open.
-    pub(crate) introduced: bool,
-    /// What they hold, as far as we know or have sent it; none until they open.
-    pub(crate) theirs: Option<PeerVersion>,
-    /// Why they did not take it, if they ever said so; it counts while there is nothing in `theirs`.
-    pub(crate) refused: Option<ErrorCode>,
-    /// What they held when they opened, until we hold it too.
-    pub(crate) target: Option<VersionVector>,
-    /// Whether a load for them is under way.
-    pub(crate) loading: Option<Loading>,
-    /// A large delta on its way to them; rare, and so in a box.
-    pub(crate) transfer: Option<Box<Transfer>>,
-    /// Whether the last load brought nothing: more may come with the next flush.
-    pub(crate) stalled: bool,
-    /// What they have dropped and need again, until it is loaded for them.
-    pub(crate) anchors: Vec<Dot>,
-    /// What we have dropped and asked them for, the latest last.
-    pub(crate) asked: Vec<Dot>,
-    /// A replica that they and somebody else write under.
-    pub(crate) conflict: Option<ReplicaId>,
-    /// What others wrote and have not handed in, on which hangs what they brought; rare, and so in a box.
-    pub(crate) withheld: Option<Box<VersionVector>>,
-    /// When they were told of a gap that they have not filled.
-    pub(crate) gap: Option<Time>,
-    /// Whose steps were sent to them last, and came from them.
-    pub(crate) said: HeaderTable,
-    pub(crate) heard: HeaderTable,
-    /// Acknowledgements that they wait for.
-    pub(crate) owed_relay: PendingAcks,
-    pub(crate) owed_replicated: PendingAcks,
-    /// How far they were told that what they wrote is saved, here and on two relays.
-    pub(crate) told: SentAcks,
-    /// Whether `target` was reached and the peer still sends updates.
-    pub(crate) synced: bool,
-    /// Whether a repeated Open is a retry, to be answered with a Gap.
-    pub(crate) owes_gap: bool,
-    /// Whether the next delta is too large for the peer. Loading stops until the peer asks again.
-    pub(crate) undeliverable: bool,
-    /// One bit for each storage limit that the peer has been warned of.
-    pub(crate) warned: u8,
-    /// Only on a client's links to relays.
-    pub(crate) subscription: Option<Box<UplinkState>>,
-}
-
 impl Document {
     pub(crate) fn new(name: DocumentName) -> Self {
         Self {
@@ -218,17 +151,17 @@ impl Document {
             durable: VersionVector::new(),
             elsewhere: VersionVector::new(),
             replicated: VersionVector::new(),
-            steps: Fingerprints::default(),
+            fingerprints: Fingerprints::default(),
             listed: None,
             own: None,
             authors: BTreeMap::new(),
             peers: BTreeMap::new(),
             unsent: VecDeque::new(),
-            begun: None,
+            resumable_upload: None,
             failed_until: None,
             presences: Presences::default(),
-            news: BTreeSet::new(),
-            news_due: None,
+            ack_batch: BTreeSet::new(),
+            ack_batch_due: None,
             synced_due: None,
             near_replica_limit: false,
             size: Size::default(),
@@ -303,118 +236,21 @@ impl Document {
     }
 }
 
-impl Peer {
-    /// Whether both sides opened the document on this link.
-    pub(crate) fn takes_part(&self) -> bool {
-        self.introduced && self.theirs.is_some()
-    }
-
-    /// Whether something in `sendable` is missing there, and nothing is being done about it.
-    pub(crate) fn needs(&self, sendable: &VersionVector) -> bool {
-        let busy = self.loading.is_some() || self.transfer.is_some() || self.undeliverable;
-        let theirs = self.theirs.as_ref().filter(|_| self.introduced && !busy);
-        theirs.is_some_and(|theirs| !theirs.includes(sendable))
-    }
-
-    /// Whether they hold less of a replica than this.
-    pub(crate) fn lacks(&self, replica: ReplicaId, seq: u64) -> bool {
-        let theirs = self.theirs.as_ref();
-        theirs.is_some_and(|theirs| theirs.get(replica) < seq)
-    }
-
-    /// Whether they may be told of a gap: not twice in this time.
-    pub(crate) fn may_report(&self, now: Time, gap_time: Duration) -> bool {
-        self.gap.is_none_or(|at| now >= at + gap_time)
-    }
-
-    /// They hold this as well.
-    pub(crate) fn learn(&mut self, version: &VersionVector) {
-        if let Some(theirs) = &mut self.theirs {
-            theirs.merge(version);
-        }
-    }
-
-    /// This was sent to them. A relay waits to hear when it is safe here; a reader can wait.
-    pub(crate) fn sent(&mut self, to: &VersionVector, mesh: bool) {
-        self.learn(to);
-        if mesh {
-            self.owed_relay.note(to.iter());
-        }
-    }
-}
-
-/// How far an author was told that its own replica is saved.
-#[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct SentAcks {
-    relay: u64,
-    replicated: u64,
-}
-
-impl SentAcks {
-    /// The author of `own` was told this.
-    pub(crate) fn note(&mut self, own: ReplicaId, level: Level, version: &VersionVector) {
-        let told = self.of(level);
-        *told = version.get(own).max(*told);
-    }
-
-    /// Whether there is nothing but what that author was told.
-    pub(crate) fn has(&mut self, own: ReplicaId, level: Level, version: &VersionVector) -> bool {
-        let told = *self.of(level);
-        version
-            .iter()
-            .all(|(replica, seq)| replica == own && seq <= told)
-    }
-
-    fn of(&mut self, level: Level) -> &mut u64 {
-        match level {
-            Level::Replicated => &mut self.replicated,
-            _ => &mut self.relay,
-        }
-    }
-}
-
-/// What somebody is to be told about: of each replica, how far, and how far they were told.
+/// The storage that one document uses.
 #[derive(Debug, Default)]
-pub(crate) struct PendingAcks {
-    replicas: BTreeMap<ReplicaId, PendingAck>,
+pub(crate) struct Size {
+    pub(crate) bytes: u64,
+    /// Bytes of deletions accepted beyond a limit since a write last fitted.
+    pub(crate) overdraft: u64,
+    /// Whether nothing was stored since [`Node::take_compactable`] returned the document.
+    pub(crate) compacted: bool,
 }
 
-#[derive(Debug)]
-struct PendingAck {
-    want: u64,
-    told: u64,
-}
-
-impl PendingAcks {
-    /// Whether there is nothing.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.replicas.is_empty()
-    }
-
-    /// They want to know when `version` is saved, even if it is already.
-    pub(crate) fn note(&mut self, version: impl IntoIterator<Item = (ReplicaId, u64)>) {
-        for (replica, want) in version {
-            let claim = self
-                .replicas
-                .entry(replica)
-                .or_insert(PendingAck { want, told: 0 });
-            claim.want = claim.want.max(want);
-        }
-    }
-
-    /// What is news to them in what is saved now; what they wanted in full is forgotten.
-    pub(crate) fn settle(&mut self, saved: impl Fn(ReplicaId) -> u64) -> VersionVector {
-        let mut news = VersionVector::new();
-        self.replicas.retain(|&replica, claim| {
-            let now = saved(replica);
-            if now > claim.told {
-                news.advance(replica, now);
-                claim.told = now;
-            }
-            now < claim.want
-        });
-        news
-    }
+/// What we list of a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FeedPosition {
+    pub(crate) number: u64,
+    pub(crate) digest: u64,
 }
 
 #[cfg(test)]
@@ -425,6 +261,7 @@ mod tests {
     use crate::node::Node;
     use crate::protocol::input::{Input, LinkKind};
     use crate::protocol::message::{Hello, Message, PROTOCOL_VERSIONS};
+    use crate::state::peer::PendingAcks;
     #[cfg(target_arch = "wasm32")]
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -434,15 +271,15 @@ mod tests {
         let version = |seq| VersionVector::from_iter([(replica, seq)]);
         let mut owed = PendingAcks::default();
         owed.note(version(5).iter());
-        assert!(owed.settle(|_| 0).is_empty());
-        assert_eq!(owed.settle(|_| 3), version(3));
-        assert!(owed.settle(|_| 3).is_empty());
+        assert!(owed.take_due(|_| 0).is_empty());
+        assert_eq!(owed.take_due(|_| 3), version(3));
+        assert!(owed.take_due(|_| 3).is_empty());
         owed.note(version(6).iter());
-        assert_eq!(owed.settle(|_| 9), version(9));
-        assert!(owed.settle(|_| 10).is_empty());
+        assert_eq!(owed.take_due(|_| 9), version(9));
+        assert!(owed.take_due(|_| 10).is_empty());
         owed.note(version(6).iter());
         assert_eq!(
-            owed.settle(|_| 10),
+            owed.take_due(|_| 10),
             version(10),
             "a duplicate is acknowledged again"
         );
@@ -489,7 +326,7 @@ mod tests {
         for input in inputs {
             relay.handle(Time::from_millis(1), input).for_each(drop);
         }
-        let document = relay.documents.by_name(&document).expect("it is open");
+        let document = relay.cx.documents.by_name(&document).expect("it is open");
         assert_eq!(document.shared.strong_count(), 3);
         for peer in document.peers.values() {
             assert_eq!(peer.owed_replicated.replicas.len(), 1);

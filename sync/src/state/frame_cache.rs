@@ -33,13 +33,13 @@ impl FrameCache {
     /// The message with a delta of a document; O(log messages) if it was made, else O(its bytes).
     pub(crate) fn of(&mut self, key: DocumentKey, delta: &Arc<[u8]>) -> Frame {
         if !RELAY {
-            return made(key, delta);
+            return encode(key, delta);
         }
         let which = (key, delta.as_ptr() as usize);
         if let Some((_, frame)) = self.made.get(&which) {
             return Arc::clone(frame);
         }
-        let frame = made(key, delta);
+        let frame = encode(key, delta);
         self.keep(which, delta, &frame);
         frame
     }
@@ -64,7 +64,7 @@ impl FrameCache {
 }
 
 /// The message with a delta of a document.
-fn made(key: DocumentKey, delta: &Arc<[u8]>) -> Frame {
+fn encode(key: DocumentKey, delta: &Arc<[u8]>) -> Frame {
     let message = Message::Delta {
         channel: key,
         delta: Arc::clone(delta),

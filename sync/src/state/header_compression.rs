@@ -7,9 +7,7 @@
 use driftwood_crdt::codec::Signature;
 use driftwood_crdt::VersionVector;
 
-use crate::base::ids::{Channel, DocumentKey, LinkId};
-use crate::node::ingest::Arrival;
-use crate::node::Node;
+use crate::base::ids::DocumentKey;
 use crate::protocol::message::Message;
 use crate::protocol::output::Frame;
 
@@ -45,9 +43,9 @@ impl LastWrite {
 impl HeaderTable {
     /// Takes note of a step; whether it goes on from one that was noted, with the same signature.
     pub(crate) fn note(&mut self, step: LastWrite) -> bool {
-        let mut goes_on = false;
+        let mut continues = false;
         self.0.retain(|old| {
-            goes_on |= (old.signature, old.last) == (step.signature, step.seen);
+            continues |= (old.signature, old.last) == (step.signature, step.seen);
             // What follows would fit both.
             let is_alike = old.last == step.last && old.signature.has_initial_of(step.signature);
             !is_alike && old.signature.replica() != step.signature.replica()
@@ -58,11 +56,11 @@ impl HeaderTable {
         // Mostly one writes.
         self.0.reserve_exact(1);
         self.0.push(step);
-        goes_on
+        continues
     }
 
     /// The step that came without its signature; `None` if it goes on from none that was noted.
-    fn sign(&self, unsigned: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn sign(&self, unsigned: &[u8]) -> Option<Vec<u8>> {
         let mut steps = self.0.iter().rev();
         steps.find_map(|step| step.signature.sign(unsigned, step.last))
     }
@@ -73,18 +71,4 @@ pub(crate) fn next(channel: DocumentKey, step: &[u8]) -> Frame {
     let step = Signature::leave_out(step).expect("it has a signature");
     let step = step.into();
     Message::Next { channel, step }.encode()
-}
-
-impl Node {
-    /// A step came without its signature.
-    pub(crate) fn on_next(&mut self, link: LinkId, channel: Channel, unsigned: &[u8]) {
-        let Some(key) = self.key_of(link, channel) else {
-            return;
-        };
-        let peer = self.documents.get(key).and_then(|it| it.peers.get(&link));
-        match peer.and_then(|peer| peer.heard.sign(unsigned)) {
-            Some(step) => self.delta_arrived(link, channel, step.into(), Arrival::Whole),
-            None => self.report_gap(link, key),
-        }
-    }
 }

@@ -1,22 +1,23 @@
 //! What a node knows about one connection.
 
+use std::collections::VecDeque;
+
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::algo::congestion::CongestionWindow;
 use crate::algo::rate_limit::{RateScope, TokenBucket};
 use crate::algo::small_map::SmallMap;
 use crate::base::config::RELAY;
-use crate::base::ids::{Channel, DocumentKey, NodeId};
+use crate::base::ids::{Channel, DocumentKey, DocumentName, NodeId};
 use crate::base::limits::Limits;
 use crate::base::purge_record::RelayId;
-use crate::base::rights::Rights;
+use crate::base::rights::{Right, Rights};
 use crate::base::time::Time;
-use crate::node::access::LinkAccess;
 use crate::protocol::control::VERSION_OF_CONTROL;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::VERSION_OF_NEXT;
-use crate::relay::anti_entropy::AntiEntropyState;
-use crate::replication::pacing::OpenWindow;
+use crate::state::link_access::LinkAccess;
+use crate::state::mesh_link::AntiEntropyState;
 
 /// How many times `Limits::delta_bytes` a whole document may have in protocol version 3.
 const LARGE_DELTA_FACTOR: usize = 16;
@@ -50,7 +51,7 @@ pub(crate) struct Link {
     /// They asked for silence until then.
     pub(crate) paused: Option<Time>,
     /// Another link leads to the same relay: this one answers, and pushes nothing.
-    pub(crate) spare: bool,
+    pub(crate) standby: bool,
     /// Their numbers of documents.
     pub(crate) channels: SmallMap<Channel, DocumentKey>,
     /// Documents that have a party on this link.
@@ -100,7 +101,7 @@ impl Link {
             congested: None,
             crowded: BTreeMap::new(),
             paused: None,
-            spare: false,
+            standby: false,
             channels: SmallMap::None,
             documents: SmallMap::None,
             queue: BTreeSet::new(),
@@ -132,11 +133,11 @@ impl Link {
 
     /// Whether data of this document has to wait.
     pub(crate) fn is_busy_with(&self, key: DocumentKey) -> bool {
-        self.is_busy() || self.is_crowded(key)
+        self.is_busy() || self.is_stream_congested(key)
     }
 
     /// Whether too much of this document waits to be sent.
-    pub(crate) fn is_crowded(&self, key: DocumentKey) -> bool {
+    pub(crate) fn is_stream_congested(&self, key: DocumentKey) -> bool {
         RELAY && self.crowded.contains_key(&key)
     }
 
@@ -154,7 +155,7 @@ impl Link {
     }
 
     /// Whether a step may go to them without its signature.
-    pub(crate) fn knows_next(&self) -> bool {
+    pub(crate) fn compresses_headers(&self) -> bool {
         self.version >= VERSION_OF_NEXT
     }
 
@@ -178,13 +179,13 @@ impl Link {
 
     /// Whether we are the one of two relays who begins to compare. Each side may see another one of two
     /// links as the first, so it goes by their numbers.
-    pub(crate) fn begins(&self, own: NodeId) -> bool {
+    pub(crate) fn initiates(&self, own: NodeId) -> bool {
         self.remote.is_some_and(|remote| own < remote)
     }
 
     /// Whether this is where news for that relay goes.
     pub(crate) fn pushes(&self) -> bool {
-        self.is_ready() && !self.spare
+        self.is_ready() && !self.standby
     }
 
     /// The side that dialled asks first, so that one ping does for both.
@@ -237,6 +238,26 @@ impl Link {
 
     /// Whether another link to the same relay should take over when this one ends.
     pub(crate) fn is_mesh_primary(&self) -> bool {
-        self.is_mesh() && !self.spare
+        self.is_mesh() && !self.standby
     }
+
+    /// The peer's effective access to a document.
+    pub(crate) fn right(&self, name: &DocumentName) -> Option<Right> {
+        let Some(rights) = &self.rights else {
+            return Some(Right::Write);
+        };
+        let decided = self.access.as_ref().and_then(|it| *it.decided.get(name)?);
+        rights.to(name).max(decided)
+    }
+
+    /// Whether they may go so far with a document.
+    pub(crate) fn may(&self, document: &DocumentName, right: Right) -> bool {
+        !RELAY || self.rights.is_none() || self.right(document) >= Some(right)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct OpenWindow {
+    pub(crate) in_flight: usize,
+    pub(crate) waiting: VecDeque<DocumentKey>,
 }

@@ -50,8 +50,8 @@ pub(super) fn write(message: &Message, out: &mut Writer) {
             out.u64_le(marks.relay.0);
             out.u64_le(marks.digest);
             out.varint(marks.marks.len() as u64);
-            for mark in &marks.marks {
-                mark.write(out);
+            for record in &marks.marks {
+                record.write(out);
             }
         }
         _ => {} // written by those who asked
@@ -207,9 +207,9 @@ impl PurgeRecord {
     /// When the bytes are anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
-        let mark = Self::read(&mut input)?;
+        let record = Self::read(&mut input)?;
         input.finish()?;
-        Ok(mark)
+        Ok(record)
     }
 
     fn write(&self, out: &mut Writer) {
@@ -232,7 +232,7 @@ impl PurgeRecord {
         if count == 0 || count > u64::MAX / 2 {
             return Err(input.error("purge record count out of range"));
         }
-        let mut mark = Self {
+        let mut record = Self {
             id: PurgeId(id),
             count,
             time: Time::from_millis(input.varint()?),
@@ -241,7 +241,7 @@ impl PurgeRecord {
         };
         for _ in 0..input.count(RELAYS_MAX, "relays", 9)? {
             let relay = RelayId(input.u64_le()?);
-            if mark
+            if record
                 .relays
                 .keys()
                 .next_back()
@@ -254,8 +254,8 @@ impl PurgeRecord {
                 1 => true,
                 _ => return Err(input.error("invalid `done` flag")),
             };
-            mark.relays.insert(relay, done);
+            record.relays.insert(relay, done);
         }
-        Ok(mark)
+        Ok(record)
     }
 }

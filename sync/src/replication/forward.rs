@@ -1,0 +1,110 @@
+//! TODO
+
+use std::sync::Arc;
+
+use driftwood_crdt::VersionVector;
+
+use crate::base::config::Role;
+use crate::base::ids::{DocumentKey, LinkId};
+use crate::protocol::output::Frame;
+use crate::replication::{acks, catch_up, opens};
+use crate::state::context::Context;
+use crate::state::header_compression;
+use crate::state::header_compression::LastWrite;
+
+/// Sends a delta to everybody who takes part and does not have it.
+pub(crate) fn broadcast(
+    cx: &mut Context,
+    key: DocumentKey,
+    delta: &Arc<[u8]>,
+    from: &VersionVector,
+    to: &VersionVector,
+    origin: Option<LinkId>,
+) {
+    if cx.config.role() == Role::Relay {
+        opens::open_to_mesh(cx, key);
+        acks::piggyback_batch(cx, key);
+    }
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    let fits = delta.len() <= cx.config.limits.chunk_bytes;
+    let step = LastWrite::of(delta, to);
+    // Each is made once, for all who are sent it.
+    let (mut signed, mut unsigned): (Option<Frame>, Option<Frame>) = (None, None);
+    let mut late = Vec::new();
+    for (&link, peer) in &mut document.peers {
+        let Some(session) = cx.links.get(&link) else {
+            continue;
+        };
+        if Some(link) == origin || !session.pushes() || !peer.is_subscribed() {
+            continue;
+        }
+        let Some(theirs) = &peer.theirs else {
+            continue;
+        };
+        if theirs.includes(to) {
+            continue;
+        }
+        if session.is_busy_with(key) || !fits || !theirs.includes(from) {
+            late.push(link);
+            continue;
+        }
+        peer.sent(to, session.is_mesh());
+        let step = step.filter(|_| session.compresses_headers());
+        let frame = if step.is_some_and(|step| peer.headers_sent.note(step)) {
+            unsigned.get_or_insert_with(|| header_compression::next(key, delta))
+        } else {
+            signed.get_or_insert_with(|| cx.frames.of(key, delta))
+        };
+        cx.outbox.send_frame(link, Some(key), Arc::clone(frame));
+    }
+    for link in late {
+        catch_up::schedule(cx, link, key);
+    }
+}
+
+/// The other end of the link holds this, and so do its other links.
+pub(crate) fn learn(cx: &mut Context, link: LinkId, key: DocumentKey, to: &VersionVector) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    let Some(session) = cx.links.get(&link) else {
+        return;
+    };
+    if let Some(peer) = document.peers.get_mut(&link) {
+        peer.learn(to);
+    }
+    if !session.is_mesh() {
+        return;
+    }
+    for (other, peer) in &mut document.peers {
+        let other = cx.links.get(other);
+        if other.is_some_and(|other| other.remote == session.remote) {
+            peer.learn(to);
+        }
+    }
+}
+
+/// Lets out what had to wait until it was durable.
+pub(crate) fn release(cx: &mut Context, key: DocumentKey) {
+    while let Some(document) = cx.documents.get_mut(key) {
+        let ready = |to: &VersionVector| document.durable.includes(to);
+        if !document
+            .unsent
+            .front()
+            .is_some_and(|unsent| ready(&unsent.to))
+        {
+            break;
+        }
+        let unsent = document.unsent.pop_front().expect("there is a first one");
+        broadcast(
+            cx,
+            key,
+            &unsent.delta,
+            &unsent.from,
+            &unsent.to,
+            unsent.origin,
+        );
+    }
+}

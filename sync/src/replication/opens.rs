@@ -1,0 +1,143 @@
+//! Flow control for a client's Opens, so that thousands of documents stay within a relay's rate limits.
+//!
+//! The client sends a Ping after each batch of Opens and keeps at most two batches in flight. It waits
+//! for the Pong, not for the answers to the Opens, because a relay may defer those.
+
+use std::sync::Arc;
+
+use crate::base::config::RELAY;
+use crate::base::error::ErrorCode;
+use crate::base::ids::{DocumentKey, LinkId};
+use crate::protocol::input::LinkKind;
+use crate::protocol::message::Message;
+use crate::replication::acks;
+use crate::state::context::Context;
+use crate::state::document::Document;
+
+const BATCH_OPENS: usize = 256;
+
+/// The number of the Ping that ends a batch.
+pub(crate) const BATCH_PING: u64 = 1;
+
+fn open(key: DocumentKey, document: &Document) -> Message {
+    Message::Open {
+        channel: key,
+        document: document.name.clone(),
+        version: document.version.clone(),
+        own: document.own,
+    }
+}
+
+pub(crate) fn retry_refused(cx: &mut Context, link: LinkId) {
+    let Some(session) = cx.links.get(&link) else {
+        return;
+    };
+    for key in session.documents.clone().keys() {
+        let document = cx.documents.get_mut(key);
+        let peer = document.and_then(|document| document.peers.get_mut(&link));
+        let Some(peer) = peer.filter(|peer| peer.theirs.is_none()) else {
+            continue;
+        };
+        peer.open_sent = false;
+        open_once(cx, link, key);
+    }
+}
+
+/// Sends our open, once, and with it what a relay has saved.
+pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
+    let (Some(session), Some(document)) = (cx.links.get_mut(&link), cx.documents.get_mut(key))
+    else {
+        return;
+    };
+    let peer = document.peers.entry(link).or_default();
+    session.documents.insert(key, ());
+    if std::mem::replace(&mut peer.open_sent, true) {
+        return;
+    }
+    let open = open(key, document);
+    cx.outbox.send(link, &open);
+    acks::send_first_acks(cx, link, key);
+}
+
+/// Repeats our Open on one link.
+pub(crate) fn send_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
+    if let Some(document) = cx.documents.get(key) {
+        cx.outbox.send(link, &open(key, document));
+    }
+}
+
+/// States anew what is held here and who writes it.
+pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
+    let Some(document) = cx.documents.get(key) else {
+        return;
+    };
+    let open = open(key, document).encode();
+    let peers = document.peers.iter();
+    for (&link, _) in peers.filter(|(_, peer)| peer.open_sent) {
+        cx.outbox.send_frame(link, Some(key), Arc::clone(&open));
+    }
+}
+
+/// A document was shut: one for which there was no room is opened in its place.
+pub(crate) fn retry_over_limit(cx: &mut Context, link: LinkId) {
+    let Some(session) = cx.links.get(&link).filter(|it| it.was_full) else {
+        return;
+    };
+    for key in session.documents.clone().keys() {
+        let document = cx.documents.get_mut(key);
+        let peer = document.and_then(|document| document.peers.get_mut(&link));
+        if let Some(peer) = peer.filter(|it| it.refused == Some(ErrorCode::LimitDocuments)) {
+            peer.refused = None;
+            peer.open_sent = false;
+            return open_once(cx, link, key);
+        }
+    }
+}
+
+pub(crate) fn open_to_mesh(cx: &mut Context, key: DocumentKey) {
+    if !RELAY {
+        return;
+    }
+    let pushes = |link| cx.links.get(link).is_some_and(|link| link.pushes());
+    let links = cx.mesh.iter().filter(|&link| pushes(link));
+    for link in links.copied().collect::<Vec<LinkId>>() {
+        open_once(cx, link, key);
+    }
+}
+
+/// Sends a client's Open as soon as the link's window allows.
+pub(crate) fn queue_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
+    match cx.links.get_mut(&link) {
+        Some(session) if session.kind == LinkKind::Up => {
+            session.opens.get_or_insert_default().waiting.push_back(key);
+            send_queued_opens(cx, link);
+        }
+        _ => open_once(cx, link, key),
+    }
+}
+
+pub(crate) fn batch_arrived(cx: &mut Context, link: LinkId) {
+    if let Some(window) = cx.links.get_mut(&link).and_then(|it| it.opens.as_mut()) {
+        window.in_flight = window.in_flight.saturating_sub(BATCH_OPENS);
+        send_queued_opens(cx, link);
+    }
+}
+
+pub(crate) fn send_queued_opens(cx: &mut Context, link: LinkId) {
+    loop {
+        let session = cx.links.get_mut(&link).filter(|it| it.paused.is_none());
+        let window = session.and_then(|it| it.opens.as_mut());
+        let Some(window) = window.filter(|it| it.in_flight < 2 * BATCH_OPENS) else {
+            return;
+        };
+        let Some(key) = window.waiting.pop_front() else {
+            return;
+        };
+        window.in_flight += 1;
+        let ends_batch = window.in_flight % BATCH_OPENS == 0;
+        open_once(cx, link, key);
+        if ends_batch {
+            cx.outbox.send(link, &Message::Ping { number: BATCH_PING });
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The state that a node lends to each of its parts, with the lookups and replies that all of them need.
+
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
+
+use crate::algo::timer::{Alarm, Timers};
+use crate::base::config::{Config, Role, RELAY};
+use crate::base::error::ErrorCode;
+use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::rights::Right;
+use crate::base::time::Time;
+use crate::protocol::event::Event;
+use crate::protocol::input::LinkKind;
+use crate::protocol::message::Message;
+use crate::state::document::Documents;
+use crate::state::frame_cache::FrameCache;
+use crate::state::link::Link;
+use crate::state::link_access::LinkAccess;
+use crate::state::outbox::Outbox;
+use crate::state::peer::Peer;
+
+/// A node's settings, clock, links, documents and pending outputs.
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) config: Config,
+    pub(crate) now: Time,
+    pub(crate) documents: Documents,
+    /// Boxed, because a B-tree that grows at its end leaves half of its slots empty.
+    pub(crate) links: BTreeMap<LinkId, Box<Link>>,
+    /// The links to other relays that have completed the handshake.
+    pub(crate) mesh: BTreeSet<LinkId>,
+    pub(crate) timers: Timers,
+    pub(crate) frames: FrameCache,
+    pub(crate) outbox: Outbox,
+    pub(crate) events: Vec<Event>,
+    /// Whether the shell decides on access beyond what tokens grant.
+    pub(crate) defers_opens: bool,
+}
+
+impl Context {
+    pub(crate) fn new(config: Config) -> Self {
+        Self {
+            config,
+            now: Time::default(),
+            documents: Documents::default(),
+            links: BTreeMap::new(),
+            mesh: BTreeSet::new(),
+            timers: Timers::default(),
+            frames: FrameCache::default(),
+            outbox: Outbox::default(),
+            events: Vec::new(),
+            defers_opens: false,
+        }
+    }
+
+    pub(crate) fn start_call(&mut self, now: Time) {
+        self.now = self.now.max(now);
+        self.events.clear();
+    }
+
+    pub(crate) fn peer_mut(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut Peer> {
+        Some(self.documents.get_mut(key)?.peers.get_mut(&link)?)
+    }
+
+    pub(crate) fn knows_control(&self, link: LinkId) -> bool {
+        self.links.get(&link).is_some_and(|it| it.knows_control())
+    }
+
+    pub(crate) fn link_access(&mut self, link: LinkId) -> Option<&mut LinkAccess> {
+        self.links
+            .get_mut(&link)
+            .filter(|_| RELAY)?
+            .access
+            .as_deref_mut()
+    }
+
+    pub(crate) fn their_channel(&self, link: LinkId, name: &DocumentName) -> Option<Channel> {
+        self.documents
+            .by_name(name)?
+            .peers
+            .get(&link)?
+            .their_channel
+    }
+
+    pub(crate) fn arm_link(&mut self, link: LinkId) {
+        let deadline = self
+            .links
+            .get(&link)
+            .map(|session| session.deadline(&self.config.limits));
+        self.timers.set(Alarm::Link(link), deadline);
+    }
+
+    /// Says that a delta was not taken; the link goes on.
+    pub(crate) fn reject(&mut self, link: LinkId, key: DocumentKey, code: ErrorCode, value: u64) {
+        let Some(document) = self.documents.get(key) else {
+            return;
+        };
+        let about = document
+            .peers
+            .get(&link)
+            .and_then(|peer| peer.their_channel);
+        self.outbox
+            .problem(Some(&document.name), Some(link), code, value);
+        self.outbox
+            .send_error(link, Some(key), (code, about, value));
+    }
+
+    pub(crate) fn may_write(&self, link: LinkId, key: DocumentKey) -> bool {
+        match (self.links.get(&link), self.documents.get(key)) {
+            (Some(session), Some(document)) if RELAY => session.may(&document.name, Right::Write),
+            _ => true,
+        }
+    }
+
+    pub(crate) fn arm_document(&mut self, key: DocumentKey) {
+        let deadline = self.documents.get(key).and_then(|document| {
+            let presence = document.presences.deadline();
+            let peers = document
+                .peers
+                .values()
+                .take_while(|_| self.config.role() == Role::Client);
+            let retry = peers
+                .filter_map(|it| it.subscription.as_ref()?.retry_at)
+                .min();
+            [
+                document.failed_until,
+                document.ack_batch_due,
+                document.synced_due,
+                presence,
+                retry,
+            ]
+            .into_iter()
+            .flatten()
+            .min()
+        });
+        self.timers.set(Alarm::Document(key), deadline);
+    }
+
+    /// Says that a document will not be opened here.
+    pub(crate) fn refuse(
+        &mut self,
+        link: LinkId,
+        name: &DocumentName,
+        channel: Channel,
+        code: ErrorCode,
+        value: u64,
+    ) {
+        self.outbox.problem(Some(name), Some(link), code, value);
+        let key = self.documents.key(name);
+        self.outbox
+            .send_error(link, key, (code, Some(channel), value));
+    }
+
+    /// Our number of the document that the peer calls `channel`. An unknown one is nothing bad: it
+    /// was shut while the message was under way.
+    pub(crate) fn key_of(&self, link: LinkId, channel: Channel) -> Option<DocumentKey> {
+        self.links.get(&link)?.channels.get(channel).copied()
+    }
+
+    /// Links on which a client opens its documents.
+    pub(crate) fn client_links(&self) -> Vec<LinkId> {
+        let ready = self.links.iter().filter(|(_, link)| link.is_ready());
+        ready
+            .filter(|(_, link)| link.kind != LinkKind::Mesh)
+            .map(|(&link, _)| link)
+            .collect()
+    }
+
+    pub(crate) fn size(&self, document: &DocumentName) -> u64 {
+        self.documents
+            .by_name(document)
+            .map_or(0, |it| it.size.bytes)
+    }
+
+    /// Sends an error that the client may retry by repeating its Open. Older clients ignore unknown
+    /// codes, so they get `LIMIT_DELTA`, which they treat as a refusal.
+    pub(crate) fn reject_for_now(
+        &mut self,
+        link: LinkId,
+        key: DocumentKey,
+        code: ErrorCode,
+        limit: u64,
+    ) {
+        let now = self.now;
+        if let Some(peer) = self.peer_mut(link, key) {
+            peer.owes_gap = true;
+            // Deltas in flight depend on the refused one. Reporting that gap would only fetch it again.
+            peer.gap = Some(now);
+        }
+        let code = if self.knows_control(link) {
+            code
+        } else {
+            ErrorCode::LimitDelta
+        };
+        self.reject(link, key, code, limit);
+    }
+
+    /// Only relays have anything to compare; what a client says of it is left alone.
+    pub(crate) fn mesh_link(&mut self, link: LinkId) -> Option<&mut Link> {
+        let session = self.links.get_mut(&link).filter(|_| RELAY)?;
+        session.is_mesh().then_some(session)
+    }
+
+    /// Tells a peer, once until there is progress or time has passed, where to send from.
+    pub(crate) fn report_gap(&mut self, link: LinkId, key: DocumentKey) {
+        let Some(document) = self.documents.get_mut(key) else {
+            return;
+        };
+        let Some(peer) = document.peers.get_mut(&link) else {
+            return;
+        };
+        if peer.may_report(self.now, self.config.limits.gap_time) {
+            peer.gap = Some(self.now);
+            self.send_gap(link, key);
+        }
+    }
+
+    /// Tells a peer where to send from.
+    pub(crate) fn send_gap(&mut self, link: LinkId, key: DocumentKey) {
+        if let Some(document) = self.documents.get(key) {
+            let (channel, version) = (key, document.version.clone());
+            self.outbox.send(link, &Message::Gap { channel, version });
+        }
+    }
+
+    pub(crate) fn clear_gap(&mut self, link: LinkId, key: DocumentKey) {
+        let peer = self
+            .documents
+            .get_mut(key)
+            .and_then(|document| document.peers.get_mut(&link));
+        if let Some(peer) = peer {
+            peer.gap = None;
+        }
+    }
+
+    pub(crate) fn is_uplink(&self, link: LinkId) -> bool {
+        self.links
+            .get(&link)
+            .is_some_and(|it| it.kind == LinkKind::Up)
+    }
+}
