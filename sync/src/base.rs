@@ -3,6 +3,7 @@
 pub(crate) mod backoff;
 pub(crate) mod capacity;
 pub(crate) mod config;
+pub mod deletion;
 pub(crate) mod error;
 pub(crate) mod hash;
 pub(crate) mod ids;

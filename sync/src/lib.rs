@@ -91,6 +91,7 @@ mod protocol;
 mod relay;
 mod replication;
 mod state;
+mod workspace;
 
 #[doc(hidden)]
 pub use compat::*;
@@ -100,6 +101,7 @@ pub use algo::riblt::Symbol;
 pub use base::backoff::Backoff;
 pub use base::capacity::{is_near_limit, Capacity, Quota};
 pub use base::config::{Config, Role};
+pub use base::deletion;
 pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
 pub use base::limits::{Limits, Rate, RateLimit};
@@ -108,10 +110,15 @@ pub use base::rights::{Grant, Right, Rights, Scope, Token};
 pub use base::time::Time;
 pub use node::{LinkInfo, Node};
 pub use protocol::control::{Control, NOTICE_BYTES_MAX, PROTOCOL_VERSION_MAX};
-pub use protocol::event::Event;
+pub use protocol::event::{Event, FetchedDocument};
 pub use protocol::input::{Input, LinkKind};
 pub use protocol::message::{
     FeedEntry, FeedPage, Hello, Message, Part, PurgeRecords, Symbols, PROTOCOL_VERSIONS,
 };
 pub use protocol::output::{Frame, Level, Output};
 pub use protocol::wire::WireError;
+pub use protocol::workspace::{
+    DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCH_DELTAS_MAX,
+};
+pub use workspace::entry::{ChangeKind, DocumentState, Keep, WorkspaceChange, WorkspaceEntry};
+pub use workspace::index::WorkspaceStatus;

@@ -15,7 +15,7 @@ use crate::algo::reassembly::Reassembly;
 use crate::algo::timer::Alarm;
 use crate::base::capacity::Capacity;
 use crate::base::config::{Config, Role, RELAY};
-use crate::base::error::{Denial, ErrorCode, ProtocolError};
+use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId, NodeId};
 use crate::base::purge_record::{PurgeRecord, RelayId};
 use crate::base::rights::Right;
@@ -24,13 +24,18 @@ use crate::protocol::control::NOTICE_BYTES_MAX;
 use crate::protocol::event::Event;
 use crate::protocol::input::{Input, LinkKind};
 use crate::protocol::output::{Level, Output};
+use crate::protocol::workspace::DocumentLog;
 use crate::relay::admission::{Admission, Arrival, HeldDelta};
 use crate::relay::change_feed::Feed;
+use crate::relay::listings::{Listings, PrefixAccess};
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::{access, anti_entropy, ownership};
 use crate::replication::{acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
+use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
+use crate::workspace::index::WorkspaceStatus;
+use crate::workspace::Workspaces;
 
 /// One participant: any number of documents on any number of links.
 ///
@@ -46,6 +51,8 @@ pub struct Node {
     feed: Feed,
     purges: Purges,
     notices: Notices,
+    listings: Listings,
+    workspaces: Workspaces,
 }
 
 /// What a node knows about one of its links.
@@ -87,6 +94,8 @@ impl Node {
             feed: Feed::default(),
             purges: Purges::default(),
             notices: Notices::default(),
+            listings: Listings::default(),
+            workspaces: Workspaces::default(),
         }
     }
 
@@ -95,7 +104,7 @@ impl Node {
     pub fn handle(&mut self, now: Time, input: Input) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         self.dispatch_input(input);
-        self.cx.outbox.drain()
+        self.finish_call()
     }
 
     /// Takes the events of the last call that returned outputs. The next such call discards them.
@@ -182,7 +191,8 @@ impl Node {
             link,
             kind: session.kind,
             node: session.remote,
-            answered: session.channels.len() > 0
+            answered: session.has_listed
+                || session.channels.len() > 0
                 || session
                     .documents
                     .keys()
@@ -223,7 +233,7 @@ impl Node {
         if access::has_open(&self.cx, link, document) {
             self.decide(link, document, right);
         }
-        self.cx.outbox.drain()
+        self.finish_call()
     }
 
     /// Fails closed: suspends a client's document until the next [`Node::set_access`], and sends the
@@ -247,7 +257,7 @@ impl Node {
                     .send_error(link, key, (code, Some(channel), 0));
             }
         }
-        self.cx.outbox.drain()
+        self.finish_call()
     }
 
     /// Closes a link with `UNAUTHENTICATED` and tells the peer why. This may also answer
@@ -260,7 +270,7 @@ impl Node {
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         self.denied(link, reason);
-        self.cx.outbox.drain()
+        self.finish_call()
     }
 
     /// Tells a relay at start-up that its copy of a document is corrupt. Until a peer or client uploads
@@ -311,7 +321,7 @@ impl Node {
                 }
             }
         }
-        self.cx.outbox.drain()
+        self.finish_call()
     }
 
     /// Sends `payload` to every relay that is linked, directly or not, now or within ten minutes.
@@ -337,7 +347,7 @@ impl Node {
             self.notices
                 .flood(&mut self.cx, None, id, Duration::MAX, payload.into());
         }
-        self.cx.outbox.drain()
+        self.finish_call()
     }
 
     /// The highest access that a connected relay has stated for a document. `None` if there is no
@@ -425,14 +435,192 @@ impl Node {
         uplink::is_synced(&self.cx, document)
     }
 
+    /// Sets the total size of a document's attachments on a relay. It counts towards quotas, but not
+    /// towards the document size limit. The document need not exist. Call [`Node::set_capacity`] first.
+    pub fn set_attachment_bytes(&mut self, document: &DocumentName, bytes: u64) {
+        self.admission
+            .set_attachment_bytes(&self.cx, document, bytes);
+    }
+
+    /// Checks whether a document's attachments may grow by `growth` bytes.
+    ///
+    /// # Errors
+    /// `PURGED`, or the quota that would be exceeded.
+    pub fn admit_attachment(
+        &self,
+        document: &DocumentName,
+        growth: u64,
+    ) -> Result<(), ProtocolError> {
+        let refusal = if self.is_purged(document) {
+            Some((ErrorCode::Purged, 0))
+        } else {
+            self.admission.exceeded_quota(&self.cx, document, growth)
+        };
+        refusal.map_or(Ok(()), |(code, value)| {
+            Err(ProtocolError {
+                code,
+                value,
+                reporter: Reporter::Here,
+            })
+        })
+    }
+
+    /// Makes a client follow the documents whose names start with `prefix`. `entries` is the index that the
+    /// shell has persisted. If the workspace is already open, only `keep` is applied.
+    ///
+    /// The shell must then handle [`Event::Workspace`], [`Event::Fetched`] and [`Event::Refresh`].
+    pub fn open_workspace(
+        &mut self,
+        now: Time,
+        prefix: &str,
+        keep: Keep,
+        entries: Vec<WorkspaceEntry>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.open(&self.cx, prefix, keep, entries);
+        self.finish_call()
+    }
+
+    /// Stops following a prefix, and drops its index and any changes that were not taken.
+    pub fn close_workspace(
+        &mut self,
+        now: Time,
+        prefix: &str,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.close(&mut self.cx, prefix);
+        self.finish_call()
+    }
+
+    /// Reports the version that storage durably holds of a closed document. The empty version means that
+    /// the copy was removed. The node tracks open documents itself.
+    pub fn workspace_stored(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        version: &VersionVector,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.set_stored(document, version);
+        self.finish_call()
+    }
+
+    /// Ends the job for one document of [`Event::Fetched`] or [`Event::Refresh`]. A failed job is retried
+    /// after a delay that doubles from 5 seconds to 5 minutes.
+    pub fn workspace_job_done(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        ok: bool,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.job_done(self.cx.now, document, ok);
+        self.finish_call()
+    }
+
+    /// The counts and progress of a workspace; `None` if it is not open.
+    pub fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
+        Some(self.workspaces.get(prefix)?.status(&self.cx))
+    }
+
+    /// The entries of a workspace in name order, including deleted documents.
+    pub fn workspace_entries(&self, prefix: &str) -> impl Iterator<Item = &WorkspaceEntry> {
+        self.workspaces
+            .get(prefix)
+            .into_iter()
+            .flat_map(|it| it.index.entries())
+    }
+
+    /// One entry of a workspace.
+    pub fn workspace_entry(
+        &self,
+        prefix: &str,
+        document: &DocumentName,
+    ) -> Option<&WorkspaceEntry> {
+        self.workspaces.get(prefix)?.index.get(document)
+    }
+
+    /// Takes the entries that have changed since the last call, one per name. The shell persists them
+    /// at its own pace; a lost update only causes extra traffic.
+    pub fn take_workspace_changes(&mut self, prefix: &str) -> Vec<WorkspaceChange> {
+        self.workspaces
+            .get_mut(prefix)
+            .map_or_else(Vec::new, |it| it.index.take_changes())
+    }
+
+    /// The prefixes that a client has subscribed to on this relay, including refused ones.
+    pub fn subscribed_prefixes(&self, link: LinkId) -> impl Iterator<Item = &str> {
+        self.listings.prefixes(link)
+    }
+
+    /// Answers [`Event::WorkspaceAccessRequest`], or revises the answer: the client has `right` to every
+    /// document under the prefix, in addition to its token's grants.
+    pub fn set_workspace_access(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        prefix: &str,
+        right: Option<Right>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.listings
+            .set_access(&mut self.cx, link, prefix, PrefixAccess::Decided(right));
+        self.finish_call()
+    }
+
+    /// Fails closed: suspends a subscription until the next [`Node::set_workspace_access`], unless the
+    /// client's token covers the whole prefix.
+    pub fn workspace_access_unavailable(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        prefix: &str,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.listings
+            .set_access(&mut self.cx, link, prefix, PrefixAccess::Unavailable);
+        self.finish_call()
+    }
+
+    /// Answers [`Event::Read`] with durable documents, in the requested order. A document that is left out,
+    /// or has more than [`FETCH_DELTAS_MAX`](crate::FETCH_DELTAS_MAX) deltas, is opened by the client instead.
+    pub fn documents_read(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        documents: Vec<DocumentLog>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.listings.send_documents(&mut self.cx, link, documents);
+        self.listings.resume(&mut self.cx, &self.purges, link);
+        self.finish_call()
+    }
+
+    /// Lets the workspaces react to the call, and returns its outputs.
+    fn finish_call(&mut self) -> impl Iterator<Item = Output> + '_ {
+        if RELAY {
+            for name in self.feed.take_changed() {
+                self.listings.document_changed(&mut self.cx, &name);
+            }
+        }
+        self.workspaces.advance(&mut self.cx);
+        self.cx.outbox.drain()
+    }
+
     fn dispatch_input(&mut self, input: Input) {
         match input {
             Input::Open {
                 document,
                 version,
                 own,
-            } => self.open(&document, &version, own),
-            Input::Shut { document } => self.shut(&document),
+            } => {
+                self.open(&document, &version, own);
+                self.workspaces.document_saved(&self.cx, &document);
+            }
+            Input::Shut { document } => {
+                self.shut(&document);
+                self.workspaces.document_closed(&document);
+            }
             Input::Mark { mark } => self.purges.restore(&mut self.cx, mark),
             Input::Purge { document, lift } => self.request_purge(&document, lift),
             Input::Purged { ids } => self.purged(&ids),
@@ -450,7 +638,10 @@ impl Node {
             Input::Received { link, bytes } => self.received(link, &bytes),
             Input::ReceivedText { link } => self.fail_text(link),
             Input::Local { document, delta } => self.local(&document, delta),
-            Input::Flushed { document, version } => self.flushed(&document, &version),
+            Input::Flushed { document, version } => {
+                self.flushed(&document, &version);
+                self.workspaces.document_saved(&self.cx, &document);
+            }
             Input::StoreFailed { document, code } => self.store_failed(&document, code),
             Input::Lost { document } => self.lost(&document),
             Input::Loaded {
@@ -484,6 +675,9 @@ impl Node {
     fn tick(&mut self) {
         while let Some(alarm) = self.cx.timers.pop_due(self.cx.now) {
             match alarm {
+                Alarm::Listing(link) => self.listings.resume(&mut self.cx, &self.purges, link),
+                // Retries start in `finish_call`.
+                Alarm::Downloads => {}
                 Alarm::Link(link) => self.link_alarm(link),
                 Alarm::Document(key) => self.document_alarm(key),
                 Alarm::Reassembly => incoming::assembly_alarm(&mut self.cx, &mut self.reassembly),

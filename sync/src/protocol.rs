@@ -6,3 +6,4 @@ pub(crate) mod input;
 pub(crate) mod message;
 pub(crate) mod output;
 pub(crate) mod wire;
+pub(crate) mod workspace;

@@ -5,6 +5,7 @@ pub(crate) mod admission;
 pub(crate) mod anti_entropy;
 pub(crate) mod change_feed;
 pub(crate) mod idle;
+pub(crate) mod listings;
 pub(crate) mod notice;
 pub(crate) mod ownership;
 pub(crate) mod purge;

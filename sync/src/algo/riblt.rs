@@ -8,7 +8,9 @@
 //! on). We depart from the paper in that a symbol has no count: whose an item is, everybody knows of their
 //! own.
 
+use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::ordered::BTreeSet;
+use driftwood_crdt::DecodeError;
 
 use crate::base::hash::{mix, HashKey, GOLDEN};
 
@@ -22,6 +24,21 @@ pub struct Symbol {
 }
 
 impl Symbol {
+    pub(crate) fn write(self, out: &mut Writer) {
+        out.u64_le(self.sum);
+        out.raw(&self.check.to_le_bytes());
+    }
+
+    pub(crate) fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let sum = input.u64_le()?;
+        let mut check = [0; 4];
+        check.copy_from_slice(input.raw(4)?);
+        Ok(Self {
+            sum,
+            check: u32::from_le_bytes(check),
+        })
+    }
+
     fn add(&mut self, other: Self) {
         self.sum ^= other.sum;
         self.check ^= other.check;

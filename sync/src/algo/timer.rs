@@ -11,6 +11,8 @@ pub(crate) enum Alarm {
     Link(LinkId),
     Document(DocumentKey),
     Reassembly,
+    Listing(LinkId),
+    Downloads,
 }
 
 /// Alarms by time. Whoever is woken looks at what is due and sets the next one, so an alarm that

@@ -130,16 +130,44 @@ pub(crate) struct Usage {
     pub(crate) capacity: Capacity,
     /// For each quota, the totals by matched prefix.
     totals: Vec<BTreeMap<Box<str>, Total>>,
+    /// The attachment bytes of each document that has any.
+    attachments: BTreeMap<DocumentName, u64>,
 }
 
 impl Usage {
     pub(crate) fn new(capacity: Capacity) -> Self {
         let totals = capacity.quotas.iter().map(|_| BTreeMap::new()).collect();
-        Self { capacity, totals }
+        Self {
+            capacity,
+            totals,
+            attachments: BTreeMap::new(),
+        }
+    }
+
+    fn attached(&self, name: &DocumentName) -> u64 {
+        self.attachments.get(name).copied().unwrap_or(0)
+    }
+
+    /// Sets the attachment bytes of a document of `size` bytes.
+    pub(crate) fn attach(&mut self, name: &DocumentName, size: u64, bytes: u64) {
+        let before = self.attachments.remove(name).unwrap_or(0);
+        self.resize(name, size + before, size + bytes);
+        if bytes > 0 {
+            self.attachments.insert(name.clone(), bytes);
+        }
+    }
+
+    /// Carries the attachment sizes over from an earlier capacity, before any document is counted.
+    pub(crate) fn inherit_attachments(&mut self, earlier: &Self) {
+        for (name, &bytes) in &earlier.attachments {
+            self.attach(name, 0, bytes);
+        }
     }
 
     /// Records a change of a document's size. A document of size 0 does not exist.
     pub(crate) fn resize(&mut self, name: &DocumentName, before: u64, after: u64) {
+        let attached = self.attached(name);
+        let (before, after) = (before + attached, after + attached);
         for (quota, totals) in self.capacity.quotas.iter().zip(&mut self.totals) {
             let Some(prefix) = quota.prefix(name) else {
                 continue;
@@ -192,7 +220,7 @@ impl Usage {
     ) -> impl Iterator<Item = Gauge<'a>> {
         self.gauges(name, size).filter(move |gauge| {
             let more = match gauge.code {
-                ErrorCode::QUOTA_DOCUMENTS => u64::from(size == 0),
+                ErrorCode::QUOTA_DOCUMENTS => u64::from(size == 0 && self.attached(name) == 0),
                 _ => growth,
             };
             more > 0 && gauge.used.saturating_add(more) > gauge.limit

@@ -14,7 +14,7 @@ macro_rules! codes {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ErrorCode {
             $($(#[$doc])+ $variant,)+
-            /// Any other code. The associated constants name those of protocol version 3.
+            /// Any other code. The associated constants name those added after protocol version 2.
             Other(u16),
         }
 
@@ -116,12 +116,16 @@ codes! {
     UNDELIVERABLE = 19;
     /// The relay cannot check access to the document now. It resumes the document when it can.
     ACCESS_UNAVAILABLE = 20;
+    /// No connected relay speaks protocol version 4, which workspaces need.
+    WORKSPACES_UNSUPPORTED = 21;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
     QUOTA_BYTES = 44;
     /// A write would exceed a quota on the number of documents; the value is the quota.
     QUOTA_DOCUMENTS = 45;
+    /// Too many workspaces on one connection; the value is the limit.
+    LIMIT_WORKSPACES = 46;
 }
 
 impl ErrorCode {
@@ -254,6 +258,8 @@ impl ProtocolError {
             ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes; delete content, or raise the relay's --max-document-bytes",
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
             ErrorCode::QUOTA_DOCUMENTS => "the quota of # documents is reached; purge a document, or raise the relay's --quota",
+            ErrorCode::WORKSPACES_UNSUPPORTED => "the relay does not support workspaces; upgrade the relay",
+            ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::Other(_) => "unknown error code; the peer may run a newer version",
         }
     }

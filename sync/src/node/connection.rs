@@ -17,6 +17,7 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Hello, Message, PROTOCOL_VERSIONS};
 use crate::protocol::output::Output;
 use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
+use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
 use crate::relay::admission::Arrival;
 use crate::relay::{access, anti_entropy, reconcile};
 use crate::replication::opens::BATCH_PING;
@@ -81,6 +82,13 @@ impl Node {
                     }
                     return;
                 }
+                Err(error) => return self.fail(link, ErrorCode::BadFrame, error.offset() as u64),
+            }
+        }
+        if session.is_ready() && session.version >= VERSION_OF_WORKSPACES {
+            match WorkspaceMessage::decode(bytes) {
+                Ok(None) => {}
+                Ok(Some(message)) => return self.on_workspace(link, message, bytes.len()),
                 Err(error) => return self.fail(link, ErrorCode::BadFrame, error.offset() as u64),
             }
         }
@@ -233,6 +241,19 @@ impl Node {
                 );
             }
             _ => {}
+        }
+    }
+
+    fn on_workspace(&mut self, link: LinkId, message: WorkspaceMessage, bytes: usize) {
+        if !self.within_rate(link, None, bytes) {
+            return;
+        }
+        if self.cx.config.role() == Role::Client {
+            return self.workspaces.receive(&mut self.cx, link, message);
+        }
+        match self.listings.receive(&mut self.cx, link, message) {
+            Ok(()) => self.listings.resume(&mut self.cx, &self.purges, link),
+            Err(code) => self.fail(link, code, 0),
         }
     }
 
@@ -408,6 +429,7 @@ impl Node {
         catch_up::start_loads(&mut self.cx, link);
         anti_entropy::send_feed(&mut self.cx, &self.feed, link);
         opens::send_queued_opens(&mut self.cx, link);
+        self.listings.resume(&mut self.cx, &self.purges, link);
     }
 
     /// What is due on a link, and when to look again.
@@ -549,6 +571,9 @@ impl Node {
             return;
         };
         self.cx.mesh.remove(&link);
+        if RELAY {
+            self.listings.disconnected(&mut self.cx, link);
+        }
         self.cx.timers.set(Alarm::Link(link), None);
         for key in session.documents.keys() {
             self.remove_peer(link, key);
@@ -615,7 +640,10 @@ impl Node {
         if other || session.is_mesh() && !rights.relay {
             return self.fail(link, ErrorCode::Unauthenticated, 0);
         }
-        if session.rights.is_some() {
+        if let Some(before) = &session.rights {
+            if (before.relay, &before.grants) != (rights.relay, &rights.grants) {
+                self.listings.grants_changed(&mut self.cx, link);
+            }
             self.apply_rights(link, rights);
             return self.cx.arm_link(link);
         }

@@ -13,8 +13,8 @@ use crate::protocol::output::Frame;
 use crate::protocol::wire::read_code;
 
 /// The newest protocol version that a [`Node`](crate::Node) speaks. A program that announces it must
-/// decode [`Control`] as well as [`Message`](crate::Message).
-pub const PROTOCOL_VERSION_MAX: u64 = 3;
+/// decode [`Control`] and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message).
+pub const PROTOCOL_VERSION_MAX: u64 = 4;
 
 /// The first version with control messages.
 pub(crate) const VERSION_OF_CONTROL: u64 = 3;

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_crdt::VersionVector;
+
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::rights::Right;
 
 /// A notification from [`Node::events`](crate::Node::events).
 ///
-/// A shell may ignore every event except those that it asked for with
-/// [`Node::defer_opens`](crate::Node::defer_opens) or [`Node::set_capacity`](crate::Node::set_capacity).
+/// A relay's shell must answer [`Event::Read`] to serve workspace downloads. Other events need an answer only after
+/// [`Node::defer_opens`](crate::Node::defer_opens), [`Node::set_capacity`](crate::Node::set_capacity)
+/// or [`Node::open_workspace`](crate::Node::open_workspace).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -71,4 +74,48 @@ pub enum Event {
         /// The delta, which has not been stored.
         delta: Arc<[u8]>,
     },
+    /// The status or the entries of a workspace may have changed.
+    Workspace {
+        /// The workspace's prefix.
+        prefix: Arc<str>,
+    },
+    /// Whole documents arrived for a workspace. Store their deltas, then call
+    /// [`Node::workspace_stored`](crate::Node::workspace_stored) and
+    /// [`Node::workspace_job_done`](crate::Node::workspace_job_done) for each. Treat a document that is
+    /// stored or open by now as an [`Event::Refresh`].
+    Fetched {
+        /// About 64 KiB of documents.
+        documents: Vec<FetchedDocument>,
+    },
+    /// A workspace needs a document synced. Open it, wait until it is synced and flushed, close it, and call
+    /// [`Node::workspace_job_done`](crate::Node::workspace_job_done).
+    Refresh {
+        /// The document.
+        document: DocumentName,
+    },
+    /// A subscription waits for [`Node::set_workspace_access`](crate::Node::set_workspace_access). Relays only.
+    WorkspaceAccessRequest {
+        /// The link to the client.
+        link: LinkId,
+        /// The subscribed prefix.
+        prefix: Arc<str>,
+    },
+    /// A client fetches whole documents. Answer with [`Node::documents_read`](crate::Node::documents_read). Relays only.
+    Read {
+        /// The link to the client.
+        link: LinkId,
+        /// The documents; possibly none.
+        documents: Vec<DocumentName>,
+    },
+}
+
+/// A document of [`Event::Fetched`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchedDocument {
+    /// The document's name.
+    pub name: DocumentName,
+    /// The version that the deltas build. It is durable on the relay.
+    pub version: VersionVector,
+    /// Encoded deltas from the empty version, in merge order.
+    pub deltas: Vec<Arc<[u8]>>,
 }

@@ -54,6 +54,25 @@ pub(crate) enum Arrival {
 }
 
 impl Admission {
+    pub(crate) fn set_attachment_bytes(&mut self, cx: &Context, name: &DocumentName, bytes: u64) {
+        if let Some(usage) = &mut self.usage {
+            usage.attach(name, cx.size(name), bytes);
+        }
+    }
+
+    /// The code and limit of a quota that `growth` more bytes would exceed.
+    pub(crate) fn exceeded_quota(
+        &self,
+        cx: &Context,
+        name: &DocumentName,
+        growth: u64,
+    ) -> Option<(ErrorCode, u64)> {
+        let mut exceeded = self.usage.as_ref()?.exceeded(name, cx.size(name), growth);
+        exceeded
+            .find(|it| it.prefix.is_some())
+            .map(|it| (it.code, it.limit))
+    }
+
     /// Takes the delta that was held for measurement.
     pub(crate) fn release(&mut self, document: &DocumentName) -> Option<HeldDelta> {
         let held = self.held.remove(document)?;
@@ -63,6 +82,9 @@ impl Admission {
 
     pub(crate) fn set_capacity(&mut self, cx: &Context, capacity: Capacity) {
         let mut usage = Usage::new(capacity);
+        if let Some(earlier) = &self.usage {
+            usage.inherit_attachments(earlier);
+        }
         for document in cx.documents.all() {
             usage.resize(&document.name, 0, document.size.bytes);
         }

@@ -26,6 +26,8 @@ const DOCUMENTS_A_SYMBOL: usize = 20;
 /// All that is listed.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
+    /// The documents that were listed or unlisted during the current call.
+    changed: Vec<DocumentName>,
     order: BTreeMap<u64, DocumentKey>,
     /// The highest number that was given out.
     head: u64,
@@ -38,6 +40,10 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
+    pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = DocumentName> + '_ {
+        self.changed.drain(..)
+    }
+
     pub(crate) fn head(&self) -> u64 {
         self.head
     }
@@ -116,6 +122,7 @@ impl Feed {
             return;
         }
         let number = self.number(key, old);
+        self.changed.push(document.name.clone());
         document.listed = Some(FeedPosition { number, digest });
         if let Some(sketch) = &mut self.sketch {
             let secret = sketch.secret();
@@ -145,6 +152,7 @@ impl Feed {
             return;
         }
         self.order.remove(&entry.number);
+        self.changed.push(name.clone());
         if let Some(sketch) = &mut self.sketch {
             let item = sketch.secret().item(name, entry.digest);
             sketch.toggle(item);

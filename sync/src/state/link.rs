@@ -11,7 +11,7 @@ use crate::base::config::RELAY;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, NodeId};
 use crate::base::limits::Limits;
 use crate::base::purge_record::RelayId;
-use crate::base::rights::{Right, Rights};
+use crate::base::rights::{Right, Rights, Scope};
 use crate::base::time::Time;
 use crate::protocol::control::VERSION_OF_CONTROL;
 use crate::protocol::input::LinkKind;
@@ -77,6 +77,8 @@ pub(crate) struct Link {
     pub(crate) opens: Option<Box<OpenWindow>>,
     /// Whether the peer has ever answered `LIMIT_DOCUMENTS`.
     pub(crate) was_full: bool,
+    /// Whether the relay has answered a workspace subscription.
+    pub(crate) has_listed: bool,
     /// Whether our token changed between our hello and theirs.
     pub(crate) token_is_stale: bool,
     /// The end of the last pause that the peer was asked to make.
@@ -116,6 +118,7 @@ impl Link {
             access: None,
             opens: None,
             was_full: false,
+            has_listed: false,
             token_is_stale: false,
             throttled_until: now,
         }
@@ -148,6 +151,21 @@ impl Link {
         }
         let crowded = self.crowded.values().copied();
         crowded.chain(self.congested).min()
+    }
+
+    /// The access that the peer's token grants to every name under a prefix.
+    pub(crate) fn prefix_right(&self, prefix: &str) -> Option<Right> {
+        let Some(rights) = self.rights.as_ref().filter(|it| !it.relay) else {
+            return Some(Right::Write);
+        };
+        let covers =
+            |scope: &Scope| matches!(scope, Scope::Prefix(outer) if prefix.starts_with(&**outer));
+        rights
+            .grants
+            .iter()
+            .filter(|it| covers(&it.scope))
+            .map(|it| it.right)
+            .max()
     }
 
     pub(crate) fn is_ready(&self) -> bool {

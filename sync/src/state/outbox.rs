@@ -4,6 +4,7 @@ use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentName, LinkId};
 use crate::protocol::message::Message;
 use crate::protocol::output::{Frame, Output};
+use crate::protocol::workspace::WorkspaceMessage;
 
 /// Outputs in the order in which they are to be carried out.
 #[derive(Debug, Default)]
@@ -58,6 +59,14 @@ impl Outbox {
             link,
             error,
         });
+    }
+
+    pub(crate) fn send_workspace(&mut self, link: LinkId, message: &WorkspaceMessage) {
+        self.send_frame(link, None, message.encode());
+    }
+
+    pub(crate) fn pending(&self) -> &[Output] {
+        &self.outputs
     }
 
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Output> + '_ {

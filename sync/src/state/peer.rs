@@ -149,7 +149,7 @@ impl SentAcks {
 /// What somebody is to be told about: of each replica, how far, and how far they were told.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcks {
-    replicas: BTreeMap<ReplicaId, PendingAck>,
+    pub(super) replicas: BTreeMap<ReplicaId, PendingAck>,
 }
 
 impl PendingAcks {
@@ -185,7 +185,7 @@ impl PendingAcks {
 }
 
 #[derive(Debug)]
-struct PendingAck {
+pub(super) struct PendingAck {
     want: u64,
     told: u64,
 }

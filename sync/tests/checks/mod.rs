@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Config, Control, DocumentName, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output,
-    Part, Role, Time, PROTOCOL_VERSIONS,
+    Part, Role, Time, WorkspaceMessage, PROTOCOL_VERSIONS,
 };
 use peak_alloc::PeakAlloc;
 
@@ -47,6 +47,9 @@ fn bounded<T>(len: usize, factor: usize, call: impl Fn() -> T) -> T {
 pub(crate) fn message(bytes: &[u8]) {
     if let Ok(Some(control)) = bounded(bytes.len(), FACTOR, || Control::decode(bytes)) {
         assert!(*control.encode() == *bytes, "another encoding");
+    }
+    if let Ok(Some(message)) = bounded(bytes.len(), FACTOR, || WorkspaceMessage::decode(bytes)) {
+        assert!(*message.encode() == *bytes, "another encoding");
     }
     let decode = || Message::decode(bytes);
     if let Ok(message) = bounded(bytes.len(), FACTOR, decode) {

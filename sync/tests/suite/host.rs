@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, Dot, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Channel, Config, DocumentName, ErrorCode, Event, Frame, Grant, Input, Level, LinkId, Mark,
-    MarkId, Node, NodeId, Output, PeerId, ProtocolError, Reporter, Right, Rights, Role, Scope,
-    Time, Token,
+    Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame, Grant, Input, Level,
+    LinkId, Mark, MarkId, Node, NodeId, Output, PeerId, ProtocolError, Reporter, Right, Rights,
+    Role, Scope, Time, Token, WorkspaceMessage,
 };
 
+use crate::devices::Device;
 use crate::random::Random;
 
 /// What one document left on disk.
@@ -41,11 +42,17 @@ impl Log {
 }
 
 /// A token is the name of its principal. `guest` has no grants, and `relay…` is a relay.
+/// `NAME read PREFIX` and `NAME write PREFIX` narrow the default grant, which is write access to everything.
 fn rights(token: &Token) -> Rights {
-    let principal = String::from_utf8(token.0.clone()).unwrap();
-    let scope = Scope::Prefix("".into());
+    let mut words = std::str::from_utf8(&token.0).unwrap().split(' ');
+    let principal = words.next().unwrap();
+    let right = if words.next() == Some("read") {
+        Right::Read
+    } else {
+        Right::Write
+    };
+    let scope = Scope::Prefix(words.next().unwrap_or_default().into());
     let is_guest = principal == "guest";
-    let right = Right::Write;
     Rights {
         relay: principal.starts_with("relay"),
         principal: principal.into(),
@@ -99,6 +106,8 @@ pub(crate) struct Host {
     pub(crate) marks: BTreeMap<MarkId, Mark>,
     pub(crate) stores: usize,
     pub(crate) loads: usize,
+    pub(crate) device: Device,
+    logins: BTreeMap<LinkId, Rights>,
 }
 
 impl Host {
@@ -125,6 +134,8 @@ impl Host {
             marks: BTreeMap::new(),
             stores: 0,
             loads: 0,
+            device: Device::default(),
+            logins: BTreeMap::new(),
         }
     }
 
@@ -155,7 +166,10 @@ impl Host {
                 link,
                 channel,
                 frame,
-            } => effects.push(Effect::Send(link, channel, frame)),
+            } => {
+                self.check_disclosure(link, &frame);
+                effects.push(Effect::Send(link, channel, frame));
+            }
             Output::Disconnect { link, code, reason } => {
                 effects.push(Effect::Close(link, code, reason));
             }
@@ -213,6 +227,7 @@ impl Host {
             }
             Output::Login { link, token } => {
                 let rights = rights(&token);
+                self.logins.insert(link, rights.clone());
                 next.push_back(Input::Admitted { link, rights });
             }
             Output::Bind {
@@ -227,6 +242,40 @@ impl Host {
                 self.last_error = Some(error);
             }
         }
+    }
+
+    /// A workspace message names only documents that the receiver's current token covers.
+    fn check_disclosure(&self, link: LinkId, frame: &[u8]) {
+        let names: Vec<DocumentName> = match WorkspaceMessage::decode(frame).unwrap() {
+            Some(WorkspaceMessage::Listing { entries, .. }) => {
+                entries.into_iter().map(|it| it.0).collect()
+            }
+            Some(WorkspaceMessage::Documents { documents, .. }) => {
+                documents.into_iter().map(|it| it.0).collect()
+            }
+            _ => return,
+        };
+        if let Some(rights) = self
+            .logins
+            .get(&link)
+            .filter(|it| &*it.principal != "guest")
+        {
+            assert!(
+                names.iter().all(|name| rights.to(name).is_some()),
+                "disclosed {names:?}"
+            );
+        }
+    }
+
+    /// Stores a whole document durably.
+    pub(crate) fn put(&mut self, document: DocumentName, deltas: Vec<Arc<[u8]>>) {
+        let flushed = deltas.len();
+        self.disk.insert(document, Log { deltas, flushed });
+    }
+
+    pub(crate) fn durable_log(&self, document: DocumentName) -> DocumentLog {
+        let log = &self.disk[&document];
+        (document, log.deltas[..log.flushed].to_vec())
     }
 
     fn store(

@@ -4,6 +4,7 @@
 mod access;
 mod convergence;
 mod delivery;
+mod devices;
 mod flows;
 mod greed;
 mod host;
@@ -20,5 +21,6 @@ mod scale;
 mod slow;
 mod survey;
 mod wire;
+mod workspace;
 mod world;
 mod writers;

@@ -96,8 +96,8 @@ fn a_second_hello() {
 #[test]
 fn a_version_that_is_not_spoken_here() {
     let mut relay = Relay::strict();
-    let outputs = relay.receive(&[0x01, 7, 9, 1, 2, 3]);
-    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 3);
+    let outputs = relay.receive(&[0x01, 7, 9, 1, 2, 4]);
+    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 4);
 }
 
 #[test]

@@ -362,8 +362,8 @@ fn what_relays_list_out_of_order_is_an_error() {
 #[test]
 fn a_hello_of_another_version_is_told_from_garbage() {
     // What follows the versions is of a layout that we do not know.
-    let error = Message::decode(&[0x01, 4, 9, 0xaa, 0xbb]).unwrap_err();
-    assert_eq!(error, WireError::Version { min: 4, max: 9 });
+    let error = Message::decode(&[0x01, 5, 9, 0xaa, 0xbb]).unwrap_err();
+    assert_eq!(error, WireError::Version { min: 5, max: 9 });
     assert!(matches!(
         Message::decode(&[0x01, 2, 1]),
         Err(WireError::Decode(_))

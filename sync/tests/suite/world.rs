@@ -106,6 +106,8 @@ pub(crate) struct World {
     pub(crate) delivered: BTreeMap<u8, usize>,
     /// The bytes of those with a delta.
     pub(crate) delta_bytes: usize,
+    /// The bytes of all delivered frames.
+    pub(crate) bytes: usize,
     pub(crate) closes: Vec<(u16, ErrorCode)>,
 }
 
@@ -127,6 +129,7 @@ impl World {
             last_number: 0,
             delivered: BTreeMap::new(),
             delta_bytes: 0,
+            bytes: 0,
             closes: Vec::new(),
         }
     }
@@ -376,6 +379,7 @@ impl World {
         };
         let tag = if frame[0] == NEXT { DELTA } else { frame[0] };
         *self.delivered.entry(tag).or_default() += 1;
+        self.bytes += frame.len();
         self.delta_bytes += if tag == DELTA { frame.len() } else { 0 };
         let twice = duplicates && REPEATABLE.contains(&frame[0]) && self.random.one_in(8);
         for _ in 0..=usize::from(twice) {

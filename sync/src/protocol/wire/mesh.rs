@@ -136,8 +136,7 @@ fn write_symbols(symbols: &Symbols, out: &mut Writer) {
     out.varint(symbols.from);
     out.varint(symbols.symbols.len() as u64);
     for symbol in &symbols.symbols {
-        out.u64_le(symbol.sum);
-        out.raw(&symbol.check.to_le_bytes());
+        symbol.write(out);
     }
 }
 
@@ -148,13 +147,7 @@ fn read_symbols(input: &mut Reader<'_>) -> Result<Symbols, DecodeError> {
     let count = input.count(usize::MAX, "symbols", 12)?;
     let mut symbols = Vec::with_capacity(count);
     for _ in 0..count {
-        let sum = input.u64_le()?;
-        let mut check = [0; 4];
-        check.copy_from_slice(input.raw(4)?);
-        symbols.push(Symbol {
-            sum,
-            check: u32::from_le_bytes(check),
-        });
+        symbols.push(Symbol::read(input)?);
     }
     Ok(Symbols {
         secret,

@@ -1,0 +1,309 @@
+//! The workspace messages of protocol version 4, and their encoding.
+
+use std::sync::Arc;
+
+use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::DecodeError;
+
+use crate::algo::riblt::Symbol;
+use crate::base::config::RELAY;
+use crate::base::hash::HashKey;
+use crate::base::ids::{DocumentName, NAME_BYTES_MAX};
+use crate::protocol::output::Frame;
+use crate::protocol::wire::read_name;
+
+/// The first protocol version with workspaces.
+pub(crate) const VERSION_OF_WORKSPACES: u64 = 4;
+/// The most workspaces on one connection.
+pub(crate) const WORKSPACES_MAX: usize = 64;
+/// The most documents in one message.
+pub(crate) const PAGE_DOCUMENTS_MAX: usize = 512;
+/// The most symbols in a `Subscribe`.
+pub(crate) const SUBSCRIBE_SYMBOLS_MAX: usize = 1 << 15;
+/// The most unanswered `Fetch` messages for one workspace.
+pub(crate) const FETCHES_MAX: usize = 16;
+/// The stored size of the documents that a client requests in one `Fetch`.
+pub(crate) const FETCH_BYTES: u64 = 64 << 10;
+/// The most deltas for one document in [`Node::documents_read`](crate::Node::documents_read).
+pub const FETCH_DELTAS_MAX: usize = 8;
+
+const SUBSCRIBE: u8 = 0x19;
+const UNSUBSCRIBE: u8 = 0x1a;
+const LISTING: u8 = 0x1b;
+const FETCH: u8 = 0x1c;
+const DOCUMENTS: u8 = 0x1d;
+
+/// A document's name, and deltas that build it from the empty version. No deltas means that the
+/// document has to be opened instead.
+pub type DocumentLog = (DocumentName, Vec<Arc<[u8]>>);
+
+/// What a listing says about a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Summary {
+    /// The relay has no such document.
+    Missing,
+    /// The document was purged.
+    Purged,
+    /// The relay stores the document.
+    Stored {
+        /// The digest of its durable version vector.
+        digest: u64,
+        /// Its stored size.
+        bytes: u64,
+        /// Whether that version is [deleted](crate::deletion).
+        deleted: bool,
+        /// Whether the subscriber lacks write access.
+        read_only: bool,
+    },
+}
+
+impl Summary {
+    /// The item that stands for a stored document in a sketch. Sizes differ between relays and are left out.
+    pub(crate) fn item(self, key: u64, name: &DocumentName) -> Option<u64> {
+        match self {
+            Self::Stored {
+                digest, read_only, ..
+            } => Some(HashKey([key, read_only.into()]).item(name, digest)),
+            Self::Missing | Self::Purged => None,
+        }
+    }
+
+    pub(crate) fn write(self, out: &mut Writer) {
+        match self {
+            Self::Missing => out.byte(0),
+            Self::Purged => out.byte(1),
+            Self::Stored {
+                digest,
+                bytes,
+                deleted,
+                read_only,
+            } => {
+                out.byte(4 | u8::from(deleted) | u8::from(read_only) << 1);
+                out.u64_le(digest);
+                out.varint(bytes);
+            }
+        }
+    }
+
+    pub(crate) fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match input.byte()? {
+            0 => Self::Missing,
+            1 => Self::Purged,
+            flags @ 4..=7 => Self::Stored {
+                digest: input.u64_le()?,
+                bytes: input.varint()?,
+                deleted: flags & 1 != 0,
+                read_only: flags & 2 != 0,
+            },
+            _ => return Err(input.error("unknown document state")),
+        })
+    }
+}
+
+/// The state of a subscription after a [`WorkspaceMessage::Listing`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ListingStatus {
+    /// More pages follow.
+    Partial,
+    /// The client's listing is current.
+    Complete,
+    /// The sketch was too short. The client subscribes again with a longer one, or with none.
+    NeedSymbols,
+    /// The client's rights have changed. It subscribes again.
+    Restart,
+    /// The client has no right to any name under the prefix.
+    Forbidden,
+    /// The relay cannot determine the client's rights now.
+    Unavailable,
+    /// The connection has too many workspaces.
+    TooMany,
+}
+
+impl ListingStatus {
+    /// By their byte on the wire.
+    const ALL: [Self; 7] = [
+        Self::Partial,
+        Self::Complete,
+        Self::NeedSymbols,
+        Self::Restart,
+        Self::Forbidden,
+        Self::Unavailable,
+        Self::TooMany,
+    ];
+}
+
+/// A message about a workspace. Without the `relay` feature, only a client's messages are encoded
+/// and only a relay's are decoded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WorkspaceMessage {
+    /// Starts or replaces the client's subscription to a prefix.
+    Subscribe {
+        /// A new number, which later messages refer to.
+        request: u64,
+        /// At most 256 bytes; may be empty.
+        prefix: Arc<str>,
+        /// The hash key of the sketch.
+        key: u64,
+        /// A sketch of the listing that the client has. Empty to request the whole listing.
+        symbols: Vec<Symbol>,
+    },
+    /// Ends a subscription.
+    Unsubscribe {
+        /// The subscription.
+        request: u64,
+    },
+    /// Updates the client's listing.
+    Listing {
+        /// The subscription.
+        request: u64,
+        /// What the client does next.
+        status: ListingStatus,
+        /// The items of the client's sketch that the relay does not have, in ascending order.
+        stale: Vec<u64>,
+        /// New and changed entries.
+        entries: Vec<(DocumentName, Summary)>,
+    },
+    /// Requests whole documents without opening them.
+    Fetch {
+        /// The subscription.
+        request: u64,
+        /// Names under its prefix.
+        names: Vec<DocumentName>,
+    },
+    /// Answers the oldest unanswered `Fetch`.
+    Documents {
+        /// The subscription.
+        request: u64,
+        /// The client opens any requested document that is not among these.
+        documents: Vec<DocumentLog>,
+    },
+}
+
+impl WorkspaceMessage {
+    /// Encodes the message as one frame.
+    pub fn encode(&self) -> Frame {
+        let (tag, request) = match self {
+            Self::Subscribe { request, .. } => (SUBSCRIBE, request),
+            Self::Unsubscribe { request } => (UNSUBSCRIBE, request),
+            Self::Listing { request, .. } => (LISTING, request),
+            Self::Fetch { request, .. } => (FETCH, request),
+            Self::Documents { request, .. } => (DOCUMENTS, request),
+        };
+        let mut out = Writer::new();
+        out.byte(tag);
+        out.varint(*request);
+        match self {
+            Self::Subscribe {
+                prefix,
+                key,
+                symbols,
+                ..
+            } => {
+                out.str(prefix);
+                out.u64_le(*key);
+                write_list(&mut out, symbols, |out, symbol| symbol.write(out));
+            }
+            Self::Fetch { names, .. } => {
+                write_list(&mut out, names, |out, name| out.str(name.as_str()));
+            }
+            Self::Listing {
+                status,
+                stale,
+                entries,
+                ..
+            } if RELAY => {
+                out.byte(*status as u8);
+                write_list(&mut out, stale, |out, item| out.u64_le(*item));
+                write_list(&mut out, entries, |out, (name, summary)| {
+                    out.str(name.as_str());
+                    summary.write(out);
+                });
+            }
+            Self::Documents { documents, .. } if RELAY => {
+                write_list(&mut out, documents, |out, (name, deltas)| {
+                    out.str(name.as_str());
+                    write_list(out, deltas, |out, delta| out.bytes(delta));
+                });
+            }
+            _ => {}
+        }
+        out.into_vec().into()
+    }
+
+    /// Decodes one frame. Returns `None` if its tag is not that of a workspace message.
+    ///
+    /// # Errors
+    /// If the frame is empty or a malformed workspace message.
+    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, DecodeError> {
+        let input = &mut Reader::new(bytes);
+        let message = match input.byte()? {
+            SUBSCRIBE if RELAY => {
+                let (request, prefix) = (input.varint()?, input.str()?);
+                if prefix.len() > NAME_BYTES_MAX {
+                    return Err(input.error("prefix exceeds 256 bytes"));
+                }
+                Self::Subscribe {
+                    request,
+                    prefix: prefix.into(),
+                    key: input.u64_le()?,
+                    symbols: read_list(input, SUBSCRIBE_SYMBOLS_MAX, Symbol::read)?,
+                }
+            }
+            UNSUBSCRIBE if RELAY => Self::Unsubscribe {
+                request: input.varint()?,
+            },
+            FETCH if RELAY => Self::Fetch {
+                request: input.varint()?,
+                names: read_list(input, PAGE_DOCUMENTS_MAX, read_name)?,
+            },
+            LISTING => Self::Listing {
+                request: input.varint()?,
+                status: *ListingStatus::ALL
+                    .get(usize::from(input.byte()?))
+                    .ok_or_else(|| input.error("unknown listing status"))?,
+                stale: read_list(input, SUBSCRIBE_SYMBOLS_MAX, Reader::u64_le)?,
+                entries: read_list(input, PAGE_DOCUMENTS_MAX, |input| {
+                    Ok((read_name(input)?, Summary::read(input)?))
+                })?,
+            },
+            DOCUMENTS => Self::Documents {
+                request: input.varint()?,
+                documents: read_list(input, PAGE_DOCUMENTS_MAX, read_log)?,
+            },
+            _ => return Ok(None),
+        };
+        input.finish()?;
+        Ok(Some(message))
+    }
+}
+
+fn read_log(input: &mut Reader<'_>) -> Result<DocumentLog, DecodeError> {
+    let name = read_name(input)?;
+    Ok((
+        name,
+        read_list(input, FETCH_DELTAS_MAX, |input| {
+            input.bytes().map(Arc::from)
+        })?,
+    ))
+}
+
+fn write_list<T>(out: &mut Writer, items: &[T], write: impl Fn(&mut Writer, &T)) {
+    out.varint(items.len() as u64);
+    for item in items {
+        write(out, item);
+    }
+}
+
+fn read_list<'a, T>(
+    input: &mut Reader<'a>,
+    max: usize,
+    read: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    let mut items = Vec::new();
+    for _ in 0..input.count(max, "list too long", 1)? {
+        items.push(read(input)?);
+    }
+    Ok(items)
+}

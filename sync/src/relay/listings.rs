@@ -1,0 +1,475 @@
+//! The relay's side of workspaces: listings, coalesced pushes and bulk downloads.
+//!
+//! A subscription is a set of names whose entries the client has yet to receive. Entries are read, and
+//! rights are checked, when a page is sent. Nothing outlives the connection: a client that reconnects,
+//! or whose rights change, sends a sketch of its listing and receives the difference.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
+
+use crate::algo::riblt::{solve, Sketch, Symbol};
+use crate::algo::timer::Alarm;
+use crate::base::config::RELAY;
+use crate::base::deletion;
+use crate::base::error::ErrorCode;
+use crate::base::hash::HashKey;
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::base::rights::{Right, Scope};
+use crate::base::time::Time;
+use crate::protocol::event::Event;
+use crate::protocol::workspace::{
+    DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCHES_MAX, FETCH_BYTES,
+    FETCH_DELTAS_MAX, PAGE_DOCUMENTS_MAX, WORKSPACES_MAX,
+};
+use crate::relay::purge::Purges;
+use crate::state::context::Context;
+use crate::state::document::Document;
+
+/// The least time between two pushes on one link.
+const PUSH_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between two pages, in which the shell can report congestion and serve other links.
+const PAGE_INTERVAL: Duration = Duration::from_millis(1);
+/// Bounds the names in one page, so that a slow link delivers it before the heartbeat times out.
+const PAGE_NAME_BYTES: usize = 32 << 10;
+/// Comparing this many documents or symbols counts as one message in the connection's rate limit.
+const ITEMS_PER_MESSAGE: usize = 16;
+/// Bounds a `Documents` message. It leaves room for documents that grew after they were listed.
+const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
+
+/// The shell's decision on a prefix.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum PrefixAccess {
+    #[default]
+    NotRequested,
+    Requested,
+    Decided(Option<Right>),
+    Unavailable,
+}
+
+#[derive(Debug, Default)]
+struct Subscription {
+    request: u64,
+    access: PrefixAccess,
+    /// `None` until the client's listing has been compared under its current rights.
+    backlog: Option<Backlog>,
+}
+
+/// What a subscriber has yet to receive.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// Set until the first page, which is sent even if it is empty.
+    stale: Option<Vec<u64>>,
+    names: BTreeSet<DocumentName>,
+    fetches: VecDeque<Vec<DocumentName>>,
+}
+
+#[derive(Debug, Default)]
+struct Subscriber {
+    subscriptions: BTreeMap<Arc<str>, Subscription>,
+    /// The subscription whose documents the shell is reading. A link has one read at a time.
+    reading: Option<u64>,
+    next_push: Time,
+}
+
+/// All workspace subscriptions on a relay.
+#[derive(Debug, Default)]
+pub(crate) struct Listings {
+    subscribers: BTreeMap<LinkId, Subscriber>,
+    by_prefix: BTreeMap<Arc<str>, BTreeSet<LinkId>>,
+}
+
+impl Subscriber {
+    fn find(&mut self, request: u64) -> Option<(&Arc<str>, &mut Subscription)> {
+        self.subscriptions
+            .iter_mut()
+            .find(|(_, it)| it.request == request)
+    }
+}
+
+impl Listings {
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        message: WorkspaceMessage,
+    ) -> Result<(), ErrorCode> {
+        let subscriber = self.subscribers.entry(link).or_default();
+        match message {
+            WorkspaceMessage::Subscribe {
+                request,
+                prefix,
+                key,
+                symbols,
+            } => {
+                let all = &mut subscriber.subscriptions;
+                if all.len() >= WORKSPACES_MAX && !all.contains_key(&prefix) {
+                    send_status(cx, link, request, ListingStatus::TooMany);
+                    return Ok(());
+                }
+                self.by_prefix
+                    .entry(prefix.clone())
+                    .or_default()
+                    .insert(link);
+                let subscription = all.entry(prefix.clone()).or_default();
+                subscription.request = request;
+                subscription.backlog = None;
+                if let Err(status) = subscription.start(cx, link, prefix, key, &symbols) {
+                    send_status(cx, link, request, status);
+                }
+                subscriber.next_push = cx.now;
+            }
+            WorkspaceMessage::Unsubscribe { request } => {
+                if let Some(prefix) = subscriber.find(request).map(|(prefix, _)| prefix.clone()) {
+                    subscriber.subscriptions.remove(&prefix);
+                    self.unindex(link, &prefix);
+                }
+            }
+            WorkspaceMessage::Fetch { request, names } => {
+                if let Some(backlog) = subscriber
+                    .find(request)
+                    .and_then(|(_, it)| it.backlog.as_mut())
+                {
+                    if backlog.fetches.len() >= FETCHES_MAX {
+                        return Err(ErrorCode::RateLimited);
+                    }
+                    backlog.fetches.push_back(names);
+                }
+            }
+            WorkspaceMessage::Listing { .. } | WorkspaceMessage::Documents { .. } => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn prefixes(&self, link: LinkId) -> impl Iterator<Item = &str> {
+        let subscriber = self.subscribers.get(&link).into_iter();
+        subscriber
+            .flat_map(|it| it.subscriptions.keys())
+            .map(|prefix| &**prefix)
+    }
+
+    pub(crate) fn disconnected(&mut self, cx: &mut Context, link: LinkId) {
+        if let Some(subscriber) = self.subscribers.remove(&link) {
+            cx.timers.set(Alarm::Listing(link), None);
+            for prefix in subscriber.subscriptions.keys() {
+                self.unindex(link, prefix);
+            }
+        }
+    }
+
+    fn unindex(&mut self, link: LinkId, prefix: &str) {
+        if let Some(links) = self.by_prefix.get_mut(prefix) {
+            links.remove(&link);
+            if links.is_empty() {
+                self.by_prefix.remove(prefix);
+            }
+        }
+    }
+
+    pub(crate) fn set_access(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        prefix: &str,
+        access: PrefixAccess,
+    ) {
+        let subscriber = self.subscribers.get_mut(&link);
+        if let Some(subscription) = subscriber.and_then(|it| it.subscriptions.get_mut(prefix)) {
+            if std::mem::replace(&mut subscription.access, access) != access {
+                subscription.restart(cx, link);
+            }
+        }
+    }
+
+    /// Restarts a link's subscriptions, because its new token has other grants.
+    pub(crate) fn grants_changed(&mut self, cx: &mut Context, link: LinkId) {
+        if let Some(subscriber) = self.subscribers.get_mut(&link) {
+            for subscription in subscriber.subscriptions.values_mut() {
+                subscription.restart(cx, link);
+            }
+        }
+    }
+
+    /// Queues a push to every subscriber that may read the document.
+    pub(crate) fn document_changed(&mut self, cx: &mut Context, name: &DocumentName) {
+        if self.by_prefix.is_empty() {
+            return;
+        }
+        let text = name.as_str();
+        for prefix in (0..=text.len()).filter_map(|end| text.get(..end)) {
+            for &link in self.by_prefix.get(prefix).into_iter().flatten() {
+                let Some(subscriber) = self.subscribers.get_mut(&link) else {
+                    continue;
+                };
+                let subscription = subscriber.subscriptions.get_mut(prefix);
+                let permitted = subscription.filter(|it| it.access.right(cx, link, name).is_some());
+                let backlog = permitted.and_then(|it| it.backlog.as_mut());
+                if backlog.is_some_and(|it| it.names.insert(name.clone())) {
+                    cx.timers
+                        .set(Alarm::Listing(link), Some(subscriber.next_push.max(cx.now)));
+                }
+            }
+        }
+    }
+
+    /// Starts the next read and sends the next page, unless the link is congested.
+    pub(crate) fn resume(&mut self, cx: &mut Context, purges: &Purges, link: LinkId) {
+        let is_free = RELAY && cx.links.get(&link).is_some_and(|it| !it.is_busy());
+        let Some(subscriber) = self.subscribers.get_mut(&link).filter(|_| is_free) else {
+            return;
+        };
+        let mut has_more = false;
+        for (prefix, subscription) in &mut subscriber.subscriptions {
+            if subscriber.reading.is_none() {
+                subscriber.reading = subscription.start_read(cx, link, prefix);
+            }
+            has_more |= subscription.has_page();
+        }
+        if has_more && cx.now >= subscriber.next_push {
+            let all = &mut subscriber.subscriptions;
+            // The longest backlog goes first, so that a busy document cannot starve a listing.
+            let waiting = all.values_mut().filter(|it| it.has_page());
+            let rank = |it: &Backlog| (it.stale.is_some(), it.names.len());
+            if let Some(next) = waiting.max_by_key(|it| it.backlog.as_ref().map(rank)) {
+                next.send_page(cx, purges, link);
+            }
+            has_more = all.values().any(Subscription::has_page);
+            subscriber.next_push = cx.now
+                + if has_more {
+                    PAGE_INTERVAL
+                } else {
+                    PUSH_INTERVAL
+                };
+        }
+        cx.timers.set(
+            Alarm::Listing(link),
+            has_more.then_some(subscriber.next_push),
+        );
+    }
+
+    /// Answers the `Fetch` that the shell has read.
+    pub(crate) fn send_documents(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        mut documents: Vec<DocumentLog>,
+    ) {
+        let subscriber = self.subscribers.get_mut(&link);
+        let found = subscriber.and_then(|it| {
+            let request = it.reading.take()?;
+            it.find(request)
+        });
+        let Some((prefix, subscription)) = found.filter(|(_, it)| it.backlog.is_some()) else {
+            return;
+        };
+        let mut room = ANSWER_BYTES_MAX;
+        // Rights may have ended, or a purge begun, during the read.
+        documents.retain(|(name, deltas)| {
+            let bytes = deltas.iter().map(|delta| delta.len() as u64).sum();
+            subscription.may_fetch(cx, link, prefix, name)
+                && deltas.len() <= FETCH_DELTAS_MAX
+                && take_room(&mut room, bytes)
+        });
+        let request = subscription.request;
+        cx.outbox
+            .send_workspace(link, &WorkspaceMessage::Documents { request, documents });
+    }
+}
+
+impl Subscription {
+    /// Compares the client's sketch with the documents that it may read, or asks the shell for its rights first.
+    fn start(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        prefix: Arc<str>,
+        key: u64,
+        symbols: &[Symbol],
+    ) -> Result<(), ListingStatus> {
+        let granted = cx.links.get(&link).and_then(|it| it.prefix_right(&prefix));
+        match self.access {
+            _ if !cx.defers_opens || granted >= Some(Right::Write) => {}
+            PrefixAccess::NotRequested => {
+                self.access = PrefixAccess::Requested;
+                cx.events
+                    .push(Event::WorkspaceAccessRequest { link, prefix });
+                return Ok(());
+            }
+            PrefixAccess::Requested => return Ok(()),
+            PrefixAccess::Unavailable if granted.is_none() => {
+                return Err(ListingStatus::Unavailable)
+            }
+            PrefixAccess::Unavailable | PrefixAccess::Decided(_) => {}
+        }
+        let keys = if granted.or(self.access.decided()).is_some() {
+            cx.documents.with_prefix(&prefix).collect()
+        } else {
+            granted_documents(cx, link, &prefix).ok_or(ListingStatus::Forbidden)?
+        };
+        if let Some(session) = cx.links.get_mut(&link) {
+            let rate = cx.config.limits.messages;
+            let cost = ((keys.len() + symbols.len()) / ITEMS_PER_MESSAGE) as u64;
+            session.bucket.take(cx.now, cost.min(rate.burst / 8), rate);
+        }
+        let mut sketch = Sketch::new(HashKey([key, 0]), symbols.len());
+        let mut items = Vec::new();
+        for document in keys.iter().filter_map(|&key| cx.documents.get(key)) {
+            let name = &document.name;
+            let right = self.access.right(cx, link, name);
+            if let Some(item) = right.and_then(|right| summary(document, right).item(key, name)) {
+                sketch.toggle(item);
+                items.push((item, name));
+            }
+        }
+        let mut difference = BTreeSet::new();
+        if !symbols.is_empty() {
+            difference = solve(sketch.symbols(), symbols).ok_or(ListingStatus::NeedSymbols)?;
+            items.retain(|(item, _)| difference.remove(item));
+        }
+        self.backlog = Some(Backlog {
+            stale: Some(difference.into_iter().collect()),
+            names: items.into_iter().map(|(_, name)| name.clone()).collect(),
+            fetches: VecDeque::new(),
+        });
+        Ok(())
+    }
+
+    fn restart(&mut self, cx: &mut Context, link: LinkId) {
+        self.backlog = None;
+        send_status(cx, link, self.request, ListingStatus::Restart);
+    }
+
+    fn has_page(&self) -> bool {
+        self.backlog
+            .as_ref()
+            .is_some_and(|it| it.stale.is_some() || !it.names.is_empty())
+    }
+
+    fn send_page(&mut self, cx: &mut Context, purges: &Purges, link: LinkId) {
+        let Some(backlog) = &mut self.backlog else {
+            return;
+        };
+        let (mut entries, mut name_bytes) = (Vec::new(), 0);
+        while entries.len() < PAGE_DOCUMENTS_MAX && name_bytes < PAGE_NAME_BYTES {
+            let Some(name) = backlog.names.pop_first() else {
+                break;
+            };
+            let Some(right) = self.access.right(cx, link, &name) else {
+                continue;
+            };
+            let summary = match cx.documents.by_name(&name) {
+                Some(document) => summary(document, right),
+                None if purges.is_purged(&name) => Summary::Purged,
+                None => Summary::Missing,
+            };
+            name_bytes += name.as_str().len();
+            entries.push((name, summary));
+        }
+        let status = if backlog.names.is_empty() {
+            ListingStatus::Complete
+        } else {
+            ListingStatus::Partial
+        };
+        let stale = backlog.stale.take().unwrap_or_default();
+        cx.outbox.send_workspace(
+            link,
+            &WorkspaceMessage::Listing {
+                request: self.request,
+                status,
+                stale,
+                entries,
+            },
+        );
+    }
+
+    /// Asks the shell for the documents of the oldest `Fetch`, if any, and returns its request number.
+    fn start_read(&mut self, cx: &mut Context, link: LinkId, prefix: &str) -> Option<u64> {
+        let mut documents = self.backlog.as_mut()?.fetches.pop_front()?;
+        let mut room = ANSWER_BYTES_MAX;
+        documents.retain(|name| {
+            self.may_fetch(cx, link, prefix, name) && take_room(&mut room, cx.size(name))
+        });
+        cx.events.push(Event::Read { link, documents });
+        Some(self.request)
+    }
+
+    fn may_fetch(&self, cx: &Context, link: LinkId, prefix: &str, name: &DocumentName) -> bool {
+        name.as_str().starts_with(prefix)
+            && self.access.right(cx, link, name).is_some()
+            && cx
+                .documents
+                .by_name(name)
+                .is_some_and(|it| it.listed.is_some())
+    }
+}
+
+impl PrefixAccess {
+    fn decided(self) -> Option<Right> {
+        match self {
+            Self::Decided(right) => right,
+            _ => None,
+        }
+    }
+
+    /// A client's right to a name under the prefix. Decisions on single open documents do not count,
+    /// because the listing would then change with every Open.
+    fn right(self, cx: &Context, link: LinkId, name: &DocumentName) -> Option<Right> {
+        let rights = cx.links.get(&link)?.rights.as_ref();
+        rights
+            .map_or(Some(Right::Write), |it| it.to(name))
+            .max(self.decided())
+    }
+}
+
+/// The documents of the grants that lie within a prefix; `None` if there is no such grant.
+fn granted_documents(cx: &Context, link: LinkId, prefix: &str) -> Option<BTreeSet<DocumentKey>> {
+    let mut keys: Option<BTreeSet<DocumentKey>> = None;
+    for grant in &cx.links.get(&link)?.rights.as_ref()?.grants {
+        match &grant.scope {
+            Scope::Prefix(inner) if inner.starts_with(prefix) => keys
+                .get_or_insert_default()
+                .extend(cx.documents.with_prefix(inner)),
+            Scope::Name(name) if name.starts_with(prefix) => {
+                let key = DocumentName::new(name)
+                    .ok()
+                    .and_then(|name| cx.documents.key(&name));
+                keys.get_or_insert_default().extend(key);
+            }
+            _ => {}
+        }
+    }
+    keys
+}
+
+fn summary(document: &Document, right: Right) -> Summary {
+    document
+        .listed
+        .map_or(Summary::Missing, |listed| Summary::Stored {
+            digest: listed.digest,
+            bytes: document.size.bytes,
+            deleted: deletion::is_deleted(&document.durable),
+            read_only: right < Right::Write,
+        })
+}
+
+fn take_room(room: &mut u64, bytes: u64) -> bool {
+    let fits = bytes <= *room;
+    if fits {
+        *room -= bytes;
+    }
+    fits
+}
+
+fn send_status(cx: &mut Context, link: LinkId, request: u64, status: ListingStatus) {
+    cx.outbox.send_workspace(
+        link,
+        &WorkspaceMessage::Listing {
+            request,
+            status,
+            stale: Vec::new(),
+            entries: Vec::new(),
+        },
+    );
+}

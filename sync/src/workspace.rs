@@ -1,0 +1,214 @@
+//! The client's side of workspaces: an index of the documents under a prefix, and their downloads.
+//!
+//! All workspaces follow one relay at a time. A listing never causes a local copy to be dropped, because
+//! the relay may be lagging or may have lost data.
+
+pub(crate) mod downloads;
+pub(crate) mod entry;
+pub(crate) mod index;
+pub(crate) mod subscription;
+
+use driftwood_crdt::VersionVector;
+
+use crate::algo::timer::Alarm;
+use crate::base::error::ErrorCode;
+use crate::base::ids::{DocumentName, LinkId};
+use crate::base::time::Time;
+use crate::protocol::event::Event;
+use crate::protocol::input::LinkKind;
+use crate::protocol::output::Output;
+use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
+use crate::state::context::Context;
+use crate::workspace::entry::{Keep, WorkspaceEntry};
+use crate::workspace::subscription::Workspace;
+
+/// A client's open workspaces.
+#[derive(Debug, Default)]
+pub(crate) struct Workspaces {
+    open: Vec<Workspace>,
+    /// The relay that provides the listings.
+    link: Option<LinkId>,
+    /// Whether relays are connected and none of them supports workspaces.
+    unsupported: bool,
+    last_request: u64,
+}
+
+impl Workspaces {
+    pub(crate) fn get(&self, prefix: &str) -> Option<&Workspace> {
+        self.open.iter().find(|it| &*it.prefix == prefix)
+    }
+
+    pub(crate) fn get_mut(&mut self, prefix: &str) -> Option<&mut Workspace> {
+        self.open.iter_mut().find(|it| &*it.prefix == prefix)
+    }
+
+    fn containing<'a>(
+        &'a mut self,
+        name: &'a DocumentName,
+    ) -> impl Iterator<Item = &'a mut Workspace> {
+        self.open.iter_mut().filter(|it| it.contains(name))
+    }
+
+    pub(crate) fn open(
+        &mut self,
+        cx: &Context,
+        prefix: &str,
+        keep: Keep,
+        entries: Vec<WorkspaceEntry>,
+    ) {
+        if let Some(workspace) = self.get_mut(prefix) {
+            return workspace.set_keep(keep);
+        }
+        let mut workspace = Workspace::new(prefix, keep, entries);
+        workspace.reset(
+            self.unsupported
+                .then_some(ErrorCode::WORKSPACES_UNSUPPORTED),
+        );
+        for document in cx.documents.all() {
+            if document.open && workspace.contains(&document.name) {
+                workspace.set_stored(&document.name, &document.durable);
+            }
+        }
+        self.open.push(workspace);
+    }
+
+    pub(crate) fn close(&mut self, cx: &mut Context, prefix: &str) {
+        let Some(position) = self.open.iter().position(|it| &*it.prefix == prefix) else {
+            return;
+        };
+        let request = self.open.remove(position).request;
+        if let Some(link) = self.link {
+            cx.outbox
+                .send_workspace(link, &WorkspaceMessage::Unsubscribe { request });
+        }
+        self.open.iter_mut().for_each(Workspace::retry_over_limit);
+    }
+
+    pub(crate) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
+        for workspace in self.containing(name) {
+            workspace.set_stored(name, version);
+        }
+    }
+
+    /// Copies the durable version of an open document to the indexes.
+    pub(crate) fn document_saved(&mut self, cx: &Context, name: &DocumentName) {
+        for workspace in self.containing(name) {
+            if let Some(document) = cx.documents.by_name(name).filter(|it| it.open) {
+                workspace.set_stored(name, &document.durable);
+            }
+        }
+    }
+
+    pub(crate) fn document_closed(&mut self, name: &DocumentName) {
+        for workspace in self.containing(name) {
+            workspace.downloads.unblock(name);
+            workspace.changed = true;
+        }
+    }
+
+    pub(crate) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
+        for workspace in self.containing(name) {
+            workspace.job_done(now, name, ok);
+        }
+    }
+
+    pub(crate) fn receive(&mut self, cx: &mut Context, link: LinkId, message: WorkspaceMessage) {
+        let (WorkspaceMessage::Listing { request, .. }
+        | WorkspaceMessage::Documents { request, .. }) = message
+        else {
+            return;
+        };
+        let workspace = self.open.iter_mut().find(|it| it.request == request);
+        let Some(workspace) = workspace.filter(|_| self.link == Some(link)) else {
+            return;
+        };
+        if let Some(session) = cx.links.get_mut(&link) {
+            session.has_listed = true;
+        }
+        match message {
+            WorkspaceMessage::Listing {
+                status,
+                stale,
+                entries,
+                ..
+            } => workspace.on_listing(cx, status, &stale, &entries),
+            WorkspaceMessage::Documents { documents, .. } => {
+                workspace.downloads.receive(cx, documents);
+            }
+            _ => {}
+        }
+    }
+
+    /// Runs at the end of every call into the node.
+    pub(crate) fn advance(&mut self, cx: &mut Context) {
+        if self.open.is_empty() {
+            return;
+        }
+        self.choose_relay(cx);
+        self.observe_opens(cx);
+        let link = self
+            .link
+            .filter(|link| cx.links.get(link).is_some_and(|it| !it.is_busy()));
+        for workspace in &mut self.open {
+            workspace.advance(cx, link, &mut self.last_request);
+        }
+        let retry = self
+            .open
+            .iter()
+            .filter_map(|it| it.downloads.retry_at)
+            .min();
+        cx.timers.set(Alarm::Downloads, retry);
+    }
+
+    fn choose_relay(&mut self, cx: &Context) {
+        if self.link.is_some_and(|link| cx.links.contains_key(&link)) {
+            return;
+        }
+        let (mut link, mut unsupported) = (None, false);
+        for (&id, session) in &cx.links {
+            if session.kind == LinkKind::Up && session.is_ready() {
+                unsupported = session.version < VERSION_OF_WORKSPACES;
+                if !unsupported {
+                    link = Some(id);
+                    break;
+                }
+            }
+        }
+        if (link, unsupported) != (self.link, self.unsupported) {
+            (self.link, self.unsupported) = (link, unsupported);
+            for workspace in &mut self.open {
+                workspace.reset(unsupported.then_some(ErrorCode::WORKSPACES_UNSUPPORTED));
+            }
+        }
+    }
+
+    /// Learns from this call's outputs and events which documents a relay has accepted or refused.
+    fn observe_opens(&mut self, cx: &Context) {
+        let mut record = |name: &DocumentName, link: LinkId, refusal| {
+            for workspace in self.containing(name).filter(|_| cx.is_uplink(link)) {
+                workspace.on_open_result(name, refusal);
+            }
+        };
+        for output in cx.outbox.pending() {
+            match output {
+                Output::Synced { document, link } => record(document, *link, None),
+                Output::Problem {
+                    document: Some(document),
+                    link: Some(link),
+                    error,
+                } if error.code == ErrorCode::Purged => record(document, *link, Some(error.code)),
+                _ => {}
+            }
+        }
+        for event in &cx.events {
+            if let Event::Access {
+                document,
+                link,
+                right: None,
+            } = event
+            {
+                record(document, *link, Some(ErrorCode::Forbidden));
+            }
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The download queue of one workspace.
+//!
+//! Small documents without a local copy are fetched in batches. All others are *refreshed*: the shell opens
+//! them, because merging into an existing copy may need tombstones that the copy has collected.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
+use driftwood_crdt::{Delta, VersionVector};
+
+use crate::base::ids::{DocumentName, LinkId};
+use crate::base::time::Time;
+use crate::protocol::event::{Event, FetchedDocument};
+use crate::protocol::workspace::{
+    DocumentLog, WorkspaceMessage, FETCHES_MAX, FETCH_BYTES, PAGE_DOCUMENTS_MAX,
+};
+use crate::replication::uplink;
+use crate::state::context::Context;
+use crate::workspace::entry::WorkspaceEntry;
+use crate::workspace::index::Index;
+
+/// The most documents that the shell refreshes at a time.
+const REFRESHES_MAX: usize = 8;
+/// Fetching pauses while this many documents, or bytes, are requested or wait for the shell's storage.
+const UNSTORED_DOCUMENTS_MAX: usize = 2_048;
+const UNSTORED_BYTES_MAX: u64 = 8 << 20;
+/// The fetch window grows while answers take less than this, and is halved otherwise.
+const ANSWER_TIME_TARGET: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
+
+type Names = BTreeSet<DocumentName>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Downloads {
+    to_fetch: Names,
+    to_refresh: Names,
+    /// Documents to look at again when they are closed or their job ends.
+    blocked: Names,
+    /// The unanswered `Fetch` messages, oldest first.
+    requests: Vec<(Time, Vec<DocumentName>)>,
+    /// How many more than one `Fetch` may be unanswered.
+    window: usize,
+    /// The sizes of the documents that are requested or being stored.
+    fetching: BTreeMap<DocumentName, u64>,
+    fetching_bytes: u64,
+    refreshing: Names,
+    /// Documents that still differed after their job. The shell may have synced them with another relay.
+    to_retry: Names,
+    /// Those of `to_retry` whose job failed.
+    failed: Names,
+    retry_delay: Duration,
+    pub(super) retry_at: Option<Time>,
+}
+
+impl Downloads {
+    pub(super) fn enqueue(&mut self, entry: &WorkspaceEntry) {
+        self.dequeue(entry.name());
+        let is_bulk = !entry.is_stored() && entry.bytes() <= FETCH_BYTES;
+        let queue = if is_bulk {
+            &mut self.to_fetch
+        } else {
+            &mut self.to_refresh
+        };
+        queue.insert(entry.name().clone());
+    }
+
+    pub(super) fn dequeue(&mut self, name: &DocumentName) {
+        for names in [
+            &mut self.to_fetch,
+            &mut self.to_refresh,
+            &mut self.blocked,
+            &mut self.to_retry,
+            &mut self.failed,
+        ] {
+            names.remove(name);
+        }
+    }
+
+    /// Queues a document again if it waited to be closed.
+    pub(super) fn unblock(&mut self, name: &DocumentName) {
+        if self.blocked.remove(name) {
+            self.to_refresh.insert(name.clone());
+        }
+    }
+
+    /// The numbers of pending and of failed downloads. An open, synced document keeps itself current.
+    pub(super) fn counts(&self, cx: &Context) -> (usize, usize) {
+        let blocked = self
+            .blocked
+            .iter()
+            .filter(|name| !self.is_running(name) && !uplink::is_synced(cx, name));
+        let queued = self.to_fetch.len() + self.to_refresh.len() + blocked.count();
+        (
+            queued + self.fetching.len() + self.refreshing.len(),
+            self.failed.len(),
+        )
+    }
+
+    fn is_running(&self, name: &DocumentName) -> bool {
+        self.fetching.contains_key(name) || self.refreshing.contains(name)
+    }
+
+    /// Sets a document aside if it is open or has a job, and returns whether it did.
+    fn block_if_busy(&mut self, cx: &Context, name: &DocumentName) -> bool {
+        let is_busy = self.is_running(name) || cx.documents.by_name(name).is_some_and(|it| it.open);
+        if is_busy {
+            self.blocked.insert(name.clone());
+        }
+        is_busy
+    }
+
+    /// Starts as many jobs as the limits allow.
+    pub(super) fn start(&mut self, cx: &mut Context, index: &Index, link: LinkId, request: u64) {
+        while self.requests.len() <= self.window
+            && self.fetching.len() < UNSTORED_DOCUMENTS_MAX
+            && self.fetching_bytes < UNSTORED_BYTES_MAX
+        {
+            let names = self.next_batch(cx, index);
+            if names.is_empty() {
+                break;
+            }
+            self.requests.push((cx.now, names.clone()));
+            cx.outbox
+                .send_workspace(link, &WorkspaceMessage::Fetch { request, names });
+        }
+        while self.refreshing.len() < REFRESHES_MAX {
+            let Some(document) = self.to_refresh.pop_first() else {
+                break;
+            };
+            if !self.block_if_busy(cx, &document) {
+                self.refreshing.insert(document.clone());
+                cx.events.push(Event::Refresh { document });
+            }
+        }
+    }
+
+    fn next_batch(&mut self, cx: &Context, index: &Index) -> Vec<DocumentName> {
+        let (mut names, mut batch_bytes) = (Vec::new(), 0);
+        while let Some(name) = self.to_fetch.pop_first() {
+            let bytes =
+                index.get(&name).map_or(0, WorkspaceEntry::bytes) + name.as_str().len() as u64;
+            if names.len() == PAGE_DOCUMENTS_MAX
+                || batch_bytes > 0 && batch_bytes + bytes > FETCH_BYTES
+            {
+                self.to_fetch.insert(name);
+                break;
+            }
+            if !self.block_if_busy(cx, &name) {
+                batch_bytes += bytes;
+                self.fetching.insert(name.clone(), bytes);
+                names.push(name);
+            }
+        }
+        self.fetching_bytes += batch_bytes;
+        names
+    }
+
+    /// Hands the answer to the oldest `Fetch` to the shell. Missing and malformed documents are refreshed instead.
+    pub(super) fn receive(&mut self, cx: &mut Context, logs: Vec<DocumentLog>) {
+        if self.requests.is_empty() {
+            return;
+        }
+        let (sent, names) = self.requests.remove(0);
+        self.window = if cx.now.since(sent) < ANSWER_TIME_TARGET {
+            (self.window + 1).min(FETCHES_MAX - 1)
+        } else {
+            self.window / 2
+        };
+        let mut logs = logs.into_iter().peekable();
+        let mut documents = Vec::new();
+        for name in names {
+            let deltas = logs
+                .next_if(|log| log.0 == name)
+                .map(|log| log.1)
+                .unwrap_or_default();
+            if let Some(version) = version_of(&deltas) {
+                documents.push(FetchedDocument {
+                    name,
+                    version,
+                    deltas,
+                });
+            } else if self.end_job(&name) {
+                self.to_refresh.insert(name);
+            }
+        }
+        if !documents.is_empty() {
+            cx.events.push(Event::Fetched { documents });
+        }
+    }
+
+    /// Forgets the unanswered requests, and returns their documents.
+    pub(super) fn cancel_requests(&mut self) -> Vec<DocumentName> {
+        self.window = 0;
+        let mut cancelled = Vec::new();
+        for (_, mut names) in std::mem::take(&mut self.requests) {
+            cancelled.append(&mut names);
+        }
+        for name in &cancelled {
+            self.end_job(name);
+        }
+        cancelled
+    }
+
+    /// Returns whether the document had a job.
+    pub(super) fn end_job(&mut self, name: &DocumentName) -> bool {
+        self.unblock(name);
+        let bytes = self.fetching.remove(name);
+        self.fetching_bytes -= bytes.unwrap_or(0);
+        self.refreshing.remove(name) || bytes.is_some()
+    }
+
+    pub(super) fn retry_later(&mut self, now: Time, name: &DocumentName, failed: bool) {
+        self.to_retry.insert(name.clone());
+        if failed {
+            self.failed.insert(name.clone());
+        }
+        self.retry_at.get_or_insert(now + RETRY_DELAY_MIN);
+    }
+
+    /// The documents whose retry is due. The delay doubles until a round has none.
+    pub(super) fn take_retries(&mut self, now: Time) -> Names {
+        if self.retry_at.take_if(|at| now >= *at).is_none() {
+            return Names::new();
+        }
+        if self.to_retry.is_empty() {
+            self.retry_delay = Duration::ZERO;
+        } else {
+            self.retry_delay = (self.retry_delay.max(RETRY_DELAY_MIN) * 2).min(RETRY_DELAY_MAX);
+            self.retry_at = Some(now + self.retry_delay);
+        }
+        std::mem::take(&mut self.to_retry)
+    }
+}
+
+/// The version that a log builds; `None` if it is empty or has a gap. Only the headers are decoded,
+/// because the relay validated each delta before it stored it.
+fn version_of(deltas: &[Arc<[u8]>]) -> Option<VersionVector> {
+    let mut version = VersionVector::new();
+    for delta in deltas {
+        let (_, to) = Delta::span(delta)
+            .ok()
+            .filter(|(from, _)| version.includes(from))?;
+        version.merge(&to);
+    }
+    (!version.is_empty()).then_some(version)
+}

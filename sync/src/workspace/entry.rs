@@ -1,0 +1,240 @@
+//! What a client knows about one document of a workspace, and its stored form.
+
+use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::{DecodeError, VersionVector};
+
+use crate::base::deletion;
+use crate::base::ids::DocumentName;
+use crate::protocol::workspace::Summary;
+
+const FORMAT: u8 = 1;
+
+/// Whether a document belongs to its workspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DocumentState {
+    /// The document exists, on this device or on the relay.
+    Live,
+    /// The document is [deleted](crate::deletion) and can be restored.
+    Deleted,
+    /// The relay has purged the document, and this device still has a copy.
+    Purged,
+    /// The user has no access to the document, and this device still has a copy.
+    Forbidden,
+    /// The document is neither listed nor stored. The shell deletes its persisted entry.
+    Absent,
+}
+
+impl DocumentState {
+    /// The name in lower case.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Live => "live",
+            Self::Deleted => "deleted",
+            Self::Purged => "purged",
+            Self::Forbidden => "forbidden",
+            Self::Absent => "absent",
+        }
+    }
+}
+
+/// What happened to a document of a workspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// The document appeared.
+    Created,
+    /// Its content changed, or became available on this device.
+    Changed,
+    /// It was deleted.
+    Deleted,
+    /// It was deleted and is live again: restored, re-created, or edited concurrently.
+    Restored,
+    /// It was purged.
+    Purged,
+    /// The user lost access to it, or the relay no longer lists it.
+    Removed,
+}
+
+impl ChangeKind {
+    /// The name in lower case.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Changed => "changed",
+            Self::Deleted => "deleted",
+            Self::Restored => "restored",
+            Self::Purged => "purged",
+            Self::Removed => "removed",
+        }
+    }
+}
+
+/// An entry that has changed. See [`Node::take_workspace_changes`](crate::Node::take_workspace_changes).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WorkspaceChange {
+    /// The current entry, to be persisted.
+    pub entry: WorkspaceEntry,
+    /// What to tell the application, if anything.
+    pub kind: Option<ChangeKind>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LocalCopy {
+    digest: u64,
+    deleted: bool,
+}
+
+/// One document in a workspace's index. Apart from the name, its size is constant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WorkspaceEntry {
+    name: DocumentName,
+    local: Option<LocalCopy>,
+    pub(super) remote: Summary,
+    /// Whether the relay refused access. It only counts while the document is not listed.
+    pub(super) forbidden: bool,
+}
+
+impl WorkspaceEntry {
+    /// An entry for a document that is neither listed nor stored.
+    pub fn new(name: DocumentName) -> Self {
+        Self {
+            name,
+            local: None,
+            remote: Summary::Missing,
+            forbidden: false,
+        }
+    }
+
+    /// The document's full name, including the prefix.
+    pub fn name(&self) -> &DocumentName {
+        &self.name
+    }
+
+    /// The document's state. A stored copy decides whether it is deleted, because the copy may hold
+    /// changes that the relay lacks.
+    pub fn state(&self) -> DocumentState {
+        match (self.local, self.remote) {
+            (None, Summary::Missing | Summary::Purged) => DocumentState::Absent,
+            (Some(_), Summary::Purged) => DocumentState::Purged,
+            (Some(_), Summary::Missing) if self.forbidden => DocumentState::Forbidden,
+            (Some(LocalCopy { deleted: true, .. }), _)
+            | (None, Summary::Stored { deleted: true, .. }) => DocumentState::Deleted,
+            _ => DocumentState::Live,
+        }
+    }
+
+    /// Whether this device has a copy.
+    pub fn is_stored(&self) -> bool {
+        self.local.is_some()
+    }
+
+    /// Whether the listing grants only read access. An authorization endpoint may grant more when the
+    /// document is opened; see [`Node::access`](crate::Node::access).
+    pub fn is_read_only(&self) -> bool {
+        matches!(
+            self.remote,
+            Summary::Stored {
+                read_only: true,
+                ..
+            }
+        )
+    }
+
+    /// The size on the relay when the document was last listed, or 0.
+    pub fn bytes(&self) -> u64 {
+        match self.remote {
+            Summary::Stored { bytes, .. } => bytes,
+            _ => 0,
+        }
+    }
+
+    /// The digest of the stored version, or else of the relay's. It changes whenever the content does.
+    pub fn digest(&self) -> u64 {
+        match (self.local, self.remote) {
+            (Some(LocalCopy { digest, .. }), _) | (None, Summary::Stored { digest, .. }) => digest,
+            _ => 0,
+        }
+    }
+
+    /// Records the version that this device stores. The empty version means no copy.
+    pub fn set_stored(&mut self, version: &VersionVector) {
+        self.local = (!version.is_empty()).then(|| LocalCopy {
+            digest: version.digest(),
+            deleted: deletion::is_deleted(version),
+        });
+    }
+
+    /// Encodes everything but the name, in about 20 bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.byte(FORMAT);
+        let local = self.local.map_or(0, |it| 1 + u8::from(it.deleted));
+        out.byte(local << 1 | u8::from(self.forbidden));
+        if let Some(local) = self.local {
+            out.u64_le(local.digest);
+        }
+        self.remote.write(&mut out);
+        out.into_vec()
+    }
+
+    /// Decodes the result of [`encode`](Self::encode).
+    ///
+    /// # Errors
+    /// If the bytes are malformed or of a newer format. The entry can then be dropped, because the index is a cache.
+    pub fn decode(name: DocumentName, bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut input = Reader::new(bytes);
+        let (FORMAT, flags @ 0..=5) = (input.byte()?, input.byte()?) else {
+            return Err(input.error("unknown workspace entry format"));
+        };
+        let local = match flags >> 1 {
+            0 => None,
+            state => Some(LocalCopy {
+                digest: input.u64_le()?,
+                deleted: state == 2,
+            }),
+        };
+        let remote = Summary::read(&mut input)?;
+        input.finish()?;
+        Ok(Self {
+            name,
+            local,
+            remote,
+            forbidden: flags & 1 != 0,
+        })
+    }
+
+    /// Whether the copy differs from the relay's. Opening an unlisted copy either uploads it or reveals
+    /// why it is not listed.
+    pub fn is_stale(&self, keep: Keep) -> bool {
+        match (self.local, self.remote) {
+            (None, Summary::Stored { .. }) => keep == Keep::All,
+            (Some(local), Summary::Stored { digest, .. }) => local.digest != digest,
+            (Some(_), Summary::Missing) => !self.forbidden,
+            _ => false,
+        }
+    }
+
+    pub(super) fn change_since(&self, before: &Self) -> Option<ChangeKind> {
+        use DocumentState::{Absent, Deleted, Forbidden, Live, Purged};
+        Some(match (before.state(), self.state()) {
+            (Live, Live) if self.digest() == before.digest() && self.local == before.local => {
+                return None
+            }
+            (Live, Live) => ChangeKind::Changed,
+            (Deleted, Live) => ChangeKind::Restored,
+            (_, Live) => ChangeKind::Created,
+            (Live, Deleted) => ChangeKind::Deleted,
+            (Live | Deleted | Forbidden, _) if self.remote == Summary::Purged => ChangeKind::Purged,
+            (Live | Deleted, Absent | Forbidden | Purged) => ChangeKind::Removed,
+            _ => return None,
+        })
+    }
+}
+
+/// Which documents of a workspace a client stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// Every listed document is downloaded and kept current.
+    All,
+    /// Only documents that are already stored are kept current.
+    Opened,
+}

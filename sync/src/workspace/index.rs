@@ -1,0 +1,123 @@
+//! The entries of one workspace, with running totals and the changes that the shell has not taken.
+
+use driftwood_crdt::ordered::BTreeMap;
+
+use crate::base::error::ProtocolError;
+use crate::base::ids::DocumentName;
+use crate::workspace::entry::{DocumentState, WorkspaceChange, WorkspaceEntry};
+
+/// Counts and progress of a workspace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WorkspaceStatus {
+    /// The number of live documents.
+    pub documents: usize,
+    /// How many of them this device stores.
+    pub stored: usize,
+    /// Their total size on the relay.
+    pub bytes: u64,
+    /// The part of `bytes` that belongs to stored documents.
+    pub stored_bytes: u64,
+    /// The number of queued and running downloads.
+    pub pending: usize,
+    /// The number of downloads that failed and wait for a retry.
+    pub failed: usize,
+    /// Whether a relay is connected and its listing has arrived.
+    pub listed: bool,
+    /// Why the connected relay provides no listing.
+    pub error: Option<ProtocolError>,
+}
+
+impl WorkspaceStatus {
+    /// Whether the listing and all downloads are complete. Uploads are not considered.
+    pub fn is_synced(&self) -> bool {
+        self.listed && self.pending == 0 && self.failed == 0
+    }
+
+    /// Adds an entry to the totals (`sign` 1) or subtracts it (-1). Sizes come from the relay, so they may wrap.
+    fn count(&mut self, entry: &WorkspaceEntry, sign: isize) {
+        if entry.state() != DocumentState::Live {
+            return;
+        }
+        let bytes = if sign > 0 {
+            entry.bytes()
+        } else {
+            entry.bytes().wrapping_neg()
+        };
+        self.documents = self.documents.wrapping_add_signed(sign);
+        self.bytes = self.bytes.wrapping_add(bytes);
+        if entry.is_stored() {
+            self.stored = self.stored.wrapping_add_signed(sign);
+            self.stored_bytes = self.stored_bytes.wrapping_add(bytes);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    entries: BTreeMap<DocumentName, WorkspaceEntry>,
+    /// The changed entries, as they were when the shell last took the changes.
+    previous: BTreeMap<DocumentName, WorkspaceEntry>,
+    totals: WorkspaceStatus,
+}
+
+impl Index {
+    /// Adds a persisted entry without reporting a change.
+    pub(super) fn load(&mut self, entry: WorkspaceEntry) {
+        self.totals.count(&entry, 1);
+        if let Some(duplicate) = self.entries.insert(entry.name().clone(), entry) {
+            self.totals.count(&duplicate, -1);
+        }
+    }
+
+    pub(crate) fn get(&self, name: &DocumentName) -> Option<&WorkspaceEntry> {
+        self.entries.get(name)
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &WorkspaceEntry> {
+        self.entries.values()
+    }
+
+    pub(super) fn totals(&self) -> WorkspaceStatus {
+        self.totals
+    }
+
+    /// Edits or creates an entry, and returns whether it changed.
+    pub(super) fn update(
+        &mut self,
+        name: &DocumentName,
+        edit: &dyn Fn(&mut WorkspaceEntry),
+    ) -> bool {
+        let before = self
+            .get(name)
+            .cloned()
+            .unwrap_or_else(|| WorkspaceEntry::new(name.clone()));
+        let mut entry = before.clone();
+        edit(&mut entry);
+        if entry == before {
+            return false;
+        }
+        self.load(entry);
+        if !self.previous.contains_key(name) {
+            self.previous.insert(name.clone(), before);
+        }
+        true
+    }
+
+    pub(crate) fn take_changes(&mut self) -> Vec<WorkspaceChange> {
+        let mut changes = Vec::new();
+        for before in std::mem::take(&mut self.previous).values() {
+            let Some(entry) = self.get(before.name()).cloned() else {
+                continue;
+            };
+            if entry.state() == DocumentState::Absent {
+                self.entries.remove(entry.name());
+            }
+            changes.push(WorkspaceChange {
+                kind: entry.change_since(before),
+                entry,
+            });
+        }
+        changes
+    }
+}

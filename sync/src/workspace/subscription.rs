@@ -1,0 +1,311 @@
+//! One open workspace: keeps its index equal to a relay's listing, and queues the documents that differ.
+
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::BTreeSet;
+use driftwood_crdt::VersionVector;
+
+use crate::algo::riblt::Sketch;
+use crate::base::error::{ErrorCode, ProtocolError, Reporter};
+use crate::base::hash::{mix, HashKey};
+use crate::base::ids::{DocumentName, LinkId, NAME_BYTES_MAX};
+use crate::base::time::Time;
+use crate::protocol::event::Event;
+use crate::protocol::workspace::{
+    ListingStatus, Summary, WorkspaceMessage, SUBSCRIBE_SYMBOLS_MAX, WORKSPACES_MAX,
+};
+use crate::replication::uplink;
+use crate::state::context::Context;
+use crate::workspace::downloads::Downloads;
+use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
+use crate::workspace::index::{Index, WorkspaceStatus};
+
+/// The length of the first sketch. It decodes about 40 changed documents.
+const FIRST_SYMBOLS: usize = 128;
+/// How much longer each further sketch is.
+const SKETCH_GROWTH: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// A `Subscribe` is due as soon as there is a relay.
+    Unsubscribed,
+    Listing,
+    Live,
+    Refused(ErrorCode),
+}
+
+#[derive(Debug)]
+pub(crate) struct Workspace {
+    pub(super) prefix: Arc<str>,
+    pub(crate) index: Index,
+    pub(super) downloads: Downloads,
+    /// The number of the last `Subscribe`, or 0.
+    pub(super) request: u64,
+    /// Whether the shell has yet to be notified.
+    pub(super) changed: bool,
+    keep: Keep,
+    phase: Phase,
+    symbols: usize,
+    /// Entries that are no longer listed, unless a page of the running listing has them.
+    unconfirmed: BTreeSet<DocumentName>,
+}
+
+impl Workspace {
+    pub(super) fn new(prefix: &str, keep: Keep, entries: Vec<WorkspaceEntry>) -> Self {
+        let mut index = Index::default();
+        for entry in entries {
+            if entry.name().as_str().starts_with(prefix) && entry.state() != DocumentState::Absent {
+                index.load(entry);
+            }
+        }
+        let mut workspace = Self {
+            prefix: prefix.into(),
+            index,
+            downloads: Downloads::default(),
+            request: 0,
+            changed: true,
+            keep,
+            phase: Phase::Unsubscribed,
+            symbols: FIRST_SYMBOLS,
+            unconfirmed: BTreeSet::new(),
+        };
+        workspace.set_keep(keep);
+        workspace
+    }
+
+    pub(super) fn contains(&self, name: &DocumentName) -> bool {
+        name.as_str().starts_with(&*self.prefix)
+    }
+
+    pub(crate) fn status(&self, cx: &Context) -> WorkspaceStatus {
+        let (pending, failed) = self.downloads.counts(cx);
+        let error = match self.phase {
+            Phase::Refused(code) => Some(ProtocolError {
+                code,
+                value: if code == ErrorCode::LIMIT_WORKSPACES {
+                    WORKSPACES_MAX as u64
+                } else {
+                    0
+                },
+                reporter: Reporter::Peer,
+            }),
+            _ => None,
+        };
+        WorkspaceStatus {
+            pending,
+            failed,
+            listed: self.phase == Phase::Live,
+            error,
+            ..self.index.totals()
+        }
+    }
+
+    /// Sets which documents are stored, and rebuilds the download queue.
+    pub(super) fn set_keep(&mut self, keep: Keep) {
+        self.keep = keep;
+        self.changed = true;
+        for entry in self.index.entries() {
+            if entry.is_stale(keep) {
+                self.downloads.enqueue(entry);
+            } else {
+                self.downloads.dequeue(entry.name());
+            }
+        }
+    }
+
+    /// Abandons the current subscription. Without an error, a new one follows.
+    pub(super) fn reset(&mut self, error: Option<ErrorCode>) {
+        let error = (self.prefix.len() > NAME_BYTES_MAX)
+            .then_some(ErrorCode::LimitName)
+            .or(error);
+        self.phase = error.map_or(Phase::Unsubscribed, Phase::Refused);
+        self.symbols = FIRST_SYMBOLS;
+        self.unconfirmed.clear();
+        self.changed = true;
+        for name in self.downloads.cancel_requests() {
+            self.schedule(&name);
+        }
+    }
+
+    /// Subscribes again if the connection had too many workspaces.
+    pub(super) fn retry_over_limit(&mut self) {
+        if self.phase == Phase::Refused(ErrorCode::LIMIT_WORKSPACES) {
+            self.reset(None);
+        }
+    }
+
+    /// Sends the requests and starts the jobs that are due. `link` is a relay that can take more.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context,
+        link: Option<LinkId>,
+        last_request: &mut u64,
+    ) {
+        for name in &self.downloads.take_retries(cx.now) {
+            self.schedule(name);
+        }
+        match (link, self.phase) {
+            (Some(link), Phase::Unsubscribed) => {
+                *last_request += 1;
+                self.request = *last_request;
+                self.subscribe(cx, link);
+            }
+            (Some(link), Phase::Live) => self.downloads.start(cx, &self.index, link, self.request),
+            _ => {}
+        }
+        if std::mem::take(&mut self.changed) {
+            cx.events.push(Event::Workspace {
+                prefix: self.prefix.clone(),
+            });
+        }
+    }
+
+    /// A new key for each request keeps a hash collision from persisting.
+    fn key(&self, cx: &Context) -> u64 {
+        mix(cx.config.node.0 ^ self.request)
+    }
+
+    fn subscribe(&mut self, cx: &mut Context, link: LinkId) {
+        let key = self.key(cx);
+        // Beyond two symbols per entry, the whole listing is about as small as the sketch.
+        if self.symbols > SUBSCRIBE_SYMBOLS_MAX.min(2 * self.index.entries().count()) {
+            self.symbols = 0;
+            self.unconfirm(key, &|_| true);
+        }
+        let mut sketch = Sketch::new(HashKey([key, 0]), self.symbols);
+        for entry in self.index.entries() {
+            if let Some(item) = entry.remote.item(key, entry.name()) {
+                sketch.toggle(item);
+            }
+        }
+        self.phase = Phase::Listing;
+        let message = WorkspaceMessage::Subscribe {
+            request: self.request,
+            prefix: self.prefix.clone(),
+            key,
+            symbols: sketch.symbols().to_vec(),
+        };
+        cx.outbox.send_workspace(link, &message);
+    }
+
+    fn unconfirm(&mut self, key: u64, is_stale: &dyn Fn(u64) -> bool) {
+        for entry in self.index.entries() {
+            if entry.remote.item(key, entry.name()).is_some_and(is_stale) {
+                self.unconfirmed.insert(entry.name().clone());
+            }
+        }
+    }
+
+    pub(super) fn on_listing(
+        &mut self,
+        cx: &Context,
+        status: ListingStatus,
+        stale: &[u64],
+        entries: &[(DocumentName, Summary)],
+    ) {
+        let key = self.key(cx);
+        if !stale.is_empty() {
+            self.unconfirm(key, &|item| stale.binary_search(&item).is_ok());
+        }
+        for (name, summary) in entries {
+            if self.contains(name) {
+                self.unconfirmed.remove(name);
+                self.set_remote(name, *summary, false);
+            }
+        }
+        match status {
+            ListingStatus::Complete if self.phase == Phase::Listing => {
+                self.unlist_unconfirmed(false);
+                self.phase = Phase::Live;
+                self.set_keep(self.keep);
+            }
+            ListingStatus::Partial | ListingStatus::Complete => {}
+            ListingStatus::NeedSymbols => {
+                let symbols =
+                    self.symbols.clamp(FIRST_SYMBOLS, SUBSCRIBE_SYMBOLS_MAX) * SKETCH_GROWTH;
+                self.reset(None);
+                self.symbols = symbols;
+            }
+            ListingStatus::Restart => self.reset(None),
+            ListingStatus::Forbidden => {
+                for entry in self.index.entries() {
+                    // An authorization endpoint may have granted an open document on its own.
+                    let is_shared =
+                        entry.remote == Summary::Missing && uplink::is_synced(cx, entry.name());
+                    if entry.remote != Summary::Purged && !is_shared {
+                        self.unconfirmed.insert(entry.name().clone());
+                    }
+                }
+                self.unlist_unconfirmed(true);
+                self.reset(Some(ErrorCode::Forbidden));
+            }
+            ListingStatus::Unavailable => self.reset(Some(ErrorCode::ACCESS_UNAVAILABLE)),
+            ListingStatus::TooMany => self.reset(Some(ErrorCode::LIMIT_WORKSPACES)),
+        }
+    }
+
+    fn unlist_unconfirmed(&mut self, forbidden: bool) {
+        for name in &std::mem::take(&mut self.unconfirmed) {
+            self.set_remote(name, Summary::Missing, forbidden);
+        }
+    }
+
+    fn set_remote(&mut self, name: &DocumentName, summary: Summary, forbidden: bool) {
+        self.index.update(name, &|entry| {
+            (entry.remote, entry.forbidden) = (summary, forbidden);
+        });
+        self.schedule(name);
+    }
+
+    /// Records how the relay answered an Open of an unlisted copy.
+    pub(super) fn on_open_result(&mut self, name: &DocumentName, refusal: Option<ErrorCode>) {
+        self.changed = true;
+        self.update(name, &|entry| {
+            if entry.is_stored() && !matches!(entry.remote, Summary::Stored { .. }) {
+                entry.forbidden = refusal == Some(ErrorCode::Forbidden);
+                entry.remote = if refusal == Some(ErrorCode::Purged) {
+                    Summary::Purged
+                } else {
+                    Summary::Missing
+                };
+            }
+        });
+    }
+
+    /// A local edit starts no job, because the shell's outbox uploads it.
+    pub(super) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
+        if self.update(name, &|entry| entry.set_stored(version)) && version.is_empty() {
+            self.schedule(name);
+        }
+    }
+
+    pub(super) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
+        self.changed = true;
+        if self.downloads.end_job(name) && self.is_stale(name) {
+            self.downloads.retry_later(now, name, !ok);
+        }
+    }
+
+    fn update(&mut self, name: &DocumentName, edit: &dyn Fn(&mut WorkspaceEntry)) -> bool {
+        let changed = self.index.update(name, edit);
+        self.changed |= changed;
+        if !self.is_stale(name) {
+            self.downloads.dequeue(name);
+        }
+        changed
+    }
+
+    fn is_stale(&self, name: &DocumentName) -> bool {
+        self.index
+            .get(name)
+            .is_some_and(|it| it.is_stale(self.keep))
+    }
+
+    fn schedule(&mut self, name: &DocumentName) {
+        self.changed = true;
+        match self.index.get(name).filter(|it| it.is_stale(self.keep)) {
+            Some(entry) => self.downloads.enqueue(entry),
+            None => self.downloads.dequeue(name),
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! The workspace side of the in-memory shell: it runs download jobs, persists entries and answers reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_sync::{
+    ChangeKind, DocumentName, DocumentState, Event, FetchedDocument, Input, Keep, LinkKind, Right,
+    Role, WorkspaceEntry, WorkspaceStatus,
+};
+
+use crate::world::{name, World};
+
+pub(crate) const PREFIX: &str = "notes/";
+
+#[derive(Default)]
+pub(crate) struct Device {
+    keep: Option<Keep>,
+    persisted: BTreeMap<DocumentName, Vec<u8>>,
+    /// Documents that are open until they are synced and uploaded, and whether that is a job.
+    background: BTreeMap<DocumentName, bool>,
+    pub(crate) changes: Vec<(String, ChangeKind)>,
+    pub(crate) refreshes: usize,
+    pub(crate) disk_is_full: bool,
+    /// On a relay: what its authorization endpoint answers.
+    pub(crate) endpoint: Option<Right>,
+}
+
+impl World {
+    pub(crate) fn device(&mut self, relays: &[usize], token: &str, keep: Keep) -> usize {
+        let host = self.add(Role::Client, |it| it.token = Some(token.into()));
+        for &relay in relays {
+            self.route(host, relay, (LinkKind::Up, LinkKind::Down));
+        }
+        self.hosts[host].device.keep = Some(keep);
+        self.open_workspace(host);
+        host
+    }
+
+    fn open_workspace(&mut self, host: usize) {
+        let device = &self.hosts[host].device;
+        let Some(keep) = device.keep else { return };
+        let entries = device
+            .persisted
+            .iter()
+            .map(|(name, bytes)| WorkspaceEntry::decode(name.clone(), bytes).unwrap())
+            .collect();
+        self.call(host, |node, now| {
+            node.open_workspace(now, PREFIX, keep, entries).collect()
+        });
+    }
+
+    pub(crate) fn restart(&mut self, host: usize) {
+        self.crash(host);
+        self.hosts[host].events.clear();
+        self.hosts[host]
+            .device
+            .background
+            .values_mut()
+            .for_each(|is_job| *is_job = false);
+        self.open_workspace(host);
+    }
+
+    pub(crate) fn status(&self, host: usize) -> WorkspaceStatus {
+        self.hosts[host].node.workspace_status(PREFIX).unwrap()
+    }
+
+    pub(crate) fn names(&self, host: usize) -> Vec<&str> {
+        let entries = self.hosts[host].node.workspace_entries(PREFIX);
+        entries
+            .filter(|it| it.state() == DocumentState::Live)
+            .map(|it| it.name().as_str())
+            .collect()
+    }
+
+    pub(crate) fn open_briefly(&mut self, host: usize, document: &str) {
+        self.hosts[host]
+            .device
+            .background
+            .entry(name(document))
+            .or_default();
+        if !self.hosts[host].docs.contains_key(document) {
+            self.open(host, document);
+        }
+    }
+
+    pub(crate) fn write(&mut self, host: usize, document: &str, text: &str) {
+        self.open_briefly(host, document);
+        self.type_text(host, document, text);
+    }
+
+    /// Applies `deletion::delete` or `deletion::restore`.
+    pub(crate) fn mark(
+        &mut self,
+        host: usize,
+        document: &str,
+        marker: fn(&VersionVector) -> Option<Delta>,
+    ) {
+        self.open_briefly(host, document);
+        let doc = self.hosts[host].docs.get_mut(document).unwrap();
+        if let Some(delta) = marker(doc.version()) {
+            doc.merge(&delta).unwrap();
+            self.input(
+                host,
+                Input::Local {
+                    document: name(document),
+                    delta: delta.encode().into(),
+                },
+            );
+        }
+    }
+
+    fn job_done(&mut self, host: usize, document: &DocumentName, ok: bool) {
+        self.call(host, |node, now| {
+            node.workspace_job_done(now, document, ok).collect()
+        });
+    }
+
+    fn refresh(&mut self, host: usize, document: DocumentName) {
+        self.open_briefly(host, document.as_str());
+        self.hosts[host].device.refreshes += 1;
+        self.hosts[host].device.background.insert(document, true);
+    }
+
+    fn store_fetched(
+        &mut self,
+        host: usize,
+        FetchedDocument {
+            name,
+            version,
+            deltas,
+        }: FetchedDocument,
+    ) {
+        let shell = &mut self.hosts[host];
+        if shell.device.disk_is_full {
+            return self.job_done(host, &name, false);
+        }
+        if shell.docs.contains_key(&name) || !shell.durable(&name).is_empty() {
+            return self.refresh(host, name);
+        }
+        shell.put(name.clone(), deltas);
+        self.call(host, |node, now| {
+            node.workspace_stored(now, &name, &version).collect()
+        });
+        self.job_done(host, &name, true);
+    }
+
+    /// Handles a host's events and closes its finished documents. Returns whether there was any work.
+    pub(crate) fn serve(&mut self, host: usize) -> bool {
+        let events = std::mem::take(&mut self.hosts[host].events);
+        let had_events = !events.is_empty();
+        let right = self.hosts[host].device.endpoint;
+        for event in events {
+            match event {
+                Event::Read { link, documents } => {
+                    let logs = documents
+                        .into_iter()
+                        .map(|name| self.hosts[host].durable_log(name))
+                        .collect();
+                    self.call(host, |node, now| {
+                        node.documents_read(now, link, logs).collect()
+                    });
+                }
+                Event::WorkspaceAccessRequest { link, prefix } => self.call(host, |node, now| {
+                    node.set_workspace_access(now, link, &prefix, right)
+                        .collect()
+                }),
+                Event::Fetched { documents } => {
+                    for document in documents {
+                        self.store_fetched(host, document);
+                    }
+                }
+                Event::Refresh { document } => self.refresh(host, document),
+                _ => {}
+            }
+        }
+        let shell = &self.hosts[host];
+        // The shell has no outbox here, so an upload that a close interrupts is left to the workspace.
+        let is_over = |name: &&DocumentName| {
+            shell.jobs.is_empty() && (shell.node.is_synced(name) || shell.node.is_refused(name))
+        };
+        let finished: BTreeSet<DocumentName> = shell
+            .device
+            .background
+            .keys()
+            .filter(is_over)
+            .cloned()
+            .collect();
+        for document in &finished {
+            let ok = self.hosts[host].node.is_synced(document);
+            let effects = self.hosts[host].shut(self.now, document);
+            self.apply(host, effects);
+            if self.hosts[host].device.background.remove(document) == Some(true) {
+                self.job_done(host, document, ok);
+            }
+        }
+        let shell = &mut self.hosts[host];
+        for change in shell.node.take_workspace_changes(PREFIX) {
+            let name = change.entry.name();
+            shell
+                .device
+                .changes
+                .extend(change.kind.map(|kind| (name.to_string(), kind)));
+            shell
+                .device
+                .persisted
+                .insert(name.clone(), change.entry.encode());
+        }
+        had_events || !finished.is_empty()
+    }
+
+    /// Runs the world and its shells for this many seconds.
+    pub(crate) fn serve_for(&mut self, seconds: u64) {
+        for _ in 0..seconds * 2 {
+            self.run(Duration::from_millis(500));
+            while (0..self.hosts.len())
+                .filter(|&host| self.serve(host))
+                .count()
+                > 0
+            {
+                self.settle();
+            }
+        }
+    }
+
+    pub(crate) fn sync_all(&mut self) {
+        self.connect_all();
+        self.serve_for(2);
+    }
+
+    pub(crate) fn cut_all(&mut self) {
+        for link in self.links() {
+            self.cut(link);
+        }
+    }
+}

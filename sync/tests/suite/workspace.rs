@@ -1,0 +1,544 @@
+//! Workspace listings, downloads, rights and deletion.
+
+use std::time::Duration;
+
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_sync::deletion::{clear, delete, is_deleted, restore};
+use driftwood_sync::{
+    ChangeKind, Config, DocumentState, ErrorCode, Hello, Input, Keep, LinkId, LinkKind,
+    ListingStatus, Message, Node, NodeId, Right, Role, Summary, Symbol, Time, Token,
+    WorkspaceEntry, WorkspaceMessage,
+};
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+use crate::devices::PREFIX;
+use crate::world::{name, World};
+
+const RELAY: usize = 0;
+const ADA: usize = 1;
+const BOB: usize = 2;
+const NOTE: &str = "notes/a/1";
+const LISTING_TAG: u8 = 0x1b;
+
+fn scaled(default: usize, full: usize) -> usize {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "only the size of the test depends on it"
+    )]
+    let is_full = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|it| it == "1");
+    if is_full {
+        full
+    } else {
+        default
+    }
+}
+
+/// Ada has written a note, and Bob has subscribed with this token.
+fn shared_note(token: &str, keep: Keep) -> World {
+    let mut world = World::new(1);
+    world.guarded = true;
+    world.relay();
+    if token == "guest" {
+        world.hosts[RELAY].node.defer_opens();
+    }
+    world.device(&[RELAY], "ada", Keep::All);
+    world.write(ADA, NOTE, "text");
+    world.sync_all();
+    world.device(&[RELAY], token, keep);
+    world.sync_all();
+    world
+}
+
+fn last_change(world: &World, host: usize) -> ChangeKind {
+    world.hosts[host].device.changes.last().unwrap().1
+}
+
+fn log_in(world: &mut World, host: usize, token: &str) {
+    world.input(
+        host,
+        Input::Token {
+            token: Token(token.into()),
+        },
+    );
+}
+
+#[test]
+fn a_first_sync_opens_nothing_and_a_reconnect_costs_only_the_difference() {
+    let count = scaled(1_500, 10_000);
+    let note = |number: usize| format!("notes/{number:036}");
+    let mut world = World::new(1);
+    let mut text = || {
+        (0..2_048)
+            .map(|_| char::from(b'!' + world.random.below(90) as u8))
+            .collect::<String>()
+    };
+    let mut doc = Doc::new(ReplicaId::new(99));
+    let mut log = Vec::new();
+    for text in [text(), "more".into()] {
+        let mut edit = doc.edit(1_700_000_000_000);
+        edit.text("body").insert(0, &text).unwrap();
+        log.push(edit.commit().encode().into());
+    }
+    let client = world.device(&[], "ada", Keep::All);
+    let mut changed = 0;
+    for (more, bytes_max) in [(0, count * 2_400), (10, 5_000), (0, 2_000), (200, 100_000)] {
+        changed += more;
+        let relay = world.relay();
+        for number in 0..count {
+            world.hosts[relay].put(
+                name(&note(number)),
+                log[..=usize::from(number < changed)].to_vec(),
+            );
+        }
+        world.restart(relay);
+        for number in 0..count {
+            world.hosts[relay]
+                .node
+                .set_size(&name(&note(number)), 2_100);
+        }
+        world.restart(client);
+        world.routes.clear();
+        world.route(client, relay, (LinkKind::Up, LinkKind::Down));
+        world.bytes = 0;
+        world.sync_all();
+        let status = world.status(client);
+        assert!(status.is_synced(), "{status:?}");
+        assert_eq!(
+            (status.documents, status.stored, status.stored_bytes),
+            (count, count, count as u64 * 2_100)
+        );
+        assert_eq!(world.hosts[client].device.refreshes, changed);
+        assert_eq!(world.hosts[client].node.document_count(), 0);
+        assert_eq!(world.hosts[client].problems, []);
+        assert_eq!(
+            world.hosts[client].canonical(&name(&note(3))),
+            world.hosts[relay].canonical(&name(&note(3)))
+        );
+        println!("{count} notes, {more} changed: {} bytes", world.bytes);
+        assert!(world.bytes < bytes_max);
+    }
+}
+
+#[test]
+fn pushes_are_coalesced_and_wait_for_a_congested_link() {
+    let mut world = shared_note("bob", Keep::Opened);
+    assert_eq!(
+        (world.status(BOB).documents, world.status(BOB).stored),
+        (1, 0)
+    );
+    world.call(ADA, |node, now| node.close_workspace(now, PREFIX).collect());
+    world.delivered.clear();
+    for _ in 0..100 {
+        world.write(ADA, NOTE, "x");
+        world.run(Duration::from_millis(10));
+    }
+    world.sync_all();
+    assert_eq!(world.delivered[&LISTING_TAG], 5);
+    assert_eq!(last_change(&world, BOB), ChangeKind::Changed);
+    let link = world.link_between(BOB, RELAY).unwrap();
+    world.input(RELAY, Input::Congested { link });
+    world.write(ADA, "notes/new", "x");
+    world.sync_all();
+    assert_eq!(world.names(BOB), [NOTE]);
+    world.input(RELAY, Input::Drained { link });
+    world.sync_all();
+    assert_eq!(world.names(BOB), [NOTE, "notes/new"]);
+}
+
+#[test]
+fn an_offline_edit_restores_the_whole_deleted_note() {
+    let mut world = shared_note("bob", Keep::All);
+    world.cut(world.link_between(BOB, RELAY).unwrap());
+    world.write(BOB, NOTE, "new ");
+    world.mark(ADA, NOTE, delete);
+    world.serve_for(1);
+    assert_eq!(last_change(&world, ADA), ChangeKind::Deleted);
+    world.sync_all();
+    assert_eq!(last_change(&world, ADA), ChangeKind::Restored);
+    world.open(ADA, NOTE);
+    assert_eq!(world.text(ADA, NOTE), "new text");
+}
+
+#[test]
+fn concurrent_deletions_by_two_users_agree_and_can_be_undone() {
+    for ada_edits_first in [false, true] {
+        let mut world = shared_note("bob", Keep::All);
+        world.cut_all();
+        if ada_edits_first {
+            world.write(ADA, NOTE, "x");
+        }
+        for (marker, live) in [(delete as fn(&_) -> _, 0), (restore, 1), (delete, 0)] {
+            world.mark(ADA, NOTE, marker);
+            world.mark(BOB, NOTE, marker);
+            world.sync_all();
+            world.restart(RELAY);
+            let newcomer = world.device(&[RELAY], "cy", Keep::Opened);
+            world.sync_all();
+            for host in [ADA, BOB, newcomer] {
+                assert_eq!(world.names(host).len(), live);
+                assert_eq!(world.hosts[host].problems, []);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_reader_cannot_delete() {
+    let mut world = shared_note("bob read notes/", Keep::All);
+    assert!(world.hosts[BOB]
+        .node
+        .workspace_entry(PREFIX, &name(NOTE))
+        .unwrap()
+        .is_read_only());
+    world.mark(BOB, NOTE, delete);
+    world.sync_all();
+    assert_eq!(
+        world.hosts[BOB].last_error.unwrap().code,
+        ErrorCode::Forbidden
+    );
+    assert!(!is_deleted(&world.hosts[RELAY].durable(&name(NOTE))));
+}
+
+#[test]
+fn a_discarded_document_is_recreated_empty() {
+    let mut doc = Doc::new(ReplicaId::new(1));
+    assert!(delete(doc.version()).is_none());
+    let mut edit = doc.edit(1);
+    edit.text("body").insert(0, "old").unwrap();
+    edit.map("body").text("title").insert(0, "old").unwrap();
+    edit.list("list").push(1).unwrap();
+    edit.set("set").add(1).unwrap();
+    edit.counter("counter").add(1).unwrap();
+    edit.tree("tree").create(None, 0).unwrap();
+    let mut other = Doc::new(ReplicaId::new(2));
+    other.merge(&edit.commit()).unwrap();
+    clear(&mut doc, 2).unwrap();
+    other
+        .merge(&driftwood_crdt::Delta::decode(&doc.edit(2).commit().encode()).unwrap())
+        .unwrap();
+    other.merge(&delete(doc.version()).unwrap()).unwrap();
+    let mut loaded = Doc::load(ReplicaId::new(3), &other.save()).unwrap();
+    assert!(is_deleted(loaded.version()) && loaded.top().is_empty());
+    loaded.edit(3).text("body").insert(0, "new").unwrap();
+    assert!(!is_deleted(loaded.version()));
+    assert_eq!(loaded.text("body").to_string(), "new");
+}
+
+#[test]
+fn a_purge_is_reported_online_and_after_a_reconnect() {
+    let mut world = shared_note("bob", Keep::All);
+    world.cut(world.link_between(BOB, RELAY).unwrap());
+    world.input(
+        RELAY,
+        Input::Purge {
+            document: name(NOTE),
+            lift: false,
+        },
+    );
+    world.sync_all();
+    for host in [ADA, BOB] {
+        assert_eq!(last_change(&world, host), ChangeKind::Purged);
+        assert!(world.names(host).is_empty() && world.status(host).is_synced());
+    }
+}
+
+#[test]
+fn a_relay_that_lost_a_document_gets_it_back() {
+    let mut world = shared_note("bob", Keep::Opened);
+    world.hosts[RELAY].disk.clear();
+    world.restart(RELAY);
+    world.sync_all();
+    assert_eq!(last_change(&world, ADA), ChangeKind::Created);
+    assert_eq!(world.names(BOB), [NOTE]);
+}
+
+#[test]
+fn names_outside_the_rights_cause_no_traffic_and_cannot_be_fetched() {
+    let mut world = shared_note("bob write notes/b/", Keep::All);
+    let link = world.link_between(BOB, RELAY).unwrap();
+    world.call(ADA, |node, now| node.close_workspace(now, PREFIX).collect());
+    world.delivered.clear();
+    world.write(ADA, NOTE, "x");
+    world.sync_all();
+    assert!(!world.delivered.contains_key(&LISTING_TAG));
+    let bytes = WorkspaceMessage::Fetch {
+        request: 1,
+        names: vec![name(NOTE)],
+    }
+    .encode()
+    .to_vec();
+    world.input(RELAY, Input::Received { link, bytes });
+    assert_eq!(
+        world.hosts[RELAY].events,
+        [driftwood_sync::Event::Read {
+            link,
+            documents: Vec::new()
+        }]
+    );
+    for (token, change) in [
+        ("bob", ChangeKind::Changed),
+        ("bob write notes/b/", ChangeKind::Removed),
+    ] {
+        log_in(&mut world, BOB, token);
+        world.sync_all();
+        assert_eq!(last_change(&world, BOB), change);
+        assert!(world.status(BOB).is_synced());
+    }
+}
+
+#[test]
+fn the_listing_follows_the_authorization_endpoint() {
+    let mut world = shared_note("guest", Keep::All);
+    let link = world.link_between(BOB, RELAY).unwrap();
+    let error = |world: &World| world.status(BOB).error.map(|it| it.code);
+    assert_eq!(error(&world), Some(ErrorCode::Forbidden));
+    for right in [Some(Right::Read), None, Some(Right::Write)] {
+        world.call(RELAY, |node, now| {
+            node.set_workspace_access(now, link, PREFIX, right)
+                .collect()
+        });
+        world.sync_all();
+        assert_eq!(world.status(BOB).stored, usize::from(right.is_some()));
+        assert_eq!(error(&world).is_none(), right.is_some());
+    }
+    world.call(RELAY, |node, now| {
+        node.workspace_access_unavailable(now, link, PREFIX)
+            .collect()
+    });
+    world.write(ADA, "notes/new", "x");
+    world.sync_all();
+    assert_eq!(error(&world), Some(ErrorCode::ACCESS_UNAVAILABLE));
+    assert_eq!(world.names(BOB), [NOTE]);
+}
+
+#[test]
+fn a_failed_download_is_reported_and_retried() {
+    let mut world = shared_note("bob", Keep::All);
+    world.hosts[BOB].device.disk_is_full = true;
+    world.hosts[BOB].disk.clear();
+    world.call(BOB, |node, now| {
+        node.workspace_stored(now, &name(NOTE), &VersionVector::new())
+            .collect()
+    });
+    world.sync_all();
+    assert_eq!((world.status(BOB).failed, world.status(BOB).stored), (1, 0));
+    world.hosts[BOB].device.disk_is_full = false;
+    world.serve_for(6);
+    assert_eq!((world.status(BOB).failed, world.status(BOB).stored), (0, 1));
+}
+
+#[test]
+fn a_workspace_over_the_limit_starts_when_another_closes() {
+    let mut world = shared_note("bob", Keep::All);
+    for number in 1..=64 {
+        world.call(BOB, |node, now| {
+            node.open_workspace(now, &number.to_string(), Keep::All, Vec::new())
+                .collect()
+        });
+    }
+    world.sync_all();
+    let last = |world: &World| world.hosts[BOB].node.workspace_status("64").unwrap();
+    assert_eq!(
+        last(&world).error.unwrap().code,
+        ErrorCode::LIMIT_WORKSPACES
+    );
+    world.call(BOB, |node, now| node.close_workspace(now, "1").collect());
+    world.sync_all();
+    assert!(last(&world).is_synced());
+}
+
+#[test]
+fn an_older_relay_yields_an_error_and_gets_no_unknown_message() {
+    let (now, link) = (Time::from_millis(1), LinkId(1));
+    let mut node = Node::new(Config::new(Role::Client, NodeId(1)));
+    node.open_workspace(now, PREFIX, Keep::All, Vec::new())
+        .for_each(drop);
+    node.handle(
+        now,
+        Input::Connected {
+            link,
+            kind: LinkKind::Up,
+        },
+    )
+    .for_each(drop);
+    let hello = Hello {
+        version_min: 1,
+        version_max: 2,
+        role: Role::Relay,
+        node: NodeId(2),
+        token: None,
+        agent: String::new(),
+    };
+    let bytes = Message::Hello(hello).encode().to_vec();
+    assert_eq!(node.handle(now, Input::Received { link, bytes }).count(), 0);
+    assert_eq!(
+        node.workspace_status(PREFIX).unwrap().error.unwrap().code,
+        ErrorCode::WORKSPACES_UNSUPPORTED
+    );
+    assert_eq!(node.close_workspace(now, PREFIX).count(), 0);
+}
+
+#[test]
+fn messages_and_entries_match_their_vectors() {
+    let request = 1;
+    let summary = Summary::Stored {
+        digest: 2,
+        bytes: 300,
+        deleted: true,
+        read_only: false,
+    };
+    let messages = [
+        WorkspaceMessage::Subscribe {
+            request,
+            prefix: "n".into(),
+            key: 2,
+            symbols: vec![Symbol { sum: 3, check: 4 }],
+        },
+        WorkspaceMessage::Unsubscribe { request },
+        WorkspaceMessage::Listing {
+            request,
+            status: ListingStatus::Complete,
+            stale: vec![7],
+            entries: vec![(name("n"), summary), (name("no"), Summary::Purged)],
+        },
+        WorkspaceMessage::Fetch {
+            request,
+            names: vec![name("n")],
+        },
+        WorkspaceMessage::Documents {
+            request,
+            documents: vec![(name("n"), vec![b"hi"[..].into()])],
+        },
+    ];
+    let mut vectors = include_str!("../../../vectors/messages-v4.txt")
+        .lines()
+        .skip(1)
+        .map(|line| {
+            let (_, hex) = line.split_once(' ').unwrap();
+            (0..hex.len())
+                .step_by(2)
+                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+                .collect::<Vec<u8>>()
+        });
+    for message in messages {
+        let mut bytes = vectors.next().unwrap();
+        assert_eq!(*message.encode(), bytes);
+        assert_eq!(WorkspaceMessage::decode(&bytes), Ok(Some(message)));
+        assert!((0..bytes.len()).all(|end| WorkspaceMessage::decode(&bytes[..end]).is_err()));
+        bytes.push(0);
+        assert!(WorkspaceMessage::decode(&bytes).is_err());
+    }
+    let bytes = vectors.next().unwrap();
+    let entry = WorkspaceEntry::decode(name("n"), &bytes).unwrap();
+    assert_eq!(
+        (entry.state(), entry.digest(), entry.bytes()),
+        (DocumentState::Live, 9, 300)
+    );
+    assert_eq!(entry.encode(), bytes);
+    assert!((0..bytes.len()).all(|end| WorkspaceEntry::decode(name("n"), &bytes[..end]).is_err()));
+    let version = VersionVector::from_iter([(ReplicaId::new(1), 3)]);
+    assert_eq!(delete(&version).unwrap().encode(), vectors.next().unwrap());
+}
+
+/// `Host` checks every listing and download against the receiver's rights as it is sent.
+#[test]
+fn subscriptions_converge_through_cuts_crashes_rights_changes_and_deletions() {
+    const TOKENS: [&str; 4] = [
+        "dee read notes/a/",
+        "dee read notes/b/",
+        "dee read notes/",
+        "dee read other/",
+    ];
+    for seed in 0..scaled(30, 1_000) as u64 {
+        let mut world = World::new(seed);
+        (world.guarded, world.lanes) = (true, seed % 2 == 1);
+        let (first, second) = (world.relay(), world.relay());
+        world.route(first, second, (LinkKind::Mesh, LinkKind::Down));
+        let writers = [
+            world.device(&[first], "ada", Keep::All),
+            world.device(&[second], "bob", Keep::All),
+            world.device(&[second], "cy", Keep::Opened),
+        ];
+        let mut token = TOKENS[0];
+        let reader = world.device(&[first, second], token, Keep::All);
+        // Some worlds have enough documents to be reconciled with sketches.
+        let notes: Vec<String> = (0..if seed % 5 == 0 { 140 } else { 8 })
+            .map(|n| format!("notes/{}/{n}", ["a", "b"][n % 2]))
+            .collect();
+        for note in &notes[4..] {
+            world.write(writers[0], note, "seed");
+        }
+        world.sync_all();
+        for _ in 0..1_500 {
+            let (writer, host) = (
+                *world.random.pick(&writers),
+                world.random.below(world.hosts.len()),
+            );
+            let note = world.random.pick(&notes[..8]);
+            match world.random.below(200) {
+                0..=3 => world.write(writer, note, "x"),
+                4..=6 => world.mark(writer, note, delete),
+                7 => world.mark(writer, note, restore),
+                8 => world.restart(host),
+                9 => {
+                    token = *world.random.pick(&TOKENS);
+                    log_in(&mut world, reader, token);
+                }
+                10..=11 if !world.links().is_empty() => {
+                    let links = world.links();
+                    let link = *world.random.pick(&links);
+                    world.cut(link);
+                }
+                12..=17 => world.connect_all(),
+                18..=29 => world.pass(Duration::from_millis(100)),
+                30..=69 => drop(world.serve(host)),
+                70..=109 => world.work(host),
+                _ => drop(world.deliver(false)),
+            }
+        }
+        for _ in 0..3 {
+            world.connect_all();
+            world.serve_for(25);
+        }
+        let is_live = |note: &&str| {
+            let version = world.hosts[first].durable(&name(note));
+            !version.is_empty() && !is_deleted(&version)
+        };
+        let mut live: Vec<&str> = notes.iter().map(String::as_str).filter(is_live).collect();
+        live.sort_unstable();
+        for host in writers.into_iter().chain([reader]) {
+            let scope = if host == reader {
+                token.rsplit(' ').next().unwrap()
+            } else {
+                ""
+            };
+            let expected: Vec<&str> = live
+                .iter()
+                .copied()
+                .filter(|it| it.starts_with(scope))
+                .collect();
+            assert_eq!(world.names(host), expected, "seed {seed}, host {host}");
+            let status = world.status(host);
+            assert_eq!(
+                (status.is_synced(), status.documents),
+                (scope != "other/", expected.len()),
+                "seed {seed}: {status:?}"
+            );
+            for note in notes
+                .iter()
+                .filter(|it| it.starts_with(scope))
+                .map(|it| name(it))
+            {
+                let stored = world.hosts[host].durable(&note);
+                if host != writers[2] || !stored.is_empty() {
+                    assert_eq!(
+                        stored,
+                        world.hosts[first].durable(&note),
+                        "seed {seed}, host {host}, {note}"
+                    );
+                }
+            }
+        }
+    }
+}
