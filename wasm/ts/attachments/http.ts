@@ -144,7 +144,7 @@ export class RelayApi {
   async #refusal(response: Response): Promise<DriftwoodError> {
     const { status, headers } = response;
     const { code, error } = Object(await response.json().catch(() => undefined)) as { code?: string; error?: string };
-    if ([401, 408, 409, 429].includes(status) || (status >= 500 && status !== 507)) {
+    if ([401, 408, 409, 429].includes(status) || (status >= 500 && status !== 501 && status !== 507)) {
       const failure = new TransientError(code ?? "TRANSFER_FAILED", error ?? `${this.#base} answered with status ${status}`);
       if (status === 429) failure.retryAfterMs = 1_000 * (Number(headers.get("retry-after")) || 1);
       return failure;

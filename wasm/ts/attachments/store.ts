@@ -36,6 +36,8 @@ export interface StoredFile {
 export interface Destination {
   readonly relays: readonly string[];
   readonly user: string | undefined;
+  /** The grants of the user's token at the time. */
+  readonly grants: string | undefined;
 }
 
 export interface OutboxEntry extends Destination {
@@ -48,8 +50,8 @@ export async function readOutbox(table: Table, owners: readonly Owner[]): Promis
   const rows = await table.read([...new Set(owners)].map((owner) => [section(OUTBOX, owner)]));
   // A damaged entry has no relays. Opening its document writes it again.
   return rows.map(([key, value]) => {
-    const { relays = [], user } = value as Partial<Destination>;
-    return { relays, user, owner: ownerOf(key), document: String(key[1]), sha256: String(key[2]) };
+    const { relays = [], user, grants } = value as Partial<Destination>;
+    return { relays, user, grants, owner: ownerOf(key), document: String(key[1]), sha256: String(key[2]) };
   });
 }
 

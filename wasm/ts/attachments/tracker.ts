@@ -6,7 +6,7 @@ import type { Host } from "./document.js";
 import { TransientError } from "./http.js";
 import { type Link, POLL_PAUSE_MS } from "./link.js";
 import type { AttachmentStore, FileId, StoredFile } from "./store.js";
-import type { Uploader, UploadObserver } from "./uploader.js";
+import { destinationOf, type Uploader, type UploadObserver } from "./uploader.js";
 
 export class SaveTracker implements UploadObserver {
   #files = new Map<string, StoredFile>();
@@ -35,8 +35,7 @@ export class SaveTracker implements UploadObserver {
   }
 
   async enqueue(sha256: string): Promise<boolean> {
-    const { relays, user } = this.link.checkOpen();
-    return this.store.enqueue(sha256, { relays, user });
+    return this.store.enqueue(sha256, destinationOf(this.link.checkOpen()));
   }
 
   async refresh(): Promise<void> {

@@ -1,10 +1,11 @@
 /** Uploads a client's queued attachments, of open and closed documents. The relay keeps the progress, so any tab can resume an upload. */
 import type { ClientInfo, RawClient } from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
+import { parseToken } from "../login.js";
 import { Notifier, Semaphore } from "./async.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryDelayMs, TransientError } from "./http.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
-import { AttachmentStore, readOutbox } from "./store.js";
+import { AttachmentStore, type Destination, readOutbox } from "./store.js";
 import { DatabaseTable, type Table } from "./table.js";
 
 const UPLOADS_MAX = 2;
@@ -25,10 +26,17 @@ export interface UploadObserver {
 interface Upload {
   readonly store: AttachmentStore;
   readonly sha256: string;
+  /** A user may hold one token per document. A refusal of another document's token is expected, and is not reported. */
+  readonly hasOtherGrants: boolean;
   /** Failed attempts since the last progress. */
   failures: number;
   /** Whether it was requested again while it ran, perhaps with a new token. */
   isDueAgain: boolean;
+}
+
+export function destinationOf({ relays, user, token }: ClientInfo): Destination {
+  // The identity of a token without a user is the token itself, which must not be stored.
+  return { relays, user, grants: user === undefined ? undefined : parseToken(token!).identity };
 }
 
 const uploaders = new WeakMap<RawClient, Uploader>();
@@ -74,10 +82,11 @@ export class Uploader {
     }));
   }
 
-  start(store: AttachmentStore, sha256: string): void {
+  start(store: AttachmentStore, sha256: string, grants?: string): void {
     const [key, info] = [sha256 + store.document, this.client.info()];
     if (this.#uploads.has(key) || !isReachable(info)) return;
-    const upload: Upload = { store, sha256, failures: 0, isDueAgain: false };
+    const hasOtherGrants = grants !== undefined && grants !== destinationOf(info).grants;
+    const upload: Upload = { store, sha256, hasOtherGrants, failures: 0, isDueAgain: false };
     // One user's file must not be sent with the next user's token.
     const connection: Connection = () => {
       const now = this.client.info();
@@ -100,9 +109,9 @@ export class Uploader {
   async #startQueued(): Promise<void> {
     const entries = await readOutbox(this.table, [undefined, this.client.info()?.user]);
     const info = this.client.info();
-    for (const { document, owner, sha256, user, relays } of entries) {
+    for (const { document, owner, sha256, user, grants, relays } of entries) {
       const isOwn = [owner, user].every((who) => who === undefined || who === info?.user) && relays.some((relay) => info?.relays.includes(relay));
-      if (isOwn) this.start(new AttachmentStore(this.table, document, () => owner), sha256);
+      if (isOwn) this.start(new AttachmentStore(this.table, document, () => owner), sha256, grants);
     }
     for (const [name, observer] of this.observers) {
       if (observer.hasPending || entries.some(({ document }) => document === name)) await observer.refresh();
@@ -161,9 +170,10 @@ export class Uploader {
     else if (this.table instanceof MemoryTable) await store.delete(({ state }) => state !== "local");
   }
 
-  #failed({ store: { document }, sha256 }: Upload, cause: DriftwoodError): void {
+  #failed({ store: { document }, sha256, hasOtherGrants }: Upload, cause: DriftwoodError): void {
     const error = new DriftwoodError(cause.code, `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`, { cause });
     const observer = this.observers.get(document);
+    if (observer === undefined && hasOtherGrants && cause.code === "FORBIDDEN") return;
     if (!(cause instanceof TransientError)) observer?.refused(sha256, error);
     if (this.#reported.get(sha256 + document) === cause.code) return;
     this.#reported.set(sha256 + document, cause.code);

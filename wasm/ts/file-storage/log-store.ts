@@ -3,8 +3,7 @@
  * during every call. Each transaction first replays the frames that other processes have appended.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
-import { rename, rm } from "node:fs/promises";
+import { existsSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 
@@ -69,7 +68,7 @@ export class LogStore {
     await this.#withLog((log) => this.#replay(log));
     const live = new Set(this.#index.locations.values());
     for (const name of files) if (!live.has(name)) await this.#values.delete(name);
-    await rm(`${this.#path}.new`, { force: true });
+    rmSync(`${this.#path}.new`, { force: true });
   }
 
   /** The log is opened for each use, because another process may have replaced it. */
@@ -169,9 +168,10 @@ export class LogStore {
     };
     try {
       await write().finally(() => log.close());
-      await rename(temporary, this.#path);
+      // An asynchronous rename could finish after `process.exit` has released the lock.
+      renameSync(temporary, this.#path);
     } finally {
-      await rm(temporary, { force: true });
+      rmSync(temporary, { force: true });
     }
     await syncFolder(this.folder);
     this.#index = index;
