@@ -21,7 +21,7 @@ pub(crate) use self::authorizer::{Authorizer, Target};
 use self::revocation::Denylist;
 pub(crate) use self::revocation::{Action, Revocation};
 pub(crate) use self::rules::Rule;
-pub(crate) use self::sessions::{Effect, Sessions, Update};
+pub(crate) use self::sessions::{Effect, Resource, Sessions, Update};
 use crate::auth::{Fingerprint, Keys, TokenError};
 
 /// A user with an accepted token.

@@ -1,6 +1,6 @@
 //! Applies the access policy to sync connections.
 //!
-//! [`Sessions`] lives in the hub's task and never waits. Each document that depends on the
+//! [`Sessions`] lives in the event loop and never waits. Each document or workspace that depends on the
 //! authorization endpoint has one background check, which reports its decision and later its expiry.
 //! A new check replaces the old one, whose reports are then ignored, so a slow answer cannot undo a
 //! revocation.
@@ -37,17 +37,33 @@ pub(crate) enum Update {
     Revoke(Revocation, oneshot::Sender<usize>),
 }
 
-/// What the hub must tell the node.
+/// What the event loop must tell the node.
 pub(crate) enum Effect {
-    Access(LinkId, DocumentName, Decision),
+    Access(LinkId, Resource, Decision),
     Deny(LinkId, Denial),
     Publish(Vec<u8>),
+}
+
+/// What a connection wants access to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Resource {
+    Document(DocumentName),
+    Workspace(Arc<str>),
+}
+
+impl Resource {
+    fn is_open(&self, node: &Node, link: LinkId) -> bool {
+        match self {
+            Self::Document(name) => node.has_open(link, name),
+            Self::Workspace(prefix) => node.subscribed_prefixes(link).any(|it| it == &**prefix),
+        }
+    }
 }
 
 #[derive(Clone)]
 pub(crate) struct CheckId {
     link: LinkId,
-    document: DocumentName,
+    resource: Resource,
     number: u64,
 }
 
@@ -68,7 +84,7 @@ struct Session {
     login: Option<Arc<Login>>,
     /// When the current token was presented.
     logged_in_s: u64,
-    checks: BTreeMap<DocumentName, Check>,
+    checks: BTreeMap<Resource, Check>,
     /// Checks of closed documents are dropped when there are more checks than this.
     prune_above: usize,
 }
@@ -129,17 +145,17 @@ impl Sessions {
         Ok(rights)
     }
 
-    /// Starts the check for an Open that the node has deferred.
-    pub(crate) fn opened(&mut self, node: &Node, link: LinkId, document: DocumentName) {
+    /// Starts the check for an Open or a subscription that the node has deferred.
+    pub(crate) fn opened(&mut self, node: &Node, link: LinkId, resource: Resource) {
         if let Some(session) = self
             .links
             .get_mut(&link)
             .filter(|it| it.checks.len() > it.prune_above)
         {
-            session.checks.retain(|name, _| node.has_open(link, name));
+            session.checks.retain(|it, _| it.is_open(node, link));
             session.prune_above = 2 * session.checks.len();
         }
-        self.check(link, document, CHECK_GRACE);
+        self.check(link, resource, CHECK_GRACE);
     }
 
     /// The next update for [`apply`](Self::apply). Cancel safe.
@@ -152,12 +168,16 @@ impl Sessions {
             Update::Decided(id, decision) if self.keep_check(node, &id) => {
                 // What the token and the rules grant does not depend on the endpoint.
                 let login = self.links[&id.link].login.as_ref();
-                let granted = login.and_then(|login| login.rights.to(&id.document));
+                let granted = match &id.resource {
+                    Resource::Document(name) => login.and_then(|login| login.rights.to(name)),
+                    // The node compares a prefix with the token itself.
+                    Resource::Workspace(_) => None,
+                };
                 let decision = decision.or(granted.map(|_| None).ok_or(Unavailable));
-                vec![Effect::Access(id.link, id.document, decision)]
+                vec![Effect::Access(id.link, id.resource, decision)]
             }
             Update::Expired(id) if self.keep_check(node, &id) => {
-                self.check(id.link, id.document, CHECK_GRACE);
+                self.check(id.link, id.resource, CHECK_GRACE);
                 Vec::new()
             }
             Update::Decided(..) | Update::Expired(_) => Vec::new(),
@@ -204,7 +224,7 @@ impl Sessions {
         Vec::new()
     }
 
-    fn check(&mut self, link: LinkId, document: DocumentName, grace: Duration) {
+    fn check(&mut self, link: LinkId, resource: Resource, grace: Duration) {
         let Some(Session {
             login: Some(login),
             checks,
@@ -217,7 +237,7 @@ impl Sessions {
         let number = self.checks_started;
         let id = CheckId {
             link,
-            document: document.clone(),
+            resource: resource.clone(),
             number,
         };
         let task = tokio::spawn(run_check(
@@ -226,7 +246,7 @@ impl Sessions {
             id,
             grace,
         ));
-        checks.insert(document, Check { number, task });
+        checks.insert(resource, Check { number, task });
     }
 
     /// Whether `id` is the current check of an open document. Drops the check of a closed one.
@@ -234,12 +254,12 @@ impl Sessions {
         let Some(session) = self.links.get_mut(&id.link) else {
             return false;
         };
-        if !node.has_open(id.link, &id.document) {
-            session.checks.remove(&id.document);
+        if !id.resource.is_open(node, id.link) {
+            session.checks.remove(&id.resource);
         }
         session
             .checks
-            .get(&id.document)
+            .get(&id.resource)
             .is_some_and(|check| check.number == id.number)
     }
 
@@ -263,7 +283,11 @@ impl Sessions {
         let matching = self.logins().filter(|(link, login)| {
             revocation.covers_user(&login.rights.principal)
                 && (!revocation.names_documents()
-                    || !login.rights.relay && node.open_documents(*link).iter().any(covers))
+                    || !login.rights.relay
+                        && (node.open_documents(*link).iter().any(covers)
+                            || node
+                                .subscribed_prefixes(*link)
+                                .any(|it| revocation.overlaps(it))))
         });
         let links: Vec<LinkId> = matching.map(|(link, _)| link).collect();
         let Revocation {
@@ -283,7 +307,10 @@ impl Sessions {
         let effects = match action {
             Action::Recheck => {
                 for &link in &links {
-                    let names = self.links[&link].checks.keys().filter(|name| covers(name));
+                    let names = self.links[&link].checks.keys().filter(|it| match it {
+                        Resource::Document(name) => covers(name),
+                        Resource::Workspace(prefix) => revocation.overlaps(prefix),
+                    });
                     for name in names.cloned().collect::<Vec<_>>() {
                         self.check(link, name, RECHECK_GRACE);
                     }
@@ -352,7 +379,10 @@ async fn run_check(access: Arc<Access>, login: Arc<Login>, id: CheckId, grace: D
     let Some(authorizer) = &access.authorizer else {
         return;
     };
-    let target = Target::Document(id.document.as_str().to_owned());
+    let target = match &id.resource {
+        Resource::Document(name) => Target::Document(name.to_string()),
+        Resource::Workspace(prefix) => Target::Prefix(prefix.to_string()),
+    };
     let mut asking = pin!(authorizer.ask(&login, &target));
     let answer = if let Ok(answer) = timeout(grace, &mut asking).await {
         answer

@@ -22,7 +22,7 @@ use std::time::Instant;
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{DocumentName, ErrorCode, LinkId, Mark, MarkId};
+use driftwood_sync::{DocumentLog, DocumentName, ErrorCode, LinkId, Mark, MarkId};
 use tokio::sync::mpsc;
 
 use self::append::append;
@@ -56,6 +56,11 @@ pub(crate) enum Task {
     Purge { ids: Vec<MarkId> },
     /// Measure a write against everything appended so far.
     Try(Box<Trial>),
+    /// Read whole documents for a workspace download.
+    Fetch {
+        link: LinkId,
+        documents: Vec<DocumentName>,
+    },
     /// Report the stored sizes of documents, and hand back the trial that waits for them.
     Sizes {
         documents: Vec<DocumentName>,
@@ -101,6 +106,11 @@ pub(crate) enum Done {
     Checkpointed { document: DocumentName },
     /// The answer to [`Task::Try`].
     Tried(Box<Trial>),
+    /// The answer to [`Task::Fetch`].
+    Fetched {
+        link: LinkId,
+        documents: Vec<DocumentLog>,
+    },
     /// The answer to [`Task::Sizes`].
     Sizes {
         sizes: Vec<(DocumentName, u64)>,

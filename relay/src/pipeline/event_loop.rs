@@ -24,7 +24,7 @@ use super::committer::{Committer, Done, Task, Trial};
 use super::handle::{Commit, Request};
 use super::pending::{refusal, Answer, PendingCommits};
 use super::purge_status::{Lift, PeerStates, PurgeStatus};
-use crate::access::Sessions;
+use crate::access::{Resource, Sessions};
 use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
 use crate::webhook::{ChangeKind, Changed};
@@ -248,6 +248,14 @@ impl EventLoop {
                     deltas,
                 });
             }
+            Done::Fetched { link, documents } => {
+                self.outputs.extend(self.node.documents_read(
+                    driftwood_net::clock::now(),
+                    link,
+                    documents,
+                ));
+                self.drain();
+            }
             Done::Purged { ids } => self.handle(Input::Purged { ids }),
             Done::Checkpointed { document } => self.query_sizes(vec![document], None),
             Done::Tried(mut trial) => {
@@ -304,8 +312,16 @@ impl EventLoop {
             NodeEvent::Measure { document, delta } => self.start_trial(document, delta, None),
             NodeEvent::AccessRequest { link, document } => {
                 if let Some(sessions) = &mut self.sessions {
-                    sessions.opened(&self.node, link, document);
+                    sessions.opened(&self.node, link, Resource::Document(document));
                 }
+            }
+            NodeEvent::WorkspaceAccessRequest { link, prefix } => {
+                if let Some(sessions) = &mut self.sessions {
+                    sessions.opened(&self.node, link, Resource::Workspace(prefix));
+                }
+            }
+            NodeEvent::Read { link, documents } => {
+                self.committer.ask(Task::Fetch { link, documents })
             }
             NodeEvent::Notice { payload } => {
                 self.update_access(|sessions, node| sessions.notice(node, &payload));

@@ -86,7 +86,7 @@ pub(super) fn append(
                     report_sizes(store, documents, trial, done)?;
                     continue;
                 }
-                Task::Load { .. } | Task::Try(_) => {
+                Task::Load { .. } | Task::Fetch { .. } | Task::Try(_) => {
                     reads.push(task);
                     continue;
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{DocumentName, MarkId};
+use driftwood_sync::{DocumentLog, DocumentName, MarkId, FETCH_DELTAS_MAX};
 
 use super::groups::Groups;
 use super::recent::Recent;
@@ -69,6 +69,20 @@ fn read(
         answers.push(Done::Purged { ids });
         return Ok(0);
     }
+    if let Task::Fetch { link, documents } = task {
+        // The client opens a document that is left out, and that load reports the error.
+        let documents: Vec<_> = documents
+            .into_iter()
+            .filter_map(|name| read_whole(store, name).ok())
+            .collect();
+        let bytes = documents
+            .iter()
+            .flat_map(|(_, deltas)| deltas)
+            .map(|delta| delta.len())
+            .sum();
+        answers.push(Done::Fetched { link, documents });
+        return Ok(bytes);
+    }
     let Task::Load {
         link,
         document,
@@ -119,4 +133,13 @@ pub(super) fn with_anchors(
 ) -> Result<Vec<Arc<[u8]>>, StoreError> {
     let doc = store.merged(document)?;
     Ok(vec![doc.delta_with_anchors(since, anchors).encode().into()])
+}
+
+/// Reads a whole document. A long log is merged, so that the client stores few records.
+fn read_whole(store: &dyn Store, name: DocumentName) -> Result<DocumentLog, StoreError> {
+    let mut deltas = store.load(&name)?;
+    if deltas.len() > FETCH_DELTAS_MAX {
+        deltas = vec![store.merged(&name)?.encode_whole().into()];
+    }
+    Ok((name, deltas))
 }

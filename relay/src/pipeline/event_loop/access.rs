@@ -4,7 +4,7 @@ use driftwood_net::random;
 use driftwood_sync::{Input, LinkId, Node, Token};
 
 use super::EventLoop;
-use crate::access::{Effect, Sessions};
+use crate::access::{Effect, Resource, Sessions};
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
 impl EventLoop {
@@ -49,11 +49,17 @@ impl EventLoop {
                 driftwood_net::clock::now(),
             );
             match effect {
-                Effect::Access(link, document, Ok(right)) => {
+                Effect::Access(link, Resource::Document(document), Ok(right)) => {
                     outputs.extend(node.set_access(now, link, &document, right));
                 }
-                Effect::Access(link, document, Err(_)) => {
+                Effect::Access(link, Resource::Document(document), Err(_)) => {
                     outputs.extend(node.access_unavailable(now, link, &document));
+                }
+                Effect::Access(link, Resource::Workspace(prefix), Ok(right)) => {
+                    outputs.extend(node.set_workspace_access(now, link, &prefix, right));
+                }
+                Effect::Access(link, Resource::Workspace(prefix), Err(_)) => {
+                    outputs.extend(node.workspace_access_unavailable(now, link, &prefix));
                 }
                 Effect::Deny(link, denial) => outputs.extend(node.deny(now, link, denial)),
                 Effect::Publish(payload) => outputs.extend(node.publish(now, random(), &payload)),
