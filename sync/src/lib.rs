@@ -1,13 +1,13 @@
 //! The Driftwood sync protocol as a state machine without IO.
 //!
-//! A [`Node`] is told what happened ([`Input`]) and when ([`Time`]), and answers what to do
-//! ([`Output`]). A relay, a browser tab and a terminal all drive the same node; what differs is the
-//! shell around it. It reads no clock, draws no random numbers and never looks into a document: it
-//! moves encoded deltas by their version vectors. docs/reference/protocol.md has the messages and the rules.
+//! A [`Node`] takes an [`Input`] with the current [`Time`], and returns [`Output`]s and [`Event`]s. The
+//! *shell* around it owns the sockets, storage and clock. Relays, browser tabs and native clients all
+//! run the same node. It routes encoded deltas by their version vectors and never builds a document.
+//! docs/reference/protocol.md specifies the messages.
 //!
-//! Clients can also do without a relay: connect them to each other as [`LinkKind::Tab`], in a chain, a ring
-//! or as you like. Each passes on what it hears. A link carries whole messages in order, and none is
-//! lost: TCP with a length before each will do.
+//! A link can be any transport that delivers whole messages reliably and in order. Clients can also sync
+//! without a relay, in any topology, over [`LinkKind::Tab`] links. To follow all documents under a
+//! prefix, see [`Node::open_workspace`].
 //!
 //! A client and a relay in one process:
 //!
@@ -24,7 +24,7 @@
 //! let mut doc = Doc::new(replica);
 //! let mut client = Node::new(Config::new(Role::Client, NodeId(1)));
 //! let mut relay = Node::new(Config::new(Role::Relay, NodeId(2)));
-//! let mut stored = Vec::new(); // what the relay keeps
+//! let mut stored = Vec::new(); // the relay's log
 //!
 //! // The client has a document open and commits a change; then a link comes up.
 //! let mut edit = doc.edit(now.as_millis());
@@ -39,7 +39,7 @@
 //! ]);
 //! let mut to_relay = VecDeque::from([Input::Connected { link, kind: LinkKind::Down }]);
 //!
-//! // The two shells: each carries out what its node says.
+//! // The two shells: each executes its node's outputs.
 //! while !(to_client.is_empty() && to_relay.is_empty()) {
 //!     if let Some(input) = to_client.pop_front() {
 //!         for output in client.handle(now, input).collect::<Vec<_>>() {

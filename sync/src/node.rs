@@ -1,4 +1,4 @@
-//! [`Node`]: the state machine that a relay, a tab and a terminal share.
+//! [`Node`]: the public API, and the handlers that coordinate several parts.
 
 mod connection;
 mod ingest;
@@ -37,11 +37,10 @@ use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
 use crate::workspace::index::WorkspaceStatus;
 use crate::workspace::Workspaces;
 
-/// One participant: any number of documents on any number of links.
+/// A client or relay, with any number of documents and links.
 ///
-/// It holds versions and timers, never the content of a document, and does nothing by itself: the
-/// shell calls [`Node::handle`] with what happened, carries out the outputs, and sends
-/// [`Input::Tick`] when [`Node::next_deadline`] has come. See the crate's front page for an example.
+/// The shell calls [`Node::handle`] for each input, executes the outputs, and sends [`Input::Tick`] at
+/// [`Node::next_deadline`]. The crate documentation has an example.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) cx: Context,
@@ -55,32 +54,33 @@ pub struct Node {
     workspaces: Workspaces,
 }
 
-/// What a node knows about one of its links.
+/// The state of one link. See [`Node::links`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkInfo {
-    /// Its number.
+    /// The link.
     pub link: LinkId,
-    /// What it leads to.
+    /// The kind of peer.
     pub kind: LinkKind,
-    /// The process at the other end, once its hello came.
+    /// The peer's ID, once its `Hello` has arrived.
     pub node: Option<NodeId>,
-    /// Whether it takes part in a document, or has refused to: a relay that does not take a token says hello before.
+    /// Whether the peer has accepted or refused a document or workspace. Unlike its `Hello`, this shows
+    /// that the login succeeded.
     pub answered: bool,
-    /// What the other end calls itself; empty before its hello.
+    /// The peer's program name and version; empty before its `Hello`.
     pub agent: String,
-    /// Who is there, where one has to log in.
+    /// The authenticated user, if authentication is on.
     pub principal: Option<Arc<str>>,
-    /// Which relay it is, once another relay has said so.
+    /// The persistent ID of a peer relay, once it is known.
     pub relay: Option<RelayId>,
     /// Whether document data waits, because the link is congested or the peer asked for a pause.
     pub busy: bool,
 }
 
 impl Node {
-    /// A node without documents or links.
+    /// Creates a node without documents or links.
     ///
     /// # Panics
-    /// When it is to be a relay and the feature `relay` is not there.
+    /// If the role is `Relay` and the `relay` feature is off.
     pub fn new(config: Config) -> Self {
         assert!(
             RELAY || config.role == Role::Client,
@@ -99,8 +99,8 @@ impl Node {
         }
     }
 
-    /// Takes in what happened and says what to do. All of it is to be done, in order, before the
-    /// next call; what the caller leaves in the iterator is lost.
+    /// Processes one input. The shell must execute all outputs, in order, before the next call. Outputs
+    /// left in the iterator are lost.
     pub fn handle(&mut self, now: Time, input: Input) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         self.dispatch_input(input);
@@ -112,19 +112,19 @@ impl Node {
         self.cx.events.drain(..)
     }
 
-    /// The next moment at which something is due without any other input.
+    /// When the shell must next send [`Input::Tick`].
     pub fn next_deadline(&self) -> Option<Time> {
         self.cx.timers.next()
     }
 
-    /// What is held of a document; none when it is not open.
+    /// A document's version, including changes that are not yet durable; `None` if it is not open.
     pub fn version(&self, document: &DocumentName) -> Option<&VersionVector> {
         let document = self.cx.documents.by_name(document)?;
         document.open.then_some(&document.version)
     }
 
-    /// How much of a document is saved at a level, as far as is known here. On a relay
-    /// [`Level::Local`] and [`Level::Relay`] are the same.
+    /// The version that is known to be saved at a level. On a relay, [`Level::Local`] equals
+    /// [`Level::Relay`].
     pub fn saved(&self, document: &DocumentName, level: Level) -> VersionVector {
         let document = self.cx.documents.by_name(document);
         document.map_or_else(VersionVector::new, |document| {
@@ -132,7 +132,7 @@ impl Node {
         })
     }
 
-    /// What of this is not known to be saved at a level. O(`version`), however many replicas have written.
+    /// The entries of `version` that are not known to be saved at a level. O(entries of `version`).
     pub fn unsaved(
         &self,
         document: &DocumentName,
@@ -147,7 +147,7 @@ impl Node {
         unsaved.collect()
     }
 
-    /// Whether a relay refuses a document, or what was written in it, and no other takes it.
+    /// Whether a relay refuses the document or its changes, and no other relay accepts them.
     pub fn is_refused(&self, document: &DocumentName) -> bool {
         let document = self.cx.documents.by_name(document);
         let peers = document.into_iter().flat_map(|it| &it.peers);
@@ -159,33 +159,32 @@ impl Node {
             && up.all(|(_, peer)| peer.theirs.is_none())
     }
 
-    /// How much has come of a large delta for this document, and how much there is, in bytes; none
-    /// when none is on its way.
+    /// The received and total bytes of an incoming large delta, if there is one.
     pub fn receiving(&self, document: &DocumentName) -> Option<(u64, u64)> {
         self.reassembly.progress(document)
     }
 
-    /// How much has left of a large delta of this document, and how much there is, in bytes; none when none is on its way. No
-    /// more leaves than the link carries in a few seconds beyond what has arrived.
+    /// The sent and total bytes of an outgoing large delta, if there is one. The count is at most a few
+    /// seconds ahead of delivery.
     pub fn sending(&self, document: &DocumentName) -> Option<(u64, u64)> {
         let peers = self.cx.documents.by_name(document)?.peers.values();
         let transfers = peers.filter_map(|peer| peer.transfer.as_ref());
         transfers.map(|transfer| transfer.progress()).max()
     }
 
-    /// The documents that are open, in order of name.
+    /// The open documents, in name order.
     pub fn documents(&self) -> impl Iterator<Item = &DocumentName> + '_ {
         let all = self.cx.documents.all();
         all.filter(|document| document.open)
             .map(|document| &document.name)
     }
 
-    /// How many documents are known; a relay has all of them open.
+    /// The number of documents that the node tracks.
     pub fn document_count(&self) -> usize {
         self.cx.documents.len()
     }
 
-    /// The links that are up, in order of number.
+    /// The connected links, in ID order.
     pub fn links(&self) -> impl Iterator<Item = LinkInfo> + '_ {
         self.cx.links.iter().map(|(&link, session)| LinkInfo {
             link,
@@ -207,7 +206,7 @@ impl Node {
         })
     }
 
-    /// How the node was set up.
+    /// The node's settings.
     pub fn config(&self) -> &Config {
         &self.cx.config
     }
@@ -420,7 +419,7 @@ impl Node {
         self.admission.documents_near_limits(&self.cx)
     }
 
-    /// What is known of a document that was purged once. O(length of the name + log marks).
+    /// The record of a document that was ever purged. O(name length + log records).
     pub fn purge_record(&self, document: &DocumentName) -> Option<&PurgeRecord> {
         self.purges.purge_record(document)
     }
@@ -685,12 +684,12 @@ impl Node {
         }
     }
 
-    /// What is due on a document.
+    /// Runs a document's due timers.
     fn document_alarm(&mut self, key: DocumentKey) {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
-        // A client's documents live on in memory when its store fails.
+        // Only a relay suspends a document after a storage failure.
         let due = document.failed_until.take_if(|until| self.cx.now >= *until);
         if document.synced_due.take().is_some() {
             uplink::check_synced(&mut self.cx, key);
@@ -700,7 +699,7 @@ impl Node {
         }
         if RELAY && due.is_some() {
             catch_up::request_missing(&mut self.cx, key);
-            // Those relays with which it was not open yet.
+            // Relays that have not opened the document may have the changes too.
             opens::open_to_mesh(&mut self.cx, key);
         }
         presence::renew_presences(&mut self.cx, key);

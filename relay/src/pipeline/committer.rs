@@ -1,11 +1,8 @@
-//! Group commit: everything that arrived while the disk was syncing is appended together and synced
-//! once.
+//! Group commit: all deltas that arrive during one fsync are appended together and share the next.
 //!
-//! Five threads, for the store blocks: one appends and syncs, one reads, one makes checkpoints, one gets
-//! rid of what was purged, one tests writes near a storage limit.
-//! An answer comes only after the sync that makes it true; so what was read waits
-//! for the group that may be part of it. Else a power cut could leave with readers what the relay itself
-//! has lost.
+//! The store blocks, so five threads serve it: append, load, checkpoint, purge and trial merges. A read
+//! is answered only after the group that it may have seen is durable. Otherwise readers could hold
+//! changes that a power failure takes from the relay.
 
 mod append;
 mod groups;
@@ -34,9 +31,9 @@ use self::trial::run_trials;
 pub(crate) use self::trial::Trial;
 use crate::telemetry::metrics::Metrics;
 
-/// What the store is asked to do. Done in this order.
+/// A request to the store. Requests take effect in order.
 pub(crate) enum Task {
-    /// Keep a delta.
+    /// Append a delta.
     Append {
         document: DocumentName,
         delta: Arc<[u8]>,
@@ -44,15 +41,15 @@ pub(crate) enum Task {
         to: VersionVector,
         taken: Instant,
     },
-    /// Remember whose a replica id is.
+    /// Store a replica ID's owner.
     Bind {
         document: DocumentName,
         replica: ReplicaId,
         principal: Arc<str>,
     },
-    /// Remember what became of a document that was purged.
+    /// Store a purge record.
     Mark { mark: Mark },
-    /// Delete these, so that nothing is left.
+    /// Erase these documents.
     Purge { ids: Vec<MarkId> },
     /// Measure a write against everything appended so far.
     Try(Box<Trial>),
@@ -66,7 +63,7 @@ pub(crate) enum Task {
         documents: Vec<DocumentName>,
         trial: Option<Box<Trial>>,
     },
-    /// Read what a link lacks.
+    /// Read the changes that a peer lacks.
     Load {
         link: LinkId,
         document: DocumentName,
@@ -76,23 +73,23 @@ pub(crate) enum Task {
     },
 }
 
-/// What the store has done.
+/// A result from the store.
 pub(crate) enum Done {
-    /// These versions are on disk. `bytes` of deltas, refused ones included, are off the queue. What
-    /// was kept came at these moments.
+    /// These versions are durable. `bytes` have left the queue, including refused deltas. `taken` has
+    /// the arrival times of the stored ones.
     Flushed {
         versions: Vec<(DocumentName, VersionVector)>,
         bytes: usize,
         taken: Vec<Instant>,
     },
-    /// These were purged, and that will stay so.
+    /// The purge of these documents is durable.
     Deleted { documents: Vec<DocumentName> },
-    /// A delta could not be kept.
+    /// A document could not be written or read.
     Failed {
         document: DocumentName,
         code: ErrorCode,
     },
-    /// A document is damaged, and is begun anew.
+    /// A corrupt document was reset to empty.
     Lost { document: DocumentName },
     /// The answer to [`Task::Load`].
     Loaded {
@@ -100,7 +97,7 @@ pub(crate) enum Done {
         document: DocumentName,
         deltas: Vec<Arc<[u8]>>,
     },
-    /// Nothing is left of these, and all loads that were asked for before were answered.
+    /// No data of these documents remains, and all earlier loads were answered.
     Purged { ids: Vec<MarkId> },
     /// A checkpoint has changed the stored size of a document.
     Checkpointed { document: DocumentName },
@@ -116,7 +113,7 @@ pub(crate) enum Done {
         sizes: Vec<(DocumentName, u64)>,
         trial: Option<Box<Trial>>,
     },
-    /// The store cannot go on. Nothing more is acknowledged.
+    /// The store has failed permanently.
     Broken(StoreError),
 }
 
@@ -132,7 +129,7 @@ pub(crate) struct Committer {
 }
 
 impl Committer {
-    /// Starts the threads. What they have done comes out of the receiver, which ends with them.
+    /// Starts the threads. The receiver yields their results and closes when they exit.
     pub(crate) fn start(
         store: &Arc<dyn Store>,
         metrics: &Arc<Metrics>,
@@ -150,7 +147,7 @@ impl Committer {
         let mut spawn = |name: &str, body: Body| {
             let (store, done) = (Arc::clone(store), done.clone());
             let body = move || {
-                // The engine asserts what it finds in its files.
+                // A storage engine may panic on corrupt files.
                 let ended = catch_unwind(AssertUnwindSafe(|| body(&*store, &done)));
                 if ended.is_err() {
                     let reason = "the storage engine panicked".to_owned();
@@ -165,7 +162,7 @@ impl Committer {
         spawn(
             "store-append",
             Box::new(move |store, done| {
-                // However this ends, nobody waits for it any longer.
+                // Wakes the waiting readers on any exit.
                 let groups = Ending(&groups);
                 let ended = append(
                     (store, &recent),
@@ -212,18 +209,18 @@ impl Committer {
     /// Queues a task.
     pub(crate) fn ask(&self, task: Task) {
         if let Some(tasks) = &self.tasks {
-            // Fails only when the store is broken, which has been said.
+            // This fails only after `Done::Broken` was sent.
             let _ = tasks.send(task);
         }
     }
 
-    /// No further tasks: what is queued is done, then the results end.
+    /// Closes the task queue. Queued tasks still complete.
     pub(crate) fn finish(&mut self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.tasks = None;
     }
 
-    /// Waits for the threads, so that the store is let go of. Blocks.
+    /// Blocks until the threads have exited and released the store.
     pub(crate) fn join(mut self) {
         self.finish();
         for thread in self.threads.drain(..) {
@@ -234,7 +231,7 @@ impl Committer {
     }
 }
 
-/// What became of a document that cannot be written or read.
+/// The result for a failed read or write.
 fn failed(store: &dyn Store, recent: &Recent, document: DocumentName, code: ErrorCode) -> Done {
     if code == ErrorCode::StoreCorrupt && store.begins_anew() {
         recent.forget();

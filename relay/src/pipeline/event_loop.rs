@@ -1,5 +1,5 @@
-//! The task that owns the node: it takes events one by one, hands them to the node, and carries out
-//! what the node answers before it takes the next.
+//! The task that owns the node. It passes in one event at a time and executes the outputs before the
+//! next.
 
 mod access;
 mod sizes;
@@ -29,10 +29,10 @@ use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
 use crate::webhook::{ChangeKind, Changed};
 
-/// Beyond so many bytes that wait for the disk, nothing further is taken from connections.
+/// Reading from connections pauses while this many bytes wait for the disk.
 const UNSTORED_BYTES_MAX: usize = 32 << 20;
 
-/// Room for so many outputs is kept.
+/// The retained capacity of the output buffer.
 const OUTPUTS_KEPT: usize = 1024;
 
 /// A node with its links and its store.
@@ -47,11 +47,11 @@ pub(crate) struct EventLoop {
     open_spans: OpenSpans,
     commits: PendingCommits,
     sizes: SizeQueries,
-    /// Who is told what changes, if anybody is.
+    /// The webhook queue, if one is configured.
     changed: Option<Arc<Changed>>,
     peer_states: PeerStates,
     unstored_bytes: usize,
-    /// Empty; its room is used again.
+    /// A reused buffer.
     outputs: Vec<Output>,
 }
 
@@ -84,13 +84,12 @@ impl EventLoop {
         }
     }
 
-    /// Notes that other relays are dialled: what none of them has is late from now on, also if they never answer.
+    /// Starts counting replication lag, even if the configured peers never connect.
     pub(crate) fn expect_relays(&mut self) {
         self.unreplicated.expect_relays();
     }
 
-    /// Serves until the store cannot go on, and says why. Cancelling it loses nothing that was
-    /// taken.
+    /// Serves until the store fails, and returns its error. Cancel safe.
     pub(crate) async fn run(
         &mut self,
         events: &mut mpsc::Receiver<Event>,
@@ -132,12 +131,12 @@ impl EventLoop {
         }
     }
 
-    /// No further tasks for the store.
+    /// Closes the task queue. Queued tasks still complete.
     pub(crate) fn finish(&mut self) {
         self.committer.finish();
     }
 
-    /// Takes what the store still has to say, until its threads are through.
+    /// Handles the store's remaining results until its threads exit.
     pub(crate) async fn settle(
         &mut self,
         done: &mut mpsc::UnboundedReceiver<Done>,
@@ -419,7 +418,7 @@ impl EventLoop {
         self.handle(Input::Local { document, delta });
     }
 
-    /// Purges a document or lifts that, if so asked; what is known of it.
+    /// Applies an optional purge or lift, and returns the document's purge status.
     fn purge(&mut self, document: &DocumentName, what: Option<Lift>) -> Option<PurgeStatus> {
         if let Some(Lift(lift)) = what {
             tracing::info!(document = document.as_str(), lift, "purge requested");
@@ -435,7 +434,7 @@ impl EventLoop {
         ))
     }
 
-    /// How it goes. O(links), and what other relays lack.
+    /// The current gauges, for metrics and status requests.
     pub(crate) fn report(&self) -> Report {
         let links = self.node.links();
         let (relays, clients): (Vec<_>, Vec<_>) =
@@ -456,7 +455,7 @@ impl EventLoop {
         }
     }
 
-    /// Does what the node asks. Some of it has a consequence that the node must hear of at once.
+    /// Executes an output. Returns an input that the node must receive immediately, if any.
     fn execute(&mut self, output: Output) -> Option<Input> {
         self.metrics.output(&output);
         self.open_spans.output(&output);
@@ -531,7 +530,7 @@ impl EventLoop {
                 let metrics = &self.metrics;
                 self.unreplicated.replicated(&document, &version, metrics);
             }
-            // A relay has no documents of its own: nothing of it is to be shown to anyone.
+            // These outputs only concern clients.
             Output::Presence { .. } | Output::Synced { .. } | Output::Forked { .. } => {}
         }
         None

@@ -1,10 +1,10 @@
-//! Changes that were made here and wait to be on disk.
+//! The relay's own writes that are waiting to become durable.
 
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, MarkId, ProtocolError, Reporter};
 use tokio::sync::oneshot;
 
-/// Who waits.
+/// The reply channel of a write.
 pub(crate) type Answer = oneshot::Sender<Result<(), ProtocolError>>;
 
 /// The answer for an error that has no value.
@@ -16,8 +16,7 @@ pub(crate) fn refusal(code: ErrorCode) -> Result<(), ProtocolError> {
     })
 }
 
-/// The changes, each with its last dot: one of a document at a time, as requests that change the same are carried out
-/// one after the other.
+/// The pending writes with their last dots. Requests are serialized, so each document has at most one.
 #[derive(Default)]
 pub(crate) struct PendingCommits(Vec<(DocumentName, Dot, Answer)>);
 
@@ -26,17 +25,16 @@ impl PendingCommits {
         self.0.push((document, last, answer));
     }
 
-    /// So much of a document is on disk.
+    /// Completes the writes that `version` covers.
     pub(crate) fn flushed(&mut self, document: &DocumentName, version: &VersionVector) {
         self.answer(document, Ok(()), |last| version.contains(last));
     }
 
-    /// Nothing more of a document could be stored.
+    /// Fails a document's pending writes.
     pub(crate) fn failed(&mut self, document: &DocumentName, code: ErrorCode) {
         self.answer(document, refusal(code), |_| true);
     }
 
-    /// These were purged.
     pub(crate) fn purged(&mut self, ids: &[MarkId]) {
         let meant =
             |(document, ..): &mut (DocumentName, Dot, Answer)| ids.contains(&MarkId::of(document));
@@ -54,7 +52,7 @@ impl PendingCommits {
         let meant =
             |(name, last, _): &mut (DocumentName, Dot, Answer)| name == document && is_meant(*last);
         for (.., answer) in self.0.extract_if(.., meant) {
-            // Whoever asked may have gone.
+            // The caller may have disconnected.
             let _ = answer.send(what);
         }
     }

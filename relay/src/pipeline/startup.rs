@@ -1,4 +1,4 @@
-//! What a node learns of its store at the start.
+//! Loads the store's metadata into a node at start-up.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use driftwood_sync::{Input, Mark, MarkId, Node, Output};
 
 use super::committer::Task;
 
-/// Tells a node what the store holds; what the store has yet to do.
+/// Restores purge records, documents and owners. Returns the unfinished store tasks.
 pub(crate) fn restore(node: &mut Node, store: &dyn Store) -> Result<Vec<Task>, StoreError> {
     let marks = store.marks()?;
     let purged = marks.iter().filter(|mark| mark.is_purged());
     let purged: BTreeSet<MarkId> = purged.map(|mark| mark.id).collect();
     if !purged.is_empty() {
-        // What a process left that ended in the middle.
+        // Finish purges that a crash interrupted.
         store.purge(&purged)?;
         store.flush()?;
     }
@@ -29,7 +29,7 @@ pub(crate) fn restore(node: &mut Node, store: &dyn Store) -> Result<Vec<Task>, S
             version: stored.version,
             own: None,
         };
-        // Without a link there is nothing to answer.
+        // There are no links yet, so there are no outputs.
         node.handle(driftwood_net::clock::now(), input)
             .for_each(drop);
         node.set_size(&stored.name, stored.bytes);

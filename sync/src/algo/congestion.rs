@@ -1,41 +1,41 @@
-//! How much of large deltas may be under way on a link: so much that it is never idle, and no more, for whatever is typed
-//! meanwhile waits behind it.
+//! The congestion window for large deltas. It keeps a link busy without delaying the keystrokes queued
+//! behind them.
 //!
-//! It goes by how much longer a part takes to be answered than the quickest one did, as LEDBAT does (RFC 6817, section 2.4),
-//! with the doubling of a slow start.
+//! The window follows the queueing delay, as in LEDBAT (RFC 6817, section 2.4), and doubles as in slow
+//! start.
 
 use std::time::Duration;
 
 use crate::base::ids::DocumentKey;
 use crate::base::time::Time;
 
-/// Bytes under way: the fewest, which a link of 32 kbit/s carries in two seconds, those at first, and the most.
+/// Window sizes in bytes. A 32 kbit/s link carries the minimum in two seconds.
 const WINDOW_MIN: usize = 8 << 10;
 const WINDOW_FIRST: usize = 32 << 10;
 const WINDOW_MAX: usize = 4 << 20;
-/// In so many parts.
+/// The number of parts in a window.
 const PARTS: usize = 4;
-/// So long a part may wait behind others.
+/// The target queueing delay.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// No link is taken to be further: the first parts may have waited behind anything.
-const QUICKEST_MAX: Duration = Duration::from_secs(3);
-/// A receiver may be silent. After so long without an answer, a part no longer counts as under way.
+/// The largest base round-trip time, because the first samples may include queueing.
+const BASE_RTT_MAX: Duration = Duration::from_secs(3);
+/// After this long, an unanswered part no longer counts as in flight.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// The parts that are under way on a link.
+/// The parts in flight on a link.
 #[derive(Debug)]
 pub(crate) struct CongestionWindow {
     window: usize,
-    /// In the order in which they were sent.
+    /// Oldest first.
     parts: Vec<Sent>,
-    /// How long the quickest answer took.
-    quickest: Duration,
+    /// The shortest round-trip time seen.
+    base_rtt: Duration,
 }
 
 #[derive(Debug)]
 struct Sent {
     key: DocumentKey,
-    /// Where it ends in its delta.
+    /// The part's end offset in its delta.
     end: usize,
     len: usize,
     at: Time,
@@ -46,30 +46,30 @@ impl Default for CongestionWindow {
         Self {
             window: WINDOW_FIRST,
             parts: Vec::new(),
-            quickest: QUICKEST_MAX,
+            base_rtt: BASE_RTT_MAX,
         }
     }
 }
 
 impl CongestionWindow {
-    /// How long the next part may be; none while enough is under way. O(parts under way).
+    /// The size limit of the next part; `None` while the window is full. O(parts in flight).
     pub(crate) fn room(&self) -> Option<usize> {
-        let under_way: usize = self.parts.iter().map(|part| part.len).sum();
-        (under_way < self.window).then_some(self.window / PARTS)
+        let in_flight: usize = self.parts.iter().map(|part| part.len).sum();
+        (in_flight < self.window).then_some(self.window / PARTS)
     }
 
-    /// How many bytes may be under way; about what the link carries in a second.
+    /// The window in bytes, roughly one second of the link's throughput.
     pub(crate) fn window(&self) -> usize {
         self.window
     }
 
-    /// A part of so many bytes was sent, and will be answered.
+    /// Records a part that expects an answer.
     pub(crate) fn sent(&mut self, key: DocumentKey, (end, len): (usize, usize), at: Time) {
         self.parts.push(Sent { key, end, len, at });
     }
 
-    /// Waits no longer for what is overdue; gives the documents that it was of.
-    pub(crate) fn write_off(&mut self, now: Time) -> Vec<DocumentKey> {
+    /// Drops overdue parts and returns their documents.
+    pub(crate) fn expire(&mut self, now: Time) -> Vec<DocumentKey> {
         let overdue = self.parts.partition_point(|it| now >= it.at + SILENCE_MAX);
         if self.parts[..overdue].iter().any(|part| part.len > 0) {
             self.window = WINDOW_MIN;
@@ -77,7 +77,8 @@ impl CongestionWindow {
         self.parts.drain(..overdue).map(|part| part.key).collect()
     }
 
-    /// They have so much of a document's delta. That says nothing of others: over QUIC one overtakes the other.
+    /// Records an acknowledged offset. It covers only this document, because QUIC streams overtake each
+    /// other.
     pub(crate) fn answered(&mut self, key: DocumentKey, held: usize, now: Time) {
         let is_it = |part: &Sent| part.key == key && part.end <= held;
         let Some(&Sent { len, at, .. }) = self.parts.iter().find(|part| is_it(part)) else {
@@ -85,15 +86,15 @@ impl CongestionWindow {
         };
         self.parts.retain(|part| !is_it(part));
         let took = now.since(at);
-        self.quickest = self.quickest.min(took);
-        self.window = if took <= self.quickest + WAIT_MAX {
+        self.base_rtt = self.base_rtt.min(took);
+        self.window = if took <= self.base_rtt + WAIT_MAX {
             WINDOW_MAX.min(self.window + len)
         } else {
             WINDOW_MIN.max(self.window.saturating_sub(len / 2))
         };
     }
 
-    /// Nothing more will be heard of this document's parts.
+    /// Drops a document's parts.
     pub(crate) fn forget(&mut self, key: DocumentKey) {
         self.parts.retain(|part| part.key != key);
     }
@@ -112,8 +113,8 @@ mod tests {
         flow.sent(silent, (WINDOW_FIRST, WINDOW_FIRST), start);
         flow.sent(other, (64, 0), start);
         flow.answered(other, 64, start);
-        assert_eq!((flow.write_off(start), flow.room()), (vec![], None));
-        assert_eq!(flow.write_off(start + SILENCE_MAX), [silent]);
+        assert_eq!((flow.expire(start), flow.room()), (vec![], None));
+        assert_eq!(flow.expire(start + SILENCE_MAX), [silent]);
         assert_eq!(flow.room(), Some(WINDOW_MIN / PARTS));
     }
 }

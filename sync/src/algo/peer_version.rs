@@ -1,8 +1,7 @@
-//! What the other end of a link holds, in little memory where many hold the same.
+//! A peer's version vector, stored as a shared base plus a difference.
 //!
-//! A version takes 16 bytes for every replica that ever wrote, and a relay would keep one for each reader of a
-//! document: of 10,000 replicas and 1,000 readers, 160 MB. Nearly all of them are up to date or a few changes
-//! behind, so they share one version and note what was raised since.
+//! A vector takes 16 bytes per replica, so 1,000 readers of a document with 10,000 replicas would need
+//! 160 MB. Most readers are nearly current and can share one base.
 
 use std::sync::{Arc, Weak};
 
@@ -10,14 +9,14 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::config::RELAY;
 
-/// From so many entries on a version is worth sharing.
+/// The smallest vector that is worth sharing.
 const SHARED_MIN: usize = 32;
 
-/// A version, of which some part may be shared.
+/// A version vector with an optional shared base.
 #[derive(Debug, Default)]
 pub(crate) struct PeerVersion {
     shared: Option<Arc<VersionVector>>,
-    /// What goes beyond it.
+    /// The entries that exceed the base.
     own: VersionVector,
 }
 
@@ -28,7 +27,7 @@ impl From<VersionVector> for PeerVersion {
 }
 
 impl PeerVersion {
-    /// Only relays share, and a browser is spared the code.
+    /// Always `None` in a client build, which removes the sharing code.
     fn shared(&self) -> Option<&VersionVector> {
         self.shared.as_deref().filter(|_| RELAY)
     }
@@ -39,7 +38,6 @@ impl PeerVersion {
         shared.max(self.own.get(replica))
     }
 
-    /// Whether all of this is held.
     pub(crate) fn includes(&self, version: &VersionVector) -> bool {
         match self.shared() {
             None => self.own.includes(version),
@@ -50,7 +48,6 @@ impl PeerVersion {
         }
     }
 
-    /// This is held as well.
     pub(crate) fn merge(&mut self, version: &VersionVector) {
         match &self.shared {
             Some(shared) if RELAY => {
@@ -61,7 +58,6 @@ impl PeerVersion {
         }
     }
 
-    /// All of it.
     pub(crate) fn version(&self) -> VersionVector {
         let mut version = self.own.clone();
         if let Some(shared) = self.shared() {
@@ -70,8 +66,8 @@ impl PeerVersion {
         version
     }
 
-    /// Keeps in one place what many hold, if all of `now` is held. `known` is what others share, and is made anew
-    /// when too much has changed since.
+    /// Rebases on the shared vector `known` if this version includes `now`. Replaces `known` if it is
+    /// too old.
     pub(crate) fn share(&mut self, known: &mut Weak<VersionVector>, now: &VersionVector) {
         if self.own.len() < SHARED_MIN || !self.includes(now) {
             return;
@@ -109,7 +105,6 @@ mod tests {
     }
 
     proptest! {
-        /// Two who hold different things, and share what they can whenever they are up to date.
         #[test]
         fn is_a_version_like_any_other(steps in prop::collection::vec((entries(), any::<bool>()), 1..12)) {
             let mut now = VersionVector::new();

@@ -1,4 +1,4 @@
-//! How much may be sent: by one connection, and by all of a principal or an address together.
+//! Token-bucket rate limits per connection, principal and address.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,27 +9,27 @@ use driftwood_crdt::ordered::BTreeMap;
 use crate::base::limits::{Limits, Rate, RateLimit};
 use crate::base::time::Time;
 
-/// A token costs as much as so many changes: to check it takes longer.
+/// The cost of verifying a token, counted in changes.
 pub(crate) const LOGIN_CHANGES: u64 = 100;
 
-/// A token bucket in thousandths of what it counts.
+/// A token bucket. Its level is in thousandths of a unit.
 #[derive(Debug)]
 pub(crate) struct TokenBucket {
     level: i64,
     filled: Time,
 }
 
-/// How a bucket stands after something was taken out; the later, the worse.
+/// A bucket's state after a withdrawal, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Balance {
-    /// It is half full or better.
+    /// At least half full.
     Plenty,
     Enough,
     /// Below zero: a warning is due.
     Short {
         wait_ms: u64,
     },
-    /// A whole burst below zero: it is plain that they do not listen.
+    /// A whole burst below zero: the peer has ignored the warning.
     Exhausted {
         wait_ms: u64,
     },
@@ -79,12 +79,12 @@ fn thousandths(amount: u64) -> i64 {
         .saturating_mul(1_000)
 }
 
-/// In thousandths a millisecond, which is the same as whole ones a second.
+/// The refill rate in thousandths per millisecond, which equals units per second.
 fn rate(pace: Rate) -> i64 {
     i64::try_from(pace.per_second).unwrap_or(i64::MAX).max(1)
 }
 
-/// Whom several connections have in common.
+/// The key of a limit that several connections share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RateScope {
     Address(IpAddr),
@@ -94,7 +94,7 @@ pub(crate) enum RateScope {
 }
 
 impl RateScope {
-    /// Of the newer addresses somebody has a whole net, and may use each of its numbers once.
+    /// Groups IPv6 addresses by /64, because one host may control the whole subnet.
     pub(crate) fn address(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() >> 64 << 64).into()),
@@ -110,9 +110,10 @@ impl RateScope {
     }
 }
 
-/// What principals and addresses have left of what they may bring. One that is forgotten begins with full buckets, so only those
-/// are forgotten whose buckets are full. A [`Node`](crate::Node) counts what comes over its links; this is for what comes
-/// otherwise, as over HTTP.
+/// Rate limits per principal and address, for traffic that does not pass through a
+/// [`Node`](crate::Node), such as HTTP requests.
+///
+/// Only full buckets are evicted, so eviction never resets a limit.
 #[derive(Debug, Default)]
 pub struct RateLimiter {
     meters: BTreeMap<RateScope, Meter>,
@@ -125,14 +126,14 @@ struct Meter {
     bytes: TokenBucket,
 }
 
-/// Below so many sources nothing is swept.
+/// The number of entries at which eviction starts.
 const SWEEP_MIN: usize = 64;
 
 impl RateLimiter {
-    /// Counts so many changes and bytes, if whoever brings them has something left. O(log n) of those who brought something lately.
+    /// Charges `(changes, bytes)` to an address and a principal. O(log recent senders).
     ///
     /// # Errors
-    /// How long they are to wait, if not. Then it does not count.
+    /// The time to wait, if either limit is exhausted. Nothing is charged then.
     pub fn admit(
         &mut self,
         (address, principal): (IpAddr, Option<&Arc<str>>),
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_used_it_up_waits_and_others_do_not() {
+    fn an_exhausted_limit_affects_only_its_scope() {
         let allowance = RateLimit {
             changes: Rate::of(1),
             bytes: Rate::of(1_000),
@@ -280,7 +281,7 @@ mod tests {
         assert_eq!(admit(0, 1, "ann", 1), Some(3));
         assert_eq!(admit(0, 2, "ann", 1), Some(3), "from elsewhere");
         assert_eq!(admit(0, 1, "bob", 1), Some(3), "from the same place");
-        // What is more than all of it passes once, and is waited for.
+        // An amount above the burst passes once and leaves a debt.
         assert_eq!(admit(0, 3, "eve", 20_000), None);
         assert_eq!(
             admit(2, 1, "ann", 1),

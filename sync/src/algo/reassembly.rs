@@ -1,8 +1,8 @@
-//! Deltas that come in parts, put together.
+//! Reassembly of deltas that arrive in parts.
 //!
-//! What is announced is not reserved: only bytes that came take room. What a broken link left behind
-//! is kept for a while, so that the next link goes on where it stopped, and given up first when room
-//! is short. A link brings one delta of a document at a time.
+//! Memory is allocated for received bytes, never for the announced total. An interrupted transfer is
+//! kept for resumption, and is evicted first when memory is short. A link carries one transfer per
+//! document.
 
 use driftwood_crdt::ordered::BTreeMap;
 
@@ -11,12 +11,12 @@ use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::limits::Limits;
 use crate::base::time::Time;
 
-/// Beyond so many deltas a link may begin only a few more: each part has all of them looked at.
+/// Above this many transfers, a link may start only a few more, because each part scans all of them.
 const PARTIALS_MAX: usize = 2_048;
-/// So many, of which less than a whole part has come.
+/// How many transfers with less than one full part a link may always have.
 const BEGUN_MIN: usize = 2;
 
-/// Which delta it is: the document, a hash of all its bytes, and how many there are.
+/// Identifies a transfer by its document, hash and length.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TransferId {
     pub(crate) document: DocumentName,
@@ -24,40 +24,40 @@ pub(crate) struct TransferId {
     pub(crate) total: u64,
 }
 
-/// What to do after a part came.
+/// The result of receiving a part.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Assembled {
-    /// Ask for what follows these bytes.
+    /// Request the bytes after this offset.
     Continue { held: u64 },
-    /// All is here.
+    /// The delta is complete.
     Whole(Vec<u8>),
-    /// All is here, and it is not what was announced.
+    /// The delta is complete, but its hash is wrong.
     Damaged,
-    /// There is no room now, or another link is bringing it: ask again later.
+    /// Memory is short, or another link is sending the same delta. Request it again later.
     Wait,
-    /// A part that does not follow what is held: it was given up meanwhile.
+    /// The part belongs to a transfer that was dropped.
     Stray,
 }
 
-/// All deltas that are being put together.
+/// All incomplete incoming deltas.
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly {
     partials: BTreeMap<TransferId, Partial>,
-    /// Who was told nothing, for want of room.
+    /// The senders whose parts were left unanswered.
     waiting: Vec<(LinkId, DocumentKey)>,
 }
 
 #[derive(Debug)]
 struct Partial {
     bytes: Vec<u8>,
-    /// Who brings it; none when that link broke.
+    /// The sender; `None` after its link closed.
     link: Option<LinkId>,
-    /// When its link last brought a part, of whichever.
+    /// When its link last delivered a part of any transfer.
     touched: Time,
 }
 
 impl Reassembly {
-    /// Takes in a part. The caller has made sure that it lies within the total. A relay has its share whatever others hold.
+    /// Adds a part, which must lie within the total. Mesh links are exempt from the global memory limit.
     pub(crate) fn take(
         &mut self,
         subject: &TransferId,
@@ -95,7 +95,7 @@ impl Reassembly {
         partial.bytes.extend_from_slice(&bytes[known..]);
         let held = partial.bytes.len() as u64;
         if known < bytes.len() || was_orphan {
-            // A link brings one after the other: the others are not stalled meanwhile.
+            // A link sends its transfers in turn, so the others have not stalled.
             let own = self
                 .partials
                 .values_mut()
@@ -117,7 +117,7 @@ impl Reassembly {
         }
     }
 
-    /// Whether everything fits, after giving up what broken links left if need be.
+    /// Evicts interrupted transfers if necessary, and returns whether the limits hold.
     fn make_room(
         &mut self,
         subject: &TransferId,
@@ -134,7 +134,7 @@ impl Reassembly {
         is_mesh || self.fits(subject, Some(link), limits)
     }
 
-    /// Whether it fits as it is, or else as one of the few that a link may always begin.
+    /// Whether the transfer is within the global limits or the link's guaranteed minimum.
     fn fits(&self, subject: &TransferId, link: Option<LinkId>, limits: &Limits) -> bool {
         let is_small = |partial: &Partial| partial.bytes.len() < limits.part_bytes;
         let is_one_of_few = || {
@@ -158,25 +158,25 @@ impl Reassembly {
         sum - exempt
     }
 
-    /// Remembers somebody who has to be asked again.
+    /// Remembers a sender to resume later.
     pub(crate) fn wait(&mut self, link: LinkId, key: DocumentKey) {
         if !self.waiting.contains(&(link, key)) {
             self.waiting.push((link, key));
         }
     }
 
-    /// All who have to be asked again, now that there is room.
+    /// Takes the senders to resume.
     pub(crate) fn waiting(&mut self) -> Vec<(LinkId, DocumentKey)> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// A link no longer brings anything for this document. True if it did.
+    /// Detaches a link from a document's transfer, and returns whether it had one.
     pub(crate) fn lose(&mut self, link: LinkId, document: &DocumentName, key: DocumentKey) -> bool {
         self.waiting.retain(|&waiting| waiting != (link, key));
         self.orphan(link, document)
     }
 
-    /// Lets any link go on with a delta, if the one that brings it is taken for dead.
+    /// Lets another link resume a transfer if its current link is dead.
     pub(crate) fn release(&mut self, subject: &TransferId, is_dead: impl FnOnce(LinkId) -> bool) {
         if let Some(partial) = self.partials.get_mut(subject) {
             partial.link.take_if(|link| is_dead(*link));
@@ -194,13 +194,13 @@ impl Reassembly {
         lost
     }
 
-    /// Gives up all that came for a document.
+    /// Drops all transfers of a document.
     pub(crate) fn forget(&mut self, document: &DocumentName) {
         self.partials
             .retain(|subject, _| subject.document != *document);
     }
 
-    /// Gives up what nobody has gone on with for too long; gives the links that were bringing it, and for which document.
+    /// Drops idle transfers, and returns their links and documents.
     pub(crate) fn expire(&mut self, now: Time, limits: &Limits) -> Vec<(LinkId, DocumentName)> {
         let mut stalled = Vec::new();
         self.partials.retain(|subject, partial| {
@@ -213,13 +213,13 @@ impl Reassembly {
         stalled
     }
 
-    /// When to look again for what nobody goes on with.
+    /// When the next transfer expires.
     pub(crate) fn deadline(&self, limits: &Limits) -> Option<Time> {
         let touched = self.partials.values().map(|partial| partial.touched);
         Some(touched.min()? + limits.assembly_time)
     }
 
-    /// How much of the largest delta for a document has come, and how much there is.
+    /// The received and total bytes of a document's largest transfer.
     pub(crate) fn progress(&self, document: &DocumentName) -> Option<(u64, u64)> {
         let here = self
             .partials
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_begun_and_not_gone_on_with_does_not_add_up() {
+    fn abandoned_transfers_do_not_accumulate() {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         for hash in 0..PARTIALS_MAX as u64 + 9 {
             let subject = TransferId {
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn who_begins_thousands_keeps_nobody_out() {
+    fn one_link_cannot_take_all_transfer_slots() {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         let mut begin = |link, number: usize| {
             let subject = TransferId {

@@ -1,12 +1,10 @@
-//! What two sets do not have in common, from bytes in proportion to that: a rateless invertible Bloom
-//! lookup table (Yang, Gilad, Alizadeh, "Practical Rateless Set Reconciliation", SIGCOMM 2024).
+//! Set reconciliation with a rateless invertible Bloom lookup table (Yang, Gilad, Alizadeh, "Practical
+//! Rateless Set Reconciliation", SIGCOMM 2024).
 //!
-//! An item is a keyed hash of 64 bits. It is added to a sequence of *symbols*, to symbol i with a
-//! probability of about 1 / (1 + i / 2). Adding is an exclusive or, so adding again removes, two sketches under
-//! one key are subtracted by adding them, and the first symbols of a long sketch are a short one. Of two
-//! sets that differ in d items about 1.4 d symbols are needed (measured: 1.8 where d is 8, 1.4 from 100
-//! on). We depart from the paper in that a symbol has no count: whose an item is, everybody knows of their
-//! own.
+//! An item is a keyed 64-bit hash. It is added by XOR to symbol i with a probability of about 1 / (1 + i
+//! / 2). The XOR of two sketches is the sketch of their symmetric difference, and any prefix of a sketch
+//! is a valid sketch. Decoding d differences takes about 1.4 d symbols (1.8 d for d = 8). Unlike in the
+//! paper, symbols have no count, because each side recognises its own items.
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::ordered::BTreeSet;
@@ -14,12 +12,12 @@ use driftwood_crdt::DecodeError;
 
 use crate::base::hash::{mix, HashKey, GOLDEN};
 
-/// A symbol: the exclusive or of its items, and of their checks.
+/// One cell of an invertible Bloom lookup table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Symbol {
-    /// Of the items.
+    /// The XOR of its items.
     pub sum: u64,
-    /// Of their checks: a number that follows from the item.
+    /// The XOR of the items' checksums.
     pub check: u32,
 }
 
@@ -51,7 +49,7 @@ impl Symbol {
         }
     }
 
-    /// The only item in it, if that is so.
+    /// The symbol's item, if it holds exactly one.
     fn item(self) -> Option<u64> {
         (self != Self::default() && self.check == check(self.sum)).then_some(self.sum)
     }
@@ -65,7 +63,7 @@ pub(crate) struct Sketch {
 }
 
 impl Sketch {
-    /// Of nothing, so many symbols long.
+    /// The sketch of the empty set, with `len` symbols.
     pub(crate) fn new(secret: HashKey, len: usize) -> Self {
         let symbols = vec![Symbol::default(); len];
         Self { secret, symbols }
@@ -79,7 +77,7 @@ impl Sketch {
         &self.symbols
     }
 
-    /// Adds an item that is not there, or removes one that is. O(log symbols).
+    /// Adds an absent item or removes a present one. O(log symbols).
     pub(crate) fn toggle(&mut self, item: u64) {
         let len = self.symbols.len();
         for place in SymbolIndexes::of(item).take_while(|&place| place < len) {
@@ -88,8 +86,8 @@ impl Sketch {
     }
 }
 
-/// The items that are in one of two sets and not in the other, from as many symbols of both; none if these
-/// do not suffice. O(symbols · log symbols).
+/// Decodes the symmetric difference of two sets; `None` if it needs more symbols. O(symbols · log
+/// symbols).
 pub(crate) fn solve(ours: &[Symbol], theirs: &[Symbol]) -> Option<BTreeSet<u64>> {
     let pairs = ours.iter().zip(theirs);
     let mut symbols: Vec<Symbol> = pairs
@@ -102,14 +100,14 @@ pub(crate) fn solve(ours: &[Symbol], theirs: &[Symbol]) -> Option<BTreeSet<u64>>
     let len = symbols.len();
     let mut found = BTreeSet::new();
     let mut changed: Vec<usize> = (0..len).collect();
-    // Bytes that are no sketch could give items for ever.
+    // Malformed symbols could yield items forever.
     let mut left = len;
     while let Some(place) = changed.pop() {
         let Some(item) = symbols[place].item() else {
             continue;
         };
         left = left.checked_sub(1)?;
-        // What seemed to be alone and was not comes out a second time.
+        // A false positive is decoded twice and cancels out.
         if !found.remove(&item) {
             found.insert(item);
         }
@@ -122,7 +120,7 @@ pub(crate) fn solve(ours: &[Symbol], theirs: &[Symbol]) -> Option<BTreeSet<u64>>
     (len > 0 && symbols.iter().all(is_empty)).then_some(found)
 }
 
-/// The numbers of the symbols that an item is in, ascending, the first one always.
+/// The ascending indexes of the symbols that contain an item. The first is always 0.
 struct SymbolIndexes {
     state: u64,
     next: u64,
@@ -153,7 +151,7 @@ impl Iterator for SymbolIndexes {
     }
 }
 
-/// By what an item that is alone is known.
+/// The checksum that identifies a symbol with a single item.
 fn check(item: u64) -> u32 {
     (mix(!item) >> 32) as u32
 }
@@ -176,7 +174,7 @@ mod tests {
         sketch
     }
 
-    /// How many symbols it takes to find what differs.
+    /// The number of symbols needed to decode the difference.
     fn needed(ours: &Sketch, theirs: &Sketch) -> Option<usize> {
         let (ours, theirs) = (ours.symbols(), theirs.symbols());
         let lens = std::iter::successors(Some(1), |len| Some(len + len / 50 + 1));
@@ -260,7 +258,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_found_is_what_differs(
+        fn decoding_yields_the_symmetric_difference(
             common in proptest::collection::btree_set(any::<u64>(), 0..200),
             ours in proptest::collection::btree_set(any::<u64>(), 0..40),
             theirs in proptest::collection::btree_set(any::<u64>(), 0..40),
@@ -276,7 +274,7 @@ mod tests {
         }
 
         #[test]
-        fn a_sketch_that_is_kept_up_is_the_one_made_anew(
+        fn incremental_updates_equal_a_rebuild(
             steps in proptest::collection::vec(0..20u64, 0..100),
         ) {
             let mut kept = Sketch::new(SECRET, 64);

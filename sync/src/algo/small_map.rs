@@ -64,7 +64,6 @@ impl<K: Ord + Copy, V> SmallMap<K, V> {
         }
     }
 
-    /// The entries in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
         let (one, many) = match self {
             Self::None => (None, None),
@@ -76,7 +75,6 @@ impl<K: Ord + Copy, V> SmallMap<K, V> {
             .chain(many.map(|(&key, value)| (key, value)))
     }
 
-    /// The keys in order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = K> + '_ {
         self.iter().map(|(key, _)| key)
     }

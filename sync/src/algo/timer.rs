@@ -1,11 +1,11 @@
-//! One alarm for each link, each document and what comes in parts, and the earliest of them.
+//! The timer queue, with at most one deadline per alarm.
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::base::time::Time;
 
-/// Whose alarm it is.
+/// The owner of a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Alarm {
     Link(LinkId),
@@ -15,8 +15,8 @@ pub(crate) enum Alarm {
     Downloads,
 }
 
-/// Alarms by time. Whoever is woken looks at what is due and sets the next one, so an alarm that
-/// is too early does no harm: hearing from a link moves no alarm.
+/// Alarms in deadline order. Handlers check what is due and rearm, so an early alarm is harmless and
+/// traffic need not move one.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     queue: BTreeSet<(Time, Alarm)>,
@@ -35,7 +35,7 @@ impl Timers {
         }
     }
 
-    /// Takes out the first alarm that is due.
+    /// Removes and returns the earliest due alarm.
     pub(crate) fn pop_due(&mut self, now: Time) -> Option<Alarm> {
         let &(time, alarm) = self.queue.first()?;
         if time > now {

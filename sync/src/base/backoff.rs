@@ -1,4 +1,4 @@
-//! When to dial again: exponential, capped, jittered, and a pure function of its seed.
+//! Exponential reconnect backoff with seeded jitter.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ const FIRST_MS: u64 = 250;
 const LAST_MS: u64 = 15_000;
 const LAST_RELAY_MS: u64 = 2_000;
 
-/// Delays between attempts to connect: 250 ms, doubling to 15 s, each drawn from the upper half of
-/// its step, so that a thousand clients of a relay that restarts do not come back at one moment.
+/// Delays between connection attempts, doubling from 250 ms to 15 s. Each is drawn from the upper half
+/// of its step, so that clients do not all reconnect at once.
 ///
 /// ```
 /// use driftwood_sync::Backoff;
 /// let mut backoff = Backoff::new(42);
 /// let first = backoff.next_delay();
 /// assert!((125..=250).contains(&first.as_millis()));
-/// backoff.reset(); // connected, and the hello came through
+/// backoff.reset(); // the handshake succeeded
 /// ```
 #[derive(Clone, Debug)]
 pub struct Backoff {
@@ -25,7 +25,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Delays that follow from `seed`, which the shell draws at random.
+    /// Creates a backoff for a client. `seed` should be random.
     pub const fn new(seed: u64) -> Self {
         Self {
             state: seed,
@@ -35,7 +35,8 @@ impl Backoff {
         }
     }
 
-    /// The same between relays, up to 2 s: they are few, and what one of them missed waits for this.
+    /// Creates a backoff for a link between relays. It is capped at 2 s, because replication waits for
+    /// it.
     pub const fn between_relays(seed: u64) -> Self {
         Self {
             last_ms: LAST_RELAY_MS,
@@ -59,8 +60,8 @@ impl Backoff {
         self.floor_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     }
 
-    /// Starts again at the shortest delay. To be called when a connection has held, at the earliest
-    /// when the other side's hello came.
+    /// Returns to the shortest delay. Call it once a connection is stable, at the earliest after the
+    /// handshake.
     pub fn reset(&mut self) {
         self.step_ms = FIRST_MS;
     }

@@ -1,4 +1,4 @@
-//! What a node is told once, when it is made.
+//! A node's settings.
 
 use std::fmt;
 
@@ -7,45 +7,42 @@ use crate::base::ids::NodeId;
 use crate::base::limits::Limits;
 use crate::base::purge_record::RelayId;
 
-/// What a node is to others.
+/// Whether a node is a client or a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Holds the documents it opened: a tab, a terminal.
+    /// Syncs the documents that it has opened.
     Client,
-    /// Stores and forwards every document it is asked for.
+    /// Stores and forwards every document.
     Relay,
 }
 
-/// How a node is set up.
+/// The settings for [`Node::new`](crate::Node::new).
 #[derive(Clone)]
 pub struct Config {
-    /// What it is to others.
+    /// The node's role.
     pub role: Role,
-    /// A random number of this process, drawn at its start.
+    /// A random ID, drawn at process start.
     pub node: NodeId,
-    /// What to show when logging in, on links that we dialled. Never part of an error or of `Debug`.
+    /// The token to present on outgoing links. It never appears in errors or `Debug` output.
     pub token: Option<Vec<u8>>,
-    /// Whether others have to log in: see [`Output::Login`](crate::Output::Login). Relays only, and
-    /// only with the feature `relay`.
+    /// Whether peers must authenticate; see [`Output::Login`](crate::Output::Login). Relays only.
     #[cfg(feature = "relay")]
     pub guarded: bool,
-    /// Under what relays hash what they store: random numbers of this process, which only other relays
-    /// learn. Relays only, and only with the feature `relay`.
+    /// A random hash key for set reconciliation, which only other relays learn. Relays only.
     #[cfg(feature = "relay")]
     pub secret: [u64; 2],
-    /// Which relay this is: a number that stays when the process ends. Relays only, and only with the
-    /// feature `relay`.
+    /// The relay's persistent ID. Relays only.
     #[cfg(feature = "relay")]
     pub relay: RelayId,
-    /// Bounds and periods.
+    /// Size limits, rate limits and timeouts.
     pub limits: Limits,
-    /// The name and version of the program, for the other side's log; at most 128 bytes are sent.
+    /// The program's name and version, for the peer's log. At most 128 bytes are sent.
     pub agent: String,
 }
 
 impl Config {
-    /// A node of that role and number, with default limits, no token, a secret that is none, and this
-    /// crate as agent.
+    /// Creates settings with default limits and no token. A relay should replace the predictable
+    /// `secret`.
     pub fn new(role: Role, node: NodeId) -> Self {
         Self {
             role,
@@ -67,7 +64,7 @@ impl Config {
 pub(crate) const RELAY: bool = cfg!(feature = "relay");
 
 impl Config {
-    /// What it is to others: never a relay where it cannot be one, so that what relays do is left out.
+    /// The effective role. It is constant in a client build, so the compiler removes relay code.
     pub(crate) fn role(&self) -> Role {
         if RELAY {
             self.role

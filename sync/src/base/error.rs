@@ -1,4 +1,4 @@
-//! What can go wrong between two nodes: a code, and never content or tokens.
+//! Protocol errors. They carry a code and a number, never content or tokens.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ macro_rules! codes {
         @constants
         $($(#[$constant_doc:meta])+ $constant:ident = $constant_number:literal;)+
     ) => {
-        /// The kinds of trouble, each with a stable number on the wire and a stable name for people.
+        /// The kind of an error, with a stable wire number and a stable name.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ErrorCode {
             $($(#[$doc])+ $variant,)+
@@ -32,7 +32,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The code of that number.
+            /// The code with this wire number.
             pub const fn from_u16(number: u16) -> Self {
                 match number {
                     $($number => Self::$variant,)+
@@ -53,63 +53,63 @@ macro_rules! codes {
 }
 
 codes! {
-    /// No hello, a late one, or one that was not accepted.
+    /// The handshake was missing or late, or the login was refused or has ended.
     Unauthenticated = 1, "UNAUTHENTICATED";
-    /// No version of the protocol in common; the value is the newest one spoken here.
+    /// There is no common protocol version; the value is the reporter's newest.
     UnsupportedVersion = 2, "UNSUPPORTED_VERSION";
-    /// Not a message of this protocol; the value is the offset of the first wrong byte.
+    /// A message is malformed; the value is the offset of the first invalid byte.
     BadFrame = 3, "BAD_FRAME";
-    /// Longer than allowed; the value is the limit.
+    /// A message is too long; the value is the limit.
     FrameTooLarge = 4, "FRAME_TOO_LARGE";
-    /// That document is not for you.
+    /// The user lacks permission for the document or the change.
     Forbidden = 5, "FORBIDDEN";
-    /// A delta starts beyond what is held.
+    /// A delta depends on changes that the receiver lacks.
     Gap = 6, "GAP";
-    /// A delta hangs on an element that was dropped here.
+    /// A delta references a garbage-collected element.
     NeedSkeleton = 7, "NEED_SKELETON";
-    /// A known change came with other content: its replica id was used twice.
+    /// Two different changes share a dot, because a replica ID was reused.
     DotConflict = 8, "DOT_CONFLICT";
-    /// A replica that belongs to somebody else.
+    /// The replica ID belongs to another principal.
     ForgedReplica = 9, "FORGED_REPLICA";
-    /// The peer holds more of the sender's own replica than the sender does.
+    /// A peer has more changes from a client's replica than the client itself.
     ReplicaForked = 10, "REPLICA_FORKED";
-    /// A stamp too far in the future; the value is the relay's time in milliseconds.
+    /// A timestamp is too far in the future; the value is the relay's time in milliseconds.
     ClockAhead = 11, "CLOCK_AHEAD";
     /// Too many messages; the value is how many milliseconds to wait.
     RateLimited = 12, "RATE_LIMITED";
-    /// Nothing more can be stored.
+    /// Storage is full.
     StorageFull = 13, "STORAGE_FULL";
-    /// What is stored is damaged.
+    /// The stored document is corrupt.
     StoreCorrupt = 14, "STORE_CORRUPT";
-    /// Written by a newer version.
+    /// The data was written by a newer version.
     FormatTooNew = 15, "FORMAT_TOO_NEW";
-    /// The node at the other end has our own number: it is ourselves.
+    /// A node connected to itself, or two nodes share an ID.
     NodeIdClash = 16, "NODE_ID_CLASH";
-    /// The other side went silent, or did not read for too long.
+    /// The peer was silent, or stopped reading, for too long.
     Timeout = 17, "TIMEOUT";
-    /// That document was deleted for good.
+    /// The document was permanently deleted.
     Purged = 18, "PURGED";
-    /// Containers nested too deep.
+    /// Containers or values are nested too deeply.
     LimitDepth = 32, "LIMIT_DEPTH";
-    /// A key too long.
+    /// A key is too long.
     LimitKey = 33, "LIMIT_KEY";
-    /// A value too large.
+    /// A value is too large.
     LimitValue = 34, "LIMIT_VALUE";
-    /// A counter out of range.
+    /// A counter is out of range.
     LimitCounter = 35, "LIMIT_COUNTER";
     /// Too many concurrent values of one key.
     LimitSiblings = 36, "LIMIT_SIBLINGS";
-    /// A replica's changes out of range.
+    /// A sequence number is out of range.
     LimitSeq = 37, "LIMIT_SEQ";
     /// Too many replicas in one document.
     LimitReplicas = 38, "LIMIT_REPLICAS";
     /// Too many documents on one connection.
     LimitDocuments = 39, "LIMIT_DOCUMENTS";
-    /// A document's name too long or empty.
+    /// A document name is empty or too long.
     LimitName = 40, "LIMIT_NAME";
-    /// A presence too large, or too many of them.
+    /// A presence state is too large.
     LimitPresence = 41, "LIMIT_PRESENCE";
-    /// A delta too large, or one that says too much.
+    /// A delta is too large, or exceeds a limit that has no code of its own.
     LimitDelta = 42, "LIMIT_DELTA";
     @constants
     /// The relay cannot send the document; the value is the exceeded limit in bytes, or 0 if its copy is corrupt.
@@ -129,7 +129,7 @@ codes! {
 }
 
 impl ErrorCode {
-    /// The WebSocket close code, when this trouble ends the connection.
+    /// The WebSocket close code, if this error closes the connection.
     pub const fn close_code(self) -> Option<u16> {
         match self {
             Self::BadFrame => Some(4400),
@@ -153,23 +153,23 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// Who noticed a problem.
+/// The side that detected the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reporter {
-    /// This node did.
+    /// This node.
     Here,
-    /// The other end of the link said so.
+    /// The peer, which sent an `Error` message.
     Peer,
 }
 
-/// One problem between two nodes, to be logged or shown.
+/// An error on a link or a document. [`explanation`](Self::explanation) gives a message for users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub struct ProtocolError {
-    /// What kind.
+    /// The kind of error.
     pub code: ErrorCode,
-    /// The number that belongs to the code: an offset, a limit, a time to wait, a clock; else 0.
+    /// An offset, limit, delay or time, depending on the code; otherwise 0.
     pub value: u64,
-    /// Who noticed.
+    /// The side that detected the error.
     pub reporter: Reporter,
 }
 

@@ -1,21 +1,21 @@
-//! TODO
+//! The hash functions that the wire protocol specifies.
 
 use crate::base::ids::DocumentName;
 
-/// FNV-1a in 64 bits (Fowler, Noll, Vo): names the bytes, and is no protection against somebody who
-/// wants two to have one name. Those are told apart by the delta's own decoder.
+/// 64-bit FNV-1a (Fowler, Noll, Vo). It is not collision resistant, so a reassembled delta is still
+/// validated.
 pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
 }
 
-/// Under what items are hashed. Who knows it can choose names such that nothing is found.
+/// The key under which sketch items are hashed. Knowing it allows choosing names that collide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HashKey(pub(crate) [u64; 2]);
 
 impl HashKey {
-    /// The item that a document with that digest of its version is.
+    /// The sketch item for a document and the digest of its version.
     pub(crate) fn item(self, document: &DocumentName, digest: u64) -> u64 {
         siphash(self.0, digest, document.as_str().as_bytes())
     }
@@ -31,7 +31,7 @@ pub(crate) fn mix(state: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// SipHash-2-4 (Aumasson, Bernstein 2012) of a number, as eight bytes, and what follows it.
+/// SipHash-2-4 (Aumasson, Bernstein 2012) of `first` in little-endian order, followed by `rest`.
 pub(crate) fn siphash([k0, k1]: [u64; 2], first: u64, rest: &[u8]) -> u64 {
     let mut state = [
         k0 ^ 0x736f_6d65_7073_6575,

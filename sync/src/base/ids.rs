@@ -1,4 +1,4 @@
-//! The names of documents, links and nodes.
+//! Identifiers of documents, links and nodes.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -21,7 +21,7 @@ pub const NAME_BYTES_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DocumentName(Arc<str>);
 
-/// Why a text cannot name a document.
+/// The error for an empty or overlong document name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("a document name must be 1 to {NAME_BYTES_MAX} bytes, got {bytes}")]
 pub struct NameError {
@@ -30,10 +30,10 @@ pub struct NameError {
 }
 
 impl DocumentName {
-    /// Takes a text as a name.
+    /// Validates a name.
     ///
     /// # Errors
-    /// When it is empty or longer than [`NAME_BYTES_MAX`].
+    /// If it is empty or longer than [`NAME_BYTES_MAX`].
     pub fn new(name: &str) -> Result<Self, NameError> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(NameError { bytes: name.len() });
@@ -73,15 +73,15 @@ impl TryFrom<&str> for DocumentName {
     }
 }
 
-/// One connection, numbered by the shell. A number is never used again by the same process.
+/// Identifies a connection. The shell assigns it and must not reuse it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// One running process or tab: a random number drawn at its start, never stored.
+/// Identifies a running process or tab. It is random and never stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
-/// Who a presence belongs to: the number of the node that announced it.
+/// The owner of a presence state: the ID of the node that announced it.
 pub type PeerId = NodeId;
 
 impl fmt::Display for NodeId {
@@ -90,8 +90,8 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Our own number of a document, which is also the channel we use for it on every link.
+/// This node's number for a document, which is also its channel on every link.
 pub(crate) type DocumentKey = Channel;
 
-/// The sender's own number of a document, the same on all its links.
+/// The sender's number for a document. It is the same on all the sender's links.
 pub type Channel = u64;

@@ -1,18 +1,19 @@
-//! Every bound and every period of the protocol in one place.
+//! The configurable limits and timeouts of the protocol.
 
 use std::time::Duration;
 
-/// How much of something may come.
+/// The parameters of a token bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
-    /// In the long run.
+    /// The sustained rate.
     pub per_second: u64,
-    /// At once, after a rest. Who takes more is asked to wait; who takes twice as much is cut off.
+    /// The bucket size. A peer that exceeds it is asked to wait, and at twice this amount it is
+    /// disconnected.
     pub burst: u64,
 }
 
 impl Rate {
-    /// So much a second, and at once what comes together in five.
+    /// A rate with a burst of five seconds' worth.
     pub const fn of(per_second: u64) -> Self {
         Self {
             per_second,
@@ -21,12 +22,12 @@ impl Rate {
     }
 }
 
-/// What several connections may bring together.
+/// A rate limit that several connections share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
-    /// Deltas, or parts of them.
+    /// The rate of deltas and parts.
     pub changes: Rate,
-    /// Bytes of all messages.
+    /// The rate of message bytes.
     pub bytes: Rate,
 }
 
@@ -35,23 +36,23 @@ pub struct RateLimit {
 pub struct Limits {
     /// The longest message. 1 MiB.
     pub message_bytes: usize,
-    /// The longest message before the hello is through. 16 KiB.
+    /// The longest message during the handshake. 16 KiB.
     pub hello_bytes: usize,
-    /// The longest delta that is sent as one message; longer ones go in parts. 64 KiB, so that a link of 32 kbit/s shows signs of life.
-    /// On one that has shown to be quick, up to four times as much, and a quarter of the longest message.
+    /// The longest delta that is sent in one message. 64 KiB, which a 32 kbit/s link delivers within the
+    /// heartbeat timeout. A fast link allows four times as much, up to a quarter of `message_bytes`.
     pub chunk_bytes: usize,
-    /// The longest part of a delta. 64 KiB; on a slow link they are shorter.
+    /// The longest part of a large delta. 64 KiB.
     pub part_bytes: usize,
-    /// The most that may be under way of a delta in parts. 512 KiB.
+    /// The most unacknowledged bytes of one large delta. 512 KiB.
     pub window_bytes: usize,
     /// The longest delta, and what one link may have in parts here. 64 MiB. From protocol version 3 on,
     /// one delta from a relay or a sibling may be 16 times as long.
     pub delta_bytes: usize,
-    /// What all links together may have in parts here. 256 MiB.
+    /// The memory for incomplete deltas from all links. 256 MiB.
     pub assembly_bytes: usize,
-    /// How long parts are kept that nobody goes on with. 5 min.
+    /// How long an interrupted transfer is kept. 5 min.
     pub assembly_time: Duration,
-    /// What a shell lets wait on a link before it says `Congested`. 256 KiB.
+    /// The send queue size at which a shell reports `Congested`. 256 KiB.
     pub backlog_bytes: usize,
     /// Documents that one client may have open on a connection. 65,536.
     pub documents: usize,
@@ -63,47 +64,47 @@ pub struct Limits {
     pub presence_bytes: usize,
     /// Participants of one document whose presence is kept. 1,024.
     pub presence_peers: usize,
-    /// Documents that a relay lists in one message. 2,048.
+    /// The documents in one page of the change feed. 2,048.
     pub listed: usize,
-    /// From so many documents on relays that meet for the first time compare symbols, and not lists. 128.
+    /// The document count from which relays use set reconciliation instead of full lists. 128.
     pub survey_min: usize,
-    /// Loads asked for at one time for one link. 16.
+    /// The concurrent loads for one link. 16.
     pub loads: usize,
-    /// Messages that one connection of a client may bring. 10,000 a second, 50,000 at once.
+    /// The message rate of one client connection. 10,000 a second, with a burst of 50,000.
     pub messages: Rate,
-    /// What all clients of one principal may bring. 10,000 changes and 32 MiB a second.
+    /// The limit for all connections of one principal. 10,000 changes and 32 MiB a second.
     pub principal: RateLimit,
-    /// What all clients of one address may bring. 50,000 changes and 128 MiB a second.
+    /// The limit for all connections from one address. 50,000 changes and 128 MiB a second.
     pub address: RateLimit,
-    /// How long a hello may take. 5 s.
+    /// The handshake timeout. 5 s.
     pub hello_time: Duration,
-    /// Silence after which a ping is sent; twice this on links that others dialled. 10 s.
+    /// The idle time before a ping, doubled on incoming links. 10 s.
     pub ping_time: Duration,
-    /// How long the answer to a ping may take. 10 s.
+    /// The ping timeout. 10 s.
     pub pong_time: Duration,
     /// How long a link may stay congested. 60 s.
     pub congested_time: Duration,
-    /// The period at which the own presence is sent again. 15 s.
+    /// The interval at which a node renews its presence. 15 s.
     pub presence_time: Duration,
-    /// The least time between two of one's presences, for each other participant: so everybody hears of 250 a second at
-    /// most, however many are there. 4 ms.
+    /// The least time between presence updates, per other participant. 4 ms, so each node receives at
+    /// most 250 updates a second.
     pub presence_pause: Duration,
     /// The age at which a presence that was not renewed is dropped. 35 s.
     pub presence_expiry: Duration,
-    /// The period at which relays ask each other what has changed. 60 s.
+    /// The interval at which relays poll each other's change feed. 60 s.
     pub audit_time: Duration,
-    /// The period at which relays compare all that they store. 1 h.
+    /// The interval at which relays reconcile all documents. 1 h.
     pub survey_time: Duration,
-    /// How long a relay waits at most before it tells all who take part what has been saved. 2 s.
+    /// The longest delay of a batched acknowledgement. 2 s.
     pub news_time: Duration,
-    /// How long it waits at least; then it tells them with the next delta that goes to them. 250 ms.
+    /// The delay after which a batched acknowledgement may accompany a delta. 250 ms.
     pub news_pause: Duration,
     /// The time after which a gap that was not filled is reported again. 5 s.
     pub gap_time: Duration,
-    /// The time after which a relay whose store failed takes changes again. 10 s.
+    /// How long a relay refuses a document's changes after a storage failure. 10 s.
     pub store_retry_time: Duration,
-    /// How far ahead of a relay's clock a stamp may be. 2 days: a computer with another time zone's clock, or another day's,
-    /// is to be heard at once. What it writes only wins over what is written at the same time.
+    /// How far a timestamp may be ahead of the relay's clock. 2 days, so that a wrong time zone or date
+    /// does not delay edits. A fast clock only wins over concurrent writes.
     pub clock_ahead: Duration,
 }
 

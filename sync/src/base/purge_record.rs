@@ -1,12 +1,10 @@
-//! What stays of a document that was purged: a mark, which relays tell each other.
+//! Purge records: the tombstones of permanently deleted documents.
 //!
-//! The name is to be forgotten too, so a mark has only a hash of it. A key would lie beside it and keep
-//! nothing secret: who has the marks can find out whether a name that they guess is among them, and
-//! nothing else.
+//! A record holds only a hash of the name. The hash is unkeyed, because a key would be stored beside it;
+//! its holder can test a guessed name and learn nothing else.
 //!
-//! A mark counts: odd is purged, even is lifted again. The higher count wins, and of the same count all
-//! that relays said of it is put together; so marks that meet become the same in any order. A count keeps up with
-//! the clock, so that of two words that did not know of each other the later one is higher.
+//! Records merge like a CRDT. The higher count wins, and equal counts merge their relay sets. Counts
+//! follow the wall clock, so the later of two concurrent commands wins.
 
 use std::fmt;
 
@@ -15,16 +13,16 @@ use driftwood_crdt::ordered::BTreeMap;
 use crate::base::ids::DocumentName;
 use crate::base::time::Time;
 
-/// A mark tells of so many relays at most.
+/// The most relays in one record.
 pub(crate) const RELAYS_MAX: usize = 256;
 
-/// Which document a mark is about: the first half of the SHA-256 of `driftwood document`, a zero byte and
-/// its name.
+/// Identifies a purged document: the first 16 bytes of the SHA-256 of `driftwood document`, a zero byte
+/// and the name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PurgeId(pub [u8; 16]);
 
 impl PurgeId {
-    /// That of a document.
+    /// The ID for a document name.
     #[cfg(feature = "relay")]
     pub fn of(document: &DocumentName) -> Self {
         use sha2::{Digest as _, Sha256};
@@ -37,7 +35,7 @@ impl PurgeId {
         Self(id)
     }
 
-    /// Without the feature `relay` there are no marks.
+    /// A client build has no purge records.
     #[cfg(not(feature = "relay"))]
     pub(crate) fn of(_: &DocumentName) -> Self {
         Self([0; 16])
@@ -56,7 +54,7 @@ impl fmt::Debug for PurgeId {
     }
 }
 
-/// A relay's own number, drawn when its data folder was made: unlike that of its process it stays.
+/// A relay's persistent ID, drawn when its data folder is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RelayId(pub u64);
 
@@ -66,39 +64,39 @@ impl fmt::Display for RelayId {
     }
 }
 
-/// That a document was purged, or may be there again.
+/// Records that a document was purged, or that the purge was lifted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PurgeRecord {
-    /// Which one.
+    /// The hash of the document's name.
     pub id: PurgeId,
-    /// Odd: purged. Even: lifted.
+    /// Odd if the document is purged, even if the purge was lifted.
     pub count: u64,
-    /// When that was asked for.
+    /// When the command was given.
     pub time: Time,
-    /// The relay it was asked of.
+    /// The relay that received the command.
     pub by: RelayId,
-    /// The relays that know of it or were known to who does, and whether they have carried it out.
+    /// The known relays, and whether each has completed the command.
     pub relays: BTreeMap<RelayId, bool>,
 }
 
 impl PurgeRecord {
-    /// The count of a word that is said now, and turns round one with this count; 0 stands for none.
+    /// The count for a command that reverses the record with `count`. Pass 0 if there is no record.
     pub fn count_after(count: u64, now: Time) -> u64 {
         let next = count + 1;
         next.max(2 * now.as_millis() + next % 2)
     }
 
-    /// Whether the document is not to be there.
+    /// Whether the purge is in force.
     pub fn is_purged(&self) -> bool {
         self.count % 2 == 1
     }
 
-    /// Whether all relays that are known have carried it out.
+    /// Whether all known relays have completed the command.
     pub fn is_done(&self) -> bool {
         self.relays.values().all(|done| *done)
     }
 
-    /// Joins what somebody else knows of the same document. Whether that was news.
+    /// Merges another record of the same document, and returns whether this one changed.
     pub fn merge(&mut self, other: &Self) -> bool {
         if other.count < self.count {
             return false;
@@ -108,7 +106,7 @@ impl PurgeRecord {
             return true;
         }
         let before = self.clone();
-        // Asked for at two places at once: the first counts.
+        // Of two equal commands, keep the earlier.
         (self.time, self.by) = (self.time, self.by).min((other.time, other.by));
         for (&relay, &done) in &other.relays {
             self.note(relay, done);
@@ -116,7 +114,7 @@ impl PurgeRecord {
         *self != before
     }
 
-    /// A relay is to carry it out, or has.
+    /// Adds a relay, or records that it has completed the command.
     pub fn note(&mut self, relay: RelayId, done: bool) {
         *self.relays.entry(relay).or_insert(false) |= done;
         if self.relays.len() > RELAYS_MAX {

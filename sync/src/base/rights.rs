@@ -1,5 +1,4 @@
-//! What somebody who logged in may do. Who they are, the shell finds out; what follows from it is
-//! decided here.
+//! Access rights. The shell authenticates a peer, and the node enforces the resulting rights.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,28 +6,28 @@ use std::sync::Arc;
 use crate::base::ids::DocumentName;
 use crate::base::time::Time;
 
-/// How far somebody may go with a document. Each includes the ones before it.
+/// An access level. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Right {
-    /// Receive it, and be seen in it.
+    /// Receive changes and send presence.
     Read,
-    /// Change it, under replica ids of their own.
+    /// Make changes under the user's own replica IDs.
     Write,
-    /// Hand in what others wrote as well: to bring back what a relay has lost.
+    /// Also upload other users' changes, for example to restore data that a relay has lost.
     Admin,
 }
 
-/// Which documents a [`Grant`] is about.
+/// The documents that a grant covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The one of this name.
+    /// The document with this name.
     Name(Box<str>),
-    /// All whose names begin like this; nothing at all is every document.
+    /// All documents whose names start with this prefix, which may be empty.
     Prefix(Box<str>),
 }
 
 impl Scope {
-    /// Whether that document is meant.
+    /// Whether the scope covers a document.
     pub fn includes(&self, document: &DocumentName) -> bool {
         match self {
             Self::Name(name) => document.as_str() == &**name,
@@ -37,30 +36,30 @@ impl Scope {
     }
 }
 
-/// A right to some documents.
+/// An access level for a set of documents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// Which.
+    /// The documents that a grant covers.
     pub scope: Scope,
-    /// How far it goes.
+    /// The access level.
     pub right: Right,
 }
 
-/// What one login allows.
+/// The identity and permissions of an authenticated peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rights {
-    /// Who it is. Replica ids belong to principals, and limits count by them.
+    /// The user. Replica ownership and rate limits are per principal.
     pub principal: Arc<str>,
-    /// Whether it is a relay, which stands for all its clients: it may do everything.
+    /// Whether the peer is a relay, which has full access.
     pub relay: bool,
-    /// What a client may do.
+    /// A client's permissions.
     pub grants: Vec<Grant>,
-    /// When the login ends.
+    /// When the login expires.
     pub expires: Option<Time>,
 }
 
 impl Rights {
-    /// How far this login goes with a document: the most that any grant gives. O(grants).
+    /// The highest access that any grant gives to a document. O(grants).
     ///
     /// ```
     /// use driftwood_sync::{DocumentName, Grant, Right, Rights, Scope};
@@ -84,7 +83,7 @@ impl Rights {
     }
 }
 
-/// What somebody shows to log in. Its `Debug` does not show it.
+/// An opaque authentication token. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(pub Vec<u8>);
 

@@ -1,12 +1,12 @@
-//! Time as a value: the state machine is told what time it is and never asks.
+//! Time as an input: the state machine never reads a clock.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// A moment, in whole milliseconds since the Unix epoch.
+/// A time in milliseconds since the Unix epoch.
 ///
-/// The shell reads its clock and hands the result in with every input. It must never go backwards:
-/// a shell whose clock may be set back keeps the largest value it has given so far.
+/// The shell passes the current time with every input. If its clock moves backwards, it should keep
+/// passing the largest value so far.
 ///
 /// ```
 /// use driftwood_sync::Time;
@@ -27,7 +27,7 @@ impl Time {
         self.0
     }
 
-    /// How long ago `earlier` was; zero if it is still to come.
+    /// The time elapsed since `earlier`, or zero if that is in the future.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

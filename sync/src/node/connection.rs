@@ -1,4 +1,4 @@
-//! One link: the hello, the heartbeat, how much it may carry, and how it ends.
+//! The life of a connection: handshake, login, message dispatch, heartbeat, rate limits and closing.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ const HEARTBEAT: u64 = 0;
 /// The longest pause that a peer's `RATE_LIMITED` is obeyed for, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60_000;
 
-/// At most the first `max` bytes of `text`, whole characters.
+/// Truncates `text` to at most `max` bytes at a character boundary.
 fn shorten(text: &str, max: usize) -> &str {
     let mut ends = (0..=text.len().min(max)).rev();
     ends.find_map(|end| text.get(..end)).unwrap_or_default()
@@ -39,7 +39,7 @@ fn shorten(text: &str, max: usize) -> &str {
 
 impl Node {
     pub(super) fn connected(&mut self, link: LinkId, kind: LinkKind) {
-        // Whoever a relay dials is a relay.
+        // A relay only connects to other relays.
         let relays = kind == LinkKind::Up && self.cx.config.role() == Role::Relay;
         let kind = if relays { LinkKind::Mesh } else { kind };
         let session = Link::new(kind, self.cx.now, &self.cx.config.limits);
@@ -50,7 +50,7 @@ impl Node {
             version_max: PROTOCOL_VERSION_MAX,
             role: self.cx.config.role(),
             node: self.cx.config.node,
-            // Whoever dials us is a stranger until they have logged in.
+            // Never reveal the token to an unauthenticated caller.
             token: dialled.then(|| self.cx.config.token.clone()).flatten(),
             agent: shorten(&self.cx.config.agent, AGENT_BYTES_MAX).to_owned(),
         };
@@ -155,13 +155,13 @@ impl Node {
                 link,
                 token: Token(token),
             }),
-            // A relay that was dialled logs in when it knows who we are.
+            // The accepting relay sends its token after it has verified ours.
             None if session.dialled => {}
             None => self.fail(link, ErrorCode::Unauthenticated, 0),
         }
     }
 
-    /// They may come in.
+    /// Marks the link as ready and starts syncing.
     fn complete_handshake(&mut self, link: LinkId) {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
@@ -184,7 +184,7 @@ impl Node {
         if session.is_mesh() {
             anti_entropy::join_mesh(&mut self.cx, &self.feed, &self.purges, &self.notices, link);
         } else if self.cx.config.role() == Role::Client {
-            // The link may not last for all of them: first come those in which something waits that was written here.
+            // The link may be short-lived, so documents with unsent changes go first.
             let waits = |key: &DocumentKey| {
                 self.cx
                     .documents
@@ -260,8 +260,7 @@ impl Node {
     fn dispatch(&mut self, link: LinkId, message: Message) {
         match message {
             Message::Pong { number: BATCH_PING } => opens::batch_arrived(&mut self.cx, link),
-            // The one was answered before, as only the first message may be one; of the other one it
-            // is enough that it came.
+            // `received` has already handled the handshake and the heartbeat.
             Message::Hello(_) | Message::Pong { .. } => {}
             Message::Open {
                 channel,
@@ -358,7 +357,7 @@ impl Node {
         }
         let Some(key) = about else { return };
         match code {
-            // Another relay learns of it when it takes the mark, and asks again when that is lifted.
+            // This relay will receive the purge record, and reopens the document if the purge is lifted.
             ErrorCode::Purged if self.cx.mesh_link(link).is_some() => self.leave(link, key),
             ErrorCode::Forbidden
             | ErrorCode::Purged
@@ -407,7 +406,7 @@ impl Node {
     pub(super) fn crowded(&mut self, link: LinkId, key: DocumentKey) {
         let now = self.cx.now;
         let session = self.cx.links.get_mut(&link).filter(|_| RELAY);
-        // One that is no longer there has nothing that could wait.
+        // A closed document has nothing to hold back.
         if let Some(session) = session.filter(|it| it.documents.contains(key)) {
             session.crowded.entry(key).or_insert(now);
             self.cx.arm_link(link);
@@ -432,20 +431,20 @@ impl Node {
         self.listings.resume(&mut self.cx, &self.purges, link);
     }
 
-    /// What is due on a link, and when to look again.
+    /// Runs a link's due timers and rearms its alarm.
     pub(super) fn link_alarm(&mut self, link: LinkId) {
         let limits = &self.cx.config.limits;
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // Who comes late to its own alarm was busy, and did not hear what was said meanwhile: the answer gets its time anew.
+        // A late alarm means that this node was blocked and could not read, so the wait restarts.
         let late = limits.pong_time / 50;
         if !session.is_ready() {
             let due = session.connected + limits.hello_time;
             if self.cx.now > due + late {
                 session.connected = self.cx.now;
             } else if self.cx.now >= due {
-                // Whom we called is slow, and no stranger.
+                // A slow relay or sibling is not an authentication failure.
                 let code = match session.kind {
                     LinkKind::Up | LinkKind::Tab => ErrorCode::Timeout,
                     _ => ErrorCode::Unauthenticated,
@@ -542,13 +541,13 @@ impl Node {
         true
     }
 
-    /// Says what is wrong and ends the link.
+    /// Reports an error to the shell and the peer, and closes the link.
     pub(super) fn fail(&mut self, link: LinkId, code: ErrorCode, value: u64) {
         self.cx.outbox.problem(None, Some(link), code, value);
         self.end(link, code, None, value);
     }
 
-    /// The last words on a link.
+    /// Sends an error and closes the link.
     pub(super) fn end(
         &mut self,
         link: LinkId,
@@ -610,7 +609,7 @@ impl Node {
         false
     }
 
-    /// A token came after the first one. Where nobody has to log in, it is of no use.
+    /// Handles a renewed token. It is ignored if authentication is off.
     fn on_login(&mut self, link: LinkId, token: Token) {
         if self.cx.config.is_guarded() {
             self.cx.outbox.push(Output::Login { link, token });
@@ -623,7 +622,7 @@ impl Node {
         }
     }
 
-    /// Their token was good. A second one takes the place of the first, if it is the same person's.
+    /// Applies an accepted token. A renewal must be for the same principal.
     pub(super) fn admitted(&mut self, link: LinkId, rights: Rights) {
         if RELAY && !self.within_login_rate(link, Some(rights.principal.clone())) {
             return;
@@ -649,7 +648,7 @@ impl Node {
         }
         session.rights = Some(rights);
         if session.is_mesh() && !session.dialled {
-            // They dialled us and have shown that they are a relay: now we do.
+            // The caller has proved that it is a relay, so it may see our token.
             if let Some(token) = self.cx.config.token.clone().map(Token) {
                 self.cx.outbox.send(link, &Message::Login { token });
             }
@@ -657,8 +656,7 @@ impl Node {
         self.complete_handshake(link);
     }
 
-    /// What changes with a new token: documents that are no longer theirs are shut, and what they could
-    /// not hand in before is asked for.
+    /// Applies a renewed token's rights to the open documents.
     fn apply_rights(&mut self, link: LinkId, rights: Rights) {
         let names = access::open_documents(&self.cx, link);
         let Some(session) = self.cx.links.get_mut(&link) else {
@@ -678,7 +676,7 @@ impl Node {
         }
     }
 
-    /// Our own token is another one from now on. What was refused to the old one is asked for again.
+    /// Replaces this node's token, and retries the Opens that were refused.
     pub(super) fn renew_token(&mut self, token: &Token) {
         self.cx.config.token = Some(token.0.clone());
         for session in self.cx.links.values_mut() {

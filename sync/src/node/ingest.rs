@@ -1,8 +1,5 @@
-//! How deltas travel from node to node.
-//!
-//! Three rules keep it quiet. What a peer is known to hold is not sent to it (`Party::theirs`), so
-//! nothing is echoed. What is known here already is not passed on, so nothing circles in a mesh.
-//! And a delta is only sent to a peer that holds what it starts from; others get a load.
+//! The write path: validates incoming and local deltas, passes them to storage, and handles storage's
+//! answers.
 
 use std::sync::Arc;
 
@@ -42,7 +39,7 @@ fn limit_code(limit: Option<Limit>) -> ErrorCode {
 }
 
 impl Node {
-    /// A delta is here.
+    /// Validates a peer's delta and accepts it if it has new changes.
     pub(super) fn delta_arrived(
         &mut self,
         link: LinkId,
@@ -58,7 +55,7 @@ impl Node {
             Err(error) => return self.bad_delta(link, channel, &error),
         };
         let (from, to) = (delta.from(), delta.to());
-        // Whatever becomes of it: the sender has noted it too.
+        // The sender has updated its header table, even if the delta is rejected below.
         if let Some(step) = LastWrite::of(&bytes, to).filter(|_| came == Arrival::Whole) {
             let document = self.cx.documents.get_mut(key);
             if let Some(peer) = document.and_then(|it| it.peers.get_mut(&link)) {
@@ -75,7 +72,7 @@ impl Node {
             return;
         };
         if !document.open || document.failed_until.is_some() {
-            return; // not ours, or it was said that nothing is taken now
+            return; // closed, or suspended after a storage failure
         }
         if self.is_clock_ahead(link, &delta) {
             let code = ErrorCode::ClockAhead;
@@ -124,8 +121,8 @@ impl Node {
         self.accept_delta(key, (from, to), bytes, Some(link));
     }
 
-    /// Whether a client's change is stamped too far ahead for a relay, which asks for it again when it no
-    /// longer is. What another relay took was acknowledged there: to refuse it would keep the two apart.
+    /// Whether a client's timestamp is too far ahead; if so, schedules a new request. Deltas from relays
+    /// are exempt, because they were already acknowledged.
     fn is_clock_ahead(&mut self, link: LinkId, delta: &Delta) -> bool {
         if self.cx.config.role() == Role::Client {
             return false;
@@ -142,7 +139,7 @@ impl Node {
         true
     }
 
-    /// A delta that is news, by where it starts and what it raises: to store, and for a relay to pass on.
+    /// Stores a new delta, and forwards it now or once it is durable.
     fn accept_delta(
         &mut self,
         key: DocumentKey,
@@ -155,7 +152,7 @@ impl Node {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
-        // What is erased is not to be offered again.
+        // A resumed upload must not carry erased content.
         document
             .resumable_upload
             .take_if(|_| Delta::is_erasing(&bytes));
@@ -167,7 +164,7 @@ impl Node {
             to: to.clone(),
             origin,
         });
-        // Where replica ids have owners, others cannot bring back what this relay may yet lose.
+        // With authentication, readers could not upload the change again if this relay lost it.
         if self.cx.config.role() == Role::Relay && origin.is_some() && !self.cx.config.is_guarded()
         {
             forward::broadcast(&mut self.cx, key, &bytes, from, to, origin);
@@ -221,7 +218,7 @@ impl Node {
         let Some(key) = self.cx.documents.key(name) else {
             return;
         };
-        // A client has just written what a relay may have been handed.
+        // A client trusts its own encoder; a relay validates the whole delta.
         let span = match self.cx.config.role() {
             Role::Client => Delta::span(&bytes),
             Role::Relay => Delta::decode(&bytes).map(|delta| {
@@ -241,13 +238,13 @@ impl Node {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
-        // Who commits a change holds what it starts from.
+        // The shell has every change that its commit depends on.
         document.version.merge(&from);
         self.accept_delta(key, (&from, &to), bytes, None);
     }
 
-    /// Bytes that are no delta end the link; one that wants too much is refused, and that is all. One
-    /// that comes to too much when it is read was made to do harm.
+    /// Closes the link for a malformed delta or a decompression bomb. A delta over a data limit is only
+    /// refused.
     fn bad_delta(&mut self, link: LinkId, channel: Channel, error: &DecodeError) {
         if error.is_over_expanded() {
             let max = self.cx.config.limits.delta_bytes as u64;
@@ -267,7 +264,7 @@ impl Node {
         self.fail(link, ErrorCode::BadFrame, (header + error.offset()) as u64);
     }
 
-    /// What is durable now.
+    /// Raises the durable version, then forwards and acknowledges the changes that waited for it.
     pub(super) fn flushed(&mut self, name: &DocumentName, version: &VersionVector) {
         let Some(key) = self.cx.documents.key(name) else {
             return;
@@ -290,7 +287,7 @@ impl Node {
         }
         if !raised.is_empty() {
             self.feed.list(&mut self.cx, key);
-            // A relay that came up since this was taken has not heard of it.
+            // A relay that connected after the delta arrived has not seen it.
             opens::open_to_mesh(&mut self.cx, key);
         }
         let Some(document) = self.cx.documents.get_mut(key) else {
@@ -311,8 +308,7 @@ impl Node {
         let Some(document) = self.cx.documents.get(key) else {
             return;
         };
-        // Who was behind before is being loaded for, or the last load found nothing. More is behind only where
-        // things are not passed on at once.
+        // A flush only helps peers whose last load was empty, or whose changes waited for durability.
         let waits = self.cx.config.role() == Role::Client || self.cx.config.is_guarded();
         let lacks = |peer: &Peer| {
             let of = |replica| document.durable.get(replica);
@@ -330,8 +326,8 @@ impl Node {
         }
     }
 
-    /// Storing failed. A relay takes back what was not durable and is deaf to the document for a
-    /// while; a client's documents live on in memory, and its shell tries again.
+    /// A relay rolls back to the durable version and suspends the document. A client keeps it in memory,
+    /// and its shell retries.
     pub(super) fn store_failed(&mut self, name: &DocumentName, code: ErrorCode) {
         self.cx.outbox.problem(Some(name), None, code, 0);
         let Some(key) = self.cx.documents.key(name) else {
@@ -355,7 +351,7 @@ impl Node {
         self.cx.arm_document(key);
     }
 
-    /// What a relay held is gone: it is asked for again, from everybody who takes part.
+    /// Resets a relay's corrupt document, which is then requested from all subscribers.
     pub(super) fn lost(&mut self, name: &DocumentName) {
         if !RELAY {
             return;
@@ -372,7 +368,7 @@ impl Node {
         self.store_failed(name, ErrorCode::StoreCorrupt);
     }
 
-    /// The host's document did not take what it was given.
+    /// Rolls back a delta that the shell could not merge.
     pub(super) fn refused(
         &mut self,
         name: &DocumentName,
@@ -398,7 +394,7 @@ impl Node {
                 catch_up::request_tombstones(&mut self.cx, link, key, anchors);
             }
             code => {
-                // What follows leaves a gap, and to ask for that would bring the same again.
+                // Later deltas will leave a gap. Reporting it would fetch the refused delta again.
                 if let Some(peer) = document.peers.get_mut(&link) {
                     peer.gap = Some(self.cx.now);
                 }
@@ -407,8 +403,7 @@ impl Node {
         }
     }
 
-    /// Sees to it that a delta has no changes of somebody else's, and remembers whose a replica is that
-    /// writes for the first time. False when it is not taken.
+    /// Whether the sender may upload these changes. Binds its replica ID on the first write.
     fn check_ownership(&mut self, link: LinkId, key: DocumentKey, to: &VersionVector) -> bool {
         if !RELAY {
             return true;
@@ -528,8 +523,8 @@ impl Node {
         incoming::arm_assembly(&mut self.cx, &self.reassembly);
     }
 
-    /// A step came without its signature.
-    pub(super) fn on_next(&mut self, link: LinkId, channel: Channel, unsigned: &[u8]) {
+    /// Restores a compressed header and handles the delta.
+    pub(super) fn on_next(&mut self, link: LinkId, channel: Channel, headerless: &[u8]) {
         let Some(key) = self.cx.key_of(link, channel) else {
             return;
         };
@@ -538,7 +533,7 @@ impl Node {
             .documents
             .get(key)
             .and_then(|it| it.peers.get(&link));
-        match peer.and_then(|peer| peer.headers_received.sign(unsigned)) {
+        match peer.and_then(|peer| peer.headers_received.sign(headerless)) {
             Some(step) => self.delta_arrived(link, channel, step.into(), Arrival::Whole),
             None => self.cx.report_gap(link, key),
         }

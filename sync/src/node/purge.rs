@@ -1,4 +1,4 @@
-//! TODO
+//! Executes purges, which remove a document from every part of the node.
 
 use driftwood_crdt::ordered::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::replication::opens;
 use crate::state::frame_cache::FrameCache;
 
 impl Node {
-    /// Somebody wants a document gone, or to be allowed again.
+    /// Handles an operator's purge or lift.
     pub(super) fn request_purge(&mut self, name: &DocumentName, lift: bool) {
         if !RELAY || self.cx.config.role() == Role::Client {
             return;
@@ -27,7 +27,7 @@ impl Node {
         self.merge_purges(vec![mark], None);
     }
 
-    /// The store has nothing of these any more.
+    /// Records that storage has completed these purges.
     pub(super) fn purged(&mut self, ids: &[PurgeId]) {
         if !RELAY {
             return;
@@ -36,7 +36,7 @@ impl Node {
         self.merge_purges(news, None);
     }
 
-    /// Takes in what somebody knows, carries it out and tells all others what was news.
+    /// Merges purge records, executes them, and forwards those that changed.
     fn merge_purges(&mut self, marks: Vec<PurgeRecord>, from: Option<LinkId>) {
         let MergedPurges {
             news,
@@ -63,7 +63,7 @@ impl Node {
         }
     }
 
-    /// Forgets documents, and has the store forget them. O(documents).
+    /// Removes documents from the node and from storage. O(documents).
     fn remove_purged(&mut self, ids: &BTreeSet<PurgeId>) {
         self.cx.frames = FrameCache::default();
         for name in purge::stored_names(&self.cx, ids) {
@@ -76,7 +76,7 @@ impl Node {
         self.cx.outbox.push(Output::Purge { ids });
     }
 
-    /// Tells all who have a document open that it is gone.
+    /// Sends `PURGED` to a document's subscribers and removes it.
     fn forget(&mut self, name: &DocumentName, key: DocumentKey) {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;

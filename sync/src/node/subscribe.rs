@@ -1,7 +1,7 @@
-//! Who takes part in what: opening a document on a link, and leaving it.
+//! Opening and closing documents, and applying access decisions to them.
 //!
-//! Each side opens once and so names its channel; whoever opens second thereby answers. A client
-//! remembers what siblings opened although it has not, since they will not open again when it does.
+//! Each side sends one Open per link, and the second serves as the reply. A client remembers a sibling's
+//! Open for a document that it has not opened, because the sibling will not repeat it.
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
@@ -191,8 +191,8 @@ impl Node {
         }
     }
 
-    /// Shuts a document that is deserted, on all links. Not while an answer to our open is under way: it would be taken for a
-    /// question, and so would the answer to that.
+    /// Closes an abandoned document on all links. It waits for pending replies, which would otherwise be
+    /// mistaken for new Opens.
     pub(super) fn close_if_abandoned(&mut self, key: DocumentKey) {
         let Some(document) = self
             .cx
@@ -232,7 +232,7 @@ impl Node {
             .and_then(|key| self.cx.documents.get(key))
             .is_some_and(|it| it.open);
         if session.kind == LinkKind::Up && !opened {
-            // A relay answers. We have shut the document since, and no Shut of theirs will follow.
+            // A late reply for a document that was closed. The relay will not send a Shut.
             return;
         }
         let taken = session.channels.get(channel);
@@ -301,7 +301,7 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // Each is answered, with versions that may be long. Nobody has so many to open who reads what comes.
+        // Each Open gets a reply that may be large, so bound them while the client is not reading.
         if RELAY && session.kind == LinkKind::Down && session.congested.is_some() {
             session.opened_unread += 1;
             if session.opened_unread > UNREAD_OPENS_MIN.max(2 * session.channels.len()) {
@@ -318,11 +318,11 @@ impl Node {
             previous.map(|previous| session.channels.remove(previous));
             peer.headers_received = HeaderTable::default();
         }
-        // They may have begun anew.
+        // The peer may have reset its header table.
         peer.headers_sent = HeaderTable::default();
         session.channels.insert(channel, key);
         if session.is_mesh() && !document.version.includes(&version) {
-            // They send it when they have our answer, unasked.
+            // The peer sends its changes after our reply, without a Gap.
             peer.gap = Some(self.cx.now);
         }
         let is_lost = RELAY
@@ -362,12 +362,11 @@ impl Node {
         }
     }
 
-    /// Numbers are given in ascending order. So under a higher one than before they have shut the document
-    /// and opened it anew, and their Shut is under way beside this; and what was sent before a Shut that
-    /// is here already has nothing new, for the Open that followed it said what they hold.
+    /// Whether an Open is stale. Channels ascend, so a higher one implies the Shut of the previous
+    /// channel, and a lower one is covered by the newer Open.
     fn is_outdated(&mut self, link: LinkId, channel: Channel, name: &DocumentName) -> bool {
         if !RELAY {
-            // Over a WebSocket everything is in order.
+            // A client build has no transport that reorders messages.
             return false;
         }
         if let Some(parked) = self
@@ -388,7 +387,7 @@ impl Node {
         channel < before
     }
 
-    /// Both sides have opened: brings the other one up to date.
+    /// Starts syncing once both sides have opened the document.
     fn begin(&mut self, link: LinkId, key: DocumentKey) {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
@@ -399,8 +398,8 @@ impl Node {
         let Some(theirs) = peer.theirs.as_ref().map(PeerVersion::version) else {
             return;
         };
-        // Two who write under one id: as long as neither is ahead, versions do not tell. Tabs in a browser lock their ids,
-        // and one that was put away says its old one before it has a new one: there it means nothing.
+        // Versions cannot reveal a shared replica ID until one side is ahead. Browser builds skip this
+        // check, because a resumed tab briefly declares its old ID.
         let shared = RELAY && peer.own.is_some() && peer.own == document.own;
         acks::owe_for_open(&mut self.cx, link, key, &theirs);
         if shared {
@@ -416,7 +415,7 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // A channel that we do not know was shut on our side already: the messages crossed.
+        // An unknown channel means that two Shuts crossed, or that the Open is parked.
         if let Some(key) = session.channels.remove(channel) {
             self.leave(link, key);
         } else if let Some(access) = self.cx.link_access(link) {
@@ -424,7 +423,7 @@ impl Node {
         }
     }
 
-    /// Forgets a document on a link.
+    /// Unsubscribes a link from a document.
     pub(super) fn leave(&mut self, link: LinkId, key: DocumentKey) {
         if let Some(session) = self.cx.links.get_mut(&link) {
             if let Some(document) = self.cx.documents.get(key) {
@@ -444,7 +443,7 @@ impl Node {
         self.remove_peer(link, key);
     }
 
-    /// Forgets a document on a link, and the document if nothing speaks for keeping it.
+    /// Drops a peer's state, and the document too if it is idle.
     pub(super) fn remove_peer(&mut self, link: LinkId, key: DocumentKey) {
         let Some(name) = self
             .cx
@@ -467,7 +466,8 @@ impl Node {
                 .get_mut(&link)
                 .filter(|_| peer.loading.is_some())
             {
-                // It counts until it is answered: else who opens and shuts could have any number under way.
+                // The load counts until it is answered, or repeated Opens could start any number of
+                // them.
                 Some(session) if RELAY && self.cx.config.role() == Role::Relay => {
                     session.abandoned += 1;
                 }
@@ -486,8 +486,7 @@ impl Node {
         idle::arm_if_abandoned(&mut self.cx, key);
     }
 
-    /// They write in somebody else's name. An honest client that was handed an id of somebody who used
-    /// this device before takes another one.
+    /// Closes a link that uses another principal's replica ID. An honest client then takes a new ID.
     pub(super) fn forged(&mut self, link: LinkId, name: &DocumentName, about: Option<Channel>) {
         let code = ErrorCode::ForgedReplica;
         self.cx.outbox.problem(Some(name), Some(link), code, 0);

@@ -1,4 +1,4 @@
-//! What the shell tells a node.
+//! The inputs that a shell passes to a node.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,207 +10,204 @@ use crate::base::ids::{Channel, DocumentName, LinkId};
 use crate::base::purge_record::{PurgeId, PurgeRecord};
 use crate::base::rights::{Rights, Token};
 
-/// What a link leads to, as far as the shell knows when it comes up.
+/// The kind of peer on a link, as known when it connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LinkKind {
-    /// We dialled a relay, as a client.
+    /// A client's connection to a relay.
     Up,
-    /// Somebody dialled us. A relay that is dialled by another relay learns so from the hello and
-    /// treats the link as [`LinkKind::Mesh`] from then on.
+    /// An incoming connection. It becomes [`LinkKind::Mesh`] if the handshake shows that both ends are
+    /// relays.
     Down,
-    /// Relay to relay, either way.
+    /// A connection between two relays.
     Mesh,
-    /// A sibling: another client, without a relay in between. Another tab of the same browser, or a
-    /// device near by; to be said on both sides, whoever dialled.
+    /// A direct connection between two clients, such as browser tabs. Both ends must use this kind.
     Tab,
 }
 
-/// One event from outside. The node answers with [`Output`](crate::Output)s.
+/// An input for [`Node::handle`](crate::Node::handle).
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// We hold this much of a document, durably, and take part in it.
+    /// Starts syncing a document.
     ///
-    /// A relay opens everything it stores when it starts; what it does not know yet it opens by
-    /// itself when a peer asks for it. Opening a document again raises its version and replaces
-    /// `own`: that is how a client goes on after [`Output::Forked`](crate::Output::Forked).
+    /// A relay's shell opens all stored documents at start-up; the node opens others on demand. Opening
+    /// a document again raises its version and replaces `own`, which is how a client continues after
+    /// [`Output::Forked`](crate::Output::Forked).
     Open {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// What is held, durably.
+        /// The durable version.
         version: VersionVector,
-        /// The replica that writes here; none on a relay.
+        /// The local replica ID; `None` on a relay.
         own: Option<ReplicaId>,
     },
-    /// We no longer take part in this document.
+    /// Stops syncing a document.
     Shut {
-        /// Which document.
+        /// The document.
         document: DocumentName,
     },
-    /// What was stored for [`Output::Mark`](crate::Output::Mark): to be told at the start, before any
-    /// document. Relays only.
+    /// Restores a purge record that was stored for [`Output::Mark`](crate::Output::Mark). Send these at
+    /// start-up, before any document. Relays only.
     Mark {
-        /// It.
+        /// The purge record.
         mark: PurgeRecord,
     },
-    /// A document is to be deleted for good on all relays, or may be there again. Whether it is so,
-    /// [`Node::purge_record`](crate::Node::purge_record) says. Relays only.
+    /// Permanently deletes a document on all relays, or lifts that.
+    /// [`Node::purge_record`](crate::Node::purge_record) reports the progress. Relays only.
     Purge {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// Whether it may be there again.
+        /// Whether to allow the name again.
         lift: bool,
     },
-    /// The answer to [`Output::Purge`](crate::Output::Purge), after all answers that were asked for
-    /// before it.
+    /// Answers [`Output::Purge`](crate::Output::Purge). All earlier outputs must have been answered
+    /// first.
     Purged {
-        /// Of what nothing is left.
+        /// The documents whose data is gone.
         ids: Vec<PurgeId>,
     },
-    /// A link came up.
+    /// A link has connected.
     Connected {
-        /// Its number, never used before.
+        /// A new ID.
         link: LinkId,
-        /// What it leads to.
+        /// The kind of peer.
         kind: LinkKind,
     },
-    /// Who is at the other end of a link, as far as the network knows; it counts for
-    /// [`Limits::address`](crate::Limits). To be told after `Connected`, if at all.
+    /// States a peer's network address, for [`Limits::address`](crate::Limits). Optional; send it after
+    /// `Connected`.
     Address {
-        /// Its number.
+        /// The link.
         link: LinkId,
-        /// Their address.
+        /// The peer's address.
         address: IpAddr,
     },
-    /// The answer to [`Output::Login`](crate::Output::Login): who they are and what they may do.
+    /// Accepts the token of [`Output::Login`](crate::Output::Login).
     Admitted {
-        /// Which link.
+        /// The link.
         link: LinkId,
-        /// What follows from their token.
+        /// The token's identity and permissions.
         rights: Rights,
     },
-    /// The other answer to [`Output::Login`](crate::Output::Login): they may not come in.
+    /// Refuses the token of [`Output::Login`](crate::Output::Login).
     Denied {
-        /// Which link.
+        /// The link.
         link: LinkId,
     },
-    /// A new token of our own, in place of [`Config::token`](crate::Config) and of one that is about to
-    /// expire: it is shown at once on links that we dialled, and on those to come.
+    /// Replaces [`Config::token`](crate::Config), on existing outgoing links and on future ones.
     Token {
-        /// What to show.
+        /// The token.
         token: Token,
     },
-    /// A replica id belongs to this principal. To be told at the start of what was once stored for
-    /// [`Output::Bind`](crate::Output::Bind).
+    /// Restores a replica ID's owner that was stored for [`Output::Bind`](crate::Output::Bind). Send
+    /// these at start-up.
     Bound {
-        /// The document it writes in.
+        /// The document.
         document: DocumentName,
-        /// The id.
+        /// The replica ID.
         replica: ReplicaId,
-        /// Whose it is.
+        /// Its owner.
         principal: Arc<str>,
     },
-    /// A link went down. Also to be told, harmlessly, after [`Output::Disconnect`](crate::Output::Disconnect).
+    /// A link has closed. It is harmless after [`Output::Disconnect`](crate::Output::Disconnect).
     Disconnected {
-        /// Its number.
+        /// The link.
         link: LinkId,
     },
-    /// One whole message came.
+    /// A whole message has arrived.
     Received {
-        /// From where.
+        /// The link that delivered it.
         link: LinkId,
         /// The payload of one binary frame.
         bytes: Vec<u8>,
     },
-    /// A text frame came, which this protocol never uses.
+    /// A WebSocket text frame has arrived, which is a protocol error.
     ReceivedText {
-        /// From where.
+        /// The link that delivered it.
         link: LinkId,
     },
-    /// A local commit, already merged into the host's document: to store, then to send.
+    /// A local commit that the shell's document already contains. The node has it stored, then sends it.
     Local {
-        /// Which document.
+        /// The document.
         document: DocumentName,
         /// The encoded delta.
         delta: Arc<[u8]>,
     },
-    /// What is durable now: everything up to `version` survives a power cut.
+    /// All changes up to `version` are durable.
     Flushed {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// What is durable; it may be partial, entries are only ever raised.
+        /// The durable entries. They are merged with earlier ones, so a partial vector is allowed.
         version: VersionVector,
     },
-    /// A relay's store found that a document is damaged, and begins it anew: nothing of it is held.
+    /// A relay's store found the document corrupt and has reset it to empty.
     Lost {
-        /// Which one.
+        /// The document.
         document: DocumentName,
     },
-    /// Storing failed: nothing is acknowledged.
+    /// A write to storage failed, and nothing is acknowledged.
     ///
-    /// A relay goes back to what was durable, tells those who take part, and asks them again a few
-    /// seconds later. A client keeps its documents in memory, and its shell is the one to retry: when
-    /// it succeeds it says so with [`Input::Flushed`].
+    /// A relay rolls back to its durable version, notifies the subscribers, and requests the changes
+    /// again later. A client's shell retries the write itself and then sends [`Input::Flushed`].
     StoreFailed {
-        /// Which document.
+        /// The document.
         document: DocumentName,
         /// [`ErrorCode::StorageFull`] or [`ErrorCode::StoreCorrupt`].
         code: ErrorCode,
     },
-    /// The answer to [`Output::Load`](crate::Output::Load). It may come late or twice.
+    /// Answers [`Output::Load`](crate::Output::Load). Late and duplicate answers are tolerated.
     Loaded {
-        /// For which link.
-        link: LinkId,
-        /// Which document.
-        document: DocumentName,
-        /// Whole deltas in order, of any size up to [`Limits::delta_bytes`](crate::Limits), that take
-        /// the asked version to what is held durably. They may be only the first of them: the rest is
-        /// asked for then. Empty when nothing is missing or loading failed.
-        deltas: Vec<Arc<[u8]>>,
-    },
-    /// The host's document refused what [`Output::Store`](crate::Output::Store) handed it.
-    Refused {
-        /// Which document.
-        document: DocumentName,
-        /// Where it came from: the `origin` of the `Store`.
-        link: Option<LinkId>,
-        /// Why.
-        code: ErrorCode,
-        /// What the document holds, the refused delta not included.
-        version: VersionVector,
-        /// With [`ErrorCode::NeedSkeleton`]: what the delta hangs on and the document lacks.
-        anchors: Vec<Dot>,
-    },
-    /// Our own presence in a document, at most 4 KiB; `None` leaves.
-    Presence {
-        /// Which document.
-        document: DocumentName,
-        /// Opaque bytes for the others.
-        state: Option<Arc<[u8]>>,
-    },
-    /// What waits to be sent on this link passed [`Limits::backlog_bytes`](crate::Limits).
-    Congested {
-        /// Which link.
-        link: LinkId,
-    },
-    /// All that was waiting on this link has been sent.
-    Drained {
-        /// Which link.
-        link: LinkId,
-    },
-    /// Too much waits to be sent about one document, on a link where others need not wait for that.
-    Crowded {
-        /// Which link.
-        link: LinkId,
-        /// The document: the channel of [`Output::Send`](crate::Output::Send).
-        channel: Channel,
-    },
-    /// All that was waiting there about a crowded document has been sent.
-    Cleared {
-        /// Which link.
+        /// The link that needs the changes.
         link: LinkId,
         /// The document.
+        document: DocumentName,
+        /// Deltas in merge order, from the requested version towards the durable one. The node requests
+        /// any remainder. Empty if nothing is missing or the load failed.
+        /// [`Limits::delta_bytes`](crate::Limits) bounds each.
+        deltas: Vec<Arc<[u8]>>,
+    },
+    /// The shell could not merge the delta of an [`Output::Store`](crate::Output::Store).
+    Refused {
+        /// The document.
+        document: DocumentName,
+        /// The `origin` of the `Store`.
+        link: Option<LinkId>,
+        /// The reason.
+        code: ErrorCode,
+        /// The document's version without the refused delta.
+        version: VersionVector,
+        /// For [`ErrorCode::NeedSkeleton`], the referenced elements that the document lacks.
+        anchors: Vec<Dot>,
+    },
+    /// Sets this node's presence in a document.
+    Presence {
+        /// The document.
+        document: DocumentName,
+        /// At most 4 KiB of application data; `None` ends the presence.
+        state: Option<Arc<[u8]>>,
+    },
+    /// A link's send queue has exceeded [`Limits::backlog_bytes`](crate::Limits).
+    Congested {
+        /// The link.
+        link: LinkId,
+    },
+    /// A congested link's send queue is empty again.
+    Drained {
+        /// The link.
+        link: LinkId,
+    },
+    /// One document's stream is congested, on a transport with independent streams such as QUIC.
+    Crowded {
+        /// The link.
+        link: LinkId,
+        /// The `channel` of the document's [`Output::Send`](crate::Output::Send).
         channel: Channel,
     },
-    /// The moment of [`Node::next_deadline`](crate::Node::next_deadline) has come.
+    /// A congested stream's send queue is empty again.
+    Cleared {
+        /// The link.
+        link: LinkId,
+        /// The `channel` of the document's [`Output::Send`](crate::Output::Send).
+        channel: Channel,
+    },
+    /// The time of [`Node::next_deadline`](crate::Node::next_deadline) has been reached.
     Tick,
 }

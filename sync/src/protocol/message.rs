@@ -1,4 +1,4 @@
-//! The messages of the protocol. Their bytes are `wire`'s business.
+//! The messages of protocol versions 1 and 2. The `wire` module encodes them.
 
 use std::sync::Arc;
 
@@ -22,17 +22,17 @@ pub(crate) const VERSION_OF_NEXT: u64 = 2;
 /// The first message in either direction.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// The oldest version of the protocol the sender speaks; this message is laid out in it.
+    /// The sender's oldest protocol version, which determines this message's layout.
     pub version_min: u64,
-    /// The newest version it speaks.
+    /// The sender's newest protocol version.
     pub version_max: u64,
-    /// What the sender is.
+    /// The sender's role.
     pub role: Role,
-    /// Its process.
+    /// The sender's ID.
     pub node: NodeId,
-    /// What it shows to log in.
+    /// The connecting side's authentication token.
     pub token: Option<Vec<u8>>,
-    /// Its name and version, for the log.
+    /// The sender's program name and version.
     pub agent: String,
 }
 
@@ -48,196 +48,197 @@ impl std::fmt::Debug for Hello {
     }
 }
 
-/// A document as a relay lists it.
+/// One document in a relay's change feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedEntry {
-    /// The number of its latest update there.
+    /// The feed number of its latest update.
     pub number: u64,
-    /// Which document.
+    /// The document.
     pub document: DocumentName,
-    /// The digest of the version that is durable there.
+    /// The digest of its durable version vector.
     pub digest: u64,
 }
 
-/// What changed at a relay, or some of it.
+/// A page of a relay's change feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedPage {
-    /// The number that was asked for: all of these are higher.
+    /// The requested start, exclusive.
     pub after: u64,
-    /// All documents with a number beyond `after` up to this one are here.
+    /// The end of the page, inclusive.
     pub upto: u64,
-    /// Whether there are documents with higher ones.
+    /// Whether further pages follow.
     pub more: bool,
-    /// By ascending number.
+    /// The entries, in feed order.
     pub documents: Vec<FeedEntry>,
 }
 
-/// Some symbols of the set of all that a relay stores.
+/// A range of symbols from the sketch of a relay's documents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Symbols {
-    /// Under what the documents are hashed.
+    /// The hash key.
     pub secret: [u64; 2],
-    /// The highest number that was given out when they were taken.
+    /// The sender's highest feed number when it computed the symbols.
     pub number: u64,
-    /// The place of the first one.
+    /// The index of the first symbol.
     pub from: u64,
-    /// These; none if there will be no more.
+    /// The symbols; empty if the sender will provide no more.
     pub symbols: Vec<Symbol>,
 }
 
-/// What a relay knows of documents that were deleted for good.
+/// A batch of a relay's purge records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PurgeRecords {
-    /// Which relay it is.
+    /// The sender's persistent ID.
     pub relay: RelayId,
-    /// The sum of what all its marks hash to.
+    /// The sum of the hashes of all the relay's records.
     pub digest: u64,
-    /// Some of them; none asks for those that the sender may not know.
+    /// The records. An empty batch asks the receiver to compare digests.
     pub marks: Vec<PurgeRecord>,
 }
 
-/// Some of the bytes of a large delta.
+/// A byte range of a large delta.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// The sender's number of the document.
+    /// The sender's channel for the document.
     pub channel: Channel,
-    /// FNV-1a of all the bytes: which delta it is.
+    /// The FNV-1a hash of the whole delta, which identifies the transfer.
     pub hash: u64,
-    /// How many bytes there are.
+    /// The length of the whole delta.
     pub total: u64,
-    /// Where these begin; they end within `total`, and there is at least one.
+    /// The start of the range.
     pub offset: u64,
-    /// These.
+    /// At least one byte, ending within `total`.
     pub bytes: Arc<[u8]>,
 }
 
-/// One message.
+/// A message of protocol version 1 or 2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Who I am. First, and only once.
+    /// The handshake. It is sent first, and only once.
     Hello(Hello),
-    /// I hold `version` of this document and call it `channel`: give me the rest, and go on.
+    /// Subscribes to a document and requests the changes after `version`.
     Open {
-        /// The sender's number of it.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// Its name.
+        /// The document.
         document: DocumentName,
-        /// What the sender holds.
+        /// The sender's version.
         version: VersionVector,
-        /// The replica under which the sender writes there, if it does.
+        /// The sender's replica ID, if it writes.
         own: Option<ReplicaId>,
     },
-    /// I no longer take part; `channel` is free.
+    /// Unsubscribes from a document and closes its channel.
     Shut {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
     },
-    /// A piece of state.
+    /// Changes to a document.
     Delta {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// Its bytes, in the data format of the crdt crate.
+        /// The encoded delta.
         delta: Arc<[u8]>,
     },
-    /// A delta that goes on from one that was sent before, by the same writer in the same minute. From version 2 on.
+    /// A compact delta whose header is implied by an earlier one from the same replica and minute. Needs
+    /// version 2.
     Next {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// Its bytes without their [signature](driftwood_crdt::codec::Signature).
+        /// The delta without its header.
         step: Arc<[u8]>,
     },
-    /// Some of a large delta.
+    /// A byte range of a large delta.
     Part(Part),
-    /// Send more of that delta, from here.
+    /// Acknowledges parts of a large delta and requests more.
     Want {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// Which delta.
+        /// The FNV-1a hash of the whole delta, which identifies the transfer.
         hash: u64,
-        /// How much of it is here.
+        /// The number of contiguous bytes received.
         offset: u64,
     },
-    /// This much is saved.
+    /// Acknowledges that changes are durable.
     Ack {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// Where: [`Level::Relay`] or [`Level::Replicated`].
+        /// [`Level::Relay`] or [`Level::Replicated`].
         level: Level,
-        /// What.
+        /// The acknowledged entries.
         version: VersionVector,
     },
-    /// Your delta starts beyond what I hold: send again from here.
+    /// Requests all changes after `version` again.
     Gap {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// What the sender holds.
+        /// The sender's version.
         version: VersionVector,
     },
-    /// Something you sent cannot be.
+    /// Reports an error.
     Error {
-        /// What is wrong.
+        /// The kind of error.
         code: ErrorCode,
-        /// The *receiver's* number of the document it is about, since the sender may have none.
+        /// The *receiver's* channel for the affected document, because the sender may have none.
         about: Option<Channel>,
-        /// The number that belongs to the code.
+        /// An offset, limit, delay or time, depending on the code; otherwise 0.
         value: u64,
     },
-    /// I dropped what your delta hangs on: send me these elements and their ancestors.
+    /// Requests garbage-collected elements that a delta references, with their ancestors.
     NeedSkeleton {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
         /// The missing elements; empty means all.
         dots: Vec<Dot>,
     },
-    /// Between relays: which of your documents have a number above this one?
+    /// Requests a page of another relay's change feed.
     Since {
-        /// Your number.
+        /// The last feed number that the sender has processed.
         after: u64,
     },
-    /// Between relays: these.
+    /// Answers `Since`.
     Changes(FeedPage),
-    /// Between relays: give me symbols of all that you store.
+    /// Requests symbols from another relay for set reconciliation.
     Survey {
-        /// How many of them I have.
+        /// The number of symbols already received.
         from: u64,
-        /// The number under which they were taken.
+        /// The `number` of the received symbols.
         number: u64,
     },
-    /// Between relays: here they are.
+    /// Answers `Survey`.
     Symbols(Symbols),
-    /// Between relays: all that your symbols stand for is here as well, but these.
+    /// Ends set reconciliation between relays.
     Unmatched {
-        /// The number under which the symbols were taken.
+        /// The `number` of the received symbols.
         number: u64,
-        /// The highest number of my own that was given out when I compared.
+        /// The sender's highest feed number at the time of the comparison.
         head: u64,
-        /// Your items that I do not have, ascending.
+        /// The items that only the receiver has, in ascending order.
         items: Vec<u64>,
     },
-    /// Between relays: what was deleted for good.
+    /// Replicates purge records between relays.
     Marks(PurgeRecords),
-    /// Somebody's presence.
+    /// Updates a peer's presence.
     Presence {
-        /// The sender's number of the document.
+        /// The sender's channel for the document.
         channel: Channel,
-        /// Whose presence it is.
+        /// The owner of the presence.
         peer: PeerId,
-        /// Grows with every announcement of that peer, so that the newest one wins on every path.
+        /// Increases with each update, so that the newest wins on any path.
         count: u64,
-        /// What is announced; `None` when they leave.
+        /// The application data; `None` when the peer leaves.
         state: Option<Arc<[u8]>>,
     },
-    /// A token: of a relay that was dialled, or a new one in place of one that is about to expire.
+    /// Renews a token, or presents the accepting relay's token on a mesh link.
     Login {
-        /// What is shown.
+        /// The token.
         token: Token,
     },
-    /// Are you there?
+    /// Requests a `Pong`.
     Ping {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         number: u64,
     },
-    /// I am.
+    /// Answers `Ping`.
     Pong {
         /// The number of the ping.
         number: u64,
@@ -245,8 +246,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// The sender's number of the document it is about; none for what is about the link, or about all
-    /// documents. An error is about the receiver's number: see [`Output::Send`](crate::Output::Send).
+    /// The sender's channel, if the message is about one document. `None` for an `Error`, which uses the
+    /// receiver's channel.
     pub fn channel(&self) -> Option<Channel> {
         match self {
             Self::Open { channel, .. }
@@ -274,5 +275,5 @@ impl Message {
     }
 }
 
-/// So many marks are told in one message.
-pub(crate) const MARKS_MAX: usize = 256;
+/// The most purge records in one message.
+pub(crate) const PURGE_RECORDS_MAX: usize = 256;

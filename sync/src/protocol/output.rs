@@ -1,4 +1,4 @@
-//! What a node asks the shell to do, in order.
+//! The actions that a node asks its shell to perform.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::base::ids::{Channel, DocumentName, LinkId, PeerId};
 use crate::base::purge_record::{PurgeId, PurgeRecord};
 use crate::base::rights::Token;
 
-/// One encoded message, shared by all links it goes to.
+/// An encoded message, shared between its recipients.
 pub type Frame = Arc<[u8]>;
 
-/// Where something is saved.
+/// The durability level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
     /// Durable on this device.
@@ -23,130 +23,130 @@ pub enum Level {
     Replicated,
 }
 
-/// One thing to do. The shell carries outputs out in order, all of them, before the next `handle`.
+/// An action for the shell. It must execute all of them, in order, before its next call to the node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Send one message: the payload of one binary frame.
+    /// Send a message as one binary frame.
     ///
-    /// A link may carry documents beside each other. Then messages of one `channel` stay in order, so do
-    /// those of none, and each comes after those of none that were sent before it. More is not needed.
+    /// A transport may multiplex documents. It must keep the order within each `channel`, including
+    /// `None`, and deliver each message after all earlier ones without a channel.
     Send {
-        /// Where to.
+        /// The recipient.
         link: LinkId,
-        /// The document it is about, by our number; none for what is about the link, or all documents.
+        /// This node's channel, if the message is about one document.
         channel: Option<Channel>,
-        /// What.
+        /// The encoded message.
         frame: Frame,
     },
-    /// Find out who shows this, and answer [`Input::Admitted`](crate::Input::Admitted) or
-    /// [`Input::Denied`](crate::Input::Denied) before anything else that came on the link. Guarded
-    /// relays only.
+    /// Verify a token. Answer with [`Input::Admitted`](crate::Input::Admitted) or
+    /// [`Input::Denied`](crate::Input::Denied) before passing on further messages from the link.
+    /// Authenticating relays only.
     Login {
-        /// Which link.
+        /// The link.
         link: LinkId,
-        /// What they showed.
+        /// The token.
         token: Token,
     },
-    /// Remember whose a replica id is, and tell so at the next start
-    /// ([`Input::Bound`](crate::Input::Bound)). It is to be durable when the `Store` after it is.
-    /// Guarded relays only.
+    /// Store a replica ID's owner, durably no later than the next `Store`. Restore it at start-up with
+    /// [`Input::Bound`](crate::Input::Bound). Authenticating relays only.
     Bind {
-        /// The document it writes in.
+        /// The document.
         document: DocumentName,
-        /// The id.
+        /// The replica ID.
         replica: ReplicaId,
-        /// Whose it is.
+        /// Its owner.
         principal: Arc<str>,
     },
-    /// Remember a mark in place of what was known of the document, durably before the `Purge` after it is
-    /// carried out, and tell so at the next start ([`Input::Mark`](crate::Input::Mark)). Relays only.
+    /// Store or replace a purge record, durably before the next `Purge`. Restore it at start-up with
+    /// [`Input::Mark`](crate::Input::Mark). Relays only.
     Mark {
-        /// It.
+        /// The purge record.
         mark: PurgeRecord,
     },
-    /// Delete all that is stored of these documents, so that nothing is left of it, and answer
-    /// [`Input::Purged`](crate::Input::Purged). Relays only.
+    /// Erase all data of these documents, then answer with [`Input::Purged`](crate::Input::Purged).
+    /// Relays only.
     Purge {
-        /// Which documents; some may be unknown.
+        /// The documents, which may include unknown ones.
         ids: Vec<PurgeId>,
     },
-    /// Append a delta to what is stored (a client merges it into its document first), make it
-    /// durable, then answer [`Input::Flushed`](crate::Input::Flushed).
+    /// Append a delta to storage, make it durable, and answer with
+    /// [`Input::Flushed`](crate::Input::Flushed). A client merges a remote delta into its document
+    /// first.
     Store {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// The very bytes that came in, wholly validated.
+        /// The validated delta, exactly as received.
         delta: Arc<[u8]>,
-        /// What must be held before.
+        /// The version that the delta depends on.
         from: VersionVector,
-        /// What is held afterwards, for the replicas named.
+        /// The version entries that it raises.
         to: VersionVector,
-        /// The link it came on; none for a local commit.
+        /// The link that delivered it; `None` for a local commit.
         origin: Option<LinkId>,
     },
-    /// Answer [`Input::Loaded`](crate::Input::Loaded) with deltas that take `since` to all that is
-    /// held. Nothing that is not durable may be among them: flush first.
+    /// Read the changes after `since`, and answer with [`Input::Loaded`](crate::Input::Loaded). They
+    /// must be durable, so flush first.
     Load {
-        /// For which link.
+        /// The link that needs the changes.
         link: LinkId,
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// What the other side holds.
+        /// The peer's version.
         since: VersionVector,
-        /// Elements that it has dropped and now needs: where there are any, the answer is one delta
-        /// with all that they hang on, as `Doc::delta_with_anchors` makes it.
+        /// Garbage-collected elements that the peer needs. If there are any, answer with one delta from
+        /// `Doc::delta_with_anchors`.
         anchors: Vec<Dot>,
     },
-    /// Close a link, after what was sent before. The node has already forgotten it.
+    /// Close a link after sending its queued messages. The node has already removed it.
     Disconnect {
-        /// Which link.
+        /// The link.
         link: LinkId,
         /// The WebSocket close code.
         code: u16,
-        /// Why; its name is the close reason.
+        /// The error, whose name is the close reason.
         reason: ErrorCode,
     },
-    /// This much is now saved at that level. On a relay, `Replicated` alone: another relay has it.
+    /// Changes have reached a durability level. A relay reports only `Replicated`, when another relay
+    /// has them.
     Saved {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// Where.
+        /// The durability level.
         level: Level,
-        /// What, to be merged with earlier answers.
+        /// The entries, to be merged with earlier reports.
         version: VersionVector,
     },
-    /// Another participant's presence; `None` when it is gone. Clients only.
+    /// Another participant's presence has changed. Clients only.
     Presence {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// Whose.
+        /// The owner of the presence.
         peer: PeerId,
-        /// What they announced.
+        /// The application data; `None` when the peer leaves.
         state: Option<Arc<[u8]>>,
     },
-    /// The first exchange on this link is done: we hold what they held when they opened.
+    /// This node has every change that the peer had when it opened the document.
     Synced {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// With whom.
+        /// The link.
         link: LinkId,
     },
-    /// The other side knows changes of our own replica that we do not, or writes under the same id: it was
-    /// used twice. Retire it and open the document again under a new one. What was written here under a
-    /// number that is another change over there does not reach the others.
+    /// The local replica ID is also in use elsewhere. Retire it and open the document again with a new
+    /// one. Local changes whose dots collide with the other writer's do not reach peers.
     Forked {
-        /// Which document.
+        /// The document.
         document: DocumentName,
-        /// The id to retire.
+        /// The replica ID to retire.
         replica: ReplicaId,
     },
-    /// Something to log or to show.
+    /// An error to log or display.
     Problem {
-        /// The document it is about, if one.
+        /// The affected document, if any.
         document: Option<DocumentName>,
-        /// The link it came up on, if one.
+        /// The affected link, if any.
         link: Option<LinkId>,
-        /// What it is.
+        /// The error.
         error: ProtocolError,
     },
 }

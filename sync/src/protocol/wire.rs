@@ -1,8 +1,7 @@
-//! The bytes of the messages, as docs/reference/protocol.md has them in formulas.
+//! The message encoding that docs/reference/protocol.md specifies.
 //!
-//! One message is one binary WebSocket frame: a tag, then its fields in the codec of
-//! `driftwood-crdt`, whose numbers have exactly one encoding. Reading never panics, allocates for
-//! what is there and not for what is announced, and refuses bytes that are left over.
+//! A message is a tag followed by its fields, and has exactly one encoding. Decoding never panics,
+//! allocates only for the bytes present, and rejects trailing bytes.
 
 mod mesh;
 
@@ -34,27 +33,27 @@ const WANT: u8 = 0x0e;
 const LOGIN: u8 = 0x0f;
 const NEXT: u8 = 0x15;
 
-/// The longest agent text that is sent or taken, in bytes.
+/// The longest agent string, in bytes.
 pub(crate) const AGENT_BYTES_MAX: usize = 128;
 
-/// Why bytes are no message of this protocol.
+/// The error of [`Message::decode`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WireError {
-    /// They are malformed.
+    /// The message is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// A hello that shares no version with us; its other fields were not looked at.
+    /// A `Hello` has no protocol version in common with this node. Its other fields were not decoded.
     #[error("no common protocol version; the peer supports {min} to {max}")]
     Version {
-        /// The oldest version the other side speaks.
+        /// The peer's oldest version.
         min: u64,
-        /// The newest.
+        /// The peer's newest version.
         max: u64,
     },
 }
 
 impl Message {
-    /// The bytes of this message.
+    /// Encodes the message as one frame.
     pub fn encode(&self) -> Frame {
         let mut out = Writer::new();
         match self {
@@ -154,12 +153,10 @@ impl Message {
         out.into_vec().into()
     }
 
-    /// Reads exactly one message.
-    ///
-    /// The bytes of a [`Message::Delta`] or [`Message::Next`] are taken as they are: they have their own decoder.
+    /// Decodes one frame. The payload of a [`Message::Delta`] or [`Message::Next`] is not validated.
     ///
     /// # Errors
-    /// When the bytes are malformed, or a hello that shares no version with us.
+    /// If the frame is malformed, or is a `Hello` without a common version.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut input = Reader::new(bytes);
         let tag = input.byte()?;
@@ -281,7 +278,7 @@ fn write_hello(hello: &Hello, out: &mut Writer) {
     out.str(&hello.agent);
 }
 
-/// The layout after the two versions is that of the older one, so a stranger's is not read.
+/// Checks the version range first, because it determines the layout of the other fields.
 fn read_hello(input: &mut Reader<'_>) -> Result<Hello, WireError> {
     let version_min = input.varint()?;
     let version_max = input.varint()?;

@@ -42,12 +42,12 @@ pub(crate) struct Admission {
     held_bytes: usize,
 }
 
-/// How a delta came.
+/// How a delta arrived.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Arrival {
     /// In one message.
     Whole,
-    /// Put together, with other messages in between.
+    /// Reassembled from parts, which other messages may have overtaken.
     InParts,
     /// Earlier, and was held until the shell had measured how many bytes it adds.
     Measured { growth: u64 },

@@ -1,10 +1,9 @@
-//! Between relays: what changed over there, and what of ours is safe there.
+//! Anti-entropy between relays.
 //!
-//! Each relay asks the other for the documents with a number above the last one it knows (`feed`), when
-//! they meet again and every minute. What is listed with the digest of what we hold is durable over there;
-//! anything else is opened, or asked for. Relays that do not know each other yet, and all once an hour,
-//! compare all that they store (`survey`); where that is not worth it, they ask for what has a number
-//! above 0, which is everything.
+//! Each relay polls the other's change feed on connecting and every minute. An equal digest proves that
+//! a document is durable on the peer; any other document is opened or requested again. Without a cursor,
+//! and once an hour, relays run set reconciliation (`reconcile`), or read the whole feed if that is
+//! cheaper.
 
 use driftwood_crdt::VersionVector;
 
@@ -19,7 +18,7 @@ use crate::relay::reconcile;
 use crate::replication::{acks, opens};
 use crate::state::context::Context;
 
-/// How many documents may wait for their load before further ones are listed.
+/// Feed requests wait while this many loads are queued.
 const QUEUE_MAX: usize = 256;
 
 fn same(digest: u64, versions: [&VersionVector; 2]) -> Option<VersionVector> {
@@ -29,7 +28,7 @@ fn same(digest: u64, versions: [&VersionVector; 2]) -> Option<VersionVector> {
         .cloned()
 }
 
-/// The hello of another relay came.
+/// Starts replication with a relay that has completed the handshake.
 pub(crate) fn join_mesh(
     cx: &mut Context,
     feed: &Feed,
@@ -58,7 +57,7 @@ pub(crate) fn join_mesh(
     }
 }
 
-/// The link to a relay went down; if there is a second one, it takes over.
+/// Replaces a closed link with a standby link to the same relay, if there is one.
 pub(crate) fn promote_standby(cx: &mut Context, feed: &Feed, remote: Option<NodeId>) {
     if !RELAY || remote.is_none() {
         return;
@@ -74,7 +73,7 @@ pub(crate) fn promote_standby(cx: &mut Context, feed: &Feed, remote: Option<Node
     }
 }
 
-/// We know how far we were with them, or else one of us compares everything.
+/// Resumes from the cursor, or else starts a full comparison.
 fn start_exchange(cx: &mut Context, feed: &Feed, link: LinkId) {
     let due = cx.now + cx.config.limits.audit_time;
     let Some(session) = cx.links.get_mut(&link) else {
@@ -84,12 +83,12 @@ fn start_exchange(cx: &mut Context, feed: &Feed, link: LinkId) {
     match cursor {
         Some(after) => request_feed(cx, feed, link, after),
         None if session.initiates(cx.config.node) => start_reconciliation(cx, feed, link),
-        // They begin, and then it is our turn.
+        // The peer initiates.
         None => session.exchange().due = Some(due),
     }
 }
 
-/// Whoever of the two begins, begins with a survey where there is enough to compare.
+/// Starts set reconciliation, or requests the whole feed if there are few documents.
 fn start_reconciliation(cx: &mut Context, feed: &Feed, link: LinkId) {
     if feed.len() < cx.config.limits.survey_min {
         return request_feed(cx, feed, link, 0);
@@ -102,7 +101,7 @@ fn start_reconciliation(cx: &mut Context, feed: &Feed, link: LinkId) {
     }
 }
 
-/// Asks what has a number above this one.
+/// Requests the feed entries above `after`.
 pub(crate) fn request_feed(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) {
     let Some(session) = cx.links.get_mut(&link) else {
         return;
@@ -123,8 +122,8 @@ pub(crate) fn on_since(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) 
     session.exchange().to_answer = Some(after);
     let (remote, initiates) = (session.remote, session.initiates(own));
     send_feed(cx, feed, link);
-    // They have begun to compare everything, or think that we know each other. Their first link may
-    // not be ours.
+    // Reciprocate a full comparison, or start one if we lack a cursor. The peer's primary link may be
+    // our standby.
     let known = remote.is_some_and(|remote| feed.cursor(remote).is_some());
     let mut links = cx.links.iter();
     let first = links.find(|(_, it)| it.remote == remote && it.is_mesh() && it.pushes());
@@ -136,7 +135,7 @@ pub(crate) fn on_since(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) 
     }
 }
 
-/// Lists what they asked for, when there is room.
+/// Answers a pending feed request unless the link is busy.
 pub(crate) fn send_feed(cx: &mut Context, feed: &Feed, link: LinkId) {
     let Some(session) = cx.links.get_mut(&link).filter(|_| RELAY) else {
         return;
@@ -176,7 +175,7 @@ pub(crate) fn on_changes(
     let mut differed = session.exchange().differed;
     let standby = session.standby;
     if standby {
-        // The other link has told, or will.
+        // The primary link handles the entries.
         session.exchange().asked = None;
         session.exchange().due = Some(due);
     }
@@ -187,7 +186,7 @@ pub(crate) fn on_changes(
     }
     for listed in changes.documents {
         if purges.is_purged(&listed.document) {
-            // Until they know that, or we that it is lifted.
+            // Hold the cursor until both relays agree on the purge.
             differed.get_or_insert(listed.number - 1);
             continue;
         }
@@ -227,9 +226,8 @@ pub(crate) fn on_changes(
     Ok(())
 }
 
-/// They have given out fewer numbers than they told us of. Where two links lead to that node, these are
-/// two processes under one number, of a machine that was copied while it ran: what one of them has, the
-/// other would never be told. Else it was put back to what it was, and is compared with anew.
+/// Handles a feed number that went backwards. With two links to that node ID, a running process was
+/// cloned, which is an error. Otherwise it was rolled back, and the comparison restarts.
 fn on_feed_regression(
     cx: &mut Context,
     feed: &mut Feed,
@@ -247,7 +245,7 @@ fn on_feed_regression(
     }
 }
 
-/// What is due of an exchange.
+/// Runs the due anti-entropy timers.
 pub(crate) fn exchange_alarm(cx: &mut Context, feed: &Feed, purges: &Purges, link: LinkId) {
     let now = cx.now;
     let Some(session) = cx.links.get_mut(&link).filter(|_| RELAY) else {
@@ -255,7 +253,7 @@ pub(crate) fn exchange_alarm(cx: &mut Context, feed: &Feed, purges: &Purges, lin
     };
     let remote = session.remote;
     let cursor = match (session.standby, remote) {
-        // Here it is only their number that counts.
+        // A standby link only checks that the feed number has not gone backwards.
         (true, Some(remote)) => Some(feed.seen(remote)),
         _ => remote.and_then(|remote| feed.cursor(remote)),
     };
@@ -274,9 +272,7 @@ pub(crate) fn exchange_alarm(cx: &mut Context, feed: &Feed, purges: &Purges, lin
     reconcile::confirm(cx, feed, link);
 }
 
-/// Opens a document that the other relay has otherwise. If it is open already, news is under
-/// way or was lost: asking from where we are repairs both. What they opened with a moment ago is
-/// under way.
+/// Repairs a document that differs: opens it, or reports a gap if it is already open.
 pub(crate) fn differs(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let peer = cx.documents.get(key);
     let peer = peer.and_then(|document| document.peers.get(&link));

@@ -1,7 +1,7 @@
-//! A relay's own order of what changed: every update of a document has a number, and only the latest one
-//! of each document is kept. Another relay that knows all up to a number asks for what has a higher one.
+//! A relay's change feed. Each durable update gives its document the next number, and only the latest
+//! number is kept.
 //!
-//! Numbers are those of one process and begin anew with the next one, so they go by its node id.
+//! Numbers restart with the process, so cursors are keyed by node ID.
 
 use driftwood_crdt::ordered::BTreeMap;
 
@@ -13,29 +13,29 @@ use crate::protocol::message::{FeedEntry, FeedPage};
 use crate::state::context::Context;
 use crate::state::document::{Document, FeedPosition};
 
-/// Of so many relays that we met it is known what they told us.
+/// The most peer cursors that are kept.
 const CURSORS_MAX: usize = 64;
 
-/// No sketch is shorter, and none longer.
+/// Bounds on the length of a sketch.
 pub(crate) const SYMBOLS_MIN: usize = 64;
 const SYMBOLS_MAX: usize = 1 << 16;
 
-/// In a sketch of so many documents there is one symbol. Who needs more is better served with a list.
-const DOCUMENTS_A_SYMBOL: usize = 20;
+/// The sketch has one symbol per this many documents. For larger differences, a list is cheaper.
+const DOCUMENTS_PER_SYMBOL: usize = 20;
 
-/// All that is listed.
+/// The local feed, and the cursors into other relays' feeds.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     /// The documents that were listed or unlisted during the current call.
     changed: Vec<DocumentName>,
     order: BTreeMap<u64, DocumentKey>,
-    /// The highest number that was given out.
+    /// The highest number assigned.
     head: u64,
-    /// Of all that is listed, since somebody asked for one.
+    /// The sketch of all listed documents, built on first use.
     sketch: Option<Sketch>,
-    /// Up to where we know what other relays have.
+    /// How far each peer's feed has been processed.
     cursors: BTreeMap<NodeId, u64>,
-    /// The highest number that they told us of, which may be further.
+    /// The highest number that each peer has reported.
     seen: BTreeMap<NodeId, u64>,
 }
 
@@ -48,7 +48,6 @@ impl Feed {
         self.head
     }
 
-    /// How many documents are listed.
     pub(crate) fn len(&self) -> usize {
         self.order.len()
     }
@@ -60,7 +59,7 @@ impl Feed {
     pub(crate) fn set_cursor(&mut self, relay: NodeId, number: u64) {
         self.cursors.insert(relay, number);
         if self.cursors.len() > CURSORS_MAX {
-            // Who is forgotten is compared with as if for the first time.
+            // A relay without a cursor gets a full comparison.
             self.cursors.retain(|&other, _| other == relay);
         }
     }
@@ -82,7 +81,7 @@ impl Feed {
         self.cursors.remove(&relay);
     }
 
-    /// The documents with numbers after one number and up to another, by ascending number.
+    /// The entries in `after + 1..=upto`, in order.
     pub(crate) fn range(
         &self,
         after: u64,
@@ -93,9 +92,9 @@ impl Feed {
         entries.map(|(&number, &key)| (number, key))
     }
 
-    /// How many symbols are made of what is listed, at most.
+    /// The sketch length for the current number of documents.
     pub(crate) fn symbols(&self) -> usize {
-        let symbols = self.len() / DOCUMENTS_A_SYMBOL;
+        let symbols = self.len() / DOCUMENTS_PER_SYMBOL;
         symbols.clamp(SYMBOLS_MIN, SYMBOLS_MAX)
     }
 
@@ -108,7 +107,7 @@ impl Feed {
         self.head
     }
 
-    /// Lists a document of which more is durable than before.
+    /// Gives a document a new number if its durable version has changed.
     pub(crate) fn list(&mut self, cx: &mut Context, key: DocumentKey) {
         if !RELAY || cx.config.role() == Role::Client {
             return;
@@ -133,7 +132,7 @@ impl Feed {
         }
     }
 
-    /// Lists a document anew, as others are to look at it again.
+    /// Gives a document a new number, so that peers compare it again.
     pub(crate) fn renumber(&mut self, cx: &mut Context, key: DocumentKey) {
         let document = cx.documents.get_mut(key);
         let Some(Document {
@@ -146,7 +145,7 @@ impl Feed {
         entry.number = self.number(key, Some(*entry));
     }
 
-    /// A document is no longer stored here.
+    /// Removes a document from the feed.
     pub(crate) fn unlist(&mut self, name: &DocumentName, entry: FeedPosition) {
         if !RELAY {
             return;
@@ -159,7 +158,7 @@ impl Feed {
         }
     }
 
-    /// What has a number above `after`, as far as one message holds it.
+    /// One page of the entries above `after`.
     pub(crate) fn changes(&self, cx: &Context, after: u64) -> FeedPage {
         let max = cx.config.limits.listed.max(1);
         let range = self.range(after, self.head);
@@ -183,8 +182,8 @@ impl Feed {
         }
     }
 
-    /// The sketch of all that is listed. The first time, or when it has become too short, it costs
-    /// O(documents); from then on it is kept up to date.
+    /// The sketch of all documents. It is updated incrementally, and rebuilt in O(documents) when it is
+    /// too short.
     pub(crate) fn sketch(&mut self, cx: &Context) -> &Sketch {
         let len = self.symbols();
         let fits = |sketch: &Sketch| sketch.symbols().len() * 2 > len;
@@ -195,7 +194,7 @@ impl Feed {
         self.sketch.as_ref().expect("just made")
     }
 
-    /// A sketch of all that is listed, and its items. O(documents · log symbols).
+    /// Builds a sketch under a key, and returns its items too. O(documents · log symbols).
     pub(crate) fn sketch_under(
         &self,
         cx: &Context,

@@ -1,13 +1,12 @@
-//! Documents that relays opened to each other for a presence, and in which nobody ever wrote.
-//!
-//! Else relays shut only what is purged, and each of these would be kept for as long as their link is up.
+//! Detects empty documents that relays opened to each other only for presence. Without this, they would
+//! stay open for the life of the link.
 
 use crate::algo::timer::Alarm;
 use crate::base::config::RELAY;
 use crate::base::ids::DocumentKey;
 use crate::state::context::Context;
 
-/// Whether nothing is in a document, here or elsewhere, and nobody but other relays.
+/// Whether a document is empty everywhere and only relays have it open.
 pub(crate) fn is_abandoned(cx: &Context, key: DocumentKey) -> bool {
     let Some(document) = cx.documents.get(key).filter(|_| RELAY) else {
         return false;
@@ -21,7 +20,7 @@ pub(crate) fn is_abandoned(cx: &Context, key: DocumentKey) -> bool {
         })
 }
 
-/// Has a document that is deserted looked at again in a while.
+/// Schedules the closing of an abandoned document.
 pub(crate) fn arm_if_abandoned(cx: &mut Context, key: DocumentKey) {
     if is_abandoned(cx, key) {
         let then = cx.now + cx.config.limits.presence_expiry;

@@ -1,9 +1,8 @@
-//! Whose the replica ids are, where one has to log in.
+//! Replica ownership on an authenticating relay.
 //!
-//! A replica id belongs to the principal that first writes under it; who else names it as their own is cut off. A delta that brings
-//! changes of somebody else's is *withheld*, and asked for again when their author has handed them in: unless its sender may
-//! administer the document, is a relay, or is waited for by that author in turn. So that no honest reader ever has to bring back a
-//! change of somebody else's that this relay has lost, a guarded relay passes a change on only when it is durable.
+//! A replica ID belongs to the first principal that writes under it. A delta with another principal's
+//! new changes is *withheld*, and requested again after that author uploads. Relays and admins are
+//! exempt, and so is a sender that the author is itself waiting for.
 
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use crate::protocol::message::Message;
 use crate::state::context::Context;
 use crate::state::peer::Peer;
 
-/// Whose a replica id is, from before.
+/// Records a replica ID's owner.
 pub(crate) fn bind(cx: &mut Context, name: &DocumentName, replica: ReplicaId, principal: Arc<str>) {
     let key = cx.documents.key(name).filter(|_| RELAY);
     if let Some(document) = key.and_then(|key| cx.documents.get_mut(key)) {
@@ -24,7 +23,7 @@ pub(crate) fn bind(cx: &mut Context, name: &DocumentName, replica: ReplicaId, pr
     }
 }
 
-/// Whether this replica id is somebody else's.
+/// Whether a replica ID belongs to another principal.
 pub(crate) fn is_forged(cx: &Context, link: LinkId, key: DocumentKey, replica: ReplicaId) -> bool {
     if !RELAY {
         return false;
@@ -37,8 +36,8 @@ pub(crate) fn is_forged(cx: &Context, link: LinkId, key: DocumentKey, replica: R
     !rights.relay && owner.is_some_and(|owner| *owner != rights.principal)
 }
 
-/// Whether the author of a change is here, says that they made it, and cannot hand it in because of something that whoever is on
-/// this link has not. Then each would wait for the other for ever: a delta cannot be taken in part.
+/// Whether the author of `change` is connected, has declared it, and is waiting for this link's
+/// principal. A delta cannot be split, so the two would deadlock.
 pub(crate) fn waits_for(cx: &Context, link: LinkId, key: DocumentKey, change: Dot) -> bool {
     let Some(document) = cx.documents.get(key) else {
         return false;
@@ -57,7 +56,7 @@ pub(crate) fn waits_for(cx: &Context, link: LinkId, key: DocumentKey, change: Do
     })
 }
 
-/// Somebody has begun to wait. Asks one whose delta would be taken now, as all whom it waits for wait for it.
+/// After a peer starts to wait, requests a withheld delta that has thereby become acceptable.
 pub(crate) fn break_deadlock(cx: &mut Context, waiting: LinkId, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;
@@ -82,7 +81,7 @@ pub(crate) fn break_deadlock(cx: &mut Context, waiting: LinkId, key: DocumentKey
     cx.send_gap(link, key);
 }
 
-/// Somebody who may only read brings a delta. As a rule it is what a sibling or another relay gave them, and here already.
+/// Handles a delta from a reader. It usually came from a sibling or another relay and is already known.
 pub(crate) fn on_read_only_delta(
     cx: &mut Context,
     link: LinkId,
@@ -92,15 +91,14 @@ pub(crate) fn on_read_only_delta(
     let Some(document) = cx.documents.get(key) else {
         return;
     };
-    // One is enough to wait for, and is looked at with every change.
+    // One entry is enough to wait for, and keeps the check on each change cheap.
     let news: VersionVector = to.beyond(&document.version).take(1).collect();
     if !news.is_empty() {
         withhold(cx, link, key, news);
     }
 }
 
-/// They bring what others wrote, as they got it by ways of their own, or as somebody else used their device before. It is
-/// theirs to hand in: what hangs on it is asked for when they have.
+/// Refuses a delta until the authors of `others` have uploaded those changes themselves.
 pub(crate) fn withhold(cx: &mut Context, link: LinkId, key: DocumentKey, others: VersionVector) {
     let document = cx.documents.get_mut(key);
     if let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) {
@@ -109,7 +107,7 @@ pub(crate) fn withhold(cx: &mut Context, link: LinkId, key: DocumentKey, others:
     cx.reject(link, key, ErrorCode::Forbidden, 0);
 }
 
-/// Asks for what was withheld and may not have to be any more: all has come of one of those it waited for.
+/// Requests withheld deltas again once one of the awaited authors has caught up.
 pub(crate) fn request_withheld(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
         return;

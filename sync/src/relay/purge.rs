@@ -1,15 +1,11 @@
-//! Documents that are deleted for good: on every relay, and so that nobody brings them back.
+//! A relay's purge records and their replication.
 //!
-//! A relay that is asked to, or hears of a [`PurgeRecord`], tells all who have the document open, forgets it,
-//! has the store forget it, and then says so in the mark. From the moment it knows of the mark the name
-//! is refused, whoever brings it: clients keep their copies to themselves, and relays learn of the mark.
+//! A purged name is refused from the moment that its record is known. Changed records are sent to all
+//! relays at once. Relays also exchange a digest of all records with each feed poll, and send every
+//! record if it differs.
 //!
-//! News of marks goes to all other relays at once. Who missed some finds out by a digest of all marks,
-//! which relays tell each other when they meet and whenever they ask what changed; where it differs, all
-//! are told. There are few.
-//!
-//! A relay that hears of a purge and its lifting at once keeps the document: it may have what was written since. It offers
-//! that to the others, as does whoever was refused by one that was still getting rid of the old.
+//! A relay that learns of a purge and its lift together keeps the document, which may have newer
+//! changes, and offers it to its peers.
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
@@ -17,20 +13,20 @@ use crate::base::config::RELAY;
 use crate::base::hash::fnv1a;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::purge_record::{PurgeId, PurgeRecord, RelayId};
-use crate::protocol::message::{Message, PurgeRecords, MARKS_MAX};
+use crate::protocol::message::{Message, PurgeRecords, PURGE_RECORDS_MAX};
 use crate::protocol::output::Output;
 use crate::state::context::Context;
 
-/// All marks that a relay knows.
+/// All purge records that a relay knows.
 #[derive(Debug, Default)]
 pub(crate) struct Purges {
     marks: BTreeMap<PurgeId, PurgeRecord>,
-    /// The sum of what the marks hash to.
+    /// The sum of the hashes of all the relay's records.
     digest: u64,
-    /// What the store is still getting rid of. Until it has, nothing of that name is taken, or old
-    /// answers of the store could be taken for those of a new document.
+    /// Purges that storage is still executing. The names stay refused, or old storage answers could be
+    /// mistaken for a new document's.
     removing: BTreeSet<PurgeId>,
-    /// The relays that this process has met.
+    /// The relays that have been connected since start-up.
     met: BTreeSet<RelayId>,
 }
 
@@ -85,7 +81,6 @@ impl Purges {
     pub(crate) fn merge(&mut self, cx: &mut Context, marks: Vec<PurgeRecord>) -> MergedPurges {
         let own = cx.config.relay();
         let mut news = Vec::new();
-        // What is known here beyond what they told.
         let mut answer = Vec::new();
         let (mut to_remove, mut lifted) = (BTreeSet::new(), BTreeSet::new());
         for mark in marks {
@@ -95,7 +90,7 @@ impl Purges {
                 continue;
             }
             if old.is_none_or(|old| old.count < now.count) {
-                // There is nothing to do for one that is lifted, once the old is gone.
+                // A lift is complete as soon as the old data is gone.
                 let is_busy = now.is_purged() || self.removing.contains(&now.id);
                 now.note(own, !is_busy);
                 for &relay in &self.met {
@@ -149,7 +144,7 @@ impl Purges {
         self.purge_record(document).is_some_and(refused)
     }
 
-    /// A mark that was stored, at the start. What was not carried out is.
+    /// Loads a stored record at start-up, and resumes an unfinished purge.
     pub(crate) fn restore(&mut self, cx: &mut Context, mut mark: PurgeRecord) {
         if !RELAY {
             return;
@@ -161,20 +156,20 @@ impl Purges {
             let ids = vec![mark.id];
             cx.outbox.push(Output::Purge { ids });
         } else if open {
-            // What is here of one that is lifted may be new.
+            // After a lift, the stored document may be a new one.
             mark.note(own, true);
             cx.outbox.push(Output::Mark { mark: mark.clone() });
         }
         self.put(mark);
     }
 
-    /// Tells another relay who this is and whether it may know other marks.
+    /// Sends this relay's ID and the digest of its records.
     pub(crate) fn send_digest(&self, cx: &mut Context, link: LinkId) {
         self.send_page(cx, link, Vec::new());
     }
 
     pub(crate) fn send_records(&self, cx: &mut Context, link: LinkId, marks: &[PurgeRecord]) {
-        for some in marks.chunks(MARKS_MAX) {
+        for some in marks.chunks(PURGE_RECORDS_MAX) {
             self.send_page(cx, link, some.to_vec());
         }
     }
@@ -189,7 +184,7 @@ impl Purges {
     }
 }
 
-/// Which of these documents are here. O(documents), unless none is asked for.
+/// The local documents with these IDs. O(documents) unless `ids` is empty.
 pub(crate) fn stored_names(cx: &Context, ids: &BTreeSet<PurgeId>) -> Vec<DocumentName> {
     let all = cx.documents.all().take_while(|_| !ids.is_empty());
     let meant = all.filter(|document| ids.contains(&PurgeId::of(&document.name)));

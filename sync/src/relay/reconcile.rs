@@ -1,8 +1,8 @@
-//! Two relays compare all that they store, in bytes in proportion to what differs (`sketch`).
+//! Set reconciliation between two relays, with traffic proportional to the difference.
 //!
-//! One asks for symbols and has the work; the other has a sketch at hand. When what differs is known, the
-//! one tells the other which items it does not have, and both open what differs and list it anew, so that
-//! it comes up again with what changed. All else is durable on both sides, and each takes note of it.
+//! The initiator requests symbols, decodes them, and reports the items that it lacks. Both relays open
+//! and renumber the differing documents, so an interrupted repair resumes through the feed. All other
+//! documents count as replicated.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use crate::replication::acks;
 use crate::state::context::Context;
 use crate::state::mesh_link::{Confirming, LocalSketch};
 
-/// How many of them at one time, and how long until the next ones.
+/// The batch size and interval for marking documents as replicated.
 const CONFIRM_MAX: usize = 2_048;
 const CONFIRM_PAUSE: Duration = Duration::from_millis(10);
 
-/// They want symbols. Those that they have are good as long as nothing has been listed since.
+/// Sends more symbols, starting over if the feed has advanced.
 pub(crate) fn on_survey(cx: &mut Context, feed: &mut Feed, link: LinkId, from: u64, number: u64) {
     if cx.mesh_link(link).is_none() {
         return;
@@ -33,7 +33,7 @@ pub(crate) fn on_survey(cx: &mut Context, feed: &mut Feed, link: LinkId, from: u
     let few = feed.len() < cx.config.limits.survey_min;
     let sketch = feed.sketch(cx);
     let all = sketch.symbols();
-    // Half as many again each time, so that few are sent in vain.
+    // Grow by half each round, so that few symbols are wasted.
     let end = SYMBOLS_MIN
         .max(there.saturating_add(there / 2))
         .min(all.len());
@@ -71,7 +71,7 @@ pub(crate) fn on_symbols(cx: &mut Context, feed: &mut Feed, link: LinkId, symbol
     let ours = ours.unwrap_or_else(|| local_sketch(cx, feed, secret));
     let len = survey.theirs.len();
     if symbols.symbols.is_empty() || !follow || len > ours.sketch.symbols().len() {
-        // More differs than is worth it, or they have too little to compare.
+        // The whole feed is cheaper than more symbols.
         return anti_entropy::request_feed(cx, feed, link, 0);
     }
     if let Some(differ) = solve(&ours.sketch.symbols()[..len], &survey.theirs) {
@@ -96,7 +96,7 @@ fn local_sketch(cx: &Context, feed: &Feed, secret: HashKey) -> LocalSketch {
     }
 }
 
-/// What differs is known. It is ours, or theirs and tells us only that they have it.
+/// Splits the decoded difference into local documents and the peer's items.
 fn compared(
     cx: &mut Context,
     feed: &mut Feed,
@@ -118,7 +118,7 @@ fn compared(
     matched(cx, feed, link, (ours.head, &keys), number);
 }
 
-/// They have compared, and lack these.
+/// Finds the documents whose items the initiator lacks.
 pub(crate) fn on_unmatched(
     cx: &mut Context,
     feed: &mut Feed,
@@ -145,7 +145,7 @@ pub(crate) fn on_unmatched(
     matched(cx, feed, link, (number, &keys), head);
 }
 
-/// Of what was listed here up to `upto`, these are not over there, where `head` was the highest number.
+/// Ends a reconciliation that covered our feed to `upto` and the peer's to `head`.
 fn matched(
     cx: &mut Context,
     feed: &mut Feed,
@@ -154,7 +154,7 @@ fn matched(
     head: u64,
 ) {
     for &key in differ {
-        // One that has changed since comes up by itself.
+        // A document that changed meanwhile already has a new number.
         let listed = cx.documents.get(key).and_then(|it| it.listed);
         if listed.is_some_and(|entry| entry.number <= upto) {
             feed.renumber(cx, key);
@@ -182,7 +182,7 @@ fn matched(
     cx.arm_link(link);
 }
 
-/// Takes note of some of what is durable over there.
+/// Marks the next batch of matching documents as replicated.
 pub(crate) fn confirm(cx: &mut Context, feed: &Feed, link: LinkId) {
     let now = cx.now;
     let Some(session) = cx.links.get_mut(&link).filter(|_| RELAY) else {
@@ -202,7 +202,7 @@ pub(crate) fn confirm(cx: &mut Context, feed: &Feed, link: LinkId) {
         exchange.confirming = Some(Confirming { after, upto, due });
     }
     for (_, key) in listed {
-        // It was not listed since, so it is as it was.
+        // Its feed number is unchanged, so its durable version is too.
         if let Some(document) = cx.documents.get(key) {
             let version = document.durable.clone();
             acks::saved_elsewhere(cx, key, &version);

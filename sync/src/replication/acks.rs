@@ -1,9 +1,8 @@
-//! Where things are saved, and who is told.
+//! Acknowledgements of durability.
 //!
-//! A relay acknowledges what would survive a power cut and nothing else: at once to those who sent
-//! it, or opened with it, and to relays it was passed on to; to all who take part together, a little later.
-//! What another relay acknowledged as well is replicated: the smaller of what both have, replica by
-//! replica.
+//! A relay acknowledges only durable changes. Their senders and other relays are told at once, and the
+//! remaining subscribers in a later batch. The replicated version is, per replica, the minimum of the
+//! durable version and other relays' acknowledgements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use crate::protocol::message::Message;
 use crate::protocol::output::{Level, Output};
 use crate::state::context::Context;
 
-/// With our open a relay says what it has saved.
+/// Sends the acknowledgements that follow a relay's Open.
 pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) {
     if !RELAY || cx.config.role() != Role::Relay {
         return;
@@ -46,8 +45,8 @@ pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) 
     }
 }
 
-/// They opened with this: what of it is not saved yet, they want to hear about. That something is replicated,
-/// they hear at once only of what they wrote: with no other relay, all that they hold would wait for it.
+/// Records the acknowledgements that an opener awaits. At the replicated level only its own replica
+/// counts, or a single relay would track every entry forever.
 pub(crate) fn owe_for_open(
     cx: &mut Context,
     link: LinkId,
@@ -66,7 +65,7 @@ pub(crate) fn owe_for_open(
     note(cx, link, key, &relay, &replicated);
 }
 
-/// They sent this: they want to hear that it is saved, even if it is already.
+/// Records that a sender awaits acknowledgement, even of changes that are already durable.
 pub(crate) fn owe_for_delta(cx: &mut Context, link: LinkId, key: DocumentKey, to: &VersionVector) {
     note(cx, link, key, to, to);
 }
@@ -93,9 +92,9 @@ fn note(
     }
 }
 
-/// Tells those who wait for it what is saved now.
+/// Sends the awaited acknowledgements that have become true.
 pub(crate) fn send_owed(cx: &mut Context, key: DocumentKey) {
-    // Nobody waits for a client's word.
+    // Clients owe no acknowledgements.
     let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
         return;
     };
@@ -149,12 +148,12 @@ pub(crate) fn on_ack(
             raise(cx, key, Level::Relay, version);
             raise(cx, key, Level::Replicated, version);
         }
-        // Nobody else can know where something is saved.
+        // No other peer is an authority on durability.
         _ => {}
     }
 }
 
-/// Another relay has this, durably.
+/// Records that a version is durable on another relay.
 pub(crate) fn saved_elsewhere(cx: &mut Context, key: DocumentKey, version: &VersionVector) {
     if let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) {
         let known = &document.elsewhere;
@@ -175,8 +174,8 @@ pub(crate) fn saved_elsewhere(cx: &mut Context, key: DocumentKey, version: &Vers
     }
 }
 
-/// More of these replicas is saved. Whoever sent it has been told; all others are, a little
-/// later and together, so that a busy document does not double what its readers receive.
+/// Adds replicas to the next batched acknowledgement. Batching keeps acknowledgements from doubling a
+/// reader's traffic.
 pub(crate) fn queue_batch(cx: &mut Context, key: DocumentKey, replicas: Vec<ReplicaId>) {
     let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
         return;
@@ -191,12 +190,12 @@ pub(crate) fn queue_batch(cx: &mut Context, key: DocumentKey, replicas: Vec<Repl
     }
 }
 
-/// Tells all who take part what was saved since the last time.
+/// Sends the batched acknowledgement if it is due.
 pub(crate) fn send_batch(cx: &mut Context, key: DocumentKey) {
     send_batch_if_due(cx, key, Duration::ZERO);
 }
 
-/// The same when a delta goes to them anyway, if that is not too often.
+/// Sends the batch early, because a delta is going out anyway.
 pub(crate) fn piggyback_batch(cx: &mut Context, key: DocumentKey) {
     let limits = &cx.config.limits;
     let early = limits.news_time.saturating_sub(limits.news_pause);
@@ -226,7 +225,7 @@ fn send_batch_if_due(cx: &mut Context, key: DocumentKey, early: Duration) {
         .encode();
         for (&link, peer) in &mut document.peers {
             let mesh = cx.links.get(&link).is_none_or(|link| link.is_mesh());
-            // Whoever wrote it was told at once.
+            // The author has already been acknowledged.
             let told = peer
                 .own
                 .is_some_and(|own| peer.told.has(own, level, &version));
@@ -237,9 +236,9 @@ fn send_batch_if_due(cx: &mut Context, key: DocumentKey, early: Duration) {
     }
 }
 
-/// A client learns where things are saved, and passes it on to the tabs beside it.
+/// Records an acknowledgement on a client, and forwards it to sibling tabs.
 fn raise(cx: &mut Context, key: DocumentKey, level: Level, version: &VersionVector) {
-    // A sibling may not know yet that we have closed it; we would not be told again when we open it the next time.
+    // Ignore it for a closed document, or it would not be reported after the next open.
     let Some(document) = cx.documents.get_mut(key).filter(|it| it.open) else {
         return;
     };

@@ -1,6 +1,5 @@
-//! Bringing somebody up to date: gaps, loads, and how many at a time.
-//!
-//! After every kind of trouble the answer is the same: load what follows the peer's version.
+//! Catch-up from storage. After any gap, congestion or reconnect, the node loads the changes that follow
+//! the peer's version.
 
 use std::sync::Arc;
 
@@ -19,10 +18,10 @@ use crate::state::header_compression::{HeaderTable, LastWrite};
 use crate::state::outgoing::{ResumableUpload, Transfer};
 use crate::state::peer::Loading;
 
-/// So much of what was asked for before is asked for again.
+/// The most earlier tombstone requests that are repeated.
 const ASKED_MAX: usize = 4_096;
 
-/// Sees to it that this link gets what it lacks.
+/// Queues a load if the peer lacks changes.
 pub(crate) fn schedule(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let role = cx.config.role();
     let Some(document) = cx.documents.get_mut(key) else {
@@ -41,7 +40,7 @@ pub(crate) fn schedule(cx: &mut Context, link: LinkId, key: DocumentKey) {
     }
 }
 
-/// Starts loads while there is room for more.
+/// Starts queued loads, up to the link's limit.
 pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
     let role = cx.config.role();
     if transfer::has_backlog(cx, link) {
@@ -60,7 +59,7 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
         let Some(document) = cx.documents.get_mut(key) else {
             continue;
         };
-        // One that is being loaded already will be looked at again then.
+        // A running load schedules the next one when it ends.
         let due = document
             .peers
             .get(&link)
@@ -83,9 +82,9 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
     }
 }
 
-/// The answer to a load. Each delta is looked at again, since both sides may have moved on.
+/// Sends loaded deltas. Each is checked again, because both versions may have advanced.
 pub(crate) fn loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
-    // It may be of use all the same: the answer before it was taken for that to who opened anew.
+    // An abandoned load can still serve a peer that has reopened the document.
     let made_room = RELAY && was_abandoned(cx, link, name);
     send_loaded(cx, link, name, deltas);
     if made_room {
@@ -110,7 +109,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     if loading.is_some() {
         session.loads -= 1;
     }
-    // What was asked for before they said what they need is of no use to them.
+    // A load that started before a tombstone request lacks those tombstones.
     let outdated = !peer.anchors.is_empty();
     let flushed = loading == Some(Loading::Outdated);
     let deltas = if outdated { &[] } else { deltas };
@@ -120,7 +119,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         let Some(theirs) = &peer.theirs else {
             break;
         };
-        // It was wholly validated when it came to the store, which has checksums.
+        // The delta was validated before it was stored, and storage has checksums.
         let Ok((from, to)) = Delta::span(bytes) else {
             cx.outbox
                 .problem(Some(name), None, ErrorCode::StoreCorrupt, 0);
@@ -146,11 +145,11 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
                 Transfer::new(bytes, to)
             };
             session.transfers.insert(key);
-            // What follows it is loaded again when it has been sent.
+            // Later deltas are loaded again after the transfer.
             peer.transfer = Some(Box::new(transfer));
             break;
         }
-        // With its signature: a crowd that comes back is sent the same message.
+        // Keep the header, so that reconnecting clients can share one cached frame.
         if let Some(step) = LastWrite::of(bytes, &to).filter(|_| session.compresses_headers()) {
             peer.headers_sent.note(step);
         }
@@ -158,8 +157,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         cx.outbox.send_frame(link, Some(key), frame);
         peer.sent(&to, session.is_mesh());
     }
-    // Without progress the next flush tries again, or one that was too late for this: asking at once
-    // would go in circles.
+    // Without progress, wait for a flush. An immediate retry would loop.
     peer.stalled = !progress;
     if too_large && cx.config.role() == Role::Relay {
         peer.undeliverable = true;
@@ -183,7 +181,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     start_loads(cx, link);
 }
 
-/// Whether a load has ended that nobody waits for any more.
+/// Releases the slot of a load whose document was closed, and returns whether there was one.
 fn was_abandoned(cx: &mut Context, link: LinkId, name: &DocumentName) -> bool {
     let peer = cx
         .documents
@@ -218,7 +216,7 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
     }
 }
 
-/// They have dropped what a delta hangs on. From where to send again, a gap says that follows.
+/// Records the tombstones that a peer needs. The Gap that follows starts the load.
 pub(crate) fn on_need_skeleton(cx: &mut Context, link: LinkId, channel: Channel, dots: Vec<Dot>) {
     let Some(key) = cx.key_of(link, channel) else {
         return;
@@ -232,9 +230,8 @@ pub(crate) fn on_need_skeleton(cx: &mut Context, link: LinkId, channel: Channel,
     }
 }
 
-/// Tells a peer what was dropped here that its delta hangs on, and where to send from; as often as
-/// [`Self::report_gap`] does. What was asked for before is named again: the answer has all that we lack, may hang on more
-/// than the first delta of it, and is refused as a whole. Else the next would lack what this one brought, and so on for ever.
+/// Requests collected elements, at the rate of [`Context::report_gap`]. Earlier requests are repeated: a
+/// reply is refused as a whole, so otherwise each reply could lack what the previous one had.
 pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKey, dots: Vec<Dot>) {
     let document = cx.documents.get_mut(key);
     let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) else {
@@ -253,7 +250,7 @@ pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKe
     }
 }
 
-/// Asks everybody who is known to hold more to send it again.
+/// Sends a Gap to every peer that is known to have more.
 pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;

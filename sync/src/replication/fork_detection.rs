@@ -1,12 +1,9 @@
-//! Dots that name two things: two writers under one replica id.
+//! Detection of two writers that share a replica ID.
 //!
-//! A relay does not open documents, so it cannot tell what a known change says. But a *step*, one change of
-//! one replica as it was made, has exactly one encoding. Two steps that start from one version and lead to
-//! one version are equal byte for byte, also when one of them was made again from a state: whatever else
-//! the sender knew would be in one of the two versions. So the last step of each replica is remembered, for
-//! as long as somebody has the document open, and one that should be the same and is not gives two writers
-//! away at the moment when both are there: clones of a machine, or somebody who means harm. Who writes under
-//! an id that goes on elsewhere while they are away is found by their versions (`Node::check_fork`).
+//! A compact delta has exactly one encoding, so two that span the same versions must be identical. While
+//! a document is open, a relay keeps a fingerprint of each replica's last compact delta, and a mismatch
+//! reveals a fork. A client also detects a fork when a peer has more of its replica's changes than it
+//! has itself.
 
 use std::sync::Arc;
 
@@ -18,7 +15,7 @@ use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::output::Output;
 use crate::state::context::Context;
 
-/// A relay remembers the last step of each replica: who says something else of it is found out.
+/// On a relay, records the fingerprint of a new delta.
 pub(crate) fn record_fingerprint(
     cx: &mut Context,
     key: DocumentKey,
@@ -44,7 +41,7 @@ pub(crate) fn check_fork(cx: &mut Context, key: DocumentKey, theirs: &VersionVec
     }
 }
 
-/// The own id was used twice: says so once, until the host opens under another one.
+/// Reports once that the local replica ID was reused.
 pub(crate) fn forked(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -57,9 +54,8 @@ pub(crate) fn forked(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Whether a delta says something else of a change than was said before, or follows on one that did.
-/// Then nothing more of that replica is taken from them until they open the document anew, under
-/// another id. Another relay hears of it too, but stands for all its clients.
+/// Refuses a delta that contradicts a known change or follows one that did. A client stays refused for
+/// that replica until it reopens. A relay only gets the error, because it speaks for many clients.
 pub(crate) fn is_conflict(
     cx: &mut Context,
     link: LinkId,

@@ -1,4 +1,7 @@
-//! TODO
+//! Live forwarding of new deltas.
+//!
+//! A delta is not sent to a peer that is known to have it, and a known delta is not forwarded, so
+//! nothing echoes or loops. A peer that lacks the delta's start catches up from storage instead.
 
 use std::sync::Arc;
 
@@ -12,7 +15,7 @@ use crate::state::context::Context;
 use crate::state::header_compression;
 use crate::state::header_compression::LastWrite;
 
-/// Sends a delta to everybody who takes part and does not have it.
+/// Sends a delta to every subscriber that lacks it.
 pub(crate) fn broadcast(
     cx: &mut Context,
     key: DocumentKey,
@@ -30,8 +33,8 @@ pub(crate) fn broadcast(
     };
     let fits = delta.len() <= cx.config.limits.chunk_bytes;
     let step = LastWrite::of(delta, to);
-    // Each is made once, for all who are sent it.
-    let (mut signed, mut unsigned): (Option<Frame>, Option<Frame>) = (None, None);
+    // Each form is encoded once for all recipients.
+    let (mut with_header, mut headerless): (Option<Frame>, Option<Frame>) = (None, None);
     let mut late = Vec::new();
     for (&link, peer) in &mut document.peers {
         let Some(session) = cx.links.get(&link) else {
@@ -53,9 +56,9 @@ pub(crate) fn broadcast(
         peer.sent(to, session.is_mesh());
         let step = step.filter(|_| session.compresses_headers());
         let frame = if step.is_some_and(|step| peer.headers_sent.note(step)) {
-            unsigned.get_or_insert_with(|| header_compression::next(key, delta))
+            headerless.get_or_insert_with(|| header_compression::next(key, delta))
         } else {
-            signed.get_or_insert_with(|| cx.frames.of(key, delta))
+            with_header.get_or_insert_with(|| cx.frames.of(key, delta))
         };
         cx.outbox.send_frame(link, Some(key), Arc::clone(frame));
     }
@@ -64,7 +67,7 @@ pub(crate) fn broadcast(
     }
 }
 
-/// The other end of the link holds this, and so do its other links.
+/// Raises a peer's version, on all links to the same relay.
 pub(crate) fn learn(cx: &mut Context, link: LinkId, key: DocumentKey, to: &VersionVector) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -86,7 +89,7 @@ pub(crate) fn learn(cx: &mut Context, link: LinkId, key: DocumentKey, to: &Versi
     }
 }
 
-/// Lets out what had to wait until it was durable.
+/// Forwards the deltas that have become durable.
 pub(crate) fn release(cx: &mut Context, key: DocumentKey) {
     while let Some(document) = cx.documents.get_mut(key) {
         let ready = |to: &VersionVector| document.durable.includes(to);

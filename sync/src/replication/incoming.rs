@@ -1,4 +1,4 @@
-//! TODO
+//! Resumption and expiry of incoming large deltas.
 
 use crate::algo::reassembly::{Reassembly, TransferId};
 use crate::algo::timer::Alarm;
@@ -6,7 +6,7 @@ use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::protocol::input::LinkKind;
 use crate::state::context::Context;
 
-/// A client offers on this link what it was bringing on another: that one is dead, though nobody may have told us.
+/// Moves a transfer from a client's old link to its new one. The old link may not have timed out yet.
 pub(crate) fn take_over(
     cx: &Context,
     reassembly: &mut Reassembly,
@@ -23,7 +23,7 @@ pub(crate) fn take_over(
     reassembly.release(subject, |other| other != link && is_theirs(other));
 }
 
-/// Those who had to wait send again what is still missing.
+/// Requests the missing changes from the senders that had to wait.
 pub(crate) fn resume_waiting(cx: &mut Context, reassembly: &mut Reassembly) {
     for (link, key) in reassembly.waiting() {
         request_again(cx, link, key);
@@ -39,7 +39,7 @@ pub(crate) fn request_again(cx: &mut Context, link: LinkId, key: DocumentKey) {
     }
 }
 
-/// A link no longer brings anything for this document.
+/// Detaches a link from a document's incoming transfer.
 pub(crate) fn transfers_lost(
     cx: &mut Context,
     reassembly: &mut Reassembly,
@@ -48,7 +48,7 @@ pub(crate) fn transfers_lost(
     key: DocumentKey,
 ) {
     if reassembly.lose(link, document, key) {
-        // Whoever waited for that link to finish brings it instead.
+        // A sender that waited for this link can take over.
         resume_waiting(cx, reassembly);
         arm_assembly(cx, reassembly);
     }

@@ -1,4 +1,4 @@
-//! Flow control for a client's Opens, so that thousands of documents stay within a relay's rate limits.
+//! Sends Opens. A client paces them, so that thousands of documents stay within a relay's rate limits.
 //!
 //! The client sends a Ping after each batch of Opens and keeps at most two batches in flight. It waits
 //! for the Pong, not for the answers to the Opens, because a relay may defer those.
@@ -43,7 +43,7 @@ pub(crate) fn retry_refused(cx: &mut Context, link: LinkId) {
     }
 }
 
-/// Sends our open, once, and with it what a relay has saved.
+/// Sends this node's Open, with a relay's acknowledgements, unless it was already sent.
 pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let (Some(session), Some(document)) = (cx.links.get_mut(&link), cx.documents.get_mut(key))
     else {
@@ -66,7 +66,7 @@ pub(crate) fn send_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
     }
 }
 
-/// States anew what is held here and who writes it.
+/// Repeats the Open on all links, with the current version and replica ID.
 pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;
@@ -78,7 +78,7 @@ pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// A document was shut: one for which there was no room is opened in its place.
+/// Retries one Open that was refused with `LIMIT_DOCUMENTS`.
 pub(crate) fn retry_over_limit(cx: &mut Context, link: LinkId) {
     let Some(session) = cx.links.get(&link).filter(|it| it.was_full) else {
         return;

@@ -1,9 +1,8 @@
-//! Who is here: small states that are announced, renewed and forgotten, and never stored.
+//! Presence: small ephemeral states that are renewed periodically and never stored.
 //!
-//! Every announcement of a peer has a higher count than the one before, on whatever path it comes,
-//! so the newest wins and nothing circles. A leave that a relay announces for a peer whose link it
-//! lost repeats the last count, and counts only on the path the peer itself came by: somebody who
-//! is still here by another path is not taken away.
+//! Each update has a higher count, so the newest wins on any path and nothing loops. A departure that a
+//! relay announces for a lost link repeats the last count. It applies only to the path that delivered
+//! the presence, so a peer that is reachable another way stays.
 
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use crate::replication::opens;
 use crate::state::context::Context;
 use crate::state::presence_table::RemotePresence;
 
-/// Our own presence.
+/// Sets this node's presence.
 pub(crate) fn announce(cx: &mut Context, name: &DocumentName, state: Option<Arc<[u8]>>) {
     let limits = &cx.config.limits;
     let max = limits.presence_bytes;
@@ -37,7 +36,7 @@ pub(crate) fn announce(cx: &mut Context, name: &DocumentName, state: Option<Arc<
     }
     presences.own = state;
     let next = presences.next(limits);
-    // Of what changes faster only the last is said. Who leaves says so at once.
+    // Rapid updates are coalesced, but a departure is sent at once.
     presences.renew = next.filter(|&next| presences.own.is_some() && cx.now < next);
     if presences.renew.is_none() {
         announce_now(cx, key);
@@ -55,7 +54,7 @@ fn announce_now(cx: &mut Context, key: DocumentKey) {
     presences.renew = state
         .as_ref()
         .map(|_| cx.now + cx.config.limits.presence_time);
-    // From the time: who shuts a document and opens it again must not fall behind what was said before.
+    // Derive the count from the clock, so that it also increases across reopening.
     presences.count = presences.count.max(cx.now.as_millis()) + 1;
     let count = presences.count;
     spread(cx, key, cx.config.node, count, state, None);
@@ -76,7 +75,7 @@ pub(crate) fn on_presence(
     let Some(key) = cx.key_of(link, channel) else {
         return;
     };
-    // Relays pass on what others announce; everybody else speaks for themselves.
+    // Only relays may forward another node's presence.
     let relayed = session.is_mesh() || session.kind == LinkKind::Up;
     if peer == cx.config.node || !(relayed || session.remote == Some(peer)) {
         return;
@@ -111,7 +110,7 @@ pub(crate) fn on_presence(
     cx.arm_document(key);
 }
 
-/// Whether somebody else is logged in here under this number: everybody says their own, and sees those of others.
+/// Whether another principal is present under this peer ID.
 fn is_impersonating(cx: &Context, link: LinkId, key: DocumentKey, peer: PeerId) -> bool {
     let principal = |link| {
         let session = cx.links.get(&link).filter(|it| RELAY && !it.is_mesh())?;
@@ -129,14 +128,15 @@ fn is_impersonating(cx: &Context, link: LinkId, key: DocumentKey, peer: PeerId) 
         .any(|other| Some(other) != principal(link))
 }
 
-/// What they do not see yet, when a document was opened on both sides. Who is busy sees the others when they renew.
+/// Sends the current presences to a new subscriber. A congested one gets the others' at their next
+/// renewal.
 pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let is_busy = RELAY && cx.links.get(&link).is_some_and(|it| it.is_busy_with(key));
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
     let presences = &mut document.presences;
-    // They may have been told that we left, with the count that was.
+    // The peer may have seen a departure with the current count.
     presences.count += u64::from(presences.own.is_some());
     let own = presences
         .own
@@ -161,14 +161,14 @@ pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
             },
         );
     }
-    // Else the newest word of us would be known by this path alone, and we would go with it.
+    // Otherwise only this path would know the newest count, and the presence would end with it.
     if let Some(own) = presences.own.clone() {
         let count = presences.count;
         spread(cx, key, cx.config.node, count, Some(own), Some(link));
     }
 }
 
-/// Renews ours, and drops those that were not renewed.
+/// Renews this node's presence and drops expired ones.
 pub(crate) fn renew_presences(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;
@@ -180,7 +180,7 @@ pub(crate) fn renew_presences(cx: &mut Context, key: DocumentKey) {
     drop_presences(cx, key, |other| now >= other.expires);
 }
 
-/// A link went down or shut the document: so did all who came by it.
+/// Drops the presences that arrived only through this link.
 pub(crate) fn presence_lost(cx: &mut Context, link: LinkId, key: DocumentKey) {
     drop_presences(cx, key, |other| !other.outlives(link));
     cx.arm_document(key);
@@ -203,7 +203,7 @@ fn drop_presences(cx: &mut Context, key: DocumentKey, gone: impl Fn(&mut RemoteP
     }
 }
 
-/// A client shows it, a relay tells the others.
+/// Reports an update to a client's shell, or forwards it on a relay.
 fn pass_on(
     cx: &mut Context,
     key: DocumentKey,
@@ -228,8 +228,7 @@ fn pass_on(
     }
 }
 
-/// Sends a presence to all who take part, except where it came from. Whoever is busy misses it:
-/// it will be renewed.
+/// Sends a presence to all subscribers except its source. Congested links wait for the next renewal.
 fn spread(
     cx: &mut Context,
     key: DocumentKey,
@@ -256,7 +255,7 @@ fn spread(
             continue;
         };
         let may = session.pushes() && !session.is_busy_with(key);
-        // Who may not write is here all the same.
+        // A peer whose writes were refused still takes part in presence.
         let is_open = subscriber.open_sent && subscriber.their_channel.is_some();
         if Some(link) != via && is_open && may {
             cx.outbox.send_frame(link, Some(key), Arc::clone(&frame));

@@ -1,8 +1,7 @@
-//! Large deltas: sent in parts, as fast as the receiver asks for them.
+//! Sending of large deltas as resumable byte ranges.
 //!
-//! A delta is one step and cannot be made into smaller ones, so its bytes are cut. The sender offers
-//! the first few and waits; the receiver says from where it wants more, which after a broken link is
-//! further on; then so much is under way at any time as [the link carries](crate::flow). Small deltas pass by.
+//! The sender offers the first bytes and waits. The receiver answers with the offset that it already
+//! holds, and the congestion window then paces the rest. Small deltas may overtake a transfer.
 
 use crate::base::ids::{Channel, DocumentKey, LinkId};
 use crate::protocol::message::{Message, Part};
@@ -10,12 +9,12 @@ use crate::replication::{acks, catch_up};
 use crate::state::context::Context;
 use crate::state::outgoing::Transfer;
 
-/// So many parts are sent at one time.
+/// The number of parts sent per call.
 const STEP_PARTS: usize = 2;
-/// The length of the first part. After each break it comes again, for all documents.
+/// The length of the first part. It is small because every reconnect repeats it for each document.
 const OFFER_BYTES: usize = 64;
 
-/// The large delta of a document that is being sent on a link.
+/// A document's outgoing transfer on a link.
 fn transfer(cx: &Context, link: LinkId, key: DocumentKey) -> Option<&Transfer> {
     let peer = cx.documents.get(key)?.peers.get(&link)?;
     peer.transfer.as_deref()
@@ -26,26 +25,25 @@ fn transfer_mut(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<&mut
     peer.transfer.as_deref_mut()
 }
 
-/// All that are being sent on a link.
+/// All outgoing transfers on a link.
 fn running(cx: &Context, link: LinkId) -> impl Iterator<Item = (DocumentKey, &Transfer)> {
     let session = cx.links.get(&link).into_iter();
     let keys = session.flat_map(|session| &session.transfers);
     keys.filter_map(move |&key| Some((key, transfer(cx, link, key)?)))
 }
 
-/// Whether so much is held to be sent on a link that no more is to be loaded for it.
+/// Whether a link's transfers hold so much memory that loading must pause.
 pub(crate) fn has_backlog(cx: &Context, link: LinkId) -> bool {
     let each = running(cx, link).map(|(_, it)| it.bytes.len());
     each.sum::<usize>() > cx.config.limits.delta_bytes
 }
 
-/// Sends the parts that may be sent now. Not all that may be under way at once: what it does to the link is known
-/// afterwards. Every part but the last is answered, so this comes again.
+/// Sends a few parts, so that the shell can report congestion in between. Each answer calls this again.
 pub(crate) fn resume_transfers(cx: &mut Context, link: LinkId) {
     let flow = cx.links.get_mut(&link).and_then(|it| it.flow.as_mut());
-    for key in flow.map_or_else(Vec::new, |flow| flow.write_off(cx.now)) {
+    for key in flow.map_or_else(Vec::new, |flow| flow.expire(cx.now)) {
         if let Some(transfer) = transfer_mut(cx, link, key) {
-            // Until they are heard of again.
+            // Pause until the receiver answers.
             transfer.granted = transfer.sent.max(1);
         }
     }
@@ -58,7 +56,7 @@ pub(crate) fn resume_transfers(cx: &mut Context, link: LinkId) {
     }
 }
 
-/// Whose turn it is: offers come first, then the delta of which least is left, so that one after the other is complete.
+/// Offers go first, then the transfer with the fewest remaining bytes.
 fn next_transfer(cx: &Context, link: LinkId) -> Option<DocumentKey> {
     let session = cx.links.get(&link)?;
     let transfers = running(cx, link);
@@ -67,7 +65,7 @@ fn next_transfer(cx: &Context, link: LinkId) -> Option<DocumentKey> {
     ranks.min().map(|(_, key)| key)
 }
 
-/// Sends the next part of a document's delta. Gives how many bytes will be answered for that; none if the link has no room.
+/// Sends one part. Returns the bytes that await an answer, or `None` if the window is full.
 fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> {
     let session = cx.links.get_mut(&link)?;
     let peer = cx.documents.get_mut(key)?.peers.get_mut(&link)?;
@@ -88,7 +86,7 @@ fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> 
     cx.outbox.send(link, &Message::Part(part));
     transfer.sent = end;
     if end < total {
-        // Offers may get no answer, however many they are.
+        // Offers do not count towards the window, because they may stay unanswered.
         let len = if start == 0 { 0 } else { end - start };
         flow.sent(key, (end, len), cx.now);
         return Some(len);
@@ -102,7 +100,7 @@ fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> 
     Some(0)
 }
 
-/// The receiver has so much, and wants what follows.
+/// Advances a transfer to the receiver's offset.
 pub(crate) fn on_want(cx: &mut Context, link: LinkId, channel: Channel, hash: u64, offset: u64) {
     let Some(key) = cx.key_of(link, channel) else {
         return;
@@ -113,9 +111,9 @@ pub(crate) fn on_want(cx: &mut Context, link: LinkId, channel: Channel, hash: u6
     }
     let granted = offset.saturating_add(cx.config.limits.window_bytes);
     let transfer = transfer_mut(cx, link, key);
-    // One that was given up meanwhile is no longer known.
+    // The transfer may have been cancelled.
     if let Some(transfer) = transfer.filter(|transfer| transfer.hash == hash) {
-        // Who has all wants nothing.
+        // A receiver with the whole delta sends no Want.
         let offset = offset.min(transfer.bytes.len() - 1);
         transfer.sent = transfer.sent.max(offset);
         transfer.granted = transfer.granted.max(granted);
@@ -123,7 +121,7 @@ pub(crate) fn on_want(cx: &mut Context, link: LinkId, channel: Channel, hash: u6
     resume_transfers(cx, link);
 }
 
-/// A large delta is not sent on; others take its room.
+/// Cancels a transfer and lets others use its window.
 pub(crate) fn end_transfer(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let document = cx.documents.get_mut(key);
     if let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) {

@@ -25,13 +25,13 @@ const RETRY_AFTER_REMOTE_CHANGE: Duration = Duration::from_secs(30);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
-/// Whether the other side will not take part in a document.
+/// Whether the peer has refused a document.
 pub(crate) fn refuses(cx: &Context, link: LinkId, key: DocumentKey) -> bool {
     let peer = cx.documents.get(key).and_then(|it| it.peers.get(&link));
     peer.is_some_and(|peer| peer.refused.is_some())
 }
 
-/// The other side will not take part in this document.
+/// Records a peer's refusal and stops sending it changes.
 pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code: ErrorCode) {
     if let Some(document) = cx.documents.get_mut(key) {
         if let Some(peer) = document.peers.get_mut(&link) {

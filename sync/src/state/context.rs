@@ -89,7 +89,7 @@ impl Context {
         self.timers.set(Alarm::Link(link), deadline);
     }
 
-    /// Says that a delta was not taken; the link goes on.
+    /// Refuses a delta without closing the link.
     pub(crate) fn reject(&mut self, link: LinkId, key: DocumentKey, code: ErrorCode, value: u64) {
         let Some(document) = self.documents.get(key) else {
             return;
@@ -135,7 +135,7 @@ impl Context {
         self.timers.set(Alarm::Document(key), deadline);
     }
 
-    /// Says that a document will not be opened here.
+    /// Refuses an Open.
     pub(crate) fn refuse(
         &mut self,
         link: LinkId,
@@ -150,8 +150,8 @@ impl Context {
             .send_error(link, key, (code, Some(channel), value));
     }
 
-    /// Our number of the document that the peer calls `channel`. An unknown one is nothing bad: it
-    /// was shut while the message was under way.
+    /// The document on a peer's channel. An unknown channel is no error, because the message may have
+    /// crossed a Shut.
     pub(crate) fn key_of(&self, link: LinkId, channel: Channel) -> Option<DocumentKey> {
         self.links.get(&link)?.channels.get(channel).copied()
     }
@@ -194,13 +194,13 @@ impl Context {
         self.reject(link, key, code, limit);
     }
 
-    /// Only relays have anything to compare; what a client says of it is left alone.
+    /// The link, if it leads to another relay.
     pub(crate) fn mesh_link(&mut self, link: LinkId) -> Option<&mut Link> {
         let session = self.links.get_mut(&link).filter(|_| RELAY)?;
         session.is_mesh().then_some(session)
     }
 
-    /// Tells a peer, once until there is progress or time has passed, where to send from.
+    /// Sends a Gap, unless one was sent recently without progress since.
     pub(crate) fn report_gap(&mut self, link: LinkId, key: DocumentKey) {
         let Some(document) = self.documents.get_mut(key) else {
             return;
@@ -214,7 +214,7 @@ impl Context {
         }
     }
 
-    /// Tells a peer where to send from.
+    /// Requests the changes after the local version.
     pub(crate) fn send_gap(&mut self, link: LinkId, key: DocumentKey) {
         if let Some(document) = self.documents.get(key) {
             let (channel, version) = (key, document.version.clone());

@@ -1,4 +1,4 @@
-//! What a node knows about a document: versions and who takes part, never its content.
+//! A node's state for each document: versions and peers, never content.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -16,13 +16,13 @@ use crate::state::outgoing::ResumableUpload;
 use crate::state::peer::Peer;
 use crate::state::presence_table::Presences;
 
-/// Deltas that wait for the flush that lets them leave. What no longer fits is loaded instead.
+/// The most deltas that wait in memory for a flush. Beyond this they are loaded from storage.
 const UNSENT_MAX: usize = 1_024;
 
-/// All documents, by our number and by name.
+/// All documents, indexed by key and by name.
 #[derive(Debug, Default)]
 pub(crate) struct Documents {
-    /// In boxes, for a map that grows at its end keeps room for twice what it has.
+    /// Boxed, because a B-tree that grows at its end leaves half of its slots empty.
     by_key: BTreeMap<DocumentKey, Box<Document>>,
     keys: BTreeMap<DocumentName, DocumentKey>,
     last: DocumentKey,
@@ -45,7 +45,7 @@ impl Documents {
         self.get(self.key(name)?)
     }
 
-    /// Makes a document under a number that was never used before.
+    /// Adds a document under a new key.
     pub(crate) fn add(&mut self, name: DocumentName) -> DocumentKey {
         self.last += 1;
         self.keys.insert(name.clone(), self.last);
@@ -59,12 +59,11 @@ impl Documents {
         Some(*document)
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()
     }
 
-    /// Those that we take part in.
+    /// The documents that this node has open.
     pub(crate) fn open(&self) -> impl Iterator<Item = DocumentKey> + '_ {
         self.by_key
             .iter()
@@ -82,7 +81,7 @@ impl Documents {
         names.map_while(move |(name, &key)| name.as_str().starts_with(prefix).then_some(key))
     }
 
-    /// All of them, in order of name.
+    /// All documents, in name order.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Document> + '_ {
         self.keys.values().filter_map(|&key| self.get(key))
     }
@@ -92,36 +91,36 @@ impl Documents {
 #[derive(Debug)]
 pub(crate) struct Document {
     pub(crate) name: DocumentName,
-    /// Whether we take part. A client remembers what others opened, in case it does later.
+    /// False for a document that only a client's sibling has opened.
     pub(crate) open: bool,
-    /// What was handed to the host.
+    /// Includes every delta passed to the shell.
     pub(crate) version: VersionVector,
-    /// What those who are up to date share.
+    /// The base that current peers' versions share.
     pub(crate) shared: Weak<VersionVector>,
-    /// What would survive a power cut. Never more than `version`.
+    /// The flushed part of `version`.
     pub(crate) durable: VersionVector,
-    /// What relays said they have, durably: for a client any relay, for a relay any other.
+    /// The version that relays, other than this node, have acknowledged.
     pub(crate) elsewhere: VersionVector,
-    /// For a client: what two relays have, as one of them said.
+    /// On a client, the version acknowledged as replicated.
     pub(crate) replicated: VersionVector,
-    /// The last steps that came.
+    /// For fork detection on a relay.
     pub(crate) fingerprints: Fingerprints,
-    /// What a relay lists of it.
+    /// The document's entry in a relay's change feed.
     pub(crate) listed: Option<FeedPosition>,
     pub(crate) own: Option<ReplicaId>,
-    /// Whose the replica ids are, where one has to log in.
+    /// The owner of each replica ID, if authentication is on.
     pub(crate) authors: BTreeMap<ReplicaId, Arc<str>>,
-    /// In boxes, for a map keeps room for eleven where it has one.
+    /// Boxed, because a B-tree node reserves eleven slots even for one entry.
     pub(crate) peers: BTreeMap<LinkId, Box<Peer>>,
-    /// What is stored, may not leave before it is durable, and is to be passed on then.
+    /// Deltas to forward once they are durable.
     pub(crate) unsent: VecDeque<Unsent>,
     pub(crate) resumable_upload: Option<Box<ResumableUpload>>,
-    /// The store failed: nothing is taken until then.
+    /// After a storage failure, deltas are dropped until this time.
     pub(crate) failed_until: Option<Time>,
     pub(crate) presences: Presences,
-    /// Of whom something was saved since all who take part were last told.
+    /// The replicas for the next batched acknowledgement.
     pub(crate) ack_batch: BTreeSet<ReplicaId>,
-    /// When they are told.
+    /// When the batch is due.
     pub(crate) ack_batch_due: Option<Time>,
     /// When a client reports `Synced` if its host has neither flushed nor refused the last delta.
     pub(crate) synced_due: Option<Time>,
@@ -169,8 +168,8 @@ impl Document {
         }
     }
 
-    /// What may leave this node. A client's changes may be lost with it until they are durable, and
-    /// their dots would then be used again; what a relay passes on, its author has kept.
+    /// The version that may be sent. A client sends only durable changes, because it could reuse their
+    /// dots after a crash.
     pub(crate) fn sendable(&self, role: Role) -> &VersionVector {
         match role {
             Role::Client => &self.durable,
@@ -190,13 +189,13 @@ impl Document {
         }
     }
 
-    /// Whether a client has written something under its present id of which no relay has said that it has it.
+    /// Whether the current replica has changes that no relay has acknowledged.
     pub(crate) fn has_unsaved(&self) -> bool {
         let own = self.own;
         own.is_some_and(|own| self.version.get(own) > self.elsewhere.get(own))
     }
 
-    /// All that is saved at a level.
+    /// The version that is saved at a level.
     pub(crate) fn saved_version(&self, role: Role, level: Level) -> VersionVector {
         match (role, level) {
             (_, Level::Local) | (Role::Relay, Level::Relay) => self.durable.clone(),
@@ -218,7 +217,7 @@ impl Document {
         self.unsent.push_back(unsent);
     }
 
-    /// Keeps what somebody holds in little memory, if they are up to date.
+    /// Compacts a current peer's version against the shared base.
     pub(crate) fn share(&mut self, link: LinkId) {
         let peer = self.peers.get_mut(&link);
         if let Some(theirs) = peer.and_then(|peer| peer.theirs.as_mut()) {
@@ -226,7 +225,7 @@ impl Document {
         }
     }
 
-    /// Whether nothing would be lost by forgetting it.
+    /// Whether the state can be dropped without loss.
     pub(crate) fn is_idle(&self, role: Role) -> bool {
         self.peers.is_empty()
             && match role {
@@ -246,7 +245,7 @@ pub(crate) struct Size {
     pub(crate) compacted: bool,
 }
 
-/// What we list of a document.
+/// The document's entry in a relay's change feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FeedPosition {
     pub(crate) number: u64,
@@ -266,7 +265,7 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
-    fn owed_is_told_in_steps_and_then_forgotten() {
+    fn pending_acks_advance_and_end() {
         let replica = ReplicaId::new(1);
         let version = |seq| VersionVector::from_iter([(replica, seq)]);
         let mut owed = PendingAcks::default();
@@ -285,10 +284,9 @@ mod tests {
         );
     }
 
-    /// A relay noted for each reader what nobody had confirmed on another relay, which is everything where there is
-    /// one, and went through all of it at every flush: 5 ms for a keystroke, with 1,000 authors and 100 readers.
+    /// Per-reader state must not grow with the number of authors, because every flush scans it.
     #[test]
-    fn readers_of_a_document_of_many_take_little() {
+    fn reader_state_does_not_grow_with_authors() {
         let many = (1..=1_000).map(|id| (ReplicaId::new(id), 7));
         let version: VersionVector = many.collect();
         let document = DocumentName::new("board").expect("a name");

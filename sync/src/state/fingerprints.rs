@@ -1,4 +1,4 @@
-//! TODO
+//! Fingerprints of recent compact deltas, for fork detection.
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Delta, ReplicaId};
@@ -6,13 +6,12 @@ use driftwood_crdt::{Delta, ReplicaId};
 use crate::base::config::RELAY;
 use crate::base::hash::fnv1a;
 
-/// Whether these are the bytes of a step that removes one run at most: see docs/reference/encoding.md. Of what
-/// removes several, nobody promises the order.
+/// Whether a delta is compact and removes at most one run. The order of several runs is not canonical.
 fn is_compact(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| first & 0x80 != 0)
 }
 
-/// The last step of a replica.
+/// The span and hash of a compact delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Fingerprint {
     seq: u64,
@@ -20,12 +19,12 @@ struct Fingerprint {
     bytes: u64,
 }
 
-/// The last step of each replica of a document.
+/// The fingerprint of each replica's last compact delta.
 #[derive(Debug, Default)]
 pub(crate) struct Fingerprints(BTreeMap<ReplicaId, Fingerprint>);
 
 impl Fingerprints {
-    /// Whose step it is, and which; none where it is not a step.
+    /// The author and fingerprint of a delta, if it is compact.
     fn read(delta: &Delta, bytes: &[u8]) -> Option<(ReplicaId, Fingerprint)> {
         if !RELAY || !is_compact(bytes) {
             return None;
@@ -39,14 +38,14 @@ impl Fingerprints {
         Some((replica, step))
     }
 
-    /// Remembers a step that is news.
+    /// Records a new delta.
     pub(crate) fn note(&mut self, delta: &Delta, bytes: &[u8]) {
         if let Some((replica, step)) = Self::read(delta, bytes) {
             self.0.insert(replica, step);
         }
     }
 
-    /// Whose known step this contradicts.
+    /// The replica whose recorded delta this one contradicts.
     pub(crate) fn contradicted(&self, delta: &Delta, bytes: &[u8]) -> Option<ReplicaId> {
         let (replica, step) = Self::read(delta, bytes)?;
         let known = self.0.get(&replica)?;

@@ -1,4 +1,4 @@
-//! The messages that a relay made last.
+//! A relay's cache of encoded `Delta` messages. Clients that reconnect together request the same deltas.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,27 +10,27 @@ use crate::base::ids::DocumentKey;
 use crate::protocol::message::Message;
 use crate::protocol::output::Frame;
 
-/// What is kept holds so many bytes at most, with what keeping costs.
+/// The size of the cache, including overhead.
 const BYTES_MAX: usize = 1 << 20;
 
-/// What keeping a message costs beside it.
+/// The overhead of one entry, in bytes.
 const COST: usize = 160;
 
-/// The delta of a document that lies there in memory.
-type Which = (DocumentKey, usize);
+/// A document and the address of its delta.
+type CacheKey = (DocumentKey, usize);
 
-/// The messages with deltas that a relay made last. Those who hand a delta on hand on the same `Arc`, and
-/// as long as its message is here nothing else can lie where it does.
+/// Recent frames, keyed by the delta's address. Each entry holds its `Arc`, so the address cannot be
+/// reused.
 #[derive(Debug, Default)]
 pub(crate) struct FrameCache {
-    made: BTreeMap<Which, (Arc<[u8]>, Frame)>,
-    /// From the oldest one on.
-    order: VecDeque<Which>,
+    made: BTreeMap<CacheKey, (Arc<[u8]>, Frame)>,
+    /// Oldest first.
+    order: VecDeque<CacheKey>,
     bytes: usize,
 }
 
 impl FrameCache {
-    /// The message with a delta of a document; O(log messages) if it was made, else O(its bytes).
+    /// The frame for a delta. O(log entries) on a hit, and O(bytes) otherwise.
     pub(crate) fn of(&mut self, key: DocumentKey, delta: &Arc<[u8]>) -> Frame {
         if !RELAY {
             return encode(key, delta);
@@ -44,7 +44,7 @@ impl FrameCache {
         frame
     }
 
-    fn keep(&mut self, which: Which, delta: &Arc<[u8]>, frame: &Frame) {
+    fn keep(&mut self, which: CacheKey, delta: &Arc<[u8]>, frame: &Frame) {
         let cost = |delta: &[u8], frame: &[u8]| delta.len() + frame.len() + COST;
         self.bytes += cost(delta, frame);
         self.made
@@ -63,7 +63,6 @@ impl FrameCache {
     }
 }
 
-/// The message with a delta of a document.
 fn encode(key: DocumentKey, delta: &Arc<[u8]>) -> Frame {
     let message = Message::Delta {
         channel: key,

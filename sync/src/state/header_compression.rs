@@ -1,8 +1,8 @@
-//! Who wrote last on a channel, so that their next keystroke need not say who they are.
+//! Header compression for compact deltas.
 //!
-//! Both ends of a link keep the same list for each document and direction, from the steps that went that way. A step that goes on
-//! from one of those travels without its signature, as [`Message::Next`]. What it says instead has to fit an entry, so an end
-//! that has lost its list asks again, and takes nobody for another.
+//! Both ends of a link keep the same table of recent writers for each document and direction. A delta
+//! that continues an entry travels as [`Message::Next`], without its header. A receiver without a
+//! matching entry reports a gap.
 
 use driftwood_crdt::codec::Signature;
 use driftwood_crdt::VersionVector;
@@ -11,24 +11,24 @@ use crate::base::ids::DocumentKey;
 use crate::protocol::message::Message;
 use crate::protocol::output::Frame;
 
-/// How many are remembered: part of the protocol.
+/// The table size, which the protocol fixes.
 const WRITERS_MAX: usize = 16;
 
-/// The last steps of those who wrote last, the oldest first.
+/// The last delta of each recent writer, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct HeaderTable(Vec<LastWrite>);
 
-/// What is kept of a step.
+/// The header and span of a compact delta.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastWrite {
     signature: Signature,
-    /// The seq of its replica's change before it, and that of its own last one.
+    /// The replica's sequence number before the delta; `last` is the one after it.
     seen: u64,
     last: u64,
 }
 
 impl LastWrite {
-    /// That of a delta which raises a version to this; `None` if it is no step.
+    /// The entry for a delta that ends at `to`; `None` unless it is compact.
     pub(crate) fn of(delta: &[u8], to: &VersionVector) -> Option<Self> {
         let (signature, seen) = Signature::of(delta)?;
         let last = to.get(signature.replica());
@@ -41,32 +41,32 @@ impl LastWrite {
 }
 
 impl HeaderTable {
-    /// Takes note of a step; whether it goes on from one that was noted, with the same signature.
+    /// Records a delta, and returns whether its header can be omitted.
     pub(crate) fn note(&mut self, step: LastWrite) -> bool {
         let mut continues = false;
         self.0.retain(|old| {
             continues |= (old.signature, old.last) == (step.signature, step.seen);
-            // What follows would fit both.
+            // The next delta would match both entries.
             let is_alike = old.last == step.last && old.signature.has_initial_of(step.signature);
             !is_alike && old.signature.replica() != step.signature.replica()
         });
         if self.0.len() == WRITERS_MAX {
             self.0.remove(0);
         }
-        // Mostly one writes.
+        // Most documents have one active writer.
         self.0.reserve_exact(1);
         self.0.push(step);
         continues
     }
 
-    /// The step that came without its signature; `None` if it goes on from none that was noted.
-    pub(crate) fn sign(&self, unsigned: &[u8]) -> Option<Vec<u8>> {
+    /// Restores an omitted header; `None` if no entry matches.
+    pub(crate) fn sign(&self, headerless: &[u8]) -> Option<Vec<u8>> {
         let mut steps = self.0.iter().rev();
-        steps.find_map(|step| step.signature.sign(unsigned, step.last))
+        steps.find_map(|step| step.signature.sign(headerless, step.last))
     }
 }
 
-/// The message with a step of a document, without its signature.
+/// Encodes a compact delta without its header.
 pub(crate) fn next(channel: DocumentKey, step: &[u8]) -> Frame {
     let step = Signature::leave_out(step).expect("it has a signature");
     let step = step.into();

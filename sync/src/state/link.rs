@@ -1,4 +1,4 @@
-//! What a node knows about one connection.
+//! A node's state for each connection.
 
 use std::collections::VecDeque;
 
@@ -27,51 +27,51 @@ const LARGE_DELTA_FACTOR: usize = 16;
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Link {
     pub(crate) kind: LinkKind,
-    /// Whether the link is our doing.
+    /// Whether this node initiated the connection.
     pub(crate) dialled: bool,
-    /// Who is there; none until their hello.
+    /// The peer's ID; `None` before its `Hello`.
     pub(crate) remote: Option<NodeId>,
-    /// The newest version of the protocol that they speak; 0 until their hello.
+    /// The peer's newest protocol version; 0 before its `Hello`.
     pub(crate) version: u64,
-    /// Which relay it is, once they said so.
+    /// The persistent ID of a peer relay, once it is known.
     pub(crate) relay: Option<RelayId>,
     pub(crate) agent: String,
-    /// Whether they may go on after their hello.
+    /// Whether the handshake and login are complete.
     pub(crate) admitted: bool,
-    /// What they may do; everything, where nobody has to log in.
+    /// `None` if authentication is off.
     pub(crate) rights: Option<Rights>,
-    /// Where they call from.
+    /// The peer's address.
     pub(crate) address: Option<RateScope>,
     pub(crate) connected: Time,
     pub(crate) heard: Time,
     pub(crate) pinged: Option<Time>,
     pub(crate) congested: Option<Time>,
-    /// Documents of which too much waits to be sent, and since when.
+    /// The congested document streams, and since when.
     pub(crate) crowded: BTreeMap<DocumentKey, Time>,
-    /// They asked for silence until then.
+    /// The end of a pause that the peer requested.
     pub(crate) paused: Option<Time>,
-    /// Another link leads to the same relay: this one answers, and pushes nothing.
+    /// Whether another link to the same relay is primary. A standby only answers.
     pub(crate) standby: bool,
-    /// Their numbers of documents.
+    /// The peer's channels.
     pub(crate) channels: SmallMap<Channel, DocumentKey>,
-    /// Documents that have a party on this link.
+    /// The documents that have state for this link.
     pub(crate) documents: SmallMap<DocumentKey, ()>,
-    /// Documents to load something for, when there is room.
+    /// The documents that wait for a load.
     pub(crate) queue: BTreeSet<DocumentKey>,
-    /// Documents of which a large delta is being sent to them.
+    /// The documents with an outgoing transfer.
     pub(crate) transfers: BTreeSet<DocumentKey>,
-    /// Once one was sent; most links never see any.
+    /// Created with the first transfer.
     pub(crate) flow: Option<Box<CongestionWindow>>,
-    /// Loads under way.
+    /// The number of running loads.
     pub(crate) loads: usize,
-    /// How many of them are for documents that were shut since.
+    /// How many of those are for closed documents.
     pub(crate) abandoned: usize,
-    /// How often they have opened a document since the link is congested.
+    /// The Opens received during the current congestion.
     pub(crate) opened_unread: usize,
-    /// With another relay; few links have one.
+    /// Only on mesh links.
     pub(crate) exchange: Option<Box<AntiEntropyState>>,
     pub(crate) bucket: TokenBucket,
-    /// They brought what is stamped too far ahead to be taken before then.
+    /// When a delta that was refused with `CLOCK_AHEAD` becomes acceptable.
     pub(crate) early: Option<Time>,
     pub(crate) access: Option<Box<LinkAccess>>,
     pub(crate) opens: Option<Box<OpenWindow>>,
@@ -124,7 +124,7 @@ impl Link {
         }
     }
 
-    /// When their login ends.
+    /// When the login expires.
     pub(crate) fn expires(&self) -> Option<Time> {
         self.rights.as_ref().and_then(|rights| rights.expires)
     }
@@ -139,7 +139,6 @@ impl Link {
         self.is_busy() || self.is_stream_congested(key)
     }
 
-    /// Whether too much of this document waits to be sent.
     pub(crate) fn is_stream_congested(&self, key: DocumentKey) -> bool {
         RELAY && self.crowded.contains_key(&key)
     }
@@ -172,7 +171,7 @@ impl Link {
         self.admitted
     }
 
-    /// Whether a step may go to them without its signature.
+    /// Whether the peer understands `Next`.
     pub(crate) fn compresses_headers(&self) -> bool {
         self.version >= VERSION_OF_NEXT
     }
@@ -195,18 +194,18 @@ impl Link {
         RELAY && self.kind == LinkKind::Mesh
     }
 
-    /// Whether we are the one of two relays who begins to compare. Each side may see another one of two
-    /// links as the first, so it goes by their numbers.
+    /// Whether this relay starts comparisons. Node IDs decide, because the two sides may disagree on the
+    /// primary link.
     pub(crate) fn initiates(&self, own: NodeId) -> bool {
         self.remote.is_some_and(|remote| own < remote)
     }
 
-    /// Whether this is where news for that relay goes.
+    /// Whether new changes are forwarded on this link.
     pub(crate) fn pushes(&self) -> bool {
         self.is_ready() && !self.standby
     }
 
-    /// The side that dialled asks first, so that one ping does for both.
+    /// The connecting side pings first, so one ping serves both.
     pub(crate) fn ping_due(&self, limits: &Limits) -> Time {
         let silence = match self.kind {
             LinkKind::Down => limits.ping_time * 2,
@@ -234,12 +233,12 @@ impl Link {
         others.into_iter().flatten().fold(alive, Time::min)
     }
 
-    /// What is under way of large deltas.
     pub(crate) fn flow(&mut self) -> &mut CongestionWindow {
         self.flow.get_or_insert_default()
     }
 
-    /// The longest delta that is sent as one message. An offer costs a round trip, which a link is spared that has shown to be quick.
+    /// The longest delta that is sent in one message. A fast link allows more, which saves the offer's
+    /// round trip.
     pub(crate) fn whole_bytes(&self, limits: &Limits) -> usize {
         let window = self.flow.as_ref().map_or(0, |flow| flow.window());
         let most = limits.message_bytes / 4;
@@ -249,7 +248,6 @@ impl Link {
             .max(limits.chunk_bytes)
     }
 
-    /// What is compared with the other relay.
     pub(crate) fn exchange(&mut self) -> &mut AntiEntropyState {
         self.exchange.get_or_insert_default()
     }
@@ -268,7 +266,7 @@ impl Link {
         rights.to(name).max(decided)
     }
 
-    /// Whether they may go so far with a document.
+    /// Whether the peer has at least this access to a document.
     pub(crate) fn may(&self, document: &DocumentName, right: Right) -> bool {
         !RELAY || self.rights.is_none() || self.right(document) >= Some(right)
     }

@@ -1,4 +1,4 @@
-//! TODO
+//! The access decisions and parked Opens of a client's link.
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{ReplicaId, VersionVector};

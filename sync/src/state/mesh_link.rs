@@ -1,32 +1,31 @@
-//! TODO
+//! The anti-entropy state of a link between relays.
 
 use crate::algo::riblt::{Sketch, Symbol};
 use crate::base::ids::DocumentKey;
 use crate::base::time::Time;
 
-/// How far we are with another relay.
+/// The progress of anti-entropy with one relay.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropyState {
-    /// The number that we asked from, until the answer comes.
+    /// The start of our pending feed request.
     pub(crate) asked: Option<u64>,
-    /// The highest number of theirs that we knew of when we asked.
+    /// The peer's highest known feed number when the request was sent.
     pub(crate) seen: u64,
-    /// Before the first of what differed, in the answers to the present question. The next one begins
-    /// there.
+    /// The number before the first differing entry of this poll. The next poll starts there.
     pub(crate) differed: Option<u64>,
-    /// The number that they asked from, until there is room for the answer.
+    /// The start of the peer's pending feed request.
     pub(crate) to_answer: Option<u64>,
-    /// When to ask again.
+    /// The time of the next poll.
     pub(crate) due: Option<Time>,
-    /// Comparing everything with what they have.
+    /// The running set reconciliation.
     pub(crate) survey: Option<Box<Reconciliation>>,
     pub(crate) survey_due: Option<Time>,
-    /// What is yet to be taken note of, after a comparison.
+    /// The matching documents that are not yet marked as replicated.
     pub(crate) confirming: Option<Confirming>,
 }
 
 impl AntiEntropyState {
-    /// When to look again.
+    /// The earliest timer.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let confirming = self.confirming.as_ref().map(|it| it.due);
         [self.due, self.survey_due, confirming]
@@ -36,27 +35,27 @@ impl AntiEntropyState {
     }
 }
 
-/// A comparison that we began.
+/// A set reconciliation that this relay initiated.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciliation {
-    /// Their symbols that came, all of them taken under this number.
+    /// The peer's symbols, all computed at feed position `number`.
     pub(crate) theirs: Vec<Symbol>,
     pub(crate) number: u64,
-    /// Our own ones, from when theirs first came.
+    /// The local sketch, built when the first symbols arrived.
     pub(crate) ours: Option<LocalSketch>,
 }
 
 #[derive(Debug)]
 pub(crate) struct LocalSketch {
     pub(crate) sketch: Sketch,
-    /// Which documents the items are; by ascending item.
+    /// The document of each item, sorted by item.
     pub(crate) items: Vec<(u64, DocumentKey)>,
-    /// The highest number that was given out then.
+    /// The local feed position at that time.
     pub(crate) head: u64,
 }
 
-/// Documents that were listed up to a number and not since are known to be durable on the other side. So
-/// that nobody waits for many of them, they are gone through little by little.
+/// A range of the feed that is durable on the peer. It is processed in batches to keep the node
+/// responsive.
 #[derive(Debug)]
 pub(crate) struct Confirming {
     pub(crate) after: u64,

@@ -1,4 +1,4 @@
-//! What a node has to say when an input has been worked through, in order.
+//! The outputs of the current call.
 
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentName, LinkId};
@@ -6,7 +6,7 @@ use crate::protocol::message::Message;
 use crate::protocol::output::{Frame, Output};
 use crate::protocol::workspace::WorkspaceMessage;
 
-/// Outputs in the order in which they are to be carried out.
+/// Outputs in execution order.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     outputs: Vec<Output>,
@@ -29,8 +29,8 @@ impl Outbox {
         });
     }
 
-    /// Says what is wrong with what came of a document. `channel` is our number of it, for an error that
-    /// overtook what was said before would be taken for the last word.
+    /// Sends an error on this node's `channel`, so that it cannot overtake earlier messages about the
+    /// document.
     pub(crate) fn send_error(
         &mut self,
         link: LinkId,
@@ -41,7 +41,7 @@ impl Outbox {
         self.send_frame(link, channel, error.encode());
     }
 
-    /// A problem that was noticed here.
+    /// Reports a locally detected error to the shell.
     pub(crate) fn problem(
         &mut self,
         document: Option<&DocumentName>,

@@ -1,4 +1,4 @@
-//! TODO
+//! The state of outgoing large deltas.
 
 use std::sync::Arc;
 
@@ -7,20 +7,20 @@ use driftwood_crdt::VersionVector;
 use crate::algo::peer_version::PeerVersion;
 use crate::base::hash::fnv1a;
 
-/// A large delta on its way to somebody.
+/// A large delta that is being sent.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     pub(crate) bytes: Arc<[u8]>,
     pub(crate) hash: u64,
-    /// What they will hold when all is sent.
+    /// The delta's end version.
     pub(crate) to: VersionVector,
     pub(crate) sent: usize,
-    /// How far the receiver lets us send.
+    /// The offset up to which the receiver allows sending.
     pub(crate) granted: usize,
 }
 
 impl Transfer {
-    /// An offer: the first part only, since they may hold more already.
+    /// Starts with only an offer, because the receiver may hold a prefix already.
     pub(crate) fn new(bytes: Arc<[u8]>, to: VersionVector) -> Self {
         let hash = fnv1a(&bytes);
         Self {
@@ -32,20 +32,20 @@ impl Transfer {
         }
     }
 
-    /// How many bytes are left to send, if some may be sent now. An offer counts as none.
+    /// The scheduling priority, lowest first; `None` if the transfer must wait.
     pub(crate) fn rank(&self) -> Option<usize> {
         let left = self.bytes.len() - self.sent;
         (self.sent < self.granted).then_some(if self.sent == 0 { 0 } else { left })
     }
 
-    /// How many bytes were sent, and how many there are.
+    /// The sent and total bytes.
     pub(crate) fn progress(&self) -> (u64, u64) {
         (self.sent as u64, self.bytes.len() as u64)
     }
 }
 
-/// A large delta that a client has begun to send to a relay. One that is made anew has other bytes as soon as somebody has
-/// typed, and would begin again with each link; so this is kept until a relay has it.
+/// A client's large upload, kept until a relay acknowledges it. Encoding it again after an edit would
+/// change its bytes and prevent resumption.
 #[derive(Debug)]
 pub(crate) struct ResumableUpload {
     pub(crate) bytes: Arc<[u8]>,
@@ -54,8 +54,8 @@ pub(crate) struct ResumableUpload {
 }
 
 impl ResumableUpload {
-    /// What to send to somebody who holds `theirs`: the delta that is `kept` if that does, or else this one, which is kept in its
-    /// place unless it lacks something of `here`. That may be an erasure, and what is erased is not to be offered again.
+    /// Resumes the `kept` upload if it is still useful, and otherwise starts this one. This one is kept
+    /// only if it reaches `here`, because a missing change may be an erasure.
     pub(crate) fn or_earlier(
         self,
         kept: &mut Option<Box<Self>>,

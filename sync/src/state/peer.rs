@@ -1,4 +1,4 @@
-//! TODO
+//! A node's state for one document on one link.
 
 use std::time::Duration;
 
@@ -19,41 +19,40 @@ use crate::state::outgoing::Transfer;
 #[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Peer {
-    /// Their number of the document, once they opened it.
+    /// The peer's channel, once it has opened the document.
     pub(crate) their_channel: Option<Channel>,
-    /// The replica under which they write.
+    /// The peer's declared replica ID.
     pub(crate) own: Option<ReplicaId>,
-    /// Whether we sent our open.
     pub(crate) open_sent: bool,
-    /// What they hold, as far as we know or have sent it; none until they open.
+    /// The peer's version, including the deltas sent to it; `None` before its Open and after a refusal.
     pub(crate) theirs: Option<PeerVersion>,
-    /// Why they did not take it, if they ever said so; it counts while there is nothing in `theirs`.
+    /// The peer's last refusal. It applies while `theirs` is `None`.
     pub(crate) refused: Option<ErrorCode>,
-    /// What they held when they opened, until we hold it too.
+    /// The version in the peer's Open, until this node has reached it.
     pub(crate) target: Option<VersionVector>,
-    /// Whether a load for them is under way.
+    /// The state of a running load.
     pub(crate) loading: Option<Loading>,
-    /// A large delta on its way to them; rare, and so in a box.
+    /// A large delta that is being sent.
     pub(crate) transfer: Option<Box<Transfer>>,
-    /// Whether the last load brought nothing: more may come with the next flush.
+    /// Whether the last load was empty. The next flush retries it.
     pub(crate) stalled: bool,
-    /// What they have dropped and need again, until it is loaded for them.
+    /// The tombstones that the peer has requested.
     pub(crate) anchors: Vec<Dot>,
-    /// What we have dropped and asked them for, the latest last.
+    /// The tombstones requested from the peer, oldest first.
     pub(crate) asked: Vec<Dot>,
-    /// A replica that they and somebody else write under.
+    /// A replica ID that the peer shares with another writer.
     pub(crate) conflict: Option<ReplicaId>,
-    /// What others wrote and have not handed in, on which hangs what they brought; rare, and so in a box.
+    /// The other authors' changes that the peer's withheld delta waits for.
     pub(crate) withheld: Option<Box<VersionVector>>,
-    /// When they were told of a gap that they have not filled.
+    /// When the last unanswered Gap was sent.
     pub(crate) gap: Option<Time>,
-    /// Whose steps were sent to them last, and came from them.
+    /// The header compression tables of both directions.
     pub(crate) headers_sent: HeaderTable,
     pub(crate) headers_received: HeaderTable,
-    /// Acknowledgements that they wait for.
+    /// The acknowledgements that the peer awaits.
     pub(crate) owed_relay: PendingAcks,
     pub(crate) owed_replicated: PendingAcks,
-    /// How far they were told that what they wrote is saved, here and on two relays.
+    /// How far the peer's own replica has been acknowledged at each level.
     pub(crate) told: SentAcks,
     /// Whether `target` was reached and the peer still sends updates.
     pub(crate) synced: bool,
@@ -73,32 +72,32 @@ impl Peer {
         self.open_sent && self.theirs.is_some()
     }
 
-    /// Whether something in `sendable` is missing there, and nothing is being done about it.
+    /// Whether the peer lacks part of `sendable`, and no load or transfer is running.
     pub(crate) fn needs(&self, sendable: &VersionVector) -> bool {
         let busy = self.loading.is_some() || self.transfer.is_some() || self.undeliverable;
         let theirs = self.theirs.as_ref().filter(|_| self.open_sent && !busy);
         theirs.is_some_and(|theirs| !theirs.includes(sendable))
     }
 
-    /// Whether they hold less of a replica than this.
+    /// Whether the peer lacks this dot.
     pub(crate) fn lacks(&self, replica: ReplicaId, seq: u64) -> bool {
         let theirs = self.theirs.as_ref();
         theirs.is_some_and(|theirs| theirs.get(replica) < seq)
     }
 
-    /// Whether they may be told of a gap: not twice in this time.
+    /// Whether the last Gap is at least `gap_time` old.
     pub(crate) fn may_report(&self, now: Time, gap_time: Duration) -> bool {
         self.gap.is_none_or(|at| now >= at + gap_time)
     }
 
-    /// They hold this as well.
+    /// Raises the peer's version.
     pub(crate) fn learn(&mut self, version: &VersionVector) {
         if let Some(theirs) = &mut self.theirs {
             theirs.merge(version);
         }
     }
 
-    /// This was sent to them. A relay waits to hear when it is safe here; a reader can wait.
+    /// Records a sent delta. Only a relay needs an immediate acknowledgement for it.
     pub(crate) fn sent(&mut self, to: &VersionVector, mesh: bool) {
         self.learn(to);
         if mesh {
@@ -107,16 +106,16 @@ impl Peer {
     }
 }
 
-/// A load that is under way.
+/// The state of a running load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loading {
-    /// It will bring all that is durable.
+    /// It covers the durable version.
     Fresh,
-    /// More has become durable, and it may be without that.
+    /// A flush happened after it started.
     Outdated,
 }
 
-/// How far an author was told that its own replica is saved.
+/// How far the peer's own replica has been acknowledged at each level.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct SentAcks {
     relay: u64,
@@ -124,13 +123,13 @@ pub(crate) struct SentAcks {
 }
 
 impl SentAcks {
-    /// The author of `own` was told this.
+    /// Records a sent acknowledgement.
     pub(crate) fn note(&mut self, own: ReplicaId, level: Level, version: &VersionVector) {
         let told = self.of(level);
         *told = version.get(own).max(*told);
     }
 
-    /// Whether there is nothing but what that author was told.
+    /// Whether an acknowledgement of `version` would be redundant.
     pub(crate) fn has(&mut self, own: ReplicaId, level: Level, version: &VersionVector) -> bool {
         let told = *self.of(level);
         version
@@ -146,19 +145,18 @@ impl SentAcks {
     }
 }
 
-/// What somebody is to be told about: of each replica, how far, and how far they were told.
+/// The acknowledgements that the peer awaits.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcks {
     pub(super) replicas: BTreeMap<ReplicaId, PendingAck>,
 }
 
 impl PendingAcks {
-    /// Whether there is nothing.
     pub(crate) fn is_empty(&self) -> bool {
         self.replicas.is_empty()
     }
 
-    /// They want to know when `version` is saved, even if it is already.
+    /// Adds entries to acknowledge, even if they are already saved.
     pub(crate) fn note(&mut self, version: impl IntoIterator<Item = (ReplicaId, u64)>) {
         for (replica, want) in version {
             let claim = self
@@ -169,7 +167,7 @@ impl PendingAcks {
         }
     }
 
-    /// What is news to them in what is saved now; what they wanted in full is forgotten.
+    /// Returns the entries that have advanced, and drops those that are fully acknowledged.
     pub(crate) fn take_due(&mut self, saved: impl Fn(ReplicaId) -> u64) -> VersionVector {
         let mut news = VersionVector::new();
         self.replicas.retain(|&replica, claim| {

@@ -1,4 +1,4 @@
-//! TODO
+//! The presence states of a document, and the links that delivered them.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ pub(crate) struct Presences {
     pub(crate) own: Option<Arc<[u8]>>,
     /// The count of our last announcement.
     pub(crate) count: u64,
-    /// When that was.
+    /// When the last announcement was sent.
     pub(crate) announced: Option<Time>,
     /// When it is due again.
     pub(crate) renew: Option<Time>,
@@ -30,15 +30,15 @@ impl Presences {
             .min()
     }
 
-    /// How early ours may change again: the more are here, the more each of them hears.
+    /// The earliest time of the next update. The delay grows with the number of participants.
     pub(crate) fn next(&self, limits: &Limits) -> Option<Time> {
         let here = self.others.values().filter(|other| other.state.is_some());
         let first = self.announced?;
         Some(here.fold(first, |at, _| at + limits.presence_pause))
     }
 
-    /// Takes in an announcement that says no more than on which paths somebody is here; whether it was one. Between relays only
-    /// the first path counts: in a ring each would think that the other still has them.
+    /// Handles an update that only adds or removes a path, and returns whether it was one. Mesh links
+    /// are never second paths, or a ring would keep a presence alive.
     pub(crate) fn take_path(&mut self, peer: PeerId, news: &RemotePresence, is_mesh: bool) -> bool {
         let is_same =
             |known: &&mut RemotePresence| known.count == news.count && known.state.is_some();
@@ -58,7 +58,7 @@ impl Presences {
         true
     }
 
-    /// Takes an announcement over if it is news.
+    /// Applies an update if it is newer, and returns whether to report it.
     pub(crate) fn take(&mut self, peer: PeerId, mut news: RemotePresence, limits: &Limits) -> bool {
         let known = self.others.get(&peer);
         let fresh = known.is_none_or(|known| {
@@ -83,20 +83,20 @@ impl Presences {
 
 #[derive(Debug)]
 pub(crate) struct RemotePresence {
-    /// None once they left; kept until it expires so that an old announcement does not bring
-    /// them back.
+    /// `None` after a departure. The entry stays until it expires, so that an old update cannot revive
+    /// it.
     pub(crate) state: Option<Arc<[u8]>>,
     pub(crate) count: u64,
     pub(crate) expires: Time,
     pub(crate) via: LinkId,
-    /// Another link on which the same came, and on which it will be said when they leave.
+    /// A second link that delivered the same update.
     pub(crate) also: Option<LinkId>,
-    /// Whether this is another tab, at the other end of `via`: it is here for as long as that link is, whatever a relay says.
+    /// Whether `via` leads directly to this sibling, which then stays present regardless of relays.
     pub(crate) is_tab: bool,
 }
 
 impl RemotePresence {
-    /// They are not here by this link any more; whether they are by another.
+    /// Removes a path, and returns whether another remains.
     pub(crate) fn outlives(&mut self, link: LinkId) -> bool {
         self.also.take_if(|also| *also == link);
         if self.via == link {

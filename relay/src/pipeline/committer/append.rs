@@ -15,14 +15,13 @@ use super::{failed, Done, Results, Task, Trial};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
-/// As many deltas are appended before a sync at most.
+/// The most tasks in one group.
 const GROUP_MAX: usize = 4096;
 
-/// A sync begins no sooner than this after the one before: what comes meanwhile shares it. What comes
-/// after a rest does not wait.
+/// The least time between fsyncs. A write after an idle period does not wait.
 const SYNC_PERIOD: Duration = Duration::from_millis(5);
 
-/// Keeps what comes, until nothing more does or the store is broken.
+/// Commits groups until the queue closes or the store fails.
 pub(super) fn append(
     (store, recent): (&dyn Store, &Recent),
     tasks: &blocking::Receiver<Task>,
@@ -78,7 +77,7 @@ pub(super) fn append(
                     deleted.extend(purge(store, ids)?);
                     recent.forget();
                     versions.retain(|document, _| !ids.contains(&MarkId::of(document)));
-                    // Behind what is to be read before.
+                    // The purge completes after the earlier reads.
                     reads.push(task);
                     continue;
                 }
@@ -112,7 +111,7 @@ pub(super) fn append(
         }
         groups.change(|counts| counts.synced = counts.begun);
         if !deleted.is_empty() {
-            // Before what was written after that under their names.
+            // Report this before any later write under the same names.
             let _ = done.send(Done::Deleted { documents: deleted });
         }
         if bytes > 0 {
@@ -122,7 +121,7 @@ pub(super) fn append(
                 taken: moments,
             });
             if store.is_untidy() || !store.due().is_empty() {
-                // Full means that it is awake.
+                // A full channel means that a wake-up is pending.
                 let _ = wake.try_send(());
             }
         }
@@ -160,7 +159,7 @@ fn report_sizes(
     Ok(())
 }
 
-/// Deletes documents for good; gives the names of those that were there.
+/// Purges documents, and returns the names of those that existed.
 fn purge(store: &dyn Store, ids: &[MarkId]) -> Result<Vec<DocumentName>, StoreError> {
     let ids: BTreeSet<MarkId> = ids.iter().copied().collect();
     let names = store.documents()?.into_iter().map(|stored| stored.name);
@@ -170,7 +169,7 @@ fn purge(store: &dyn Store, ids: &[MarkId]) -> Result<Vec<DocumentName>, StoreEr
     Ok(names)
 }
 
-/// Counts and notes the sync of a group of so many documents, changes and bytes.
+/// Records the metrics and traces of a committed group.
 fn synced(
     metrics: &Metrics,
     started: Instant,
@@ -192,8 +191,7 @@ fn synced(
     }
 }
 
-/// Appends a delta if it follows what is held. It does not when one before it could not be kept;
-/// the node learns of that and asks for both again.
+/// Appends a delta unless an earlier failure left a gap. The node then requests both deltas again.
 fn keep(
     store: &dyn Store,
     recent: &Recent,
@@ -203,7 +201,7 @@ fn keep(
     to: &VersionVector,
 ) -> Result<bool, StoreError> {
     let held = match store.version(document) {
-        // Whoever knows that it is begun anew sends what begins with nothing.
+        // A delta from the empty version may restart a corrupt document.
         Err(StoreError::Corrupt { .. }) if store.begins_anew() && from.is_empty() => None,
         held => held?,
     };

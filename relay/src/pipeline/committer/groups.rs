@@ -1,8 +1,7 @@
-//! Which groups are on disk: what was read waits for the one that it may be part of.
+//! Tracks the durable commit groups, so that a read can wait for the data that it saw.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-/// Which groups are on disk.
 #[derive(Default)]
 pub(super) struct Groups {
     counts: Mutex<Counts>,
@@ -22,7 +21,7 @@ impl Groups {
         self.moved.notify_all();
     }
 
-    /// Waits until all that could be read before the call is on disk; `false` if it will never be.
+    /// Waits until every group begun so far is durable; `false` if the append thread exited first.
     pub(super) fn wait(&self) -> bool {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let begun = counts.begun;

@@ -1,4 +1,4 @@
-//! The thread that reads what links lack.
+//! The thread that reads changes and documents for peers.
 
 use std::sync::{mpsc as blocking, Arc};
 use std::thread;
@@ -12,13 +12,13 @@ use super::groups::Groups;
 use super::recent::Recent;
 use super::{failed, Done, Results, Task};
 
-/// As much is read for one load; the node asks again for what follows, when the link can take it.
+/// The bytes read for one load. The node requests the rest when the link has room.
 const LOAD_BYTES: usize = 128 << 10;
 
-/// What could not be read for want of files is tried again after this.
+/// The retry delay when file descriptors run out.
 const READ_AGAIN: Duration = Duration::from_millis(100);
 
-/// As much is read before one wait for the sync; what is asked for meanwhile shares the next.
+/// The most bytes read before waiting for the running commit.
 const LOADS_BYTES: usize = 4 << 20;
 
 pub(super) fn load(
@@ -58,7 +58,7 @@ pub(super) fn load(
     }
 }
 
-/// Reads what one task asks for; how many bytes it came to.
+/// Executes one task and returns the number of bytes read.
 fn read(
     (store, recent): (&dyn Store, &Recent),
     task: Task,
@@ -123,8 +123,8 @@ fn read(
     Ok(bytes)
 }
 
-/// What a peer lacks as one delta, with all that these elements hang on: the log's own deltas may hang
-/// on what the peer has dropped. Costs a read of the whole document.
+/// The missing changes as one delta, with the tombstones that the peer has collected. Reads the whole
+/// document.
 pub(super) fn with_anchors(
     store: &dyn Store,
     document: &DocumentName,

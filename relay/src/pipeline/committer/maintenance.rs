@@ -1,4 +1,4 @@
-//! The threads that make checkpoints, and get rid of what was purged.
+//! The threads that write checkpoints and erase purged data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,17 @@ use driftwood_sync::{DocumentName, ErrorCode, MarkId};
 
 use super::{Done, Results};
 
-/// A purge that found no room is tried again after this.
+/// The retry delay for a purge on a full disk.
 const SCRUB_AGAIN: Duration = Duration::from_secs(10);
 
-/// After a checkpoint a document has none for so many times as long as that took: each erasure calls for one.
+/// A document's next checkpoint waits this many times the duration of its last, because every erasure
+/// requests one.
 const REST: u32 = 20;
 
-/// But no longer than this, as it may have had to wait.
+/// The longest wait, because the duration may include contention.
 const REST_MAX: Duration = Duration::from_secs(30);
 
-/// And after one that failed no shorter than this.
+/// The shortest wait after a failure.
 const REST_FAILED: Duration = Duration::from_secs(1);
 
 pub(super) fn checkpoint(
@@ -30,7 +31,7 @@ pub(super) fn checkpoint(
     done: &Results,
 ) {
     let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
-    // The log is whole without a checkpoint, but may have what was erased.
+    // Failed checkpoints are retried, because the log may still hold erased content.
     let mut failed: BTreeSet<DocumentName> = BTreeSet::new();
     let mut next = (!store.due().is_empty()).then(Instant::now);
     while wait(woken, next) {
@@ -61,7 +62,7 @@ pub(super) fn checkpoint(
     }
 }
 
-/// Makes a checkpoint, or notes that it is to be tried again; gives how long the document rests.
+/// Writes a checkpoint or schedules a retry. Returns the delay before the document's next one.
 fn make(store: &dyn Store, name: &DocumentName, failed: &mut BTreeSet<DocumentName>) -> Duration {
     let begun = Instant::now();
     let made = store.checkpoint(name);
@@ -80,7 +81,7 @@ fn make(store: &dyn Store, name: &DocumentName, failed: &mut BTreeSet<DocumentNa
     rest.max(REST_FAILED)
 }
 
-/// Waits to be woken, or for a moment; `false` when nobody is left to wake.
+/// Waits for a wake-up or a deadline; `false` once the sender is gone.
 fn wait(woken: &blocking::Receiver<()>, until: Option<Instant>) -> bool {
     let Some(until) = until else {
         return woken.recv().is_ok();
@@ -89,7 +90,7 @@ fn wait(woken: &blocking::Receiver<()>, until: Option<Instant>) -> bool {
     woken.recv_timeout(time) != Err(RecvTimeoutError::Disconnected)
 }
 
-/// Gets rid of what was purged.
+/// Erases purged data from disk.
 pub(super) fn scrub(store: &dyn Store, to_scrub: &blocking::Receiver<Vec<MarkId>>, done: &Results) {
     let mut ids = Vec::new();
     loop {

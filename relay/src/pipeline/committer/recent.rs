@@ -1,4 +1,4 @@
-//! What came last, still in memory: who comes back after a moment away is given it without a read.
+//! A cache of the newest deltas, which serves reconnecting clients without a disk read.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::DocumentName;
 
-/// What is kept of all documents holds so many bytes at most, with what keeping costs.
+/// The size of the cache, including overhead.
 const BYTES_MAX: usize = 1 << 20;
 
-/// What keeping a delta costs beside it.
+/// The overhead of one entry, in bytes.
 const COST: usize = 256;
 
 /// The newest deltas of the log, of all documents together.
@@ -19,20 +19,20 @@ pub(super) struct Recent(Mutex<Tails>);
 #[derive(Default)]
 struct Tails {
     of: BTreeMap<DocumentName, Tail>,
-    /// Whose the deltas are, from the oldest one on.
+    /// The document of each delta, oldest first.
     order: VecDeque<DocumentName>,
     bytes: usize,
 }
 
 /// The newest deltas of a document, in the order of its log.
 struct Tail {
-    /// What was held before the first of them.
+    /// The version before the first delta.
     base: VersionVector,
     deltas: VecDeque<(VersionVector, Arc<[u8]>)>,
 }
 
 impl Recent {
-    /// Keeps a delta that was appended to what was `held`. Of one that erases it keeps nothing, nor of those before it.
+    /// Caches a delta that follows `held`. An erasure evicts the document's deltas instead.
     pub(super) fn note(
         &self,
         document: &DocumentName,
@@ -57,7 +57,7 @@ impl Recent {
         }
     }
 
-    /// Keeps nothing of what came so far.
+    /// Clears the cache.
     pub(super) fn forget(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Tails::default();
     }

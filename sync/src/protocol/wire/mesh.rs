@@ -1,4 +1,4 @@
-//! The bytes of what only relays say to each other. Without the feature `relay` there is none of it.
+//! The encoding of messages between relays. A client build omits it.
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::ordered::BTreeMap;
@@ -8,7 +8,9 @@ use crate::algo::riblt::Symbol;
 use crate::base::config::RELAY;
 use crate::base::purge_record::{PurgeId, PurgeRecord, RelayId, RELAYS_MAX};
 use crate::base::time::Time;
-use crate::protocol::message::{FeedEntry, FeedPage, Message, PurgeRecords, Symbols, MARKS_MAX};
+use crate::protocol::message::{
+    FeedEntry, FeedPage, Message, PurgeRecords, Symbols, PURGE_RECORDS_MAX,
+};
 use crate::protocol::wire::read_name;
 
 const CHANGES: u8 = 0x09;
@@ -54,7 +56,7 @@ pub(super) fn write(message: &Message, out: &mut Writer) {
                 record.write(out);
             }
         }
-        _ => {} // written by those who asked
+        _ => {} // the caller encodes all other messages
     }
 }
 
@@ -102,7 +104,7 @@ fn read_changes(input: &mut Reader<'_>) -> Result<FeedPage, DecodeError> {
         1 => true,
         _ => return Err(input.error("invalid `more` flag")),
     };
-    // A document is a step, a length, at least one byte of name, and eight of digest.
+    // An entry takes at least 11 bytes: a step, a length, a name and a digest.
     let count = input.count(usize::MAX, "documents", 11)?;
     let mut documents = Vec::with_capacity(count);
     let mut last = after;
@@ -173,7 +175,7 @@ fn read_items(input: &mut Reader<'_>) -> Result<Vec<u64>, DecodeError> {
 fn read_marks(input: &mut Reader<'_>) -> Result<PurgeRecords, DecodeError> {
     let relay = RelayId(input.u64_le()?);
     let digest = input.u64_le()?;
-    let count = input.count(MARKS_MAX, "marks", 27)?;
+    let count = input.count(PURGE_RECORDS_MAX, "marks", 27)?;
     let mut marks = Vec::with_capacity(count);
     for _ in 0..count {
         marks.push(PurgeRecord::read(input)?);
@@ -185,19 +187,19 @@ fn read_marks(input: &mut Reader<'_>) -> Result<PurgeRecords, DecodeError> {
     })
 }
 
-/// The same in messages, stores and backups.
+/// Messages, stores and backups share this encoding.
 impl PurgeRecord {
-    /// Its bytes.
+    /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         self.write(&mut out);
         out.into_vec()
     }
 
-    /// Reads what [`encode`](Self::encode) has written.
+    /// Decodes the result of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// When the bytes are anything else.
+    /// If the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
         let record = Self::read(&mut input)?;
@@ -221,7 +223,7 @@ impl PurgeRecord {
         let mut id = [0; 16];
         id.copy_from_slice(input.raw(16)?);
         let count = input.varint()?;
-        // A mark that counts on past the end could never be lifted or set again.
+        // A count near overflow could never be superseded.
         if count == 0 || count > u64::MAX / 2 {
             return Err(input.error("purge record count out of range"));
         }
