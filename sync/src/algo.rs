@@ -5,5 +5,4 @@ pub(crate) mod peer_version;
 pub(crate) mod rate_limit;
 pub(crate) mod reassembly;
 pub(crate) mod riblt;
-pub(crate) mod small_map;
 pub(crate) mod timer;

@@ -191,11 +191,11 @@ impl Node {
             kind: session.kind,
             node: session.remote,
             answered: session.has_listed
-                || session.channels.len() > 0
+                || !session.channels.is_empty()
                 || session
                     .documents
-                    .keys()
-                    .any(|key| uplink::refuses(&self.cx, link, key)),
+                    .iter()
+                    .any(|&key| uplink::refuses(&self.cx, link, key)),
             agent: session.agent.clone(),
             principal: session
                 .rights

@@ -407,7 +407,7 @@ impl Node {
         let now = self.cx.now;
         let session = self.cx.links.get_mut(&link).filter(|_| RELAY);
         // A closed document has nothing to hold back.
-        if let Some(session) = session.filter(|it| it.documents.contains(key)) {
+        if let Some(session) = session.filter(|it| it.documents.contains(&key)) {
             session.crowded.entry(key).or_insert(now);
             self.cx.arm_link(link);
         }
@@ -479,7 +479,7 @@ impl Node {
         }
         let due = session.early.take_if(|at| RELAY && self.cx.now >= *at);
         if due.is_some() {
-            for key in session.documents.clone().keys() {
+            for key in session.documents.clone() {
                 catch_up::request_missing(&mut self.cx, key);
             }
         }
@@ -574,7 +574,7 @@ impl Node {
             self.listings.disconnected(&mut self.cx, link);
         }
         self.cx.timers.set(Alarm::Link(link), None);
-        for key in session.documents.keys() {
+        for &key in &session.documents {
             self.remove_peer(link, key);
         }
         if session.is_mesh_primary() {

@@ -235,7 +235,7 @@ impl Node {
             // A late reply for a document that was closed. The relay will not send a Shut.
             return;
         }
-        let taken = session.channels.get(channel);
+        let taken = session.channels.get(&channel);
         if taken.is_some() && taken != known.as_ref() {
             return self.fail(link, ErrorCode::BadFrame, 0);
         }
@@ -312,10 +312,10 @@ impl Node {
         let document = self.cx.documents.get_mut(key).expect("just found or made");
         document.open |= self.cx.config.role() == Role::Relay;
         let peer = document.peers.entry(link).or_default();
-        session.documents.insert(key, ());
+        session.documents.insert(key);
         let previous = peer.their_channel.replace(channel);
         if previous != Some(channel) {
-            previous.map(|previous| session.channels.remove(previous));
+            previous.map(|previous| session.channels.remove(&previous));
             peer.headers_received = HeaderTable::default();
         }
         // The peer may have reset its header table.
@@ -416,7 +416,7 @@ impl Node {
             return;
         };
         // An unknown channel means that two Shuts crossed, or that the Open is parked.
-        if let Some(key) = session.channels.remove(channel) {
+        if let Some(key) = session.channels.remove(&channel) {
             self.leave(link, key);
         } else if let Some(access) = self.cx.link_access(link) {
             access.shut(channel);
@@ -428,13 +428,13 @@ impl Node {
         if let Some(session) = self.cx.links.get_mut(&link) {
             if let Some(document) = self.cx.documents.get(key) {
                 if let Some(channel) = document.peers.get(&link).and_then(|it| it.their_channel) {
-                    session.channels.remove(channel);
+                    session.channels.remove(&channel);
                 }
                 if let Some(access) = session.access.as_mut().filter(|_| RELAY) {
                     access.forget(&document.name);
                 }
             }
-            session.documents.remove(key);
+            session.documents.remove(&key);
             session.queue.remove(&key);
             if RELAY {
                 session.crowded.remove(&key);

@@ -26,8 +26,8 @@ pub(crate) fn open_documents(cx: &Context, link: LinkId) -> Vec<DocumentName> {
     };
     let open = session
         .channels
-        .iter()
-        .filter_map(|(_, &key)| cx.documents.get(key));
+        .values()
+        .filter_map(|&key| cx.documents.get(key));
     let parked = session.access.iter().flat_map(|it| it.parked.keys());
     open.map(|it| &it.name).chain(parked).cloned().collect()
 }

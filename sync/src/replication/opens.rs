@@ -32,7 +32,7 @@ pub(crate) fn retry_refused(cx: &mut Context, link: LinkId) {
     let Some(session) = cx.links.get(&link) else {
         return;
     };
-    for key in session.documents.clone().keys() {
+    for key in session.documents.clone() {
         let document = cx.documents.get_mut(key);
         let peer = document.and_then(|document| document.peers.get_mut(&link));
         let Some(peer) = peer.filter(|peer| peer.theirs.is_none()) else {
@@ -50,7 +50,7 @@ pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
         return;
     };
     let peer = document.peers.entry(link).or_default();
-    session.documents.insert(key, ());
+    session.documents.insert(key);
     if std::mem::replace(&mut peer.open_sent, true) {
         return;
     }
@@ -83,7 +83,7 @@ pub(crate) fn retry_over_limit(cx: &mut Context, link: LinkId) {
     let Some(session) = cx.links.get(&link).filter(|it| it.was_full) else {
         return;
     };
-    for key in session.documents.clone().keys() {
+    for key in session.documents.clone() {
         let document = cx.documents.get_mut(key);
         let peer = document.and_then(|document| document.peers.get_mut(&link));
         if let Some(peer) = peer.filter(|it| it.refused == Some(ErrorCode::LimitDocuments)) {

@@ -153,7 +153,7 @@ impl Context {
     /// The document on a peer's channel. An unknown channel is no error, because the message may have
     /// crossed a Shut.
     pub(crate) fn key_of(&self, link: LinkId, channel: Channel) -> Option<DocumentKey> {
-        self.links.get(&link)?.channels.get(channel).copied()
+        self.links.get(&link)?.channels.get(&channel).copied()
     }
 
     /// Links on which a client opens its documents.

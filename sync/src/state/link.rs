@@ -6,7 +6,6 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::algo::congestion::CongestionWindow;
 use crate::algo::rate_limit::{RateScope, TokenBucket};
-use crate::algo::small_map::SmallMap;
 use crate::base::config::RELAY;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, NodeId};
 use crate::base::limits::Limits;
@@ -53,9 +52,9 @@ pub(crate) struct Link {
     /// Whether another link to the same relay is primary. A standby only answers.
     pub(crate) standby: bool,
     /// The peer's channels.
-    pub(crate) channels: SmallMap<Channel, DocumentKey>,
+    pub(crate) channels: BTreeMap<Channel, DocumentKey>,
     /// The documents that have state for this link.
-    pub(crate) documents: SmallMap<DocumentKey, ()>,
+    pub(crate) documents: BTreeSet<DocumentKey>,
     /// The documents that wait for a load.
     pub(crate) queue: BTreeSet<DocumentKey>,
     /// The documents with an outgoing transfer.
@@ -104,8 +103,8 @@ impl Link {
             crowded: BTreeMap::new(),
             paused: None,
             standby: false,
-            channels: SmallMap::None,
-            documents: SmallMap::None,
+            channels: BTreeMap::new(),
+            documents: BTreeSet::new(),
             queue: BTreeSet::new(),
             transfers: BTreeSet::new(),
             flow: None,
