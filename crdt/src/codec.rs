@@ -4,8 +4,6 @@
 //! allocates more than a small multiple of the bytes that are present. What is encoded has one
 //! encoding, and nothing else decodes; docs/reference/encoding.md gives it as formulas.
 
-#[cfg(not(target_arch = "wasm32"))]
-mod batch;
 mod check;
 mod columns;
 mod containers;
@@ -24,8 +22,6 @@ mod step;
 mod value;
 mod varint;
 
-#[cfg(not(target_arch = "wasm32"))]
-pub(crate) use batch::{is_alone, Batch, BatchWriter, Listing, Part};
 pub(crate) use delta::{Full, STROKE};
 pub(crate) use map_page::write as write_map_page;
 pub(crate) use page::{build as build_page, write as write_page};

@@ -4,13 +4,8 @@
 //! from one container to the next: a page of notes is thousands that are alike, so most columns come to nothing once they
 //! are compressed.
 
-#[cfg(not(target_arch = "wasm32"))]
-mod strip;
-
 use super::names::Steps;
 use super::varint::{DecodeError, Reader, Writer};
-#[cfg(not(target_arch = "wasm32"))]
-pub(super) use strip::Strip;
 
 /// What stands in a column, in the order in which columns are written.
 #[derive(Clone, Copy)]

@@ -33,7 +33,10 @@ pub(super) fn write(out: &mut Writer, mut columns: Columns, full: &Full<'_>, nam
         _ => Kind::Map,
     };
     let has_top = matches!(bodies[..], [(0, _), ..]);
-    write_counts(out, table.len(), bodies.len(), (top, has_top));
+    out.count(table.len() + 1, 1);
+    out.weigh(table.len().saturating_mul(PLACE_BYTES));
+    out.weigh(bodies.len().saturating_mul(BODY_BYTES));
+    out.byte(kind_code(top) | if has_top { HAS_ITEMS } else { 0 });
     let numbers = bodies[usize::from(has_top)..]
         .iter()
         .map(|&(number, _)| number);
@@ -43,19 +46,6 @@ pub(super) fn write(out: &mut Writer, mut columns: Columns, full: &Full<'_>, nam
         items::write(out, &mut columns, said, names);
     }
     columns.finish(out);
-}
-
-/// How many containers are in the table and how many have items, what the document itself is, and whether it has some.
-pub(super) fn write_counts(
-    out: &mut Writer,
-    listed: usize,
-    with_items: usize,
-    (top, has_top): (Kind, bool),
-) {
-    out.count(listed + 1, 1);
-    out.weigh(listed.saturating_mul(PLACE_BYTES));
-    out.weigh(with_items.saturating_mul(BODY_BYTES));
-    out.byte(kind_code(top) | if has_top { HAS_ITEMS } else { 0 });
 }
 
 /// The table of containers; `with_items` are the numbers of those that have some.

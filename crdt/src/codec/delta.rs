@@ -195,23 +195,11 @@ impl<'a> Full<'a> {
 
 fn write_full(out: &mut Writer, full: &Full<'_>, is_wide: bool) {
     let (base, replicas) = mentioned(full);
-    let names = Names {
+    let names = &Names {
         replicas,
         base: base.unwrap_or_default(),
     };
-    write_around(out, full.head, (base, &names), is_wide, |out| {
-        containers::write(out, Columns::new(is_wide), full, &names);
-    });
-}
-
-/// Writes a delta in full; `write_containers` writes what it says of containers.
-pub(super) fn write_around(
-    out: &mut Writer,
-    delta: &Delta,
-    (base, names): (Option<Minute>, &Names),
-    is_wide: bool,
-    write_containers: impl FnOnce(&mut Writer),
-) {
+    let delta = full.head;
     let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
     let erased = !delta.items.erasures.is_empty();
     let flags = flag(COMPLETE, delta.complete) | flag(TIMED, base.is_some());
@@ -227,7 +215,7 @@ pub(super) fn write_around(
         .for_each(|replica| out.u64_le(replica.get()));
     write_version(out, &delta.from, &VersionVector::new(), names);
     write_version(out, &delta.to, &delta.from, names);
-    write_containers(out);
+    containers::write(out, Columns::new(is_wide), full, names);
     removals::write(out, &delta.removals, names);
     if erased {
         out.count(delta.items.erasures.len(), ERASURE_BYTES);

@@ -102,12 +102,6 @@ impl Steps {
         Self(start)
     }
 
-    /// The last number.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(super) fn number(self) -> u64 {
-        self.0
-    }
-
     pub(super) fn write(&mut self, out: &mut Writer, number: u64) {
         out.signed(number.wrapping_sub(self.0).cast_signed());
         self.0 = number;

@@ -47,9 +47,6 @@ impl Doc {
     pub(super) fn encode_all(&self, mut head: Delta, any: bool, out: &mut Vec<u8>) {
         let tree = self.inner.store();
         head.items.erasures = tree.erased(head.interval());
-        #[cfg(not(target_arch = "wasm32"))]
-        tree.encode_again(head, any, out);
-        #[cfg(target_arch = "wasm32")]
         tree.encode_anew(head, any, out);
     }
 

@@ -1,7 +1,5 @@
 //! The containers of a document and where each dot is.
 
-#[cfg(not(target_arch = "wasm32"))]
-mod batches;
 mod children;
 mod collect;
 mod kept;
@@ -15,8 +13,6 @@ mod shelf;
 mod store;
 mod sweep;
 mod way;
-#[cfg(not(target_arch = "wasm32"))]
-mod whole;
 mod written;
 
 use super::departed::Departed;

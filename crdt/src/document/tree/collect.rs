@@ -18,18 +18,6 @@ impl Tree {
     /// The table of containers, given in ascending order, and of all that these are in, in the order of their paths. With
     /// the number that each of those given has there, and which of them it is. O(result), whatever else is in the same maps.
     pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
-        self.tabulate_as(ids, |parent, step| Place {
-            parent,
-            step: step.clone(),
-        })
-    }
-
-    /// The same with something else in the table.
-    pub(super) fn tabulate_as<'a, T>(
-        &'a self,
-        ids: &[ContainerId],
-        place: impl Fn(u32, &'a Step) -> T,
-    ) -> (Vec<T>, Vec<(u32, usize)>) {
         let named = self.named(ids);
         // Of most containers what is in each is found at once. In a browser that is more to load.
         let mut firsts = Vec::new();
@@ -65,7 +53,8 @@ impl Tree {
                 return (table, numbers);
             };
             id = named[next].1;
-            table.push(place(parent, self.step_of(id)));
+            let step = self.step_of(id).clone();
+            table.push(Place { parent, step });
             number = table.len() as u32;
         }
     }

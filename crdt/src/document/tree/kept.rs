@@ -2,11 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-#[cfg(not(target_arch = "wasm32"))]
-use super::batches::Batches;
 use super::map_pages::MapPages;
-#[cfg(not(target_arch = "wasm32"))]
-use super::whole::Whole;
 use super::ContainerId;
 use crate::container::Page;
 
@@ -22,12 +18,6 @@ struct Pages {
     written: Option<ContainerId>,
     /// Those of maps tell by themselves what changed.
     maps: Vec<(ContainerId, MapPages)>,
-    /// Those of all others.
-    #[cfg(not(target_arch = "wasm32"))]
-    batches: Batches,
-    /// What all came to.
-    #[cfg(not(target_arch = "wasm32"))]
-    whole: Option<Arc<Whole>>,
 }
 
 impl Clone for Kept {
@@ -70,44 +60,10 @@ impl Kept {
         })
     }
 
-    /// Takes the batches out, to bring them up to date.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(super) fn take_batches(&self) -> Batches {
-        self.with(|kept| std::mem::take(&mut kept.batches))
-    }
-
-    /// Remembers what the document was written as; nobody can have changed it meanwhile.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(super) fn keep_batches(&self, batches: Batches) {
-        self.with(|kept| {
-            kept.written = None;
-            kept.batches = batches;
-        });
-    }
-
-    /// What the document was written as, if no container has changed since.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(super) fn whole(&self) -> Option<Arc<Whole>> {
-        self.with(|kept| kept.whole.clone())
-    }
-
-    /// Remembers that.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(super) fn keep_whole(&self, whole: Whole) {
-        self.with(|kept| {
-            kept.written = None;
-            kept.whole = Some(Arc::new(whole));
-        });
-    }
-
     /// Forgets a container.
     pub(super) fn let_go(&mut self, id: ContainerId) {
         self.forget(id);
-        self.with(|kept| {
-            kept.maps.retain(|(other, _)| *other != id);
-            #[cfg(not(target_arch = "wasm32"))]
-            kept.batches.let_go(id);
-        });
+        self.with(|kept| kept.maps.retain(|(other, _)| *other != id));
     }
 
     /// Whether [`Self::forget`] has nothing to do.
@@ -130,11 +86,6 @@ impl Pages {
     #[inline(never)]
     fn forget(&mut self, id: ContainerId) {
         self.lone.retain(|(other, _)| *other != id);
-        #[cfg(not(target_arch = "wasm32"))]
-        {
-            self.batches.forget(id);
-            self.whole = None;
-        }
         self.written = Some(id);
     }
 }

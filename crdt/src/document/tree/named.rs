@@ -209,8 +209,5 @@ impl Tree {
         let place = self.place_in(children, key, kind);
         debug_assert_eq!(children.get(place), Some(id), "every container is listed");
         self.containers[parent].children.remove(place);
-        // A list of plain values alone may be written as a page.
-        #[cfg(not(target_arch = "wasm32"))]
-        self.kept.forget(parent);
     }
 }
