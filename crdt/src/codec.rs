@@ -26,7 +26,7 @@ pub(crate) use delta::{Full, STROKE};
 pub(crate) use map_page::write as write_map_page;
 pub(crate) use page::{build as build_page, write as write_page};
 pub(crate) use snapshot::{is_paged, load, read_paged, save, write_pages};
-pub(crate) use snapshot::{Apart, Paged, READS_ALL};
+pub(crate) use snapshot::{Apart, Paged};
 pub use step::Signature;
 pub(crate) use step::{Decoded, Keystroke, Made, Removed, Step, Thing};
 pub use varint::{DecodeError, Reader, Writer};

@@ -4,7 +4,6 @@ use super::columns::{Column, Columns};
 use super::delta::Full;
 use super::items::{self, kind_code, kind_of, read_key};
 use super::names::Names;
-use super::snapshot::READS_ALL;
 use super::varint::{DecodeError, Reader, Writer};
 use crate::container::Said;
 use crate::document::{Items, Key, KeyRef, Place, Step};
@@ -122,9 +121,9 @@ pub(super) fn read(
         let is_apart = apart.next_if_eq(&(table.len() as u32 + 1)).is_some();
         let fits = match place.step.kind {
             Kind::Text => flags & HAS_ITEMS == 0,
-            Kind::List => READS_ALL && flags & HAS_ITEMS == 0,
+            Kind::List => flags & HAS_ITEMS == 0,
             // Of a map its values are apart, and not which containers are in it.
-            kind => READS_ALL && kind == Kind::Map,
+            kind => kind == Kind::Map,
         };
         if is_apart && !fits {
             return Err(input.error("invalid container"));

@@ -22,9 +22,6 @@ const MAGIC: &[u8; 4] = b"DWD\x1a";
 
 /// The first byte of a delta from nothing that has pages.
 const PAGED: u8 = 0x20;
-/// Whether lists and maps may stand by themselves. A browser that only loads what it saved never meets such a document,
-/// and is spared the code.
-pub(crate) const READS_ALL: bool = cfg!(any(not(target_arch = "wasm32"), feature = "portable"));
 /// The fewest bytes of a page.
 const PAGE_BYTES: usize = PAGE_MIN / 256;
 
@@ -120,7 +117,7 @@ pub(crate) fn is_paged(bytes: &[u8]) -> bool {
     bytes.first() == Some(&PAGED)
 }
 
-/// Reads a delta with pages, which are of texts alone: whoever gets one may not [read others](READS_ALL).
+/// Reads a delta with pages, which are of texts alone: whoever gets one may not read others.
 pub(crate) fn read_paged(bytes: &[u8]) -> Result<Parts, DecodeError> {
     read_parts(&mut Reader::new(bytes), false)
 }
@@ -155,7 +152,7 @@ pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Option<Delta>), LoadError> {
     }
     let rest = input.rest();
     let parts = if is_paged(rest) {
-        read_parts(&mut Reader::new(rest), READS_ALL)?
+        read_parts(&mut Reader::new(rest), true)?
     } else {
         (Delta::decode(rest)?, Vec::new())
     };
@@ -228,17 +225,17 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
         let before = pages.last_mut().filter(|last| last.container == container);
         let before = before.map(|last| &mut last.apart);
         let (excess, all_inside, apart) = match (whole.items.kind(container), before) {
-            (Kind::Map, Some(Apart::Map(values))) if READS_ALL && any => {
+            (Kind::Map, Some(Apart::Map(values))) if any => {
                 let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
                 (excess, all_inside, None)
             }
-            (Kind::Map, None) if READS_ALL && any => {
+            (Kind::Map, None) if any => {
                 let mut values = map_page::Values::default();
                 let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
                 (excess, all_inside, Some(Apart::Map(values)))
             }
             (_, Some(_)) => return Err(input.error("snapshot chunks out of order")),
-            (Kind::List, None) if READS_ALL && any => {
+            (Kind::List, None) if any => {
                 let (page, cells, known) = page::read(of, bytes)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (

@@ -46,7 +46,6 @@ impl Around for TextBody {
     type Content = Chars;
 }
 
-#[cfg(not(target_arch = "wasm32"))]
 impl Around for ListBody {
     type Content = Cells;
 }
@@ -66,11 +65,7 @@ pub(crate) enum PagePart<B: Around> {
 }
 
 pub(crate) type TextPart = PagePart<TextBody>;
-#[cfg(not(target_arch = "wasm32"))]
 pub(crate) type ListPart = PagePart<ListBody>;
-/// In a browser, where what is loaded counts more than what is computed, a list is made at once.
-#[cfg(target_arch = "wasm32")]
-pub(crate) type ListPart = super::part::Part<ListBody>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Unread<B: Around> {
@@ -216,32 +211,6 @@ impl fmt::Display for TextPart {
             Some(chars) => f.write_str(chars.as_str()),
             None => self.chars.fmt(f),
         }
-    }
-}
-
-#[cfg(target_arch = "wasm32")]
-#[allow(
-    clippy::needless_pass_by_value,
-    clippy::unused_self,
-    reason = "as where a list can be what it was loaded from"
-)]
-impl ListPart {
-    pub(crate) fn loaded(
-        page: Page,
-        shown: Cells,
-        make: fn(&Page, &Cells) -> Sequence<Cells>,
-    ) -> Self {
-        let mut part = Self::default();
-        *part = ListBody::from(make(&page, &shown));
-        part
-    }
-
-    pub(crate) fn page(&self) -> Option<&Arc<Page>> {
-        None
-    }
-
-    fn unread(&self) -> Option<&Cells> {
-        None
     }
 }
 

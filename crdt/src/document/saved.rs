@@ -104,10 +104,8 @@ impl Doc {
             whole.items.table.clone()
         };
         let mut noted = doc.inner.take_noting(whole, noted)?;
-        if codec::READS_ALL {
-            let stamps = pages.iter().map(|paged| paged.apart.max_stamp(replica));
-            doc.inner.note_stamp(stamps.max().flatten());
-        }
+        let stamps = pages.iter().map(|paged| paged.apart.max_stamp(replica));
+        doc.inner.note_stamp(stamps.max().flatten());
         let version = doc.inner.version().clone();
         let tree = doc.inner.store_mut();
         tree.take_pages(&table, pages, &version, &mut noted)?;

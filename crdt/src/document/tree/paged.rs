@@ -193,16 +193,15 @@ impl Tree {
                     *self.body_mut(id) = Body::Text(text);
                     (known, live)
                 }
-                Apart::List(page, cells, known) if codec::READS_ALL => {
+                Apart::List(page, cells, known) => {
                     let list = ListPart::loaded(page, cells, codec::build_page);
                     let live = list.live_len();
                     *self.body_mut(id) = Body::List(list);
                     (known, live)
                 }
-                Apart::Map(read) if codec::READS_ALL => {
+                Apart::Map(read) => {
                     self.take_values(id, read.map, MapPages::loaded(read.pages, version))
                 }
-                Apart::List(..) | Apart::Map(_) => continue,
             };
             settled.push((id, known));
             self.count(id, (live, 0), noted);
