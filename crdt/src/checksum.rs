@@ -49,9 +49,8 @@ const TABLE: [u32; 16] = {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
     fn is_the_checksum_that_everyone_has() {
@@ -60,6 +59,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn is_the_same_everywhere(a: Vec<u8>, b: Vec<u8>) {
             prop_assert_eq!(by_halves(&[&a, &b]), crc32(&[&a, &b]));

@@ -291,12 +291,13 @@ impl<'a> Interval<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn is_a_set(runs in prop::collection::vec((0u64..3, 1u64..40, 1u64..6), 0..30)) {
             let mut set = DotSet::new();

@@ -361,9 +361,7 @@ impl DotMap {
     /// The place of the first entry that starts after this dot.
     fn seek_after(&self, dot: Key) -> Place {
         let next = Entry::before(dot + 1);
-        let is_before = |entry: &Entry| entry.is_below(next);
-        self.runs
-            .seek_near(seq(dot), |entry| seq(entry.start()), is_before)
+        self.runs.seek(|entry| entry.is_below(next))
     }
 
     /// The number of a dot.
@@ -440,11 +438,10 @@ impl DotMap {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::ReplicaId;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     fn runs() -> impl Strategy<Value = Vec<(bool, u64, u64, u64, u32)>> {
         let lens = prop_oneof![1..9u64, 1..3_000u64];
@@ -499,6 +496,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn knows_a_number_for_each_dot(steps in runs()) {
             is_a_map(steps);

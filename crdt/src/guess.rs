@@ -1,14 +1,6 @@
 //! Looking up among many numbers that are mostly as dense everywhere, as the names of what a replica does are: where one
 //! would be then is looked at first, so that few lines of memory are read and not one for each halving.
 
-/// From how many items on it is worth a guess: never in a browser, where what is loaded counts more than what is computed.
-pub(crate) const fn worth(count: usize) -> usize {
-    if cfg!(target_arch = "wasm32") {
-        return usize::MAX;
-    }
-    count
-}
-
 /// How many of `len` items are before what is looked for; all of those come first. Looks first where `guess` says: O(log of how far
 /// that is off), and right whatever it says.
 pub(crate) fn count_before(len: usize, guess: usize, is_before: impl Fn(usize) -> bool) -> usize {
@@ -39,19 +31,14 @@ pub(crate) fn count_before(len: usize, guess: usize, is_before: impl Fn(usize) -
     from
 }
 
-/// How many of `len` numbers from `first` on are below this one, if they are as dense everywhere up to `end`.
-pub(crate) fn place(number: u64, (first, end): (u64, u64), len: usize) -> usize {
-    let within = number.saturating_sub(first);
-    let place = within.saturating_mul(len as u64) / end.saturating_sub(first).max(1);
-    len.min(place as usize)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn a_guess_changes_no_result(
             mut all in prop::collection::vec(0..300_u64, 0..60),
@@ -62,9 +49,6 @@ mod tests {
             let count = all.partition_point(|&other| other < number);
             let is_before = |at: usize| all[at] < number;
             prop_assert_eq!(count_before(all.len(), guess, is_before), count);
-            let ends = (all.first().map_or(0, |&first| first), all.last().map_or(0, |&last| last));
-            let likely = place(number, ends, all.len());
-            prop_assert_eq!(count_before(all.len(), likely, is_before), count);
-        }
+            }
     }
 }

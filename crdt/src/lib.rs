@@ -62,7 +62,6 @@ mod dot;
 mod dot_map;
 mod dot_store;
 mod error;
-mod few;
 mod guess;
 mod id;
 mod journal;
@@ -79,7 +78,6 @@ mod removal_log;
 mod replica_id;
 mod replicated;
 mod rich;
-mod scattered;
 mod sequence;
 #[cfg(feature = "serde")]
 pub mod serde;
@@ -87,6 +85,8 @@ mod set;
 mod slots;
 mod sorted;
 mod stamp;
+#[cfg(test)]
+mod testing;
 mod text;
 mod undo;
 mod value;

@@ -133,12 +133,13 @@ pub fn sort<T: Ord>(items: &mut [T]) {
 
 #[cfg(test)]
 mod tests {
+    use crate::testing::test;
     use crate::{Dot, ReplicaId};
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn is_sorted_by_numbers(seeds in prop::collection::vec((any::<u64>(), 0u32..50), 0..9), many in 1u32..200) {
             let numbers = seeds.iter().flat_map(|&(seed, shift)| {

@@ -92,6 +92,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn a_smaller_value_never_has_a_greater_rank(a in values(), b in values()) {
             prop_assert!(a > b || a.rank() <= b.rank());

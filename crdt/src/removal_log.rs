@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use gaps::Gaps;
 
 use crate::change::Gone;
-use crate::few::Few;
 use crate::id::{Agent, Agents, Id};
 use crate::sorted::{Place, Sorted};
 use crate::{Dot, DotRun, DotSet, Interval, Minute, Removal, Removals, ReplicaId, VersionVector};
+use smallvec::SmallVec;
 
 /// How what is in an entry lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -308,12 +308,12 @@ impl RemovalLog {
     }
 
     /// What the last change of a run removed, maybe nothing, and when; `None` if one before it removed something.
-    pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, Few<DotRun>)> {
+    pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, SmallVec<[DotRun; 1]>)> {
         let last = changes.start.plus(changes.len - 1);
         if let Some((minute, run)) = self.only_of(last).filter(|_| changes.len == 1) {
-            return Some((minute, run.into()));
+            return Some((minute, SmallVec::from_buf([run])));
         }
-        let (mut when, mut runs) = (Some(Minute::default()), Few::default());
+        let (mut when, mut runs) = (Some(Minute::default()), SmallVec::new());
         self.each_of(changes, &mut |by, minute, run| {
             when = (by == last).then_some(minute);
             runs.push(run);
@@ -403,15 +403,16 @@ impl RemovalLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     fn dot(replica: u64, seq: u64) -> Dot {
         Dot::new(ReplicaId::new(replica), seq)
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Each step is (replica, changes that remove nothing first, what it removes and whether on and on).
         #[test]
         fn says_what_it_was_told(

@@ -20,7 +20,6 @@ mod beside;
 pub(crate) mod blame;
 mod build;
 mod causal;
-mod chunks;
 pub(crate) mod content;
 mod delete;
 pub(crate) mod dense;
@@ -61,6 +60,18 @@ use index::{Index, Piece, Place};
 use runs::Runs;
 pub(crate) use span::Life;
 use span::Span;
+
+/// A sorted vector whose chunks are tiny in debug builds, so that small tests split them.
+type Chunks<T> = crate::sorted::Sorted<
+    T,
+    {
+        if cfg!(debug_assertions) {
+            192
+        } else {
+            4_096
+        }
+    },
+>;
 
 /// Elements with content in one span, at most: they are added to it and cut out of it as one. Few in
 /// debug builds, as with the index.

@@ -3,17 +3,10 @@
 use crate::guess;
 use crate::plain::plain;
 
-/// Chunks of which it is quicker to guess in which an entry is; fewer in debug builds, so that small tests do.
-const MANY: usize = if cfg!(debug_assertions) {
-    2
-} else {
-    guess::worth(32)
-};
-
 /// Entries in an order that the caller knows. Finding is O(log n); inserting and removing move at most
 /// one chunk, and of a million entries a few pointers.
 #[derive(Clone, Debug)]
-pub(crate) struct Sorted<T> {
+pub(crate) struct Sorted<T, const CHUNK_BYTES: usize = 4_096> {
     /// None is empty.
     chunks: Vec<Vec<T>>,
     len: usize,
@@ -51,7 +44,7 @@ impl Place {
     }
 }
 
-impl<T> Default for Sorted<T> {
+impl<T, const CHUNK_BYTES: usize> Default for Sorted<T, CHUNK_BYTES> {
     fn default() -> Self {
         Self {
             chunks: Vec::new(),
@@ -60,9 +53,9 @@ impl<T> Default for Sorted<T> {
     }
 }
 
-impl<T> Sorted<T> {
+impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     /// Entries of a chunk: as many as are soon moved.
-    const CHUNK_MAX: usize = 4_096 / size_of::<T>();
+    const CHUNK_MAX: usize = CHUNK_BYTES / size_of::<T>();
 
     /// Of entries that are in order: in no more room than they take.
     pub(crate) fn copied(entries: &[T]) -> Self
@@ -134,26 +127,22 @@ impl<T> Sorted<T> {
         Some(Place { chunk, index })
     }
 
-    /// As [`Self::seek`], where entries have numbers that are mostly as dense everywhere; `number` is that of what is looked for.
-    pub(crate) fn seek_near(
-        &self,
-        number: u64,
-        number_of: impl Fn(&T) -> u64,
-        is_before: impl Fn(&T) -> bool,
-    ) -> Place {
-        let last = self.chunks.len().saturating_sub(1);
-        if last < MANY || is_before(&self.chunks[last][0]) {
-            return self.seek(is_before);
-        }
-        let head = |chunk: usize| &self.chunks[chunk][0];
-        let ends = |first, end| (number_of(head(first)), number_of(head(end)));
-        let likely = guess::place(number, ends(0, last), last);
-        let after = guess::count_before(last, likely, |chunk| is_before(head(chunk)));
-        let chunk = after.saturating_sub(1);
-        let entries = &self.chunks[chunk];
-        let likely = guess::place(number, ends(chunk, chunk + 1), entries.len());
-        let index = guess::count_before(entries.len(), likely, |at| is_before(&entries[at]));
-        Place { chunk, index }
+    /// Returns the last entry for which `is_before` holds, with its position. O(log n).
+    #[inline]
+    pub(crate) fn last_before(&self, is_before: impl FnMut(&T) -> bool) -> Option<(Place, &T)> {
+        let place = self.seek(is_before).before()?;
+        Some((place, &self.chunks[place.chunk][place.index]))
+    }
+
+    /// Like [`Self::get`], but returns `None` for a position past the end of its chunk.
+    #[inline]
+    pub(crate) fn get_exact(&self, place: Place) -> Option<&T> {
+        self.chunks.get(place.chunk)?.get(place.index)
+    }
+
+    #[inline]
+    pub(crate) fn last(&self) -> Option<&T> {
+        self.chunks.last()?.last()
     }
 
     /// Where the entry at a place really is.
@@ -195,6 +184,7 @@ impl<T> Sorted<T> {
         }
     }
 
+    #[inline]
     pub(crate) fn last_mut(&mut self) -> Option<&mut T> {
         self.chunks.last_mut()?.last_mut()
     }
@@ -230,11 +220,15 @@ impl<T> Sorted<T> {
         }
         let next = chunk + 1;
         if index == entries.len() {
-            // What comes in order leaves full chunks behind.
-            let is_last = next == self.chunks.len();
-            let mut new = Vec::with_capacity(if is_last { Self::CHUNK_MAX } else { 1 });
-            new.push(entry);
-            self.chunks.insert(next, new);
+            // Ascending inserts leave full chunks behind. Descending ones share the next chunk.
+            match self.chunks.get_mut(next) {
+                Some(after) if after.len() < Self::CHUNK_MAX / 2 => after.insert(0, entry),
+                after => {
+                    let mut new = Vec::with_capacity(after.map_or(Self::CHUNK_MAX, |_| 1));
+                    new.push(entry);
+                    self.chunks.insert(next, new);
+                }
+            }
             return Place {
                 chunk: next,
                 index: 0,
@@ -331,13 +325,29 @@ impl<T> Sorted<T> {
     }
 }
 
+/// Collects entries that are already in order, without spare capacity.
+impl<T, const CHUNK_BYTES: usize> FromIterator<T> for Sorted<T, CHUNK_BYTES> {
+    fn from_iter<I: IntoIterator<Item = T>>(entries: I) -> Self {
+        let (mut all, mut entries) = (Self::default(), entries.into_iter());
+        loop {
+            let mut chunk: Vec<T> = entries.by_ref().take(Self::CHUNK_MAX).collect();
+            if chunk.is_empty() {
+                all.chunks.shrink_to_fit();
+                return all;
+            }
+            chunk.shrink_to_fit();
+            all.len += chunk.len();
+            all.chunks.push(chunk);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// Few of these are a chunk.
     #[derive(Clone, Copy, PartialEq, Debug)]
@@ -377,7 +387,19 @@ mod tests {
         there && sorted.remove(place) == Some(wide(entry))
     }
 
+    #[test]
+    fn descending_inserts_after_a_full_chunk_share_chunks() {
+        let mut sorted: Sorted<Wide> = (0..8).map(wide).collect();
+        for entry in (8..408).rev() {
+            put(&mut sorted, entry);
+        }
+        check(&sorted, &(0..408).collect());
+        assert!(sorted.chunks.len() <= 101);
+    }
+
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn what_is_appended_leaves_full_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
             let (mut sorted, mut model) = (Sorted::default(), BTreeSet::new());
@@ -422,7 +444,7 @@ mod tests {
                 prop_assert_eq!(count, model.range(..first).count());
                 let same = sorted.iter_from(sorted.place_after(count)).map(|wide| &wide.0);
                 prop_assert!(same.eq(model.range(first..)));
-                let before = place.before().and_then(|place| sorted.get(place));
+                let before = sorted.last_before(|other| other.0 < first).map(|(_, wide)| wide);
                 prop_assert_eq!(before.map(|wide| &wide.0), model.range(..first).next_back());
                 let next = model.range(first..).next().copied();
                 prop_assert_eq!(sorted.get_mut(place).map(|wide| wide.0), next);

@@ -363,9 +363,8 @@ impl UndoManager {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::ReplicaId;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// Else each edit would move all steps.
     #[test]

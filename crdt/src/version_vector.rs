@@ -265,10 +265,9 @@ pub(crate) fn mix(mut x: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// What followed the highest seq was counted past the end of the numbers.
     #[test]
@@ -287,6 +286,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn is_a_map_that_only_grows(raised in prop::collection::vec((0u64..12, 0u64..9), 0..60)) {
             let mut version = VersionVector::new();

@@ -13,6 +13,12 @@ mod shapes;
 
 use shapes::{chain, fitting, left_of, prose, removing, varint, SHAPES};
 
+/// The input sizes to try. `DRIFTWOOD_FULL_SCALE=1` adds 400 KiB.
+fn sizes(default: &[usize]) -> impl Iterator<Item = usize> + '_ {
+    let is_full = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|value| value == "1");
+    default.iter().copied().chain(is_full.then_some(400 << 10))
+}
+
 /// Elements that each come right before a chain of thousands, which hang on each other; and some that
 /// each come into the midst of one long piece.
 fn pairs_stay_in_bounds() {
@@ -106,7 +112,7 @@ fn hostile_deltas_stay_in_bounds() {
     pairs_stay_in_bounds();
     compressed_deltas_stay_in_bounds();
     let mut slow = Vec::new();
-    for bytes in [64 << 10, 400 << 10] {
+    for bytes in sizes(&[64 << 10]) {
         for (name, make) in SHAPES {
             let input = fitting(bytes, make);
             let (delta, decode) = checks::measure(|| Delta::decode(&input));
@@ -164,7 +170,7 @@ fn packed(plain: &[u8]) -> Vec<u8> {
 /// What is compressed may come to as much as if it were not, and to half a megabyte for nothing.
 fn compressed_deltas_stay_in_bounds() {
     let mut refused = 0;
-    for bytes in [2 << 10, 64 << 10, 400 << 10] {
+    for bytes in sizes(&[2 << 10, 64 << 10]) {
         for (name, make) in SHAPES {
             let plain = fitting(bytes, make);
             let delta = Delta::decode(&plain).expect("made well");

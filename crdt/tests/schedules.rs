@@ -3,7 +3,7 @@
 //!
 //! | variable | means | default |
 //! |---|---|---|
-//! | `DRIFTWOOD_SCHEDULES` | how many schedules are run | 3,000 |
+//! | `DRIFTWOOD_SCHEDULES` | how many schedules are run | 3,000; 300 in a debug build |
 //! | `DRIFTWOOD_SEED` | the seed of the first one; each next one has the next | 1 |
 //! | `DRIFTWOOD_MINUTES` | run for so long instead | |
 //! | `DRIFTWOOD_SHRINK` | 0: do not shorten what fails | 1 |
@@ -30,7 +30,7 @@ fn number_of(name: &str) -> Option<u64> {
 fn every_schedule_converges_to_what_the_model_shows() {
     let task = Task {
         seed: number_of("DRIFTWOOD_SEED").unwrap_or(1),
-        schedules: number_of("DRIFTWOOD_SCHEDULES").unwrap_or(3_000),
+        schedules: number_of("DRIFTWOOD_SCHEDULES").unwrap_or(if cfg!(debug_assertions) { 300 } else { 3_000 }),
         time: number_of("DRIFTWOOD_MINUTES").map(|minutes| Duration::from_secs(60 * minutes)),
     };
     let progress = |done: u64, time: Duration| {

@@ -27,7 +27,7 @@ pub(super) fn write_key(out: &mut Writer, before: Option<&Name>, key: &Name) {
     out.weigh(shared / SHARED_WEIGHT);
     match key.as_bytes()[shared..] {
         // So it is with most keys that are counted up.
-        [last] if !cfg!(target_arch = "wasm32") => out.raw(&[shared as u8, 1, last]),
+        [last] => out.raw(&[shared as u8, 1, last]),
         ref rest => {
             out.varint(shared as u64);
             out.bytes(rest);
@@ -37,11 +37,7 @@ pub(super) fn write_key(out: &mut Writer, before: Option<&Name>, key: &Name) {
 
 /// With how many bytes both begin, [`SHARED_MAX`] at most.
 fn count_shared(a: &[u8], b: &[u8]) -> usize {
-    if let (Some(&a), Some(&b), false) = (
-        a.first_chunk(),
-        b.first_chunk(),
-        cfg!(target_arch = "wasm32"),
-    ) {
+    if let (Some(&a), Some(&b)) = (a.first_chunk(), b.first_chunk()) {
         let differ = u64::from_le_bytes(a) ^ u64::from_le_bytes(b);
         if differ != 0 {
             return differ.trailing_zeros() as usize / 8;
@@ -116,9 +112,9 @@ pub(super) fn read<'a, K: Ord, V: Default>(
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
 ) -> Result<Vec<MapItem<K, V>>, DecodeError> {
-    // Where there is one replica none is named. In a browser what is loaded counts more than what is computed.
+    // Where there is one replica none is named.
     let only = match names.replicas[..] {
-        [only] if !cfg!(target_arch = "wasm32") => Some(only),
+        [only] => Some(only),
         _ => None,
     };
     let nobody = Dot::new(only.unwrap_or(ReplicaId::new(0)), 0);
@@ -186,6 +182,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Also where they part inside of a character, and around the length that takes no memory of its own. With a byte
         /// damaged it is what these bytes are, or refused.
         #[test]

@@ -88,11 +88,12 @@ impl Input<'_> {
 mod tests {
     use super::*;
     use crate::codec::Reader;
+    use crate::testing::test;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn only_zeros_are_passed_over(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
             let mut input = Input(&bytes);

@@ -101,7 +101,7 @@ impl Living for Cells {
         let out = columns.at(Column::Contents);
         for view in views {
             match view {
-                CellsView::Ints(ints) => out.all_signed(ints),
+                CellsView::Ints(ints) => ints.iter().for_each(|&int| out.signed(int)),
                 CellsView::Any(cells) => cells.iter().for_each(|cell| write_cell(out, cell, names)),
             }
         }

@@ -140,6 +140,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Whatever it costs, it comes back, a reader takes it, and it has no more bytes than he asks for.
         #[test]
         fn what_gets_too_small_is_made_longer(

@@ -15,7 +15,6 @@ use crate::container::text::TextItems;
 use crate::container::BodyItems;
 use crate::counter::Tally;
 use crate::document::{Key, Place};
-use crate::few::Few;
 use crate::plain::plain;
 use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
@@ -26,6 +25,7 @@ pub(crate) use keystroke::{Keystroke, Removed};
 pub(crate) use made::Made;
 pub(super) use read::read;
 pub use signature::Signature;
+use smallvec::SmallVec;
 
 /// The first byte of a step; its other bits say what comes.
 const STEP: u8 = 0x80;
@@ -100,7 +100,7 @@ struct Who {
     own: ReplicaId,
     /// The seq of the change before.
     seen: u64,
-    others: Few<Seen>,
+    others: SmallVec<[Seen; 1]>,
 }
 
 /// Another replica, and the seq of the last change that was seen of it; 0 for none.
@@ -144,7 +144,7 @@ impl<'a> Step<'a> {
             who: Who {
                 own: first.replica,
                 seen,
-                others: Few::default(),
+                others: SmallVec::new(),
             },
             minute,
             removed,
@@ -226,15 +226,14 @@ impl<'a> Step<'a> {
         self.built_on().all(|dot| self.who.knows(dot))
     }
 
-    fn others(&self, from: &VersionVector, path: &[Place]) -> Few<Seen> {
+    fn others(&self, from: &VersionVector, path: &[Place]) -> SmallVec<[Seen; 1]> {
         let named = self.named(path).map(|dot| dot.replica);
         let named = named.map(|replica| (replica, from.get(replica)));
-        let mut others: Few<Seen> = Few::default();
+        let mut others: SmallVec<[Seen; 1]> = SmallVec::new();
         for (replica, seen) in from.iter().chain(named) {
             let place = others.binary_search_by_key(&replica, |&(other, _)| other);
             if let Some(place) = place.err().filter(|_| replica != self.who.own) {
-                others.push((replica, seen));
-                others[place..].rotate_right(1);
+                others.insert(place, (replica, seen));
             }
         }
         others

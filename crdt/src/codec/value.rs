@@ -34,7 +34,7 @@ pub(super) fn read_all<'a>(
     input.turn_to(Column::Contents);
     for (&code, value) in codes.iter().zip(values) {
         *value = match code {
-            INT if !cfg!(target_arch = "wasm32") => Value::Int(input.signed()?),
+            INT => Value::Int(input.signed()?),
             _ => read_sized(input, code)?,
         };
     }

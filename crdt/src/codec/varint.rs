@@ -438,11 +438,12 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn numbers_come_back(unsigned: u64, signed: i64, text: String) {
             let mut out = Writer::new();
@@ -457,21 +458,6 @@ mod tests {
             prop_assert_eq!(input.str().unwrap(), text.as_str());
             prop_assert_eq!(input.u64_le().unwrap(), unsigned);
             input.finish().unwrap();
-        }
-
-        #[test]
-        fn many_numbers_are_written_as_each_alone(
-            numbers in prop::collection::vec((any::<i64>(), 0u32..30), 0..50),
-            least in prop_oneof![0u32..34, 34u32..37],
-        ) {
-            let shorter = |(number, shift): (i64, u32)| number >> least >> shift;
-            let numbers: Vec<i64> = numbers.into_iter().map(shorter).collect();
-            let (mut all, mut each) = (Writer::new(), Writer::new());
-            all.all_signed(&numbers);
-            for number in numbers {
-                each.signed(number);
-            }
-            prop_assert_eq!(all.into_vec(), each.into_vec());
         }
 
         #[test]

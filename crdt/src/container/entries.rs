@@ -39,8 +39,6 @@ impl<'a, K: Rank + Clone, V> Entries<'a, K, V> {
                 let siblings = register.siblings().iter();
                 siblings.for_each(|sibling| each(Entry::new(key, sibling)));
             }),
-            // In a browser maps are not written in parts.
-            Self::Listed(_) if cfg!(target_arch = "wasm32") => {}
             Self::Listed(entries) => entries.iter().for_each(|entry| each(*entry)),
         }
     }

@@ -8,7 +8,6 @@ use crate::map::MapItem;
 use crate::name::Name;
 use crate::ordered;
 use crate::plain::plain;
-use crate::scattered::Scattered;
 use crate::sequence::content::Content;
 use crate::sequence::run::RunItem;
 use crate::sequence::RunItems;
@@ -211,9 +210,10 @@ impl BodyItems {
             Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(each),
             Self::Text(text) if text.marks.is_empty() => self.for_each_run(each),
             _ => {
-                let mut all = Scattered::of(self.run_count());
-                self.for_each_run(&mut |run| all.add(run));
-                all.sorted().into_iter().for_each(each);
+                let mut all = Vec::with_capacity(self.run_count());
+                self.for_each_run(&mut |run| all.push(run));
+                ordered::sort_dots(&mut all, |run| run.start);
+                all.into_iter().for_each(each);
             }
         }
     }

@@ -107,12 +107,13 @@ impl<T: PartialEq> PartialEq for Touched<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn has_each_once(all: Vec<u8>, one: u8) {
             let touched: Touched<u8> = all.iter().copied().collect();

@@ -251,9 +251,8 @@ impl TextPart {
 mod tests {
     use super::*;
     use crate::sequence::run::{PieceItem, RunItem};
+    use crate::testing::test;
     use crate::{ReplicaId, Stamp};
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     fn run(seq: u64, parent: Option<u64>, side: Side, text: &str) -> RunItem<Chars> {
         let dot = |seq| Dot::new(ReplicaId::new(1), seq);

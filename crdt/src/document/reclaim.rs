@@ -170,9 +170,8 @@ impl Doc {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::ReplicaId;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
     fn to_look_again_and_again_takes_no_memory() {

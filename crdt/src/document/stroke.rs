@@ -184,10 +184,9 @@ impl Tree {
 mod tests {
     use crate::container::{ChangeKind, Changes};
     use crate::document::tree::Noted;
+    use crate::testing::test;
     use crate::{Delta, Doc, Edit, EditError, ImportError, MergeError, ReplicaId};
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     const NOW: u64 = 1_700_000_000_000;
 
@@ -304,11 +303,8 @@ mod tests {
         prop_oneof![any::<u8>(), 1..8u8, (0..8u8).prop_map(|bit| 1 << bit)]
     }
 
-    /// Fewer in wasm, where the point is that the code runs there at all.
-    const CASES: u32 = if cfg!(target_arch = "wasm32") { 8 } else { 64 };
-
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(CASES))]
+        #![proptest_config(crate::testing::cases(64))]
 
         /// Two write and hear of each other now and then; the short ways give what the long ones give.
         #[test]

@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 
 use super::MapItem;
 use crate::dot_map::DotMap;
+use crate::ordered;
 use crate::plain::plain;
-use crate::scattered::Scattered;
 use crate::slots::Slots;
 use crate::sorted::{Place, Sorted};
 use crate::{Dot, DotRun, MvRegister, Rank, Sibling};
@@ -312,11 +312,12 @@ impl<K, V> Entries<K, V> {
         if let Some(dots) = self.both().1.and_then(|many| many.dots.get()) {
             return dots.iter().map(|(run, _)| run).collect();
         }
-        let mut all = Scattered::of(self.live_len());
+        let mut all = Vec::with_capacity(self.live_len());
         for (_, at) in self.iter() {
-            at.runs().for_each(|run| all.add(run));
+            all.extend(at.runs());
         }
-        all.sorted()
+        ordered::sort_dots(&mut all, |run| run.start);
+        all
     }
 }
 
@@ -454,13 +455,14 @@ impl<K: Rank, V> Entries<K, V> {
 
 #[cfg(test)]
 mod tests {
+    use crate::testing::test;
     use crate::{Dot, LwwMap, ReplicaId, Replicated};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Whenever somebody begins to ask, and with keys of which many have one rank.
         #[test]
         fn each_dot_is_found_at_its_key(

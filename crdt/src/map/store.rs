@@ -144,7 +144,7 @@ where
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<(), MergeError> {
         // They are in order, so too many at a key are also that far from each other.
         let mut far = items.iter().zip(items.iter().skip(SIBLINGS_MAX));
-        if !cfg!(target_arch = "wasm32") && self.is_empty() && far.all(|(a, b)| a.key != b.key) {
+        if self.is_empty() && far.all(|(a, b)| a.key != b.key) {
             return Ok(());
         }
         for of_key in items.chunk_by(|a, b| a.key == b.key) {

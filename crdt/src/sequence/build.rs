@@ -8,7 +8,6 @@ mod walk;
 
 use std::borrow::Cow;
 
-use super::chunks::Chunks;
 use super::content::Content;
 use super::link::{Bears, Run, Slot};
 use super::run::Side;
@@ -270,7 +269,7 @@ impl<'a> Plan<'a> {
             .chunk_by(|a, b| a.start.replica == b.start.replica);
         let of = of_agents.map(|heads| {
             let runs = (0..heads.len()).map(|_| all.next().expect("a run for each head"));
-            Chunks::of(runs)
+            runs.collect()
         });
         let mut of: Vec<_> = of.collect();
         // Mostly there is one, and room for four was made.

@@ -1,8 +1,6 @@
 //! What a piece of a sequence holds, and how long it is.
 
 mod chars;
-#[cfg_attr(target_arch = "wasm32", path = "content/long.rs")]
-mod short;
 
 use std::fmt::Debug;
 use std::ops::{Add, AddAssign, Range, Sub, SubAssign};

@@ -208,11 +208,12 @@ mod tests {
     use crate::sequence::run::PieceItem;
     use crate::sequence::straight::tests::{made, runs};
     use crate::sequence::RunItems;
+    use crate::testing::test;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn dense_runs_are_as_they_were(of in made(), minutes in prop::collection::vec(any::<u32>(), 12)) {
             let mut items = runs(&of);

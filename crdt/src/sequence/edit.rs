@@ -359,9 +359,8 @@ impl<C: Content> Sequence<C> {
 
 #[cfg(test)]
 mod tests {
+    use crate::testing::test;
     use crate::{Dot, ReplicaId, Replicated, Text, Unit};
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// If it hung on the sibling before, it would be parted from the element by one that arrives later.
     #[test]

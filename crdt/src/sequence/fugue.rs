@@ -128,7 +128,7 @@ impl Runs {
         }
         let from = hook(Slot::After, Some(id));
         let children = self.listed();
-        let at = children.first_not(|listed| listed.place() < from);
+        let at = children.seek(|listed| listed.place() < from);
         let along = children.iter_from(at).next().copied();
         let along = along.filter(|listed| listed.place() <= hook(Slot::After, Some(end)));
         let turn = match along {
@@ -199,7 +199,7 @@ impl Runs {
         let slot = self.slot_of(side, parent, id);
         let new = Listed::new(slot, parent, id);
         let children = self.listed();
-        let before = children.prev(self.listed_at(children, &new));
+        let before = self.listed_at(children, &new).before();
         let listed = before.and_then(|at| children.get(at));
         let listed = listed.filter(|listed| listed.place() == new.place());
         let listed = listed.map(Listed::child);

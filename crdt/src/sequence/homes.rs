@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::OnceLock;
 
-use super::chunks::{Chunks, Numbered};
 use super::content::Content;
 use super::index::Index;
+use super::Chunks;
 use crate::id::{Agent, Id};
 use crate::ordered;
 
@@ -14,12 +14,6 @@ use crate::ordered;
 struct Home {
     seq: u64,
     leaf: u32,
-}
-
-impl Numbered for Home {
-    fn number(&self) -> u64 {
-        self.seq
-    }
 }
 
 /// The leaves of one replica's elements.
@@ -100,7 +94,7 @@ impl Homes {
     /// The leaf in which the element is, if it is anywhere; O(log n).
     pub(super) fn leaf_of(&self, id: Id) -> Option<u32> {
         let street = self.streets.get(usize::from(id.agent))?;
-        let (_, home) = street.homes.last_upto(id.seq)?;
+        let (_, home) = street.homes.last_before(|home| home.seq <= id.seq)?;
         (id.seq < street.end).then_some(home.leaf)
     }
 
@@ -149,21 +143,20 @@ impl Street {
             return;
         }
         let homes = &mut self.homes;
-        let mut at = homes.seek(start);
-        let before = homes.prev(at).and_then(|at| homes.get(at));
+        let mut at = homes.seek(|home| home.seq < start);
+        let before = at.before().and_then(|at| homes.get(at));
         let before = before.map(|home| home.leaf);
         // Where what comes after these is, and stays.
-        let (mut rest, mut next) = (before, homes.item_at(at));
-        while let Some(home) = homes.get(next).filter(|home| home.seq < end) {
+        let mut rest = before;
+        while let Some(home) = homes.get(at).filter(|home| home.seq < end) {
             rest = Some(home.leaf);
-            homes.remove(next);
-            next = homes.item_at(next);
-            at = homes.seek(start);
+            homes.remove(at);
+            at = homes.seek(|home| home.seq < start);
         }
-        let goes_on = end < self.end && homes.get(next).is_none_or(|home| home.seq > end);
+        let goes_on = end < self.end && homes.get(at).is_none_or(|home| home.seq > end);
         self.end = self.end.max(end);
         if before != Some(leaf) {
-            at = homes.insert(at, Home { seq: start, leaf }).next();
+            at = homes.insert(at, Home { seq: start, leaf }).after();
         }
         if let Some(rest) = rest.filter(|&rest| goes_on && rest != leaf) {
             let leaf = rest;
@@ -175,9 +168,8 @@ impl Street {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::{ReplicaId, Replicated, Text, Unit};
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
     fn the_first_few_are_found_without_homes_and_in_the_same_leaves() {

@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 
-use super::chunks::Numbered;
 use crate::id::{Agent, Agents, Id};
 use crate::sequence::run::Side;
 use crate::{Dot, DotRun, Minute};
@@ -59,12 +58,6 @@ pub(super) struct Run {
     parent_agent: Agent,
     pub(super) side: Side,
     pub(super) bears: Bears,
-}
-
-impl Numbered for Run {
-    fn number(&self) -> u64 {
-        self.seq
-    }
 }
 
 /// What other runs hang on a run, or once did. Those on the left are noted only while a sequence is built at once: later

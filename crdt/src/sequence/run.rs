@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use crate::few::Few;
 use crate::plain::plain;
 use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
 use crate::{Dot, DotRun, Minute};
+use smallvec::SmallVec;
 
 /// On which side of its parent an element hangs in the tree.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
@@ -43,7 +43,7 @@ pub struct PieceItem<C> {
 }
 
 /// The pieces of a run, in order.
-pub type Pieces<C> = Few<PieceItem<C>>;
+pub type Pieces<C> = SmallVec<[PieceItem<C>; 1]>;
 
 impl<C: Content> RunItem<C> {
     /// How many elements the run has.
@@ -200,5 +200,11 @@ pub(super) fn push_piece<C: Content>(pieces: &mut Pieces<C>, piece: PieceItem<C>
             }
         }
         None => pieces.push(piece),
+    }
+}
+
+impl<C> From<PieceItem<C>> for Pieces<C> {
+    fn from(piece: PieceItem<C>) -> Self {
+        Self::from_buf([piece])
     }
 }

@@ -4,11 +4,12 @@ use crate::plain::plain;
 use std::cmp::Ordering;
 use std::sync::OnceLock;
 
-use super::chunks::{At, Chunks};
 use super::link::{hook, Listed, Run, RunLink, Slot};
+use super::Chunks;
 use crate::id::{Agent, Agents, Id};
 use crate::ordered;
 use crate::sequence::run::Side;
+use crate::sorted::Place;
 use crate::{Dot, DotRun, Minute, ReplicaId};
 
 /// All runs, by replica and by what they hang on.
@@ -21,7 +22,7 @@ pub(super) struct Runs {
     /// the place is known without.
     children: OnceLock<Chunks<Listed>>,
     /// Where a run was sought last: a guess, as an edit asks for the same one several times.
-    near: At,
+    near: Place,
 }
 
 impl Runs {
@@ -52,7 +53,7 @@ impl Runs {
             // What is equal keeps its order, which is that of the dots.
             ordered::sort_bits(&mut listed, |listed| listed.place() as u64);
             ordered::sort_bits(&mut listed, |listed| (listed.place() >> 64) as u64);
-            Chunks::of(listed.into_iter())
+            Chunks::copied(&listed)
         })
     }
 
@@ -87,13 +88,14 @@ impl Runs {
     }
 
     /// The run that has this element; O(log runs).
-    pub(super) fn find(&self, id: Id) -> Option<(At, &Run)> {
+    pub(super) fn find(&self, id: Id) -> Option<(Place, &Run)> {
         let runs = self.runs(id.agent)?;
         let has_it = |run: &&Run| id.seq.wrapping_sub(run.seq) < run.len;
-        if let Some(run) = runs.get(self.near).filter(has_it) {
+        if let Some(run) = runs.get_exact(self.near).filter(has_it) {
             return Some((self.near, run));
         }
-        runs.last_upto(id.seq).filter(|(_, run)| has_it(run))
+        runs.last_before(|run| run.seq <= id.seq)
+            .filter(|(_, run)| has_it(run))
     }
 
     pub(super) fn run(&self, id: Id) -> &Run {
@@ -123,10 +125,11 @@ impl Runs {
     pub(super) fn each(&self, mut each: impl FnMut(Agent, &RunLink)) {
         for agent in self.agents.in_order() {
             let replica = self.agents.replica(agent);
-            for part in self.runs(agent).map_or(&[][..], Chunks::parts) {
-                for run in part {
-                    each(agent, &self.link(replica, run, run.seq, run.len));
-                }
+            let Some(runs) = self.runs(agent) else {
+                continue;
+            };
+            for run in runs.entries() {
+                each(agent, &self.link(replica, run, run.seq, run.len));
             }
         }
     }
@@ -141,9 +144,8 @@ impl Runs {
 
     /// When the first was inserted.
     pub(super) fn first_minute(&self) -> Option<Minute> {
-        let parts = self.of.iter().flat_map(Chunks::parts);
-        let firsts = parts.filter_map(|part| part.iter().map(|run| run.minute).min());
-        firsts.min()
+        let runs = self.of.iter().flat_map(Chunks::entries);
+        runs.map(|run| run.minute).min()
     }
 
     /// The last run of a replica.
@@ -171,7 +173,9 @@ impl Runs {
         }
         if let Some(parent) = new.parent().filter(|_| new.side == Side::Right) {
             let (at, _) = self.find(parent).expect("the parent is there");
-            let before = self.of[usize::from(parent.agent)].item_mut(at);
+            let before = self.of[usize::from(parent.agent)]
+                .get_mut(at)
+                .expect("just found");
             let is_at_end = before.end() == parent.seq + 1;
             let is_next = parent.agent == agent && parent.seq + 1 == new.seq;
             if is_at_end && is_next && before.minute == new.minute {
@@ -185,7 +189,7 @@ impl Runs {
         if runs.last().is_none_or(|last| last.seq < new.seq) {
             runs.push(new);
         } else {
-            runs.insert(runs.seek(new.seq), new);
+            runs.insert(runs.seek(|run| run.seq < new.seq), new);
         }
         if let Some(children) = self.children.get() {
             let listed = self.listing(agent, &new);
@@ -205,9 +209,9 @@ impl Runs {
     }
 
     /// Where a child is listed, or would be.
-    pub(super) fn listed_at(&self, children: &Chunks<Listed>, new: &Listed) -> At {
+    pub(super) fn listed_at(&self, children: &Chunks<Listed>, new: &Listed) -> Place {
         let place = new.place();
-        children.first_not(|listed| {
+        children.seek(|listed| {
             let other = listed.place();
             other < place || other == place && self.compare(listed.child(), new.child()).is_lt()
         })
@@ -221,12 +225,12 @@ impl Runs {
         let (seq, end) = (run.start.seq, run.start.seq + run.len);
         loop {
             let runs = &mut self.of[usize::from(agent)];
-            let last = runs.last_upto(end - 1);
+            let last = runs.last_before(|run| run.seq < end);
             let Some((at, &whole)) = last.filter(|(_, run)| run.end() > seq) else {
                 return;
             };
             if whole.seq < seq {
-                runs.item_mut(at).len = seq - whole.seq;
+                runs.get_mut(at).expect("just found").len = seq - whole.seq;
                 self.look_at_end(Id {
                     agent,
                     seq: seq - 1,
@@ -236,7 +240,7 @@ impl Runs {
             runs.remove(at);
             if let Some(children) = self.children.get() {
                 let listed = self.listing(agent, &whole);
-                let at = children.item_at(self.listed_at(children, &listed));
+                let at = children.at(self.listed_at(children, &listed));
                 debug_assert_eq!(children.get(at), Some(&listed), "every run is a child");
                 self.children.get_mut().expect("it was there").remove(at);
             }
@@ -253,7 +257,9 @@ impl Runs {
             .filter(|(_, run)| run.end() == id.seq + 1 && !run.bears.is_nothing());
         let Some((at, _)) = found else { return };
         let is_there = self.has_child(id);
-        let run = self.of[usize::from(id.agent)].item_mut(at);
+        let run = self.of[usize::from(id.agent)]
+            .get_mut(at)
+            .expect("just found");
         run.bears.set_at_end(is_there);
     }
 
@@ -274,12 +280,14 @@ impl Runs {
     ) -> impl Iterator<Item = RunLink> + '_ {
         let runs = self.agents.find(replica).and_then(|agent| self.runs(agent));
         let runs = runs.into_iter().flat_map(move |runs| {
-            let before = runs.last_upto(first);
-            let at =
-                before.map_or_else(
-                    At::default,
-                    |(at, run)| if run.end() > first { at } else { at.next() },
-                );
+            let before = runs.last_before(|run| run.seq <= first);
+            let at = before.map_or_else(Place::default, |(at, run)| {
+                if run.end() > first {
+                    at
+                } else {
+                    at.after()
+                }
+            });
             runs.iter_from(at).take_while(move |run| run.seq <= last)
         });
         plain(runs.map(move |run| {
@@ -322,7 +330,7 @@ impl Runs {
     fn children(&self, slot: Slot, parent: Option<Id>) -> impl Iterator<Item = Id> + '_ {
         let hook = hook(slot, parent);
         let children = self.listed();
-        let at = children.first_not(|listed| listed.place() < hook);
+        let at = children.seek(|listed| listed.place() < hook);
         let listed = children.iter_from(at);
         plain(
             listed

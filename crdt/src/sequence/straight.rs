@@ -53,10 +53,9 @@ pub(super) mod tests {
     use crate::sequence::content::Chars;
     use crate::sequence::run::{PieceItem, RunItem};
     use crate::sequence::RunItems;
+    use crate::testing::test;
     use crate::{Dot, Minute, ReplicaId};
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// A gap before a run, how long it is, and on which of the elements before it it hangs, from the last one.
     type Made = (u64, u64, prop::sample::Index, bool);
@@ -95,6 +94,8 @@ pub(super) mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn straight_is_what_is_read_in_order_of_dot(of in made()) {
             let mut items = runs(&of);

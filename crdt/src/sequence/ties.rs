@@ -269,10 +269,9 @@ mod tests {
     use crate::sequence::content::Chars;
     use crate::sequence::run::Side;
     use crate::sequence::table::{Head, Piece};
+    use crate::testing::test;
     use crate::{Minute, Text};
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// A gap before a run, how long it is, and what it hangs on: of which replica, how far from its start.
     type Made = (u64, u64, Option<(usize, u64)>, bool);
@@ -315,6 +314,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn what_hangs_together_is_a_sequence(
             of in prop::collection::vec(

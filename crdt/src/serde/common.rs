@@ -101,6 +101,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn is_as_long_as_can_be(
             old in prop::collection::vec(0..4u8, 0..8),

@@ -162,9 +162,8 @@ impl Names {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::ReplicaId;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
     fn nothing_comes_again_as_itself_in_the_end() {

@@ -2,8 +2,7 @@
 
 use driftwood_crdt::{ChangeKind, Changes, Doc, Edit, ReplicaId};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 /// Where, how much goes, and how much comes, modulo what is there.
 type Step = (usize, usize, usize);
@@ -74,7 +73,7 @@ fn shown(before: &Doc, changes: &Changes) -> (String, usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(crate::testing::cases(64))]
 
     #[test]
     fn all_at_once_is_as_one_by_one(

@@ -2,8 +2,7 @@
 
 use crate::docs::{doc, write};
 use driftwood_crdt::{Doc, MergeError};
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 #[test]
 fn what_is_shared_before_its_commit_implies_no_more() {

@@ -4,8 +4,7 @@ use crate::docs::{doc, exchange, write};
 use driftwood_crdt::{
     Delta, Doc, EditError, Item, Kind, LoadError, MergeError, Path, ReplicaId, Value,
 };
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 #[test]
 fn concurrent_creation_of_a_child_merges() {

@@ -4,8 +4,7 @@ use crate::docs::doc;
 use crate::support::{Step, World};
 use driftwood_crdt::{Delta, Doc, Expand, Kind, MergeError, Path, ReplicaId, Unit, VersionVector};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 const NEEDLE: &str = "n33dle";
 
@@ -397,15 +396,9 @@ fn erase_some(world: &mut World, who: usize, what: usize, a: usize, b: usize) {
     world.docs[who % count].assert_invariants();
 }
 
-/// Fewer in wasm, where the point is that the code runs there at all.
-const ROUNDS: u32 = if cfg!(target_arch = "wasm32") {
-    40
-} else {
-    400
-};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: ROUNDS, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::testing::cases(400))]
 
     #[test]
     fn copies_stay_equal(

@@ -2,8 +2,7 @@
 
 use crate::docs::{doc, exchange, write};
 use driftwood_crdt::{Doc, Edit, EditError, Expand, Item, MapRef, TextRef, Unit, Value};
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 /// Two copies with the same start, and each way round of who has which replica id.
 fn both_ways(start: impl Fn(&mut Edit<'_>), then: impl Fn(&mut Doc, &mut Doc)) {

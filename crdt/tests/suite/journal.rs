@@ -7,8 +7,7 @@ use driftwood_crdt::{
     MergeError, Path, ReplicaId, Segment, Unit, Value, VersionVector,
 };
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const NEEDLE: &str = "n33dle";
@@ -194,15 +193,9 @@ fn revert(kept: &mut Kept, to: usize) {
     assert!(again.is_empty(), "what is as it was takes no change");
 }
 
-/// Fewer in wasm, where the point is that the code runs there at all.
-const CASES: u32 = if cfg!(target_arch = "wasm32") {
-    30
-} else {
-    300
-};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::testing::cases(300))]
 
     #[test]
     fn every_version_is_shown_as_it_was(replicas in 1usize..4, rows in rows(), cut in any::<prop::sample::Index>()) {

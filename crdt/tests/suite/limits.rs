@@ -4,8 +4,7 @@ use crate::docs::doc;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::limits::{self, Limit};
 use driftwood_crdt::{EditError, Value, VersionVector};
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 #[test]
 fn refused_edits_report_the_limit_and_its_stable_identifier() {

@@ -45,3 +45,5 @@ mod schedule;
 #[allow(dead_code, reason = "schedules need more of it")]
 #[path = "../support/mod.rs"]
 mod support;
+#[path = "../../src/testing.rs"]
+mod testing;

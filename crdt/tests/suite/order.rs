@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_crdt::{Dot, DotStore, Interval, ReplicaId, Replicated, Side, Text, Unit};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 /// Every element of a text with what it hangs on, read off the items of its whole state.
 #[derive(Default)]
@@ -98,15 +97,9 @@ fn replicas(count: u64) -> Vec<Replicated<Text>> {
         .collect()
 }
 
-/// Fewer in wasm, where the point is that the code runs there at all.
-const CASES: u32 = if cfg!(target_arch = "wasm32") {
-    80
-} else {
-    800
-};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::testing::cases(800))]
 
     #[test]
     fn the_order_is_that_of_the_tree(

@@ -2,8 +2,7 @@
 
 use crate::docs::{doc, sync, write};
 use driftwood_crdt::{Cursor, Doc, Expand, Kind, MergeError, Path, Side, Unit};
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 #[test]
 fn churn_leaves_nothing() {

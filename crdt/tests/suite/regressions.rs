@@ -8,8 +8,7 @@ use driftwood_crdt::{
 use driftwood_crdt::{
     EditError, ListEdit, MapEdit, TextEdit, TreeEdit, UndoManager, UndoOptions, Unit, Value,
 };
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 fn write<R>(doc: &mut Doc, now: u64, edit: impl FnOnce(&mut Edit<'_>) -> R) -> R {
     let mut open = doc.edit(now);

@@ -3,8 +3,7 @@
 use crate::docs::{doc, exchange, write};
 use driftwood_crdt::{Doc, Dot, Edit, UndoManager, Value};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 fn seen(doc: &Doc) -> (Vec<Value>, Value) {
     (doc.list("l").values(), doc.tree("t").to_value())
@@ -106,6 +105,8 @@ fn act(doc: &mut Doc, now: u32, what: u8, (a, b): (usize, usize)) {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::cases(256))]
+
     #[test]
     fn what_two_did_at_once_can_be_taken_back(
         steps in prop::collection::vec((0usize..2, 0u8..14, 0usize..60, 0usize..60), 10..70),

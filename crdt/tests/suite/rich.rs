@@ -5,8 +5,7 @@ use driftwood_crdt::{
     ChangeKind, Changes, DeltaOp, Doc, EditError, Expand, Marks, Segment, Unit, Value,
 };
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 fn marks(pairs: &[(&str, Value)]) -> Marks {
     let owned = pairs
@@ -309,6 +308,8 @@ fn fitted(ops: Vec<DeltaOp>, mut left: usize) -> Vec<DeltaOp> {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::cases(256))]
+
     #[test]
     fn operations_do_what_they_say(
         steps in prop::collection::vec(prop::collection::vec(any_op(), 0..6), 1..12),

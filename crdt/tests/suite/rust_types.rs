@@ -128,6 +128,8 @@ fn trips() -> impl Strategy<Value = Trip> {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::cases(256))]
+
     #[test]
     fn what_is_assigned_is_read(all in prop::collection::vec(trips(), 1..6)) {
         let mut here = doc(1);

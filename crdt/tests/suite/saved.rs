@@ -59,7 +59,8 @@ fn exchange([one, other]: &mut [Doc; 2]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(crate::testing::cases(48))]
+
     #[test]
     fn a_loaded_text_goes_on_as_if_it_had_never_been_saved(
         before in strokes(),
@@ -85,7 +86,8 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(crate::testing::cases(48))]
+
     /// All of a document, as bytes for who has nothing, is what its delta says, wherever it is merged.
     #[test]
     fn what_is_sent_to_begin_with_is_merged_anywhere(
@@ -249,7 +251,8 @@ fn check_saved(doc: &Doc) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(crate::testing::cases(96))]
+
     #[test]
     fn a_map_is_saved_as_it_is_whatever_changed_since(turns in turns()) {
         let mut docs = [doc(1), doc(2)];

@@ -6,8 +6,7 @@ use driftwood_crdt::{Doc, EditError, Expand, Kind, ReplicaId, UndoManager, UndoO
 use driftwood_crdt::{Unit, VersionVector};
 use proptest::prelude::*;
 
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 /// What is done to a page: by whom, to which block, in thousandths.
 #[derive(Clone, Debug)]
@@ -182,7 +181,8 @@ fn check(doc: &Doc) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(192))]
+    #![proptest_config(crate::testing::cases(192))]
+
     #[test]
     fn a_page_is_saved_as_it_is_whatever_changed_since(turns in turns()) {
         let mut page = Page::new();

@@ -5,8 +5,7 @@ use crate::docs::assert_goes_on;
 use driftwood_crdt::{Doc, Item, Kind, ReplicaId, Side, Value};
 use proptest::prelude::*;
 
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 /// What is done to a list; places in thousandths.
 #[derive(Clone, Debug)]
@@ -63,7 +62,8 @@ fn check_read(loaded: &Doc, kept: &Doc) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(crate::testing::cases(64))]
+
     #[test]
     fn a_loaded_list_goes_on_as_if_it_had_never_been_saved(
         before in turns(),

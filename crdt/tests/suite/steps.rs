@@ -4,8 +4,7 @@ use crate::docs::{doc, exchange, write};
 use driftwood_crdt::codec::Writer;
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Kind, ReplicaId, Unit, VersionVector};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 const NOW: u64 = 1_700_000_000_000;
 const ADA: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -338,7 +337,8 @@ fn many_containers_are_written_as_they_lie() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(crate::testing::cases(64))]
+
     /// Whatever is edited, its delta comes back as it was, and one that is as large as a step is one.
     #[test]
     fn deltas_come_back(edits in prop::collection::vec((0usize..9, 0usize..40, "\\PC{1,5}"), 1..40)) {

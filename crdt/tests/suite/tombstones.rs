@@ -5,7 +5,7 @@ use driftwood_crdt::{Doc, ReplicaId};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(crate::testing::cases(32))]
 
     #[test]
     fn a_restored_replica_accepts_any_edit_of_one_that_never_collected(

@@ -7,8 +7,7 @@ use driftwood_crdt::{
 };
 use driftwood_crdt::{UndoManager, UndoOptions, VersionVector};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 /// Which replica, what it does, and three numbers to choose by, modulo what is there.
 type Step = (usize, u8, usize, usize, usize);
@@ -251,11 +250,7 @@ fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &St
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: if cfg!(target_arch = "wasm32") { 20 } else { 100 },
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(crate::testing::cases(100))]
 
     #[test]
     fn an_unread_text_is_as_its_sequence(

@@ -337,6 +337,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Some bytes come often and some hardly ever, in parts of any length.
         #[test]
         fn whatever_is_written_comes_back(

@@ -6,7 +6,6 @@ use crate::container::text::TextItems;
 use crate::container::BodyItems;
 use crate::counter::Tally;
 use crate::document::{Items, Key, Place};
-use crate::few::Few;
 use crate::map::MapItem;
 use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
@@ -14,6 +13,7 @@ use crate::sequence::run::{PieceItem, RunItem};
 use crate::sequence::RunItems;
 use crate::{Delta, Dot, DotRun, Minute, Removal, Removals, ReplicaId};
 use crate::{Sibling, Value, VersionVector};
+use smallvec::SmallVec;
 
 /// A step that was read and checked; its texts lie in the bytes.
 pub(crate) struct Decoded<'a> {
@@ -22,7 +22,7 @@ pub(crate) struct Decoded<'a> {
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
     /// What the last change removes.
-    pub(crate) removed: Few<DotRun>,
+    pub(crate) removed: SmallVec<[DotRun; 1]>,
     pub(super) path: Vec<Place>,
     pub(crate) made: Made,
     pub(super) written: Written<'a>,
@@ -72,8 +72,7 @@ impl Decoded<'_> {
         if others.iter().all(|&(_, seen)| seen > 0) {
             return true;
         }
-        let mut unused: Few<bool> = Few::with_capacity(others.len());
-        others.iter().for_each(|&(_, seen)| unused.push(seen == 0));
+        let mut unused: Vec<bool> = others.iter().map(|&(_, seen)| seen == 0).collect();
         let mut name = |dot: Dot| {
             if let Ok(number) = others.binary_search_by_key(&dot.replica, |&(other, _)| other) {
                 unused[number] = false;
@@ -162,9 +161,8 @@ fn lone<C: Content>(link: RunLink, content: C) -> RunItems<C> {
 #[cfg(test)]
 mod tests {
     use crate::codec::step::OTHERS;
+    use crate::testing::test;
     use crate::{Delta, Doc, ReplicaId};
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// Else one delta would have two encodings.
     #[test]

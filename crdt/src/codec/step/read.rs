@@ -16,11 +16,11 @@ use crate::codec::varint::{DecodeError, Reader};
 use crate::container::cell::Cell;
 use crate::counter::Tally;
 use crate::document::{self, Key, Place};
-use crate::few::Few;
 use crate::limits::Limit;
 use crate::sequence::content;
 use crate::sequence::link::RunLink;
 use crate::{limits, Dot, DotRun, Kind, Minute, ReplicaId, Sibling, Stamp};
+use smallvec::SmallVec;
 
 impl Who {
     fn read_replica(&self, input: &mut Reader<'_>) -> Result<ReplicaId, DecodeError> {
@@ -119,7 +119,7 @@ fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<Decoded<'a>, Decod
         return Err(input.error("seq out of range"));
     }
     let others = if flags & OTHERS == 0 {
-        Few::default()
+        SmallVec::new()
     } else {
         read_others(input, own, seen)?
     };
@@ -127,7 +127,7 @@ fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<Decoded<'a>, Decod
     let minute = input.raw(3)?.iter().rev();
     let minute = minute.fold(0, |minute, &byte| minute << 8 | u32::from(byte));
     let minute = Minute::new(EPOCH + minute);
-    let mut removed = Few::default();
+    let mut removed = SmallVec::new();
     if flags & REMOVED != 0 {
         removed.push(who.read_removed(input)?);
     }
@@ -206,10 +206,10 @@ fn read_others(
     input: &mut Reader<'_>,
     own: ReplicaId,
     seen: u64,
-) -> Result<Few<Seen>, DecodeError> {
+) -> Result<SmallVec<[Seen; 1]>, DecodeError> {
     let count = input.count_within(2 * limits::REPLICAS_MAX, Limit::Replicas, OTHER_BYTES)?;
     let mut known = usize::from(seen > 0);
-    let mut others: Few<Seen> = Few::default();
+    let mut others: SmallVec<[Seen; 1]> = SmallVec::new();
     for _ in 0..count {
         let other = ReplicaId::new(input.u64_le()?);
         let is_next = others.last().is_none_or(|&(last, _)| last < other);

@@ -99,9 +99,8 @@ fn joined(parts: &[&[u8]]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::{Delta, Doc, Edit, EditError};
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     type Write = fn(&mut Edit<'_>) -> Result<(), EditError>;
 

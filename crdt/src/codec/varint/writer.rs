@@ -78,27 +78,6 @@ impl Writer {
         self.varint(zigzag(number));
     }
 
-    /// Each as [`Self::signed`] writes it.
-    pub(in crate::codec) fn all_signed(&mut self, numbers: &[i64]) {
-        const AT_ONCE: usize = 16;
-        for some in numbers.chunks(AT_ONCE) {
-            let bits = some.iter().fold(0, |bits, &number| bits | zigzag(number));
-            if cfg!(target_arch = "wasm32") || bits >= 1 << 28 {
-                for &number in some {
-                    self.signed(number);
-                }
-                continue;
-            }
-            let (mut bytes, mut end) = ([0; 4 * AT_ONCE], 0);
-            for &number in some {
-                let (word, len) = varint_word(zigzag(number) as u32);
-                bytes[end..end + 4].copy_from_slice(&word.to_le_bytes());
-                end += len;
-            }
-            self.raw(&bytes[..end]);
-        }
-    }
-
     /// Eight bytes, least first.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn u64_le(&mut self, number: u64) {

@@ -287,10 +287,9 @@ impl Content for Cells {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::Kind;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// A number, or something else.
     fn cell(code: u8) -> Cell {
@@ -302,6 +301,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Whether numbers are kept as such or not makes no difference.
         #[test]
         fn are_as_one_vector(

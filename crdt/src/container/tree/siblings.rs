@@ -22,12 +22,12 @@ impl Siblings {
 
     pub(super) fn insert(&mut self, index: usize, node: Dot) {
         let len = self.as_slice().len();
-        if cfg!(target_arch = "wasm32") || index >= len.div_ceil(2) {
+        if index >= len.div_ceil(2) {
             return self.nodes.insert(self.room + index, node);
         }
         if self.room == 0 {
             // As much as there is, so that this is seldom.
-            self.nodes.splice(..0, std::iter::repeat_n(node, len));
+            self.nodes.extend_from_within(..);
             self.room = len;
         }
         self.room -= 1;
@@ -38,7 +38,7 @@ impl Siblings {
 
     pub(super) fn remove(&mut self, index: usize) {
         let first = self.room;
-        if cfg!(target_arch = "wasm32") || index >= self.as_slice().len() / 2 {
+        if index >= self.as_slice().len() / 2 {
             self.nodes.remove(first + index);
             return;
         }
@@ -65,12 +65,13 @@ impl Extend<Dot> for Siblings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test;
     use crate::ReplicaId;
     use proptest::prelude::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         #[test]
         fn are_a_vector(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
             let (mut siblings, mut model) = (Siblings::default(), Vec::new());

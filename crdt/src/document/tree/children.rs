@@ -132,8 +132,7 @@ impl Children {
 #[cfg(test)]
 mod tests {
     use super::*;
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
+    use crate::testing::test;
 
     /// Puts in every number below `count` and takes each out again, in an order that jumps about.
     fn against_a_vector(count: ContainerId) {

@@ -19,9 +19,9 @@ impl Tree {
     /// the number that each of those given has there, and which of them it is. O(result), whatever else is in the same maps.
     pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
         let named = self.named(ids);
-        // Of most containers what is in each is found at once. In a browser that is more to load.
+        // Of most containers what is in each is found at once.
         let mut firsts = Vec::new();
-        if !cfg!(target_arch = "wasm32") && ids.len() > self.containers.len() / MOST {
+        if ids.len() > self.containers.len() / MOST {
             firsts.resize(self.containers.len(), 0);
             let numbered = named.iter().enumerate().rev();
             numbered.for_each(|(at, &(parent, _))| firsts[parent as usize] = at);

@@ -88,7 +88,7 @@ impl Tree {
                         }
                     };
                     // They are sorted when all are there; but the many of one map mostly come to few.
-                    if !cfg!(target_arch = "wasm32") && body.run_count() > MANY {
+                    if body.run_count() > MANY {
                         body.for_each_sorted_run(&mut each);
                     } else {
                         body.for_each_run(&mut each);

@@ -1,8 +1,7 @@
 use super::*;
+use crate::testing::test;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
 
 fn check(map: &Map<u16, u32>, model: &BTreeMap<u16, u32>) {
     assert_eq!(map.len(), model.len());
@@ -54,6 +53,8 @@ fn step(map: &mut Map<u16, u32>, model: &mut BTreeMap<u16, u32>, kind: u8, key: 
 }
 
 proptest! {
+    #![proptest_config(crate::testing::cases(256))]
+
     #[test]
     fn is_a_map_of_the_standard_library(
         steps in prop::collection::vec((0..18_u8, 0..120_u16, any::<u32>()), 0..400),

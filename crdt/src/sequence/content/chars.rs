@@ -4,13 +4,12 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::slice::SliceIndex;
 
-use super::short::Str;
 use super::{lesser_room, Content, Extent, Unit};
 
 /// Characters with their lengths counted.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Chars {
-    text: Str,
+    text: String,
     // Short: there is no text of four billion.
     len: u32,
     utf16: u32,
@@ -23,13 +22,13 @@ impl Chars {
     }
 
     pub(crate) fn into_string(self) -> String {
-        self.text.into_string()
+        self.text
     }
 
     /// Inserts text of which it is known how much it is.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn insert_text(&mut self, at: usize, text: &str, extent: Extent) {
-        let all = self.text.long();
+        let all = &mut self.text;
         let is_ascii = all.len() == self.len as usize;
         let byte = if is_ascii { at } else { bytes_in(all, at) };
         match *text.as_bytes() {
@@ -127,20 +126,14 @@ fn many_lengths(text: &str) -> (usize, usize) {
     (chars, chars + long)
 }
 
-impl From<String> for Chars {
-    fn from(text: String) -> Self {
-        Self::from(Str::from(text))
-    }
-}
-
 impl From<&str> for Chars {
     fn from(text: &str) -> Self {
-        Self::from(Str::from(text))
+        Self::from(String::from(text))
     }
 }
 
-impl From<Str> for Chars {
-    fn from(text: Str) -> Self {
+impl From<String> for Chars {
+    fn from(text: String) -> Self {
         let (len, utf16) = lengths(text.as_str());
         Self {
             text,
@@ -220,7 +213,7 @@ impl Content for Chars {
     fn remove(&mut self, elements: Range<usize>) {
         let gone = self.extent_of(elements.clone());
         let bytes = self.bytes_of(elements);
-        let text = self.text.long();
+        let text = &mut self.text;
         text.drain(bytes);
         if let Some(room) = lesser_room(text.len(), text.capacity()) {
             text.shrink_to(room);
@@ -232,7 +225,7 @@ impl Content for Chars {
     fn split_off(&mut self, at: usize) -> Self {
         let byte = self.byte_of(at);
         let Extent { chars, utf16 } = self.extent_of(at..self.len as usize);
-        let text = self.text.long();
+        let text = &mut self.text;
         let mut rest = String::with_capacity(with_room(text.len() - byte));
         rest.push_str(part(text, byte..));
         text.truncate(byte);
@@ -250,14 +243,14 @@ impl Content for Chars {
     }
 
     fn append(&mut self, next: Self) {
-        self.text.push(next.as_str());
+        self.text.push_str(next.as_str());
         self.len += next.len;
         self.utf16 += next.utf16;
     }
 
     fn append_view(&mut self, next: &str) {
         let (len, utf16) = lengths(next);
-        self.text.push(next);
+        self.text.push_str(next);
         self.len += len as u32;
         self.utf16 += utf16 as u32;
     }

@@ -160,9 +160,8 @@ impl<C: Content> Leaf<C> {
 
 #[cfg(test)]
 mod tests {
+    use crate::testing::test;
     use crate::{Doc, ReplicaId, Replicated, Text, Unit};
-    #[cfg(target_arch = "wasm32")]
-    use wasm_bindgen_test::wasm_bindgen_test as test;
 
     /// Who watches goes the long way.
     #[test]

@@ -2,8 +2,7 @@
 
 use super::copies::{bring, exchange, Copy};
 use driftwood_crdt::Edit;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 fn assert_undoes(copy: &mut Copy, write: impl FnOnce(&mut Edit<'_>)) {
     let before = copy.doc.to_value();

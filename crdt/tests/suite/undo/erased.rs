@@ -1,8 +1,7 @@
 //! What was erased does not come back by anybody's undo.
 
 use driftwood_crdt::{Dot, Edit, Journal, ReplicaId};
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 use super::copies::{exchange, pair, Copy};
 

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 
 use driftwood_crdt::{Dot, Expand, Unit, Value};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 use super::copies::{bring, exchange, pair, seen, Copy};
 use super::item;
@@ -115,6 +114,8 @@ fn play(steps: Vec<Step>) -> Result<(), TestCaseError> {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::cases(256))]
+
     /// However many bring the same back before they hear of each other.
     #[test]
     fn are_there_once(

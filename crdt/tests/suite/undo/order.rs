@@ -5,17 +5,10 @@ use std::collections::BTreeMap;
 
 use driftwood_crdt::{Expand, Unit, Value};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 use super::copies::{exchange, pair, Copy};
 
-/// Fewer in wasm, where the point is that the code runs there at all.
-const CASES: u32 = if cfg!(target_arch = "wasm32") {
-    40
-} else {
-    400
-};
 
 /// Who is before whom, as it was first seen.
 #[derive(Default)]
@@ -101,7 +94,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::testing::cases(400))]
 
     #[test]
     fn what_comes_back_stands_where_it_stood(people in 1u64..4, steps in steps()) {

@@ -7,17 +7,10 @@ use std::collections::BTreeSet;
 
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, ReplicaId, Value};
 use proptest::prelude::*;
-#[cfg(target_arch = "wasm32")]
-use wasm_bindgen_test::wasm_bindgen_test as test;
+use crate::testing::test;
 
 use super::copies::{bring, exchange, pair, seen, Copy};
 
-/// Fewer in wasm, where the point is that the code runs there at all.
-const CASES: u32 = if cfg!(target_arch = "wasm32") {
-    40
-} else {
-    400
-};
 
 /// What, and two numbers that say where.
 type Write = (u8, usize, usize);
@@ -146,7 +139,7 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::testing::cases(400))]
 
     #[test]
     fn only_ones_own_is_undone(

@@ -239,6 +239,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
         /// Each byte that comes has a code, and together they are all there can be. They are the best unless those are too long,
         /// and then little worse.
         #[test]
