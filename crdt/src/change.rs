@@ -4,8 +4,9 @@ use crate::limits::Limit;
 use crate::ordered::{self, BTreeMap};
 use crate::plain::plain;
 
-use crate::undo::write::Record as Undoing;
+use crate::container::text::Span;
 use crate::{Dot, DotRun, EditError, Minute, ReplicaId, Stamp};
+use crate::{Sibling, Value};
 
 /// What one change removed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,8 +43,8 @@ pub struct Change {
     removals: Vec<Gone>,
     /// The limit that leaves no room for more changes, and its value.
     pub(crate) full: Option<Limit>,
-    /// What it takes to undo the edit, if somebody wants to.
-    pub(crate) record: Option<Box<Undoing>>,
+    /// The text marks that the current write removed, if the edit is recorded for undo.
+    pub(crate) dropped_marks: Option<Vec<(Span, Sibling<Value>)>>,
     /// All that the write in the making makes alive, where it knows; else it is looked up.
     pub(crate) made: Option<DotRun>,
     /// Whether writes in a container are refused where they would take a plain value away.
@@ -59,7 +60,7 @@ impl Change {
             stamp,
             removals: Vec::new(),
             full: None,
-            record: None,
+            dropped_marks: None,
             made: None,
             keeps_values: false,
         }

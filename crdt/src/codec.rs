@@ -22,7 +22,7 @@ mod step;
 mod value;
 mod varint;
 
-pub(crate) use delta::{Full, STROKE};
+pub(crate) use delta::{read_beside, Full, STROKE};
 pub(crate) use map_page::write as write_map_page;
 pub(crate) use page::{build as build_page, write as write_page};
 pub(crate) use snapshot::{is_paged, load, read_paged, save, write_pages};

@@ -181,7 +181,7 @@ impl Doc {
 
     /// What was noted, once what is of no use any more was let go.
     fn told(&mut self, noted: Noted) -> Changes {
-        let changes = self.inner.store().report(noted);
+        let changes = self.inner.store().containers.report(noted);
         self.inner.store_mut().sweep();
         changes
     }
@@ -314,13 +314,13 @@ impl Doc {
     /// How many containers this copy keeps a record of; for tests.
     #[doc(hidden)]
     pub fn container_count(&self) -> usize {
-        self.inner.store().container_count()
+        self.inner.store().containers.container_count()
     }
 
     /// How many changes made something that is still alive; for tests.
     #[doc(hidden)]
     pub fn live_len(&self) -> usize {
-        self.inner.store().live_len()
+        self.inner.store().containers.live_len()
     }
 
     /// Checks everything that must hold between the parts; for tests.

@@ -117,6 +117,22 @@ impl EditError {
     }
 }
 
+impl Limit {
+    pub(crate) const fn edit_error(self) -> EditError {
+        EditError::Limit {
+            what: self.id(),
+            max: self.max(),
+        }
+    }
+
+    pub(crate) const fn merge_error(self) -> MergeError {
+        MergeError::Limit {
+            what: self.id(),
+            max: self.max(),
+        }
+    }
+}
+
 fn limit_message(id: &'static str) -> &'static str {
     Limit::from_id(id).map_or(id, Limit::message)
 }

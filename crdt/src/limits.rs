@@ -1,8 +1,6 @@
 //! The bounds that keep a hostile or broken peer from exhausting a copy. Local edits keep to the same
 //! ones, so that nothing is made here that others would refuse.
 
-use crate::{EditError, MergeError};
-
 /// Replicas of one document. A delta names twice as many at most, and those are numbers of 16 bits.
 pub const REPLICAS_MAX: usize = 32_768;
 /// The highest seq of a replica: the largest integer that JavaScript's numbers hold exactly.
@@ -75,9 +73,9 @@ impl Limit {
         }
     }
 
-    /// The identifier in the `what` field of [`EditError::Limit`] and [`MergeError::Limit`].
+    /// The identifier in the `what` field of `EditError::Limit` and `MergeError::Limit`.
     /// Programs may compare it, so it never changes.
-    const fn id(self) -> &'static str {
+    pub(crate) const fn id(self) -> &'static str {
         match self {
             Self::Replicas => "replicas of one document",
             Self::Changes => "changes of one replica",
@@ -104,20 +102,6 @@ impl Limit {
             Self::ValueBytes => "too many bytes in a value",
             Self::Counter => "counter total too large",
             Self::Siblings => "too many siblings (concurrent writes to one map entry)",
-        }
-    }
-
-    pub(crate) const fn edit_error(self) -> EditError {
-        EditError::Limit {
-            what: self.id(),
-            max: self.max(),
-        }
-    }
-
-    pub(crate) const fn merge_error(self) -> MergeError {
-        MergeError::Limit {
-            what: self.id(),
-            max: self.max(),
         }
     }
 }

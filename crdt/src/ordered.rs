@@ -48,7 +48,7 @@ pub fn sort_bits<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
         if items.is_sorted_by_key(&key) {
             return;
         }
-        if items.len() >= MANY {
+        if items.len() >= RADIX_MIN {
             return sort_many(items, key);
         }
     }
@@ -61,38 +61,15 @@ pub fn sort_bits<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
 
 /// Sorts numbers, each with its place before.
 fn sort_numbered(order: &mut Vec<(u64, u32)>) {
-    if order.len() < MANY {
+    if order.len() < RADIX_MIN {
         sort(order);
     } else {
         sort_many(order, |&(key, _)| key);
     }
 }
 
-/// Sorts by dots, of which no two are equal.
-pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
-    if items.is_sorted_by_key(&dot) {
-        return;
-    }
-    if cfg!(target_arch = "wasm32") || items.len() < MANY {
-        return sort_by_key(items, dot);
-    }
-    sort_bits(items, |item| dot(item).seq);
-    // Their names differ in all bits, but there are few of them.
-    let mut all = std::collections::BTreeSet::new();
-    let mut recent = [None; 2];
-    for replica in items.iter().map(|item| Some(dot(item).replica)) {
-        if !recent.contains(&replica) {
-            recent = [replica, recent[0]];
-            all.extend(replica);
-        }
-    }
-    let replicas: Vec<ReplicaId> = all.into_iter().collect();
-    let number = |replica| replicas.partition_point(|&other| other < replica);
-    sort_bits(items, |item| number(dot(item).replica) as u64);
-}
-
 /// From so many numbers on it pays to count them.
-const MANY: usize = 512;
+pub(crate) const RADIX_MIN: usize = 512;
 
 fn sort_many<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
     const DIGIT: u32 = 11;
@@ -129,6 +106,29 @@ pub fn sort<T: Ord>(items: &mut [T]) {
     small::sort(items, &mut T::cmp);
     #[cfg(not(target_arch = "wasm32"))]
     items.sort_unstable();
+}
+
+/// Sorts by dots, of which no two are equal.
+pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
+    if items.is_sorted_by_key(&dot) {
+        return;
+    }
+    if cfg!(target_arch = "wasm32") || items.len() < RADIX_MIN {
+        return sort_by_key(items, dot);
+    }
+    sort_bits(items, |item| dot(item).seq);
+    // Their names differ in all bits, but there are few of them.
+    let mut all = std::collections::BTreeSet::new();
+    let mut recent = [None; 2];
+    for replica in items.iter().map(|item| Some(dot(item).replica)) {
+        if !recent.contains(&replica) {
+            recent = [replica, recent[0]];
+            all.extend(replica);
+        }
+    }
+    let replicas: Vec<ReplicaId> = all.into_iter().collect();
+    let number = |replica| replicas.partition_point(|&other| other < replica);
+    sort_bits(items, |item| number(dot(item).replica) as u64);
 }
 
 #[cfg(test)]

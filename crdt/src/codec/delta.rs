@@ -13,7 +13,7 @@ use crate::container::Said;
 use crate::document::{Key, Place};
 use crate::limits::Limit;
 use crate::VersionVector;
-use crate::{limits, Delta, Doc, Dot, DotRun, Minute, ReplicaId, Stamp};
+use crate::{limits, Delta, Dot, DotRun, Minute, ReplicaId, Stamp};
 
 /// The first byte of a delta: that it is written in full, and the flags below.
 const FULL: u8 = 0x08;
@@ -52,21 +52,6 @@ impl Delta {
         let mut out = Writer::new();
         write(&mut out, self, false);
         out.into_vec()
-    }
-
-    /// Reads what [`Self::encode`], [`Self::canonical`] or [`Doc::encode_since`] gave, and checks all that can be checked
-    /// without the document.
-    ///
-    /// # Errors
-    /// When the bytes are anything else: cut off, in another order, over a limit, contradicting
-    /// themselves. The time and memory it takes are bounded by the number of bytes. In what is
-    /// compressed, the offset is that in the bytes that come out.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        if is_paged(bytes) {
-            let whole = Doc::whole_of(snapshot::read_paged(bytes)?);
-            return whole.map_err(|_| Reader::new(bytes).error("invalid snapshot chunk"));
-        }
-        read_beside(bytes, &[])
     }
 
     /// Where a delta starts and what it raises ([`from`](Self::from) and [`to`](Self::to)), of bytes that were
@@ -109,7 +94,10 @@ impl Delta {
 
     /// The greatest stamp among what the delta brings.
     pub fn max_stamp(&self) -> Option<Stamp> {
-        <crate::document::Tree as crate::DotStore>::max_stamp(&self.items, None)
+        self.items
+            .bodies()
+            .filter_map(|body| body.max_stamp(None))
+            .max()
     }
 }
 
@@ -132,7 +120,7 @@ fn check_weight(plain: &[u8], weight: usize) {
 }
 
 /// The delta of a saved document in which the content of some containers stands apart; these by number.
-pub(super) fn read_beside(bytes: &[u8], apart: &[u32]) -> Result<Delta, DecodeError> {
+pub(crate) fn read_beside(bytes: &[u8], apart: &[u32]) -> Result<Delta, DecodeError> {
     match packed::unpack(bytes)? {
         None => read_all(&mut Reader::new(bytes), apart),
         Some((plain, room)) => read_all(&mut Reader::with_room(&plain, room), apart),

@@ -154,7 +154,7 @@ pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Option<Delta>), LoadError> {
     let parts = if is_paged(rest) {
         read_parts(&mut Reader::new(rest), true)?
     } else {
-        (Delta::decode(rest)?, Vec::new())
+        (read_beside(rest, &[])?, Vec::new())
     };
     Ok((parts, removals))
 }

@@ -250,13 +250,11 @@ impl TextBody {
 
     fn drop_marks(&mut self, spans: BTreeSet<Span>, by: Dot, change: &mut Change) {
         for span in spans {
-            if let (Some(record), Some(register)) = (&mut change.record, self.marks.register(&span))
+            if let (Some(dropped), Some(register)) =
+                (&mut change.dropped_marks, self.marks.register(&span))
             {
                 let siblings = register.siblings().iter().cloned();
-                record.marks.extend(siblings.map(|sibling| MapItem {
-                    key: span.clone(),
-                    sibling,
-                }));
+                dropped.extend(siblings.map(|sibling| (span.clone(), sibling)));
             }
             let dots = self.marks.take(&span);
             for mark in dots.iter().flat_map(|run| run.dots()) {

@@ -59,7 +59,8 @@ impl<'a> Edit<'a> {
 
     /// From here on, what is written is remembered, until the edit ends.
     pub(crate) fn record(&mut self) {
-        self.inner.change().record = Some(Box::default());
+        self.inner.store_mut().record = Some(Box::default());
+        self.inner.change().dropped_marks = Some(Vec::new());
     }
 
     /// The map of this name.
@@ -96,12 +97,12 @@ impl<'a> Edit<'a> {
     /// Any container, to be turned into the edit of its kind by `into()`.
     #[inline(always)]
     pub fn at(&mut self, path: &Path) -> NodeEdit<'_> {
-        self.node(|tree| tree.find_or_name(path.steps()))
+        self.node(|tree| tree.containers.find_or_name(path.steps()))
     }
 
     #[inline]
     fn root(&mut self, name: &str, kind: Kind) -> NodeEdit<'_> {
-        self.node(|tree| tree.root_named(name, kind))
+        self.node(|tree| tree.containers.root_named(name, kind))
     }
 
     #[inline]
@@ -167,7 +168,7 @@ impl<'a> Edit<'a> {
     pub fn commit_with_changes(mut self) -> (Delta, Changes) {
         self.close();
         let noted = std::mem::replace(&mut self.noted, Noted::silent());
-        let changes = self.inner.store().report(noted);
+        let changes = self.inner.store().containers.report(noted);
         self.inner.store_mut().sweep();
         (self.inner.commit(), changes)
     }
@@ -190,7 +191,7 @@ impl<'a> Edit<'a> {
     #[inline(always)]
     fn close(&mut self) {
         self.has_ended = true;
-        if self.inner.change().record.is_some() {
+        if self.inner.store().record.is_some() {
             self.remember();
         }
         if self.inner.store().has_erasures() {
@@ -201,7 +202,8 @@ impl<'a> Edit<'a> {
 
     #[inline(never)]
     fn remember(&mut self) {
-        let record = self.inner.change().record.take();
+        let record = self.inner.store_mut().record.take();
+        self.inner.change().dropped_marks = None;
         if let Some(((undo, now_ms), record)) = self.undo.take().zip(record) {
             undo.remember(record.writes, now_ms);
         }

@@ -74,7 +74,7 @@ impl Tree {
         })
     }
 
-    fn home_of(&self, dot: Dot) -> Option<&Body> {
+    pub(crate) fn home_of(&self, dot: Dot) -> Option<&Body> {
         let (_, id) = self.homes.first_of(DotRun { start: dot, len: 1 })?;
         Some(&self.get(id).body)
     }

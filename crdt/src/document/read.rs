@@ -60,7 +60,7 @@ impl<'a> NodeRef<'a> {
     pub(super) fn new(tree: &'a Tree, path: &Path) -> Self {
         Self {
             tree,
-            at: tree.find(path.steps()),
+            at: tree.containers.find(path.steps()),
         }
     }
 
@@ -80,7 +80,9 @@ impl<'a> NodeRef<'a> {
     }
 
     fn child(&self, key: KeyRef<'_>, kind: Kind) -> NodeRef<'a> {
-        let at = self.at.and_then(|at| self.tree.child_at(at, key, kind));
+        let at = self
+            .at
+            .and_then(|at| self.tree.containers.child_at(at, key, kind));
         NodeRef {
             tree: self.tree,
             at,

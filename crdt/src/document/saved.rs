@@ -3,7 +3,7 @@
 
 use super::tree::Noted;
 use super::Doc;
-use crate::codec::{self, Paged};
+use crate::codec::{self, DecodeError, Paged, Reader};
 use crate::container::Changes;
 use crate::{Delta, ImportError, LoadError, MergeError, ReplicaId, VersionVector};
 
@@ -114,7 +114,7 @@ impl Doc {
     }
 
     /// The same delta with all in its place.
-    pub(crate) fn whole_of(parts: (Delta, Vec<Paged>)) -> Result<Delta, MergeError> {
+    fn whole_of(parts: (Delta, Vec<Paged>)) -> Result<Delta, MergeError> {
         let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, Noted::silent())?;
         Ok(doc.delta_since(&VersionVector::new()))
     }
@@ -128,5 +128,22 @@ impl Doc {
         let (doc, changes) = Self::of_parts(self.replica(), codec::read_paged(bytes)?, noted)?;
         *self = doc;
         Ok(changes)
+    }
+}
+
+impl Delta {
+    /// Reads what [`Self::encode`], [`Self::canonical`] or [`Doc::encode_since`] gave, and checks all that can be checked
+    /// without the document.
+    ///
+    /// # Errors
+    /// When the bytes are anything else: cut off, in another order, over a limit, contradicting
+    /// themselves. The time and memory it takes are bounded by the number of bytes. In what is
+    /// compressed, the offset is that in the bytes that come out.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        if codec::is_paged(bytes) {
+            let whole = Doc::whole_of(codec::read_paged(bytes)?);
+            return whole.map_err(|_| Reader::new(bytes).error("invalid snapshot chunk"));
+        }
+        codec::read_beside(bytes, &[])
     }
 }

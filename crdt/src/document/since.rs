@@ -73,7 +73,7 @@ impl Doc {
         let mut containers: Vec<(Path, Vec<Difference>)> = found
             .into_iter()
             .filter(|(_, differences)| !differences.is_empty())
-            .map(|(id, differences)| (tree.path(id), differences))
+            .map(|(id, differences)| (tree.containers.path(id), differences))
             .collect();
         ordered::sort_by(&mut containers, |(a, _), (b, _)| a.cmp(b));
         let is_forgotten =

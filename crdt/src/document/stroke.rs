@@ -130,7 +130,7 @@ fn thing_of(body: &Body, made: DotRun) -> Option<Thing<'_>> {
 
 impl Tree {
     /// Writes the way to a container, from the top; `None` if somebody else's element is on it. Gives its place on it.
-    fn write_path(
+    pub(crate) fn write_path(
         &self,
         id: ContainerId,
         is_last: bool,
@@ -153,16 +153,16 @@ impl Tree {
 
     /// The containers from this one up that these dots mark as there, the innermost first; `None` if they do
     /// anything else.
-    fn marked(&self, mut id: ContainerId, mut dots: DotRun) -> Option<Made> {
+    pub(crate) fn marked(&self, mut id: ContainerId, mut dots: DotRun) -> Option<Made> {
         let mut made = Made::default();
         if dots.len == 0 {
             return Some(made);
         }
-        let mut at = self.depth(id);
+        let mut at = self.containers.depth(id);
         while id != ROOT && dots.len > 0 {
             at -= 1;
             let Container { parent, step, .. } = self.get(id);
-            let (step, map) = (step.as_ref()?, self.map_body(*parent));
+            let (step, map) = (step.as_ref()?, self.containers.map_body(*parent));
             if let Some(((name, kind), mark)) = map.and_then(|map| map.children.written(dots.start))
             {
                 if *kind != step.kind || !step.key.is_name(name) {

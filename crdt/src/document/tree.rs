@@ -18,19 +18,19 @@ mod written;
 use super::departed::Departed;
 use super::erasures::Erasures;
 use super::homes::Homes;
-use super::path::{Key, Kind, Path, Step};
+use super::path::{Key, Kind, Step};
 use super::stroke::Replaced;
-use crate::container::{Body, ChangeKind, MapBody, Touched};
+use crate::container::{Body, ChangeKind, Touched};
 use crate::limits::Limit;
 use crate::ordered::BTreeSet;
+use crate::undo::write::Record;
 use crate::{limits, Dot, DotRun, DotSet, EditError};
 use children::Children;
 use kept::Kept;
-pub(crate) use named::Listed;
+pub(crate) use named::{ContainerTree, Listed};
 use placed::Placed;
 pub(crate) use report::Noted;
 pub(crate) use seen::Seen;
-use shelf::Shelf;
 pub(crate) use way::Way;
 use written::Written;
 
@@ -54,29 +54,22 @@ pub(crate) struct Container {
 }
 
 /// All containers of a document.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(crate) struct Tree {
-    containers: Shelf,
+    pub(crate) containers: ContainerTree,
     pub(super) homes: Homes,
     pub(super) departed: Departed,
     erasures: Erasures,
-    /// The numbers of containers that were let go.
-    free: BTreeSet<ContainerId>,
-    /// Containers that may be of no use any more: looked at when the edit or merge ends. One may be here several times.
-    loose: Vec<ContainerId>,
     /// Whether the skeletons of what was erased stay, for older changes that may hang on them.
     keeps_skeletons: bool,
-    /// The container that was named last at the top.
-    last_root: ContainerId,
-    /// The container that was written to last, if it can be written to again without a look at what
-    /// it is in: all of that says that it is there, and nothing else was changed since.
-    ready: Option<ContainerId>,
     kept: Kept,
-    placed: Placed,
+    pub(crate) mark_cache: Placed,
     /// The texts that are ready to be written in.
     written: Written,
     /// The last write to a text, so that its delta is made without a search.
     pub(super) replaced: Option<Replaced>,
+    /// The undo record of the current edit, if it is recorded.
+    pub(crate) record: Option<Box<Record>>,
 }
 
 impl Container {
@@ -91,88 +84,38 @@ impl Container {
     }
 }
 
-impl Default for Tree {
-    fn default() -> Self {
-        Self {
-            containers: Shelf::new(Container::top()),
-            homes: Homes::default(),
-            departed: Departed::default(),
-            erasures: Erasures::default(),
-            free: BTreeSet::new(),
-            loose: Vec::new(),
-            keeps_skeletons: false,
-            last_root: ROOT,
-            ready: None,
-            kept: Kept::default(),
-            placed: Placed::default(),
-            written: Written::default(),
-            replaced: None,
-        }
-    }
-}
-
 impl Tree {
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn get(&self, id: ContainerId) -> &Container {
-        &self.containers[id]
+        &self.containers.arena[id]
     }
 
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     #[cfg_attr(target_arch = "wasm32", inline)]
     pub(crate) fn body_mut(&mut self, id: ContainerId) -> &mut Body {
-        if self.ready != Some(id) {
-            self.ready = None;
+        if self.containers.ready != Some(id) {
+            self.containers.ready = None;
         }
-        if self.written.last != id || !self.placed.is_empty() || !self.kept.has_forgotten(id) {
+        if self.written.last != id || !self.mark_cache.is_empty() || !self.kept.has_forgotten(id) {
             self.leave_derived(id);
         }
-        &mut self.containers[id].body
+        &mut self.containers.arena[id].body
+    }
+
+    /// Returns the most recently changed container, if it is a hydrated, non-empty text.
+    #[inline]
+    pub(crate) fn written_text(&self) -> Option<ContainerId> {
+        self.written.last_text(&self.containers.arena)
     }
 
     /// Lets go of what was derived from a container that is about to change.
     #[inline(never)]
     fn leave_derived(&mut self, id: ContainerId) {
         self.kept.forget(id);
-        self.take_placed(id);
+        self.mark_cache.take(id);
         if self.written.last != id {
-            self.turn_to(id);
+            self.written.turn_to(id, &mut self.containers.arena);
         }
-    }
-
-    pub(crate) fn map_body(&self, id: ContainerId) -> Option<&MapBody> {
-        match &self.get(id).body {
-            Body::Map(map) => Some(map),
-            _ => None,
-        }
-    }
-
-    /// Adds a container that was never named here; the caller sees to it that it is listed.
-    fn add(&mut self, parent: ContainerId, step: Step) -> ContainerId {
-        let container = Container {
-            parent,
-            body: Body::new(step.kind),
-            step: Some(step),
-            children: Children::default(),
-            live: 0,
-        };
-        let id = match self.free.pop_first() {
-            Some(id) => {
-                self.containers[id] = container;
-                id
-            }
-            None => self.containers.push(container),
-        };
-        self.loose.push(id);
-        id
-    }
-
-    /// How many containers one is in, the top included; O(that).
-    pub(in crate::document) fn depth(&self, id: ContainerId) -> usize {
-        self.ancestors(id).count() - 1
-    }
-
-    pub(crate) fn find(&self, steps: &[Step]) -> Option<ContainerId> {
-        steps.iter().try_fold(ROOT, |id, step| self.child(id, step))
     }
 
     /// The container in which an element is, if something lives there: then all that this is in is there too.
@@ -183,88 +126,20 @@ impl Tree {
             len: 1,
         };
         let (_, id) = self.homes.seek(one)?;
-        self.is_awake(id).then_some(id)
-    }
-
-    /// Whether something lives in a container.
-    pub(in crate::document) fn is_awake(&self, id: ContainerId) -> bool {
-        self.get(id).live > 0
-    }
-
-    /// The path of a container.
-    pub(crate) fn path(&self, id: ContainerId) -> Path {
-        let mut steps: Vec<Step> = self.ancestors(id).filter_map(|c| c.step.clone()).collect();
-        steps.reverse();
-        Path::from_steps(steps)
-    }
-
-    /// Whether it is the container of a path.
-    pub(crate) fn is_at(&self, mut id: ContainerId, path: &Path) -> bool {
-        for step in path.steps().iter().rev() {
-            let container = self.get(id);
-            if container.step.as_ref() != Some(step) {
-                return false;
-            }
-            id = container.parent;
-        }
-        id == ROOT
-    }
-
-    /// The container and what it is in, up to the top.
-    fn ancestors(&self, id: ContainerId) -> impl Iterator<Item = &Container> {
-        let mut next = Some(id);
-        std::iter::from_fn(move || {
-            let id = next?;
-            next = (id != ROOT).then(|| self.get(id).parent);
-            Some(self.get(id))
-        })
-    }
-
-    /// The containers inside of this one, itself included.
-    pub(crate) fn subtree(&self, id: ContainerId) -> Vec<ContainerId> {
-        let mut all = vec![id];
-        let mut next = 0;
-        while next < all.len() {
-            all.extend(self.children(all[next]));
-            next += 1;
-        }
-        all
-    }
-
-    /// Whether a container is in a map: said to be, or with something alive in it.
-    pub(crate) fn has_slot(&self, map: ContainerId, step: &Step) -> bool {
-        let lives = self
-            .child(map, step)
-            .is_some_and(|id| self.get(id).live > 0);
-        lives || self.is_held(map, step)
-    }
-
-    /// The containers of every kind at a key, and all inside of them.
-    pub(crate) fn subtrees_at(&self, parent: ContainerId, key: impl Into<Key>) -> Vec<ContainerId> {
-        if !self.has_children(parent) {
-            return Vec::new();
-        }
-        let mut living = self.all_at(parent, &key.into());
-        living.retain(|&id| self.get(id).live > 0);
-        living
-    }
-
-    /// As [`Self::subtrees_at`], and those in which nothing lives.
-    pub(crate) fn all_at(&self, parent: ContainerId, key: &Key) -> Vec<ContainerId> {
-        let children = self.children_at(parent, key.borrowed());
-        children.flat_map(|(_, id)| self.subtree(id)).collect()
+        self.containers.is_awake(id).then_some(id)
     }
 
     /// Removes dots from one container and notes what happened.
     pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, noted: &mut Noted) {
         let before = self.get(id).body.live_len();
         self.note_departing(id, dots);
-        let places = self.take_placed(id);
+        let places = self.mark_cache.take(id);
         let change = self.body_mut(id).remove(dots);
         if let Some(places) = places {
-            self.shift_placed(id, places, &change, BTreeSet::new());
+            self.mark_cache
+                .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
         }
-        self.note(id, change, noted);
+        self.containers.note(id, change, noted);
         self.unsettle(dots.runs(), Some(id));
         self.recount(id, before, noted);
     }
@@ -272,7 +147,9 @@ impl Tree {
     /// Remembers the names of what is about to be deleted.
     pub(super) fn note_departing(&mut self, id: ContainerId, dots: &DotSet) {
         for (dot, what) in self.get(id).body.names_of(dots) {
-            self.loose.extend(self.departed.note(dot, id, what));
+            self.containers
+                .loose
+                .extend(self.departed.note(dot, id, what));
         }
     }
 
@@ -291,7 +168,7 @@ impl Tree {
         (came, went): (usize, usize),
         noted: &mut Noted,
     ) {
-        let container = &mut self.containers[id];
+        let container = &mut self.containers.arena[id];
         let before = container.live;
         container.live = before + came - went;
         let lives = container.live > 0;
@@ -304,9 +181,9 @@ impl Tree {
     #[inline(never)]
     fn wake(&mut self, id: ContainerId, lives: bool, noted: &mut Noted) {
         if !lives {
-            self.loose.push(id);
+            self.containers.loose.push(id);
         }
-        if self.dozes(id, lives, noted) {
+        if self.containers.dozes(id, lives, noted) {
             return;
         }
         let Container {
@@ -317,16 +194,25 @@ impl Tree {
                 self.body_mut(parent).keep(element, kind, lives)
             }
             // Nothing else says that it is there: the key comes and goes with what lives in it.
-            Some((Key::Name(name), step)) if !noted.is_silent() && !self.is_held(parent, step) => {
+            Some((Key::Name(name), step))
+                if !noted.is_silent() && !self.containers.is_held(parent, step) =>
+            {
                 Some(ChangeKind::Map(Touched::one(String::from(&**name))))
             }
             _ => None,
         };
         if let Some(change) = change {
-            self.note(parent, change, noted);
+            self.containers.note(parent, change, noted);
         }
         if id != ROOT {
             self.count(parent, (lives.into(), (!lives).into()), noted);
+        }
+    }
+
+    /// Lets go of the elements in which nothing lives after all.
+    fn settle_dozing(&mut self, noted: &mut Noted) {
+        for id in noted.dozing.take().into_iter().flatten() {
+            self.wake(id, false, noted);
         }
     }
 
@@ -343,7 +229,7 @@ impl Tree {
                 if only.is_some_and(|id| id != home) {
                     continue;
                 }
-                let body = &self.containers[home].body;
+                let body = &self.containers.arena[home].body;
                 if body.is_sequence() {
                     for gone in body.unnamed_in(part) {
                         self.homes.cut_out(gone);
@@ -358,16 +244,19 @@ impl Tree {
     /// Checks what must hold between the parts.
     #[cfg(any(test, debug_assertions))]
     pub(crate) fn assert_invariants(&self) {
-        for (id, container) in self.containers.iter().enumerate() {
+        for (id, container) in self.containers.arena.iter().enumerate() {
             match &container.body {
                 Body::Text(text) => text.assert_invariants(),
                 Body::List(list) => list.assert_invariants(),
                 Body::Tree(tree) => tree.assert_invariants(),
                 _ => {}
             }
-            let children = self.children(id as ContainerId);
+            let children = self.containers.children(id as ContainerId);
             let below = children.filter(|&child| self.get(child).live > 0);
-            assert!(!self.free.contains(&(id as ContainerId)) || container.step.is_none());
+            assert!(
+                !self.containers.arena.free.contains(&(id as ContainerId))
+                    || container.step.is_none()
+            );
             assert_eq!(
                 container.live,
                 container.body.live_len() + below.count(),

@@ -33,7 +33,7 @@ impl NodeEdit<'_> {
             shape = Shape::empty(self.kind());
         }
         self.check_writable()?;
-        shape.check(self.tree.path(self.at).steps().len())?;
+        shape.check(self.tree.containers.path(self.at).steps().len())?;
         assign(self.again(), shape)
     }
 

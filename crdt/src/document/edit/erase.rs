@@ -90,9 +90,9 @@ impl NodeEdit<'_> {
     fn known_at(&self, keys: impl IntoIterator<Item = Key>) -> DotSet {
         let inside = keys
             .into_iter()
-            .flat_map(|key| self.tree.all_at(self.at, &key));
+            .flat_map(|key| self.tree.containers.all_at(self.at, &key));
         let inside: Vec<ContainerId> = inside.collect();
-        self.tree.known_in(&inside)
+        self.tree.containers.known_in(&inside)
     }
 
     fn erase_slot(&mut self, name: &str, kind: Kind) -> Result<bool, EditError> {
@@ -100,12 +100,14 @@ impl NodeEdit<'_> {
             key: name.into(),
             kind,
         };
-        let Some(id) = self.tree.child(self.at, &step) else {
+        let Some(id) = self.tree.containers.child(self.at, &step) else {
             return Ok(false);
         };
         let (first, known) = (
             self.change.last(),
-            self.tree.known_in(&self.tree.subtree(id)),
+            self.tree
+                .containers
+                .known_in(&self.tree.containers.subtree(id)),
         );
         self.delete_slot(name, kind)?;
         Ok(self.erased(first, known))
@@ -118,10 +120,10 @@ impl NodeEdit<'_> {
             key: name.into(),
             kind,
         };
-        let inside = self.tree.child(self.at, &step);
-        let mut inside = inside.map_or(Vec::new(), |id| self.tree.subtree(id));
+        let inside = self.tree.containers.child(self.at, &step);
+        let mut inside = inside.map_or(Vec::new(), |id| self.tree.containers.subtree(id));
         inside.retain(|&id| self.tree.get(id).body.live_len() > 0);
-        let map = self.tree.map_body(self.at);
+        let map = self.tree.containers.map_body(self.at);
         let marked = map.is_some_and(|map| map.children.register(&slot).is_some());
         if !marked && inside.is_empty() {
             return Ok(());

@@ -33,8 +33,8 @@ impl MapEdit<'_> {
             },
             |_| changes,
         )?;
-        if self.0.tree.has_children(self.0.at) {
-            let inside = self.0.tree.subtrees_at(self.0.at, key);
+        if self.0.tree.containers.has_children(self.0.at) {
+            let inside = self.0.tree.containers.subtrees_at(self.0.at, key);
             self.0.clear_after(inside, by);
         }
         Ok(())
@@ -46,7 +46,7 @@ impl MapEdit<'_> {
     /// As [`Self::set`].
     pub fn delete(&mut self, key: &str) -> Result<bool, EditError> {
         self.0.check_writable()?;
-        if self.0.tree.seen_at(self.0.at, key).is_none() {
+        if self.0.tree.containers.seen_at(self.0.at, key).is_none() {
             return Ok(false);
         }
         let dots = dots_at(&self.0.tree.get(self.0.at).body, key);
@@ -59,7 +59,7 @@ impl MapEdit<'_> {
             change.removed(by, map(body).take_marks(key));
             Ok((by, changes))
         })?;
-        let inside = self.0.tree.subtrees_at(self.0.at, key);
+        let inside = self.0.tree.containers.subtrees_at(self.0.at, key);
         self.0.clear_after(inside, by);
         Ok(true)
     }

@@ -6,11 +6,11 @@ use crate::container::{Body, ChangeKind, Touched};
 use crate::document::path::{Key, KeyRef, Kind, Path, Step};
 use crate::document::tree::{ContainerId, Way};
 use crate::undo::write::{Lost, Part, Record, Write};
-use crate::{Change, Dot, DotRun, DotSet, EditError, Interval, VersionVector};
+use crate::{Change, Dot, DotRun, DotSet, EditError, Interval, MapItem, VersionVector};
 
 impl NodeEdit<'_> {
     pub(super) fn child(&mut self, key: KeyRef<'_>, kind: Kind) -> NodeEdit<'_> {
-        let at = self.tree.child_named_at(self.at, key, kind);
+        let at = self.tree.containers.child_named_at(self.at, key, kind);
         NodeEdit {
             tree: self.tree,
             change: self.change,
@@ -27,19 +27,23 @@ impl NodeEdit<'_> {
     /// The same; gives the way up that had to be looked at for it.
     fn checked_way(&self) -> Result<Way, EditError> {
         self.change.check_room()?;
-        let (tree, way) = (&*self.tree, self.tree.way_from(self.at));
-        if self.change.keeps_values && tree.hides_value(way) {
+        let (tree, way) = (&*self.tree, self.tree.containers.way_from(self.at));
+        if self.change.keeps_values && tree.containers.hides_value(way) {
             return Err(EditError::ValueThere);
         }
-        let checked = tree.check_writable(way);
-        debug_assert_eq!(checked, tree.check_writable(tree.whole_way(self.at)));
+        let checked = tree.containers.check_writable(way);
+        debug_assert_eq!(
+            checked,
+            tree.containers
+                .check_writable(tree.containers.whole_way(self.at))
+        );
         checked.map(|()| way)
     }
 
     /// Whether a reader finds the container.
     pub(super) fn is_found(&self) -> bool {
-        let way = self.tree.whole_way(self.at);
-        self.tree.check_writable(way).is_ok() && self.tree.is_there(self.at)
+        let way = self.tree.containers.whole_way(self.at);
+        self.tree.containers.check_writable(way).is_ok() && self.tree.containers.is_there(self.at)
     }
 
     pub(super) fn again(&mut self) -> NodeEdit<'_> {
@@ -54,7 +58,7 @@ impl NodeEdit<'_> {
     /// That something goes at a key of a map, for whoever wants to know.
     pub(super) fn changes_at(&mut self, map: ContainerId, key: &str) -> ChangeKind {
         if self.noted.is_silent() {
-            self.tree.loosen_at(map, key);
+            self.tree.containers.loosen_at(map, key);
         }
         self.told_at(key)
     }
@@ -87,9 +91,9 @@ impl NodeEdit<'_> {
     /// can be written to without a look at what it is in.
     #[inline(always)]
     pub(super) fn is_plain(&self) -> bool {
-        self.tree.is_ready(self.at)
+        self.tree.containers.is_ready(self.at)
             && self.noted.is_silent()
-            && self.change.record.is_none()
+            && self.tree.record.is_none()
             && self.change.full.is_none()
     }
 
@@ -131,18 +135,23 @@ impl NodeEdit<'_> {
                 return Err(refused);
             }
         };
-        self.tree.note(self.at, change, self.noted);
+        self.tree.containers.note(self.at, change, self.noted);
         let part = self.with_record(|record, path| record.take_part(path, made.into()));
         let mut marks: Vec<Write> = Vec::new();
-        if !self.tree.is_ready(self.at) {
-            let unmarked = self.tree.unmarked(way);
-            debug_assert_eq!(unmarked, self.tree.unmarked(self.tree.whole_way(self.at)));
+        if !self.tree.containers.is_ready(self.at) {
+            let unmarked = self.tree.containers.unmarked(way);
+            debug_assert_eq!(
+                unmarked,
+                self.tree
+                    .containers
+                    .unmarked(self.tree.containers.whole_way(self.at))
+            );
             for (parent, step) in unmarked {
                 marks.extend(self.mark(parent, step).map(Write::from));
             }
             // What it is in may be there only for what was in it.
-            if self.tree.is_awake(self.at) {
-                self.tree.set_ready(self.at);
+            if self.tree.containers.is_awake(self.at) {
+                self.tree.containers.set_ready(self.at);
             }
         }
         let has_lost = part.as_ref().is_some_and(|part| !part.lost.is_empty());
@@ -166,14 +175,17 @@ impl NodeEdit<'_> {
         &mut self,
         take: impl FnOnce(&mut Record, Path) -> R,
     ) -> Option<R> {
-        let record = self.change.record.as_mut()?;
-        Some(take(record, self.tree.path(self.at)))
+        let record = self.tree.record.as_mut()?;
+        for (key, sibling) in std::mem::take(self.change.dropped_marks.as_mut()?) {
+            record.marks.push(MapItem { key, sibling });
+        }
+        Some(take(record, self.tree.containers.path(self.at)))
     }
 
     /// Before a write: says which dots of the container it is about to remove.
     pub(super) fn losing(&mut self, dots: impl FnOnce(&Body) -> DotSet) {
-        if let Some(record) = &mut self.change.record {
-            let body = &self.tree.get(self.at).body;
+        if let Some(record) = &mut self.tree.record {
+            let body = &self.tree.containers.get(self.at).body;
             record.lost = Lost::capture(body, &dots(body));
         }
     }
@@ -248,7 +260,7 @@ impl NodeEdit<'_> {
     /// Makes a map say that a container is there, in place of the plain value that was.
     pub(super) fn mark(&mut self, parent: ContainerId, Step { key, kind }: Step) -> Option<Part> {
         let Key::Name(name) = key else { return None };
-        let lost = self.change.record.is_some().then(|| {
+        let lost = self.tree.record.is_some().then(|| {
             let body = &self.tree.get(parent).body;
             let slot = ((*name).into(), kind);
             let replaced = body.as_map().map(|map| {
@@ -270,26 +282,26 @@ impl NodeEdit<'_> {
             unreachable!("setting a mark is never refused")
         };
         let change = self.told_at(&name);
-        self.tree.note(parent, change, self.noted);
-        lost.map(|lost| Part::new(self.tree.path(parent), made.into(), lost))
+        self.tree.containers.note(parent, change, self.noted);
+        lost.map(|lost| Part::new(self.tree.containers.path(parent), made.into(), lost))
     }
 
     /// The containers in these elements or nodes.
     fn subtrees_of(&self, dots: Vec<&Dot>) -> Vec<ContainerId> {
         let inside = dots.into_iter();
         inside
-            .flat_map(|&dot| self.tree.subtrees_at(self.at, dot))
+            .flat_map(|&dot| self.tree.containers.subtrees_at(self.at, dot))
             .collect()
     }
 
     /// Removes what is in these containers, as part of the change `by`.
     fn clear(&mut self, containers: Vec<ContainerId>, by: Dot) {
-        if let Some(record) = &mut self.change.record {
+        if let Some(record) = &mut self.tree.record {
             let parts = containers.iter().map(|&id| {
-                let body = &self.tree.get(id).body;
+                let body = &self.tree.containers.get(id).body;
                 let lost = Lost::capture(body, &body.live());
-                let kept = self.tree.kept_below(id, self.at);
-                let part = Part::new(self.tree.path(id), DotSet::new(), lost);
+                let kept = self.tree.containers.kept_below(id, self.at);
+                let part = Part::new(self.tree.containers.path(id), DotSet::new(), lost);
                 Part { kept, ..part }
             });
             record.inside.extend(parts);
@@ -333,7 +345,7 @@ impl NodeEdit<'_> {
 
     /// Removes what is in these containers, as part of the change `by` that is written already.
     pub(super) fn clear_after(&mut self, containers: Vec<ContainerId>, by: Dot) {
-        let record = self.change.record.as_ref();
+        let record = self.tree.record.as_ref();
         let write = record.and_then(|record| record.writes.last());
         // Where nothing said that they were there, what was in them was all that showed them.
         let were_kept = write.is_some_and(|write| write.parts[0].lost.is_empty());
@@ -343,7 +355,7 @@ impl NodeEdit<'_> {
     /// The same; `were_kept` if they were only in sight for what is in them.
     fn clear_with(&mut self, containers: Vec<ContainerId>, by: Dot, were_kept: bool) {
         self.clear(containers, by);
-        let vanished = self.change.record.is_some() && !self.is_found();
+        let vanished = self.tree.record.is_some() && !self.is_found();
         self.with_record(|record, _| {
             let inside = std::mem::take(&mut record.inside);
             let parts = &mut record.writes.last_mut()?.parts;

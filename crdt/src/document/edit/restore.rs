@@ -64,16 +64,17 @@ impl<'a> Then<'a> {
     }
 
     fn child(self, step: &Step) -> Self {
-        let at = self.at.and_then(|at| self.tree.child(at, step));
+        let at = self.at.and_then(|at| self.tree.containers.child(at, step));
         Self { at, ..self }
     }
 
     fn seen_at(self, key: &str) -> Option<Seen<'a>> {
-        self.tree.seen_at(self.at?, key)
+        self.tree.containers.seen_at(self.at?, key)
     }
 
     fn has(self, step: &Step) -> bool {
-        self.at.is_some_and(|at| self.tree.has_slot(at, step))
+        self.at
+            .is_some_and(|at| self.tree.containers.has_slot(at, step))
     }
 
     fn to_value(self) -> Value {
@@ -111,8 +112,11 @@ impl NodeEdit<'_> {
     }
 
     fn restore_map(&mut self, then: Then<'_>) -> Result<(), EditError> {
-        let seen = then.at.map(|at| then.tree.seen(at)).unwrap_or_default();
-        let seen = seen.into_iter().chain(self.tree.seen(self.at));
+        let seen = then
+            .at
+            .map(|at| then.tree.containers.seen(at))
+            .unwrap_or_default();
+        let seen = seen.into_iter().chain(self.tree.containers.seen(self.at));
         let keys: BTreeSet<String> = seen.map(|(key, _)| key.to_owned()).collect();
         keys.iter().try_for_each(|key| self.restore_key(key, then))
     }

@@ -72,12 +72,13 @@ impl Edit<'_> {
             return false;
         };
         let tree = self.inner.store();
-        let (Lost::Map(entries), Some(map)) = (lost, tree.find(names.path(at).steps())) else {
+        let (Lost::Map(entries), Some(map)) = (lost, tree.containers.find(names.path(at).steps()))
+        else {
             return false;
         };
         entries
             .iter()
-            .all(|entry| match tree.seen_at(map, &entry.key) {
+            .all(|entry| match tree.containers.seen_at(map, &entry.key) {
                 Some(Seen::Container(id)) => {
                     matches!(entry.what, Slot::Child(kind) if kind == tree.get(id).body.kind())
                 }
@@ -113,7 +114,7 @@ impl NodeEdit<'_> {
     ) -> Option<Restored> {
         self.change.check_room().ok()?;
         let may_be_filled = part.vanished || part.kept > 0 && self.above(part.kept).is_found();
-        if !(may_be_filled && self.tree.is_known(self.at) || self.is_found()) {
+        if !(may_be_filled && self.tree.containers.is_known(self.at) || self.is_found()) {
             return None;
         }
         let replica = self.change.replica();
@@ -141,7 +142,7 @@ impl NodeEdit<'_> {
         let Ok((seen, new)) = written else {
             unreachable!("what was there once can be there again")
         };
-        self.tree.note(self.at, seen, self.noted);
+        self.tree.containers.note(self.at, seen, self.noted);
         match &part.lost {
             Lost::Text { pieces, .. } => self.move_marks(pieces, names),
             Lost::Map(entries) => self.name_children(entries),
@@ -171,7 +172,7 @@ impl NodeEdit<'_> {
         let Ok((seen, new)) = written else {
             unreachable!("a tally can be written anew")
         };
-        self.tree.note(self.at, seen, self.noted);
+        self.tree.containers.note(self.at, seen, self.noted);
         Restored {
             new: new.into(),
             gone: plan.gone,
@@ -184,6 +185,7 @@ impl NodeEdit<'_> {
         for entry in entries {
             if let Slot::Child(kind) = entry.what {
                 self.tree
+                    .containers
                     .child_named_at(self.at, entry.key.as_str().into(), kind);
             }
         }
@@ -215,7 +217,7 @@ impl NodeEdit<'_> {
         let Ok((seen, _)) = moved else {
             unreachable!("marks can be moved")
         };
-        self.tree.note(self.at, seen, self.noted);
+        self.tree.containers.note(self.at, seen, self.noted);
     }
 
     /// Removes what a write made and gives it.
@@ -240,7 +242,7 @@ impl NodeEdit<'_> {
         let Ok((seen, _)) = written else {
             unreachable!("what is there can be removed")
         };
-        self.tree.note(self.at, seen, self.noted);
+        self.tree.containers.note(self.at, seen, self.noted);
         lost
     }
 }

@@ -66,8 +66,8 @@ pub struct CounterEdit<'e>(pub(super) NodeEdit<'e>);
 impl NodeEdit<'_> {
     /// Before adding to a counter: says what this replica had added until then.
     fn adding(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
-        if let Some(record) = &mut self.change.record {
-            let own = own(&self.tree.get(self.at).body);
+        if let Some(record) = &mut self.tree.record {
+            let own = own(&self.tree.containers.get(self.at).body);
             let tallies = own.into_iter().collect();
             record.lost = Lost::Counter { tallies, added };
         }

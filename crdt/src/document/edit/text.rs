@@ -103,13 +103,16 @@ impl TextEdit<'_> {
             text_mut(body).mark(&mut places, range, name, says, change);
             Ok(((), ChangeKind::Text(TextPatch::of_marks(range).into())))
         })?;
-        self.0.tree.keep_placed(self.0.at, places);
+        self.0.tree.mark_cache.put(self.0.at, places);
         Ok(())
     }
 
     /// Where all marks of the text are, to be remembered again.
     fn places(&self) -> Places {
-        self.0.tree.places_in(self.0.at, self.body())
+        self.0
+            .tree
+            .mark_cache
+            .take_or_compute(self.0.at, self.body())
     }
 
     /// The marks of the character after an offset, which is inside of the text.
@@ -117,7 +120,7 @@ impl TextEdit<'_> {
         let places = self.places();
         let at = self.body().chars.resolve(unit, offset)?;
         let marks = self.body().marks_at(&places, at.chars);
-        self.0.tree.keep_placed(self.0.at, places);
+        self.0.tree.mark_cache.put(self.0.at, places);
         Ok(marks)
     }
 
@@ -165,7 +168,7 @@ impl TextEdit<'_> {
         if range.start == range.end && new.is_empty() {
             return text(&self.0).chars.resolve(unit, range.start).map(drop);
         }
-        if self.0.is_plain() && !self.0.tree.is_placed(self.0.at) {
+        if self.0.is_plain() && !self.0.tree.mark_cache.contains(self.0.at) {
             if let Some(replaced) = self.0.replace_plain(unit, &range, new) {
                 return replaced;
             }
@@ -181,7 +184,7 @@ impl TextEdit<'_> {
         range: Range<usize>,
         new: &str,
     ) -> Result<(), EditError> {
-        let places = self.0.tree.take_placed(self.0.at);
+        let places = self.0.tree.mark_cache.take(self.0.at);
         let mut replaced = None;
         self.0.losing(|body| match body {
             Body::Text(text) => text.dots_in(unit, range.clone()),
@@ -211,7 +214,7 @@ impl TextEdit<'_> {
             let inserted = new.chars().count();
             self.body()
                 .shift(&mut places, (at.chars, deleted.chars), inserted);
-            self.0.tree.keep_placed(self.0.at, places);
+            self.0.tree.mark_cache.put(self.0.at, places);
         }
         Ok(())
     }

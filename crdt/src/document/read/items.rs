@@ -121,7 +121,7 @@ impl<'a> ListRef<'a> {
             Element::Child(kind) => {
                 let dot = dot.expect("what has a container in it has a name");
                 let tree = self.0.tree;
-                let find = |list| tree.child_along(next, list, dot.into(), kind);
+                let find = |list| tree.containers.child_along(next, list, dot.into(), kind);
                 ItemRef::Container(NodeRef::at_id(tree, self.0.at.and_then(find)), kind)
             }
         }

@@ -13,11 +13,11 @@ pub struct MapRef<'a>(pub(super) NodeRef<'a>);
 
 impl<'a> MapRef<'a> {
     fn map(&self) -> Option<&'a MapBody> {
-        self.0.tree.map_body(self.0.at?)
+        self.0.tree.containers.map_body(self.0.at?)
     }
 
     pub(super) fn seen(&self, key: &str) -> Option<Seen<'a>> {
-        self.0.tree.seen_at(self.0.at?, key)
+        self.0.tree.containers.seen_at(self.0.at?, key)
     }
 
     /// What is at a key: of several, what was written last.
@@ -32,7 +32,7 @@ impl<'a> MapRef<'a> {
         if cfg!(target_arch = "wasm32") {
             return None;
         }
-        self.0.tree.plain_values(self.0.at?)
+        self.0.tree.containers.plain_values(self.0.at?)
     }
 
     /// Whether something is at a key.
@@ -42,7 +42,7 @@ impl<'a> MapRef<'a> {
 
     /// All that is seen, in order of keys.
     pub(super) fn seen_all(&self) -> Vec<(&'a str, Seen<'a>)> {
-        let seen = self.0.at.map(|at| self.0.tree.seen(at));
+        let seen = self.0.at.map(|at| self.0.tree.containers.seen(at));
         seen.unwrap_or_default()
     }
 
@@ -66,14 +66,21 @@ impl<'a> MapRef<'a> {
 
     /// How many keys there are; O(1) where all that was ever written is plain values.
     pub fn len(&self) -> usize {
-        let plain = self.0.at.and_then(|at| self.0.tree.plain_values(at));
+        let plain = self
+            .0
+            .at
+            .and_then(|at| self.0.tree.containers.plain_values(at));
         plain.map_or_else(|| self.seen_all().len(), LwwMap::len)
     }
 
     /// Whether there are none; O(1).
     pub fn is_empty(&self) -> bool {
         // What lives in a map is seen there.
-        !(self.map().is_some() && self.0.at.is_some_and(|at| self.0.tree.is_awake(at)))
+        !(self.map().is_some()
+            && self
+                .0
+                .at
+                .is_some_and(|at| self.0.tree.containers.is_awake(at)))
     }
 
     /// The plain values that were written to a key concurrently, in order of dot: more than one is

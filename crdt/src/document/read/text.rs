@@ -111,9 +111,9 @@ impl<'a> TextRef<'a> {
         let (tree, Some(id)) = (self.0.tree, self.0.at) else {
             return Ok(Vec::new());
         };
-        let places = tree.places_in(id, text);
+        let places = tree.mark_cache.take_or_compute(id, text);
         let segments = text.segments_in(&places, range);
-        tree.keep_placed(id, places);
+        tree.mark_cache.put(id, places);
         Ok(segments)
     }
 }

@@ -17,9 +17,9 @@ pub(in crate::document) struct Replaced {
     /// Those of the new characters, which may be none.
     pub(in crate::document) made: DotRun,
     /// Whether the next one deleted some, and made nothing.
-    has_deleted: bool,
+    pub(crate) has_deleted: bool,
     /// The letter and when it was typed, if it was one byte that was typed on: then its delta takes no look at the text.
-    letter: Option<(u8, Stamp)>,
+    pub(crate) letter: Option<(u8, Stamp)>,
 }
 
 impl Replaced {
@@ -136,12 +136,12 @@ impl<'a> TextStroke<'a> {
 
     /// Whether it was in this text.
     pub fn is_in(&self, text: &Path) -> bool {
-        self.tree.is_at(self.text, text)
+        self.tree.containers.is_at(self.text, text)
     }
 
     /// In which text.
     pub fn path(&self) -> Path {
-        self.tree.path(self.text)
+        self.tree.containers.path(self.text)
     }
 }
 
@@ -208,7 +208,8 @@ impl Doc {
         let changes = if is_told {
             Changes::default()
         } else {
-            tree.report_with(noted, id, ChangeKind::Text(text_patches(&struck, typed)))
+            tree.containers
+                .report_with(noted, id, ChangeKind::Text(text_patches(&struck, typed)))
         };
         tree.sweep();
         Some(changes)
@@ -242,7 +243,7 @@ impl Tree {
     /// Does what a keystroke says, if all of it is in one text; gives which, and what it did. Else `None`,
     /// with nothing done.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn strike_text(
+    pub(crate) fn strike_text(
         &mut self,
         stroke: &Keystroke<'_, '_>,
         noted: &mut Noted,
@@ -252,7 +253,7 @@ impl Tree {
         let mut guess = self.written_text();
         let (id, struck) = loop {
             let id = guess.or_else(|| self.struck_by(stroke))?;
-            let struck = if self.is_placed(id) {
+            let struck = if self.mark_cache.contains(id) {
                 self.strike_placed(id, stroke)
             } else if let Body::Text(text) = self.body_mut(id) {
                 text.chars.strike(stroke.removed, new)
@@ -275,7 +276,7 @@ impl Tree {
     /// Does it in a text of which it is remembered where its marks are.
     #[inline(never)]
     fn strike_placed(&mut self, id: ContainerId, stroke: &Keystroke<'_, '_>) -> Option<Struck> {
-        let (places, new) = (self.take_placed(id)?, stroke.new.as_ref());
+        let (places, new) = (self.mark_cache.take(id)?, stroke.new.as_ref());
         let Body::Text(text) = self.body_mut(id) else {
             return None;
         };
@@ -283,7 +284,8 @@ impl Tree {
         let typed = new.map_or("", |typed| typed.content);
         let patches = struck.as_ref().map(|struck| text_patches(struck, typed));
         let change = ChangeKind::Text(patches.unwrap_or_default());
-        self.shift_placed(id, places, &change, BTreeSet::new());
+        self.mark_cache
+            .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
         struck
     }
 

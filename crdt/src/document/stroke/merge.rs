@@ -96,7 +96,11 @@ impl Doc {
 impl Tree {
     /// Does what a keystroke says, if all of it is in one container; gives what a reader sees of it, if that is noted. Else
     /// `None`, with nothing done.
-    fn merge_stroke(&mut self, stroke: &Stroke<'_>, mut noted: Noted) -> Option<Changes> {
+    pub(crate) fn merge_stroke(
+        &mut self,
+        stroke: &Stroke<'_>,
+        mut noted: Noted,
+    ) -> Option<Changes> {
         let &Stroke {
             removed,
             new,
@@ -113,13 +117,14 @@ impl Tree {
             return None;
         }
         let before = self.get(id).body.live_len();
-        let places = self.take_placed(id);
+        let places = self.mark_cache.take(id);
         let change = self.body_mut(id).strike(removed, new, !noted.is_silent())?;
         if let Some(places) = places {
-            self.shift_placed(id, places, &change, BTreeSet::new());
+            self.mark_cache
+                .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
         }
         if let Thing::Value(key, _) = new {
-            self.loosen_at(id, key);
+            self.containers.loosen_at(id, key);
         }
         if !self.get(id).body.is_sequence() {
             for &run in removed {
@@ -132,7 +137,7 @@ impl Tree {
         if let Some(DotRun { start, len }) = run {
             self.mark_made(id, made, path.len(), start.plus(len), &mut noted);
         }
-        let changes = self.report_with(noted, id, change);
+        let changes = self.containers.report_with(noted, id, change);
         self.sweep();
         Some(changes)
     }
@@ -160,7 +165,7 @@ impl Tree {
             }),
         ) = (self.get(id).parent, &self.get(id).step)
         {
-            let map = self.map_body(parent);
+            let map = self.containers.map_body(parent);
             let marks = map.and_then(|map| map.mark(name, *kind));
             if marks.is_some_and(|marks| marks.siblings().len() >= limits::SIBLINGS_MAX) {
                 return false;
@@ -201,7 +206,7 @@ impl Tree {
                 map.children
                     .strike(None, &key, &Sibling { dot, stamp, value }, Clone::clone);
             debug_assert!(taken.is_some(), "there was room");
-            self.note(id, ChangeKind::Map(touched), noted);
+            self.containers.note(id, ChangeKind::Map(touched), noted);
             self.homes.settle(id, [DotRun { start: dot, len: 1 }]);
             self.recount(id, before, noted);
             dot = dot.plus(1);
@@ -216,10 +221,10 @@ impl Tree {
                 return None;
             }
             in_element |= matches!(step.key, Key::Element(_));
-            id = self.child_if_named(id, step)?;
+            id = self.containers.child_if_named(id, step)?;
         }
         // What lives in an element keeps that.
-        (!in_element || self.is_awake(id)).then_some(id)
+        (!in_element || self.containers.is_awake(id)).then_some(id)
     }
 }
 

@@ -21,12 +21,12 @@ impl Tree {
         let named = self.named(ids);
         // Of most containers what is in each is found at once.
         let mut firsts = Vec::new();
-        if ids.len() > self.containers.len() / MOST {
-            firsts.resize(self.containers.len(), 0);
+        if ids.len() > self.containers.arena.len() / MOST {
+            firsts.resize(self.containers.arena.len(), 0);
             let numbered = named.iter().enumerate().rev();
             numbered.for_each(|(at, &(parent, _))| firsts[parent as usize] = at);
         }
-        let others = self.containers.len() - ids.len();
+        let others = self.containers.arena.len() - ids.len();
         let mut table = Vec::with_capacity(named.len());
         let mut numbers = Vec::with_capacity(ids.len());
         // What is still to be visited, the next one last: its number in `named`, and that of its parent.
@@ -39,7 +39,7 @@ impl Tree {
             if let Ok(at) = ids[first..end].binary_search(&id) {
                 numbers.push((number, first + at));
             }
-            if self.has_children(id) {
+            if self.containers.has_children(id) {
                 let first = firsts.get(id as usize).copied();
                 let first =
                     first.unwrap_or_else(|| named.partition_point(|&(parent, _)| parent < id));
@@ -53,7 +53,7 @@ impl Tree {
                 return (table, numbers);
             };
             id = named[next].1;
-            let step = self.step_of(id).clone();
+            let step = self.containers.step_of(id).clone();
             table.push(Place { parent, step });
             number = table.len() as u32;
         }
@@ -62,16 +62,19 @@ impl Tree {
     /// These containers and all that they are in, each after that and in the order of their steps there.
     fn named(&self, ids: &[ContainerId]) -> Vec<(ContainerId, ContainerId)> {
         // Of most it is quicker to pass over the others than to sort them.
-        if ids.len() > self.containers.len() / MOST {
-            let mut is_known = vec![false; self.containers.len()];
+        if ids.len() > self.containers.arena.len() / MOST {
+            let mut is_known = vec![false; self.containers.arena.len()];
             for &(mut id) in ids {
                 while id != ROOT && !std::mem::replace(&mut is_known[id as usize], true) {
                     id = self.get(id).parent;
                 }
             }
             let mut named = Vec::new();
-            for parent in 0..self.containers.len() as ContainerId {
-                let known = self.children(parent).filter(|&id| is_known[id as usize]);
+            for parent in 0..self.containers.arena.len() as ContainerId {
+                let known = self
+                    .containers
+                    .children(parent)
+                    .filter(|&id| is_known[id as usize]);
                 known.for_each(|id| named.push((parent, id)));
             }
             return named;
@@ -140,7 +143,7 @@ impl Tree {
     }
 
     pub(super) fn tabulate_one(&self, mut id: ContainerId, items: BodyItems) -> Items {
-        let depth = self.depth(id) as u32;
+        let depth = self.containers.depth(id) as u32;
         let mut table = Vec::with_capacity(depth as usize);
         while let Some(step) = self.get(id).step.clone() {
             let parent = depth - 1 - table.len() as u32;
@@ -227,8 +230,8 @@ impl Tree {
             });
         }
         // Of most it is quicker to pass over the others than to sort them.
-        if found.len() > self.containers.len() / MOST {
-            let mut is_there = vec![false; self.containers.len()];
+        if found.len() > self.containers.arena.len() / MOST {
+            let mut is_there = vec![false; self.containers.arena.len()];
             for id in found.drain(..) {
                 is_there[id as usize] = true;
             }

@@ -1,17 +1,187 @@
 //! Containers by their names: which are in which.
 
 use super::children::Children;
-use super::{Container, ContainerId, Tree, ROOT};
+use super::shelf::Shelf;
+use super::{Container, ContainerId, ROOT};
+use crate::container::{Body, MapBody};
 use crate::document;
 use crate::document::path::{KeyRef, Kind, Step};
 use crate::plain::plain;
 use crate::sorted::Place;
+use crate::{DotSet, Key, Path};
 
 /// Where the next container is listed, if they are asked for in order.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Listed(Place);
 
-impl Tree {
+/// The hierarchy of a document's containers.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct ContainerTree {
+    pub(super) arena: Shelf,
+    /// Containers to check for garbage collection when the edit or merge ends. May hold duplicates.
+    pub(super) loose: Vec<ContainerId>,
+    /// The most recently looked up root container.
+    last_root: ContainerId,
+    /// The most recently written container, while its ancestors are known to be valid.
+    pub(super) ready: Option<ContainerId>,
+}
+
+impl ContainerTree {
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn get(&self, id: ContainerId) -> &Container {
+        &self.arena[id]
+    }
+
+    pub(crate) fn map_body(&self, id: ContainerId) -> Option<&MapBody> {
+        match &self.get(id).body {
+            Body::Map(map) => Some(map),
+            _ => None,
+        }
+    }
+
+    /// How many containers one is in, the top included; O(that).
+    pub(in crate::document) fn depth(&self, id: ContainerId) -> usize {
+        self.ancestors(id).count() - 1
+    }
+
+    pub(crate) fn find(&self, steps: &[Step]) -> Option<ContainerId> {
+        steps.iter().try_fold(ROOT, |id, step| self.child(id, step))
+    }
+
+    /// Whether something lives in a container.
+    pub(in crate::document) fn is_awake(&self, id: ContainerId) -> bool {
+        self.get(id).live > 0
+    }
+
+    /// The path of a container.
+    pub(crate) fn path(&self, id: ContainerId) -> Path {
+        let mut steps: Vec<Step> = self.ancestors(id).filter_map(|c| c.step.clone()).collect();
+        steps.reverse();
+        Path::from_steps(steps)
+    }
+
+    /// Whether it is the container of a path.
+    pub(crate) fn is_at(&self, mut id: ContainerId, path: &Path) -> bool {
+        for step in path.steps().iter().rev() {
+            let container = self.get(id);
+            if container.step.as_ref() != Some(step) {
+                return false;
+            }
+            id = container.parent;
+        }
+        id == ROOT
+    }
+
+    /// The container and what it is in, up to the top.
+    pub(crate) fn ancestors(&self, id: ContainerId) -> impl Iterator<Item = &Container> {
+        let mut next = Some(id);
+        std::iter::from_fn(move || {
+            let id = next?;
+            next = (id != ROOT).then(|| self.get(id).parent);
+            Some(self.get(id))
+        })
+    }
+
+    /// The containers inside of this one, itself included.
+    pub(crate) fn subtree(&self, id: ContainerId) -> Vec<ContainerId> {
+        let mut all = vec![id];
+        let mut next = 0;
+        while next < all.len() {
+            all.extend(self.children(all[next]));
+            next += 1;
+        }
+        all
+    }
+
+    /// Whether a container is in a map: said to be, or with something alive in it.
+    pub(crate) fn has_slot(&self, map: ContainerId, step: &Step) -> bool {
+        let lives = self
+            .child(map, step)
+            .is_some_and(|id| self.get(id).live > 0);
+        lives || self.is_held(map, step)
+    }
+
+    /// The containers of every kind at a key, and all inside of them.
+    pub(crate) fn subtrees_at(&self, parent: ContainerId, key: impl Into<Key>) -> Vec<ContainerId> {
+        if !self.has_children(parent) {
+            return Vec::new();
+        }
+        let mut living = self.all_at(parent, &key.into());
+        living.retain(|&id| self.get(id).live > 0);
+        living
+    }
+
+    /// As [`Self::subtrees_at`], and those in which nothing lives.
+    pub(crate) fn all_at(&self, parent: ContainerId, key: &Key) -> Vec<ContainerId> {
+        let children = self.children_at(parent, key.borrowed());
+        children.flat_map(|(_, id)| self.subtree(id)).collect()
+    }
+
+    /// Adds a container that was never named here; the caller sees to it that it is listed.
+    fn add(&mut self, parent: ContainerId, step: Step) -> ContainerId {
+        let container = Container {
+            parent,
+            body: Body::new(step.kind),
+            step: Some(step),
+            children: Children::default(),
+            live: 0,
+        };
+        let id = self.arena.insert(container);
+        self.loose.push(id);
+        id
+    }
+
+    /// The containers at a key may be of no use now.
+    pub(in crate::document) fn loosen_at(&mut self, map: ContainerId, key: &str) {
+        if self.has_children(map) {
+            let mut loose = std::mem::take(&mut self.loose);
+            let at_key = self.children_at(map, KeyRef::Name(key));
+            at_key.for_each(|(_, id)| loose.push(id));
+            self.loose = loose;
+        }
+    }
+
+    /// Every dot that names something in these containers, alive or not.
+    pub(crate) fn known_in(&self, containers: &[ContainerId]) -> DotSet {
+        let mut known = DotSet::new();
+        for &id in containers {
+            known.extend(&self.get(id).body.known());
+        }
+        known
+    }
+
+    /// Whether what a container is in says that it is there.
+    pub(crate) fn is_held(&self, parent: ContainerId, Step { key, kind }: &Step) -> bool {
+        match (key, &self.get(parent).body) {
+            (Key::Name(name), Body::Map(map)) => map.mark(name, *kind).is_some(),
+            (Key::Element(element), Body::List(list)) => list.is_alive(*element),
+            (Key::Element(node), Body::Tree(tree)) => tree.is_alive(*node),
+            _ => false,
+        }
+    }
+
+    /// How many containers from this one up are not said to be there, of those that are in a child of `outer`.
+    pub(in crate::document) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
+        let mut count = 0;
+        loop {
+            let Container { parent, step, .. } = self.get(id);
+            if *parent == outer || step.as_ref().is_none_or(|step| self.is_held(*parent, step)) {
+                return count;
+            }
+            (id, count) = (*parent, count + 1);
+        }
+    }
+
+    /// How many dots are alive in all containers.
+    pub(crate) fn live_len(&self) -> usize {
+        self.arena.iter().map(|c| c.body.live_len()).sum()
+    }
+
+    /// How many containers are known, those that are gone for others included.
+    pub(crate) fn container_count(&self) -> usize {
+        self.arena.len() - self.arena.free.len()
+    }
+
     /// The container inside of this one, if it was ever named here.
     pub(crate) fn child(&self, parent: ContainerId, step: &Step) -> Option<ContainerId> {
         self.child_at(parent, step.key.borrowed(), step.kind)
@@ -90,7 +260,7 @@ impl Tree {
             let parent = ids[*parent as usize];
             if are_first {
                 let id = self.add(parent, step.clone());
-                self.containers[parent].children.push(id);
+                self.arena[parent].children.push(id);
                 ids.push(id);
             } else {
                 ids.push(self.child_named(parent, step));
@@ -136,13 +306,13 @@ impl Tree {
     ) -> Result<ContainerId, Place> {
         let children = &self.get(parent).children;
         let (place, found) = self.look_for(children, children.likely(), key, kind);
-        self.containers[parent].children.remember(place);
+        self.arena[parent].children.remember(place);
         found.ok_or(place)
     }
 
     fn add_child(&mut self, parent: ContainerId, place: Place, step: Step) -> ContainerId {
         let id = self.add(parent, step);
-        self.containers[parent].children.insert(place, id);
+        self.arena[parent].children.insert(place, id);
         id
     }
 
@@ -167,7 +337,7 @@ impl Tree {
     /// The root container that was named last, if that is its step.
     #[inline(always)]
     fn last_root(&self, is_it: impl FnOnce(&Step) -> bool) -> Option<ContainerId> {
-        let container = self.containers.get(self.last_root)?;
+        let container = self.arena.get(self.last_root)?;
         let step = container.step.as_ref()?;
         (container.parent == ROOT && is_it(step)).then_some(self.last_root)
     }
@@ -203,11 +373,14 @@ impl Tree {
     }
 
     /// Takes a container out of what it is in.
-    pub(super) fn unlist(&mut self, id: ContainerId) {
+    pub(super) fn remove(&mut self, id: ContainerId) {
         let (&Container { parent, .. }, (key, kind)) = (self.get(id), self.name_of(id));
         let children = &self.get(parent).children;
         let place = self.place_in(children, key, kind);
         debug_assert_eq!(children.get(place), Some(id), "every container is listed");
-        self.containers[parent].children.remove(place);
+        self.arena[parent].children.remove(place);
+        self.arena.remove(id);
+        self.ready = None;
+        self.loose.push(parent);
     }
 }

@@ -40,7 +40,7 @@ impl Tree {
 
     /// All that there is, if some of it is large enough for a page. `any` says whether there may be pages of lists and maps.
     fn paged<'a>(&'a self, all: Interval<'a>, any: bool) -> Option<Parts<'a>> {
-        let ids = || 0..self.containers.len() as ContainerId;
+        let ids = || 0..self.containers.arena.len() as ContainerId;
         if !ids().any(|id| self.may_have(any, id)) {
             return None;
         }
@@ -120,7 +120,7 @@ impl Tree {
             let step = container.step.as_ref();
             step.is_none_or(|step| matches!(step.key, Key::Name(_)))
         };
-        is_large && self.ancestors(id).all(in_maps)
+        is_large && self.containers.ancestors(id).all(in_maps)
     }
 
     fn pages_of(&self, id: ContainerId, all: Interval<'_>) -> Vec<Arc<Page>> {
@@ -177,7 +177,7 @@ impl Tree {
                 number = table[at as usize].parent;
             }
             steps.reverse();
-            let id = self.find_or_name(&steps);
+            let id = self.containers.find_or_name(&steps);
             let (known, live) = match apart {
                 Apart::Text(page, chars, known) => {
                     if !noted.is_silent() {
@@ -186,7 +186,8 @@ impl Tree {
                             deleted: Extent::default(),
                             inserted: chars.as_str().to_owned(),
                         };
-                        self.note(id, ChangeKind::Text(vec![patch]), noted);
+                        self.containers
+                            .note(id, ChangeKind::Text(vec![patch]), noted);
                     }
                     let text = TextPart::loaded(page, chars, codec::build_page);
                     let live = text.live_len();

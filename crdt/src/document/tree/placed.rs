@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use super::{ContainerId, Tree};
+use super::ContainerId;
 use crate::container::text::{Places, Span, TextBody};
 use crate::container::{Body, ChangeKind, TextPatch};
 use crate::ordered::BTreeSet;
@@ -18,7 +18,7 @@ const UNASKED_MAX: u32 = 32;
 
 /// Those that were asked for last come last. Whoever changes a text takes its places, and may give them back up to date.
 #[derive(Default, Debug)]
-pub(super) struct Placed(Mutex<Vec<(ContainerId, Places)>>);
+pub(crate) struct Placed(Mutex<Vec<(ContainerId, Places)>>);
 
 impl Clone for Placed {
     fn clone(&self) -> Self {
@@ -39,27 +39,25 @@ impl Placed {
     }
 
     #[inline(never)]
-    fn take(&self, text: ContainerId) -> Option<Places> {
+    fn remove(&self, text: ContainerId) -> Option<Places> {
         self.with(|all| {
             let at = all.iter().position(|(other, _)| *other == text)?;
             Some(all.remove(at).1)
         })
     }
-}
 
-impl Tree {
-    /// Takes what [`Self::keep_placed`] was given for this text, if nobody has changed it since.
+    /// Takes what [`Self::put`] was given for this text, if nobody has changed it since.
     #[inline]
-    pub(crate) fn take_placed(&mut self, text: ContainerId) -> Option<Places> {
-        if self.placed.is_empty() {
+    pub(crate) fn take(&mut self, text: ContainerId) -> Option<Places> {
+        if self.is_empty() {
             return None;
         }
-        self.placed.take(text)
+        self.remove(text)
     }
 
     /// The same, or what is looked up: O(marks · log n) then.
-    pub(crate) fn places_in(&self, text: ContainerId, body: &TextBody) -> Places {
-        let known = self.placed.take(text);
+    pub(crate) fn take_or_compute(&self, text: ContainerId, body: &TextBody) -> Places {
+        let known = self.remove(text);
         #[cfg(debug_assertions)]
         assert!(known.as_ref().is_none_or(|places| body.has_places(places)));
         let mut places = known.unwrap_or_else(|| body.places());
@@ -67,21 +65,21 @@ impl Tree {
         places
     }
 
-    /// Whether [`Self::take_placed`] would give something.
+    /// Whether [`Self::take`] would give something.
     #[inline]
-    pub(crate) fn is_placed(&mut self, text: ContainerId) -> bool {
+    pub(crate) fn contains(&mut self, text: ContainerId) -> bool {
         let has = |all: &mut Vec<_>| all.iter().any(|(other, _)| *other == text);
-        !self.placed.is_empty() && self.placed.with(has)
+        !self.is_empty() && self.with(has)
     }
 
     /// Remembers where all marks of a text are, if it has any.
-    pub(crate) fn keep_placed(&self, text: ContainerId, places: Places) {
+    pub(crate) fn put(&self, text: ContainerId, places: Places) {
         // Several may have read it at once.
-        self.placed.take(text);
+        self.remove(text);
         if places.is_empty() {
             return;
         }
-        self.placed.with(|all| {
+        self.with(|all| {
             if all.len() == TEXTS {
                 all.remove(0);
             }
@@ -91,14 +89,15 @@ impl Tree {
 
     /// The same of places that were taken before a change, with which these marks may have come.
     #[inline(never)]
-    pub(in crate::document) fn shift_placed(
+    pub(in crate::document) fn put_shifted(
         &self,
         text: ContainerId,
+        body: &Body,
         mut places: Places,
         change: &ChangeKind,
         new: BTreeSet<Span>,
     ) {
-        let (Body::Text(body), ChangeKind::Text(patches)) = (&self.get(text).body, change) else {
+        let (Body::Text(body), ChangeKind::Text(patches)) = (body, change) else {
             return;
         };
         // All of them as one: from `start` on, so many characters gave way to those up to `end`.
@@ -119,7 +118,7 @@ impl Tree {
         if patches.iter().any(TextPatch::is_of_marks) {
             body.renew(&mut places, (start, end), new);
         }
-        self.keep_placed(text, places);
+        self.put(text, places);
     }
 }
 
@@ -156,14 +155,17 @@ mod tests {
                 }
             }
             let tree = ben.inner.store_mut();
-            let text = tree.find(Path::root("t", Kind::Text).steps()).unwrap();
-            assert!(tree.is_placed(text), "{way}");
+            let text = tree
+                .containers
+                .find(Path::root("t", Kind::Text).steps())
+                .unwrap();
+            assert!(tree.mark_cache.contains(text), "{way}");
         }
         for _ in 0..super::UNASKED_MAX {
             let mut edit = ann.edit(2);
             edit.text("t").insert(1, "x").unwrap();
             ben.merge_quietly(&edit.commit_encoded()).unwrap();
         }
-        assert!(ben.inner.store_mut().placed.is_empty());
+        assert!(ben.inner.store_mut().mark_cache.is_empty());
     }
 }

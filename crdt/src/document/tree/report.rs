@@ -1,6 +1,6 @@
 //! What happened to the containers, for a reader.
 
-use super::{Container, ContainerId, Tree, ROOT};
+use super::{Container, ContainerId, ContainerTree, ROOT};
 use crate::container::{ChangeKind, Changes, Entry, Touched};
 use crate::document::path::Key;
 use crate::ordered::BTreeSet;
@@ -13,7 +13,7 @@ pub(crate) struct Noted {
     containers: Option<Sorted<(ContainerId, Box<ChangeKind>)>>,
     /// Containers in which nothing lives for now, whose elements are only in sight for what lived there: as a rule
     /// something follows in place of what was removed. `None` if nothing more follows.
-    dozing: Option<BTreeSet<ContainerId>>,
+    pub(super) dozing: Option<BTreeSet<ContainerId>>,
 }
 
 impl Default for Noted {
@@ -66,7 +66,7 @@ impl Noted {
     }
 }
 
-impl Tree {
+impl ContainerTree {
     /// Whether it makes no difference yet that something lives in a container now, or nothing any more.
     pub(super) fn dozes(&self, id: ContainerId, lives: bool, noted: &mut Noted) -> bool {
         let Some(dozing) = &mut noted.dozing else {
@@ -83,13 +83,6 @@ impl Tree {
             dozing.insert(id);
         }
         is_kept
-    }
-
-    /// Lets go of the elements in which nothing lives after all.
-    pub(super) fn settle_dozing(&mut self, noted: &mut Noted) {
-        for id in noted.dozing.take().into_iter().flatten() {
-            self.wake(id, false, noted);
-        }
     }
 
     /// Notes that something happened to a container.

@@ -1,6 +1,6 @@
 //! What a reader sees in a map.
 
-use super::{ContainerId, Tree};
+use super::{ContainerId, ContainerTree};
 use crate::container::MapBody;
 use crate::document::path::{Key, KeyRef, Kind};
 use crate::name::Name;
@@ -17,7 +17,7 @@ pub(crate) enum Seen<'a> {
 /// others.
 type Place = (Option<(Stamp, Dot)>, Option<Kind>);
 
-impl Tree {
+impl ContainerTree {
     /// The values of a map in which no container was ever named: then they are all that a reader sees.
     pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<Name, Value>> {
         let body = self.map_body(map)?;

@@ -3,6 +3,7 @@
 use std::ops::{Index, IndexMut};
 
 use super::{Container, ContainerId};
+use crate::ordered::BTreeSet;
 
 /// Containers of a chunk: growing moves no more than these.
 const CHUNK: usize = 256;
@@ -14,16 +15,11 @@ pub(super) struct Shelf {
     first: Vec<Container>,
     /// All before the last are full, and none is empty.
     chunks: Vec<Vec<Container>>,
+    /// Vacant slots.
+    pub(super) free: BTreeSet<ContainerId>,
 }
 
 impl Shelf {
-    pub(super) fn new(first: Container) -> Self {
-        Self {
-            first: vec![first],
-            chunks: Vec::new(),
-        }
-    }
-
     pub(super) fn len(&self) -> usize {
         self.chunks.len() * CHUNK + self.chunks.last().unwrap_or(&self.first).len()
     }
@@ -39,8 +35,12 @@ impl Shelf {
         self.first.get(id).or_else(later)
     }
 
-    /// Adds one after all others; gives its number.
-    pub(super) fn push(&mut self, container: Container) -> ContainerId {
+    /// Stores a container in the lowest vacant slot.
+    pub(super) fn insert(&mut self, container: Container) -> ContainerId {
+        if let Some(id) = self.free.pop_first() {
+            self[id] = container;
+            return id;
+        }
         let id = self.len() as ContainerId;
         match self.chunks.last_mut().unwrap_or(&mut self.first) {
             last if last.len() < CHUNK => last.push(container),
@@ -49,12 +49,21 @@ impl Shelf {
         id
     }
 
-    /// Takes the last one away.
-    pub(super) fn pop(&mut self) {
-        let last = self.chunks.last_mut().unwrap_or(&mut self.first);
-        last.pop();
-        if last.is_empty() {
-            self.chunks.pop();
+    /// Vacates a slot.
+    pub(super) fn remove(&mut self, id: ContainerId) {
+        self[id] = Container::top();
+        self.free.insert(id);
+    }
+
+    /// Releases the vacant slots at the end.
+    pub(super) fn trim(&mut self) {
+        while self.free.last().map(|&id| id as usize + 1) == Some(self.len()) {
+            self.free.pop_last();
+            let last = self.chunks.last_mut().unwrap_or(&mut self.first);
+            last.pop();
+            if last.is_empty() {
+                self.chunks.pop();
+            }
         }
     }
 
@@ -84,6 +93,16 @@ impl IndexMut<ContainerId> for Shelf {
         match self.first.get_mut(id) {
             Some(early) => early,
             None => &mut self.chunks[id / CHUNK - 1][id % CHUNK],
+        }
+    }
+}
+
+impl Default for Shelf {
+    fn default() -> Self {
+        Self {
+            first: vec![Container::top()],
+            chunks: Vec::new(),
+            free: BTreeSet::new(),
         }
     }
 }

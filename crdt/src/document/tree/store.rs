@@ -75,7 +75,7 @@ impl Tree {
 
     /// Names the containers. If their dots are many and the first, it notes where all of them are at once, and says so.
     fn name_first(&mut self, items: &Items, seen: &VersionVector) -> (Vec<ContainerId>, bool) {
-        let ids = self.name_all(&items.table);
+        let ids = self.containers.name_all(&items.table);
         let runs = || items.bodies().map(BodyItems::run_count).sum::<usize>();
         let is_first = self.homes.is_empty() && runs() > MANY;
         if is_first {
@@ -131,15 +131,16 @@ impl Tree {
                     None
                 }
             };
-            let places = self.take_placed(id).filter(|_| is_told);
+            let places = self.mark_cache.take(id).filter(|_| is_told);
             let places = places.map(|places| (places, new_spans(&items, seen)));
             let change = self
                 .body_mut(id)
                 .join(items, plan, &wanted, (seen, is_told));
             if let Some((places, new)) = places {
-                self.shift_placed(id, places, &change, new);
+                self.mark_cache
+                    .put_shifted(id, &self.get(id).body, places, &change, new);
             }
-            self.note(id, change, noted);
+            self.containers.note(id, change, noted);
             self.settle_restored(id);
             if !counted.is_empty() {
                 let gone = counted.difference(&self.get(id).body.alive_of(&counted));
@@ -147,7 +148,7 @@ impl Tree {
             }
             self.recount(id, before, noted);
             if self.get(id).live == 0 {
-                self.loose.push(id);
+                self.containers.loose.push(id);
             }
             if let Some(items) = kept {
                 self.name_children(id, items);
@@ -159,12 +160,12 @@ impl Tree {
             let nothing = Cow::Owned(BodyItems::none(Kind::List));
             let change = self.body_mut(id).join(nothing, None, &wanted, (seen, true));
             if !matches!(&change, ChangeKind::List(patches) if patches.is_empty()) {
-                self.note(id, change, noted);
+                self.containers.note(id, change, noted);
             }
             self.settle_restored(id);
         }
         for (_, runs) in items.erasures.iter().filter(|(by, _)| !seen.contains(*by)) {
-            self.departed.clear(&mut self.loose);
+            self.departed.clear(&mut self.containers.loose);
             self.loosen_homes(runs);
         }
         self.erasures.join(&items.erasures, (), seen, &mut ());
@@ -204,8 +205,12 @@ impl Tree {
             for said in children.chunk_by(|a, b| a.key == b.key) {
                 let (name, kind) = &said[0].key;
                 let name = name.as_str().into();
-                if self.child_along(&mut next, id, name, *kind).is_none() {
-                    self.child_named_at(id, name, *kind);
+                if self
+                    .containers
+                    .child_along(&mut next, id, name, *kind)
+                    .is_none()
+                {
+                    self.containers.child_named_at(id, name, *kind);
                 }
             }
         }
@@ -213,7 +218,7 @@ impl Tree {
 
     fn settle_restored(&mut self, id: ContainerId) {
         // It was just written to, and this changes nothing of what is derived from it.
-        let restored = self.containers[id].body.take_restored();
+        let restored = self.containers.arena[id].body.take_restored();
         self.homes.settle(id, restored);
     }
 
@@ -240,17 +245,17 @@ impl Tree {
                 continue;
             }
             if ids.is_empty() {
-                ids = self.name_all(&items.table);
+                ids = self.containers.name_all(&items.table);
             }
             let id = ids[*number as usize];
-            self.take_placed(id);
+            self.mark_cache.take(id);
             let restored = self
                 .check_homes(body, Some(id), seen)
                 .and_then(|()| self.body_mut(id).restore_tombstones(body, &wanted, seen));
             self.settle_restored(id);
             result = result.and(restored.map(|()| true));
         }
-        self.loose.extend(ids);
+        self.containers.loose.extend(ids);
         self.sweep();
         result
     }
@@ -270,7 +275,7 @@ impl Tree {
             let (id, _) = of_one[0];
             let dots = of_one.iter().map(|&(_, run)| run).collect();
             self.body_mut(id).drop_elements(&dots);
-            self.loose.push(id);
+            self.containers.loose.push(id);
         }
         self.sweep();
     }
@@ -351,7 +356,7 @@ impl DotStore for Tree {
         ids.push(Some(ROOT));
         for Place { parent, step } in &items.table {
             let parent: Option<ContainerId> = ids[*parent as usize];
-            ids.push(parent.and_then(|parent| self.child(parent, step)));
+            ids.push(parent.and_then(|parent| self.containers.child(parent, step)));
         }
         let mut wanted = items.wanted();
         if self.keeps_skeletons {
@@ -412,7 +417,7 @@ impl DotStore for Tree {
         }
         // What is inside goes first, or it would keep what it is in for a moment.
         ordered::sort_by_key(&mut parts, |&(id, run)| {
-            (std::cmp::Reverse(self.depth(id)), id, run.start)
+            (std::cmp::Reverse(self.containers.depth(id)), id, run.start)
         });
         noted.let_doze();
         for of_one in parts.chunk_by(|(one, _), (other, _)| one == other) {

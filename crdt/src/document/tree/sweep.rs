@@ -4,8 +4,7 @@
 use crate::ordered::BTreeSet;
 
 use super::{Container, ContainerId, Tree};
-use crate::container::Body;
-use crate::document::path::{Key, KeyRef, Step};
+use crate::document::path::Key;
 use crate::{Dot, DotRun, DotSet};
 
 /// For so many containers that may be of no use the room is kept from one edit to the next.
@@ -14,7 +13,7 @@ const LOOSE: usize = 16;
 impl Tree {
     /// Notes that dots were erased by the change `by`. What is alive of them was removed before.
     pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
-        self.departed.clear(&mut self.loose);
+        self.departed.clear(&mut self.containers.loose);
         self.loosen_homes(&runs);
         self.erasures.insert(by, runs);
     }
@@ -46,30 +45,11 @@ impl Tree {
     pub(super) fn loosen_homes(&mut self, runs: &[DotRun]) {
         for &run in runs {
             self.homes.each_of(run, |_, id| {
-                if self.loose.last() != Some(&id) {
-                    self.loose.push(id);
+                if self.containers.loose.last() != Some(&id) {
+                    self.containers.loose.push(id);
                 }
             });
         }
-    }
-
-    /// The containers at a key may be of no use now.
-    pub(in crate::document) fn loosen_at(&mut self, map: ContainerId, key: &str) {
-        if self.has_children(map) {
-            let mut loose = std::mem::take(&mut self.loose);
-            let at_key = self.children_at(map, KeyRef::Name(key));
-            at_key.for_each(|(_, id)| loose.push(id));
-            self.loose = loose;
-        }
-    }
-
-    /// Every dot that names something in these containers, alive or not.
-    pub(crate) fn known_in(&self, containers: &[ContainerId]) -> DotSet {
-        let mut known = DotSet::new();
-        for &id in containers {
-            known.extend(&self.get(id).body.known());
-        }
-        known
     }
 
     /// Those of the dots that are alive.
@@ -87,22 +67,19 @@ impl Tree {
     /// holds the number of a container.
     #[inline]
     pub(crate) fn sweep(&mut self) {
-        if !self.loose.is_empty() {
+        if !self.containers.loose.is_empty() {
             self.sweep_loose();
         }
     }
 
     fn sweep_loose(&mut self) {
-        while let Some(id) = self.loose.pop() {
+        while let Some(id) = self.containers.loose.pop() {
             if !self.is_of_use(id) {
                 self.let_go(id);
             }
         }
-        self.loose.shrink_to(LOOSE);
-        while self.free.last().map(|&id| id as usize + 1) == Some(self.containers.len()) {
-            self.free.pop_last();
-            self.containers.pop();
-        }
+        self.containers.loose.shrink_to(LOOSE);
+        self.containers.arena.trim();
     }
 
     /// Whether a container must be kept: as something lives in it, as it is said to be there, or as
@@ -110,7 +87,7 @@ impl Tree {
     fn is_of_use(&self, id: ContainerId) -> bool {
         let Some(Container {
             step: Some(step), ..
-        }) = self.containers.get(id)
+        }) = self.containers.arena.get(id)
         else {
             return true;
         };
@@ -118,7 +95,7 @@ impl Tree {
         if container.live > 0 || !container.children.is_empty() {
             return true;
         }
-        let held = self.is_held(container.parent, step);
+        let held = self.containers.is_held(container.parent, step);
         // That of an element need not be there while it is empty, but for the news of what was in it.
         if held && (matches!(step.key, Key::Name(_)) || self.departed.any_in(id).is_some()) {
             return true;
@@ -130,28 +107,6 @@ impl Tree {
         held || self.keeps_skeletons || erased.is_empty() || !container.body.known().meets(erased)
     }
 
-    /// Whether what a container is in says that it is there.
-    pub(super) fn is_held(&self, parent: ContainerId, Step { key, kind }: &Step) -> bool {
-        match (key, &self.get(parent).body) {
-            (Key::Name(name), Body::Map(map)) => map.mark(name, *kind).is_some(),
-            (Key::Element(element), Body::List(list)) => list.is_alive(*element),
-            (Key::Element(node), Body::Tree(tree)) => tree.is_alive(*node),
-            _ => false,
-        }
-    }
-
-    /// How many containers from this one up are not said to be there, of those that are in a child of `outer`.
-    pub(in crate::document) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
-        let mut count = 0;
-        loop {
-            let Container { parent, step, .. } = self.get(id);
-            if *parent == outer || step.as_ref().is_none_or(|step| self.is_held(*parent, step)) {
-                return count;
-            }
-            (id, count) = (*parent, count + 1);
-        }
-    }
-
     fn let_go(&mut self, id: ContainerId) {
         for run in self.get(id).body.known().runs() {
             for (part, home) in self.homes.of(run) {
@@ -160,23 +115,9 @@ impl Tree {
                 }
             }
         }
-        self.unlist(id);
-        let gone = std::mem::replace(&mut self.containers[id], Container::top());
-        self.free.insert(id);
+        self.containers.remove(id);
         self.kept.let_go(id);
-        self.ready = None;
-        self.take_placed(id);
+        self.mark_cache.take(id);
         self.departed.forget(id);
-        self.loose.push(gone.parent);
-    }
-
-    /// How many dots are alive in all containers.
-    pub(crate) fn live_len(&self) -> usize {
-        self.containers.iter().map(|c| c.body.live_len()).sum()
-    }
-
-    /// How many containers are known, those that are gone for others included.
-    pub(crate) fn container_count(&self) -> usize {
-        self.containers.len() - self.free.len()
     }
 }

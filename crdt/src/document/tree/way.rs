@@ -1,6 +1,6 @@
 //! The way from a container up to the top: whether it can be written to, and what has yet to say that it is there.
 
-use super::{check_key, Container, ContainerId, Tree};
+use super::{check_key, Container, ContainerId, ContainerTree};
 use crate::container::list::Element;
 use crate::container::Body;
 use crate::document::path::{Key, Kind, Step};
@@ -17,7 +17,7 @@ pub(crate) struct Way {
     depth: usize,
 }
 
-impl Tree {
+impl ContainerTree {
     /// Whether a container can be written to, and is marked as there all the way up.
     pub(crate) fn is_ready(&self, id: ContainerId) -> bool {
         self.ready == Some(id)

@@ -1,7 +1,8 @@
 //! The texts that were written in last. A document can have thousands of short ones, and most are written once and then read:
 //! these take a third of the memory when they are put away.
 
-use super::{ContainerId, Tree, ROOT};
+use super::shelf::Shelf;
+use super::{ContainerId, ROOT};
 use crate::container::{Body, TextPart};
 
 /// How many texts stay ready to be written in; few in debug builds, so that small tests put some away.
@@ -24,26 +25,26 @@ impl Default for Written {
     }
 }
 
-impl Tree {
+impl Written {
     /// The container that was changed last, if it is a text in which something lives and that is ready to be written in.
     #[inline]
-    pub(in crate::document) fn written_text(&self) -> Option<ContainerId> {
-        let last = self.containers.get(self.written.last)?;
+    pub(super) fn last_text(&self, arena: &Shelf) -> Option<ContainerId> {
+        let last = arena.get(self.last)?;
         let is_text = matches!(last.body, Body::Text(TextPart::Built(_)));
-        (is_text && last.live > 0).then_some(self.written.last)
+        (is_text && last.live > 0).then_some(self.last)
     }
 
     /// Notes that another container is changed now.
     #[inline(never)]
-    pub(super) fn turn_to(&mut self, id: ContainerId) {
-        let left = std::mem::replace(&mut self.written.last, id);
-        if !matches!(self.containers.get(left), Some(of) if matches!(of.body, Body::Text(_))) {
+    pub(super) fn turn_to(&mut self, id: ContainerId, arena: &mut Shelf) {
+        let left = std::mem::replace(&mut self.last, id);
+        if !matches!(arena.get(left), Some(of) if matches!(of.body, Body::Text(_))) {
             return;
         }
-        let place = &mut self.written.texts[left as usize % READY];
+        let place = &mut self.texts[left as usize % READY];
         let before = std::mem::replace(place, left);
-        if before != left && before != id && (before as usize) < self.containers.len() {
-            if let Body::Text(text) = &mut self.containers[before].body {
+        if before != left && before != id && (before as usize) < arena.len() {
+            if let Body::Text(text) = &mut arena[before].body {
                 text.put_away();
             }
         }
