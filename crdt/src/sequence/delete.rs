@@ -39,17 +39,6 @@ impl<C: Content> Sequence<C> {
         change.removed(by, gone);
     }
 
-    /// Deletes the element before an offset by a change of its own, if it ends the span that was found last and the one after it
-    /// was deleted before: as who holds backspace does. `None`, with nothing done, of any
-    /// other. O(1).
-    #[inline(never)]
-    pub(crate) fn rub_out(&mut self, unit: Unit, offset: usize, change: &mut Change) -> Option<()> {
-        let start = self.index.rub_out(unit, offset)?;
-        let (by, start) = (change.dot(), self.dot_of(start));
-        change.removed(by, Some(DotRun { start, len: 1 }));
-        Some(())
-    }
-
     /// Where runs begin, if they are shown one after the other with nothing between them, as what was selected and deleted is
     /// unless somebody wrote there meanwhile. O(log n) for each leaf, and O(spans).
     pub(super) fn selection(&self, runs: &[DotRun]) -> Option<(Place, u64)> {

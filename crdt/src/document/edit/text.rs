@@ -7,7 +7,7 @@ use crate::container::text::{Expand, Places, TextBody, EMBED, EMBED_CHAR};
 use crate::container::{Body, ChangeKind, TextPart, TextPatch};
 use crate::document::stroke::Replaced;
 use crate::document::tree::check_key;
-use crate::sequence::content::{even, Extent, Unit};
+use crate::sequence::content::{Extent, Unit};
 use crate::{DotSet, EditError, Marks, Value};
 
 /// A text that is being edited.
@@ -248,11 +248,6 @@ impl NodeEdit<'_> {
                 .is_some();
         let (replaced, deleted) = if is_typed_on {
             (Replaced::typed_on(before, self.change, new), 0)
-        } else if new.is_empty()
-            && range.len() == 1
-            && chars.rub_out(unit, range.end, self.change).is_some()
-        {
-            (Replaced::since(before, self.change, even(1)), 1)
         } else {
             match chars.replace_found(unit, range.clone(), new, self.change) {
                 Ok((_, deleted)) => (Replaced::since(before, self.change, deleted), deleted.chars),

@@ -183,11 +183,7 @@ impl Doc {
         if let Some(changes) = self.merge_step_noting(bytes, noted()) {
             return Ok(changes);
         }
-        let delta = Delta::decode(bytes)?;
-        match self.merge_stroke(&delta) {
-            Some(changes) => Ok(changes),
-            None => Ok(self.take(delta, noted())?),
-        }
+        Ok(self.take(Delta::decode(bytes)?, noted())?)
     }
 
     /// What [`Self::merge_encoded`] does with a keystroke of another copy beside something in a text, the very

@@ -14,18 +14,18 @@ use crate::sequence::stroke::{Struck, Typed};
 use crate::{limits, Delta, Dot, DotRun, Sibling};
 
 /// What a keystroke does.
-struct Stroke<'a> {
-    removed: &'a [DotRun],
-    new: Thing<'a>,
+pub(crate) struct Stroke<'a> {
+    pub(crate) removed: &'a [DotRun],
+    pub(crate) new: Thing<'a>,
     /// The way to the container; none where that is plain from what it hangs on, or nothing is new.
-    path: &'a [Place],
+    pub(crate) path: &'a [Place],
     /// The containers on that way that are made.
-    made: Made,
+    pub(crate) made: Made,
 }
 
 impl<'a> Stroke<'a> {
     /// The keystroke that a delta of the next changes of one replica is, if it is one.
-    fn of(delta: &'a Delta) -> Option<Self> {
+    pub(crate) fn of(delta: &'a Delta) -> Option<Self> {
         if !delta.complete || !delta.items.erasures.is_empty() || delta.removals.len() > 1 {
             return None;
         }

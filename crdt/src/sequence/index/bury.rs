@@ -2,9 +2,8 @@
 
 use std::ops::Range;
 
-use super::{Index, Leaf, Near, Pens, Place, Put};
-use crate::id::Id;
-use crate::sequence::content::{even, Content, Extent, Unit};
+use super::{Index, Leaf, Place, Put};
+use crate::sequence::content::{Content, Extent};
 use crate::sequence::runs::Runs;
 use crate::sequence::span::{Life, Span};
 
@@ -48,29 +47,6 @@ impl<C: Content> Index<C> {
                 (place, None)
             },
         )
-    }
-
-    /// As [`Self::bury`], of the element of one unit before an offset, where that takes no search and no new span; gives which
-    /// it was. Else `None`, with nothing done.
-    #[inline(always)]
-    pub(in crate::sequence) fn rub_out(&mut self, unit: Unit, offset: usize) -> Option<Id> {
-        let Near {
-            leaf: id,
-            before,
-            lead,
-        } = self.near;
-        let leaf = &mut self.leaves[id as usize];
-        let span = *leaf.spans.get(lead.slot)?;
-        let len = span.len() as usize;
-        let is_end = (before + lead.shown).get(unit).wrapping_add(len) == offset;
-        if !is_end || len < 2 || span.life() != Life::Shown || !leaf.is_even() {
-            return None;
-        }
-        leaf.rub(lead.slot, span.len() - 1, 1)?;
-        leaf.content.remove(lead.at + len - 1..lead.at + len);
-        self.pens = Pens::default();
-        self.shorten(id, even(1));
-        Some(span.last())
     }
 }
 
