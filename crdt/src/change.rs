@@ -4,8 +4,8 @@ use crate::limits::Limit;
 use crate::ordered::{self, BTreeMap};
 use crate::plain::plain;
 
-use crate::container::text::Span;
-use crate::{Dot, DotRun, EditError, Minute, ReplicaId, Stamp};
+use crate::container::text::MarkSpan;
+use crate::{Dot, DotRun, EditError, Minute, ReplicaId, Timestamp};
 use crate::{Sibling, Value};
 
 /// What one change removed.
@@ -22,7 +22,7 @@ pub type Removals = BTreeMap<Dot, Removal>;
 
 /// A run that a change of an edit removed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Gone {
+pub(crate) struct RemovedRun {
     /// The seq of the change.
     pub(crate) by: u64,
     pub(crate) run: DotRun,
@@ -38,13 +38,13 @@ pub struct Change {
     replica: ReplicaId,
     /// The seq of the last dot that was taken.
     last: u64,
-    stamp: Stamp,
+    stamp: Timestamp,
     /// What was removed, in the order in which it was said.
-    removals: Vec<Gone>,
+    removals: Vec<RemovedRun>,
     /// The limit that leaves no room for more changes, and its value.
     pub(crate) full: Option<Limit>,
     /// The text marks that the current write removed, if the edit is recorded for undo.
-    pub(crate) dropped_marks: Option<Vec<(Span, Sibling<Value>)>>,
+    pub(crate) dropped_marks: Option<Vec<(MarkSpan, Sibling<Value>)>>,
     /// All that the write in the making makes alive, where it knows; else it is looked up.
     pub(crate) made: Option<DotRun>,
     /// Whether writes in a container are refused where they would take a plain value away.
@@ -53,7 +53,7 @@ pub struct Change {
 
 impl Change {
     /// An edit of `replica`, whose last change had seq `last`.
-    pub(crate) fn new(replica: ReplicaId, last: u64, stamp: Stamp) -> Self {
+    pub(crate) fn new(replica: ReplicaId, last: u64, stamp: Timestamp) -> Self {
         Self {
             replica,
             last,
@@ -68,7 +68,7 @@ impl Change {
 
     /// Makes the next edit of one that has ended: its room is used again.
     #[inline]
-    pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Stamp) {
+    pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Timestamp) {
         (self.replica, self.last, self.stamp) = (replica, last, stamp);
         (self.full, self.made, self.keeps_values) = (None, None, false);
     }
@@ -79,7 +79,7 @@ impl Change {
     }
 
     /// When the edit is made.
-    pub fn stamp(&self) -> Stamp {
+    pub fn stamp(&self) -> Timestamp {
         self.stamp
     }
 
@@ -110,7 +110,7 @@ impl Change {
     pub fn removed(&mut self, by: Dot, runs: impl IntoIterator<Item = DotRun>) {
         debug_assert_eq!(by.replica, self.replica, "it is a change of this edit");
         for run in runs {
-            self.removals.push(Gone { by: by.seq, run });
+            self.removals.push(RemovedRun { by: by.seq, run });
         }
     }
 
@@ -122,8 +122,8 @@ impl Change {
     /// What was said to be removed since [`Self::removed_len`] was `len`, by the changes after the
     /// one with seq `last`.
     pub(crate) fn removed_after(&self, len: usize, last: u64) -> impl Iterator<Item = DotRun> + '_ {
-        let said = self.removals[len..].iter();
-        let after = said.filter(move |gone| gone.by > last);
+        let payload = self.removals[len..].iter();
+        let after = payload.filter(move |gone| gone.by > last);
         plain(after.map(|gone| gone.run))
     }
 
@@ -133,8 +133,8 @@ impl Change {
 
     /// Hands over what was removed, in the order of the changes, and forgets it.
     #[inline]
-    pub(crate) fn take_removals(&mut self, take: impl FnOnce(&[Gone])) {
-        let by = |gone: &Gone| gone.by;
+    pub(crate) fn take_removals(&mut self, take: impl FnOnce(&[RemovedRun])) {
+        let by = |gone: &RemovedRun| gone.by;
         if !self.removals.is_sorted_by_key(by) {
             ordered::sort_by_key(&mut self.removals, by);
         }

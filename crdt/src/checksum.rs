@@ -6,7 +6,7 @@
 /// The checksum of bytes that lie in several places.
 pub fn crc32(parts: &[&[u8]]) -> u32 {
     #[cfg(target_arch = "wasm32")]
-    return by_halves(parts);
+    return by_nibbles(parts);
     #[cfg(not(target_arch = "wasm32"))]
     {
         let mut hasher = crc32fast::Hasher::new();
@@ -18,7 +18,7 @@ pub fn crc32(parts: &[&[u8]]) -> u32 {
 }
 
 #[cfg(any(test, target_arch = "wasm32"))]
-fn by_halves(parts: &[&[u8]]) -> u32 {
+fn by_nibbles(parts: &[&[u8]]) -> u32 {
     let mut sum = u32::MAX;
     for byte in parts.iter().copied().flatten() {
         sum ^= u32::from(*byte);
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn is_the_checksum_that_everyone_has() {
-        assert_eq!(by_halves(&[b"123456789"]), 0xcbf4_3926);
+        assert_eq!(by_nibbles(&[b"123456789"]), 0xcbf4_3926);
         assert_eq!(crc32(&[b"1234", b"56789"]), 0xcbf4_3926);
     }
 
@@ -63,7 +63,7 @@ mod tests {
 
         #[test]
         fn is_the_same_everywhere(a: Vec<u8>, b: Vec<u8>) {
-            prop_assert_eq!(by_halves(&[&a, &b]), crc32(&[&a, &b]));
+            prop_assert_eq!(by_nibbles(&[&a, &b]), crc32(&[&a, &b]));
         }
     }
 }

@@ -22,13 +22,15 @@ mod step;
 mod value;
 mod varint;
 
-pub(crate) use delta::{read_beside, Full, STROKE};
-pub(crate) use map_page::write as write_map_page;
-pub(crate) use page::{build as build_page, write as write_page};
-pub(crate) use snapshot::{is_paged, load, read_paged, save, write_pages};
-pub(crate) use snapshot::{Apart, Paged};
-pub use step::Signature;
-pub(crate) use step::{Decoded, Keystroke, Made, Removed, Step, Thing};
+pub(crate) use delta::{read_unchunked, FullDelta, KEYSTROKE_BYTES};
+pub(crate) use map_page::write_map_chunk;
+pub(crate) use page::{build_chunk, write_chunk};
+pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks};
+pub(crate) use snapshot::{ChunkBody, LoadedChunk};
+pub use step::OpHeader;
+pub(crate) use step::{
+    CompactOp, CreatedContainers, DecodedOp, Keystroke, OpContent, RemovalBuffer,
+};
 pub use varint::{DecodeError, Reader, Writer};
 
 /// Bytes as they were before they were compressed, if they are; for tests that change them.

@@ -18,41 +18,41 @@ mod unread;
 
 use std::borrow::Cow;
 
-use crate::name::Name;
+use crate::name::KeyString;
 use crate::ordered::BTreeSet;
 use crate::plain::plain;
 use crate::{
-    Dot, DotRun, DotSet, DotStore, Interval, Kind, LwwMap, MergeError, MvRegister, OrSet,
-    PnCounter, Rank, Value, VersionVector,
+    Dot, DotRun, DotSet, DotStore, Interval, KeyPrefix, Kind, LwwMap, MergeError, MvRegister,
+    OrSet, PnCounter, Value, VersionVector,
 };
-pub(crate) use changes::Entry;
+pub(crate) use changes::EventNode;
 pub use changes::{ChangeKind, Changes, ListPatch, TextPatch};
-pub(crate) use entries::Entries;
-pub(crate) use items::BodyItems;
-pub(crate) use page::{ListPart, MapPage, Page, TextPart, PAGE_MIN};
-use part::Part;
-pub(crate) use plan::Plan;
-pub(crate) use said::{Runs, Said};
+pub(crate) use entries::EntriesView;
+pub(crate) use items::BodyPayload;
+pub(crate) use page::{Chunk, LazyList, LazyText, MapChunk, CHUNK_MIN};
+use part::LazyBox;
+pub(crate) use plan::MergePlan;
+pub(crate) use said::{PayloadView, RunsView};
 pub use touched::Touched;
 use tree::TreeBody;
 
 /// The content of a container.
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
-    Map(Part<MapBody>),
-    List(ListPart),
-    Text(TextPart),
-    Set(Part<OrSet<Value>>),
-    Counter(Part<PnCounter>),
-    Tree(Part<TreeBody>),
+    Map(LazyBox<MapBody>),
+    List(LazyList),
+    Text(LazyText),
+    Set(LazyBox<OrSet<Value>>),
+    Counter(LazyBox<PnCounter>),
+    Tree(LazyBox<TreeBody>),
 }
 
 /// The content of a map: plain values, and which containers are at which key.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MapBody {
-    pub(crate) values: LwwMap<Name, Value>,
+    pub(crate) values: LwwMap<KeyString, Value>,
     /// A container is there from the moment it is first written to, even while it is empty.
-    pub(crate) children: LwwMap<(Name, Kind), ()>,
+    pub(crate) children: LwwMap<(KeyString, Kind), ()>,
 }
 
 impl MapBody {
@@ -108,12 +108,12 @@ impl Body {
 
     pub(crate) fn new(kind: Kind) -> Self {
         match kind {
-            Kind::Map => Self::Map(Part::default()),
-            Kind::List => Self::List(ListPart::default()),
-            Kind::Text => Self::Text(TextPart::default()),
-            Kind::Set => Self::Set(Part::default()),
-            Kind::Counter => Self::Counter(Part::default()),
-            Kind::Tree => Self::Tree(Part::default()),
+            Kind::Map => Self::Map(LazyBox::default()),
+            Kind::List => Self::List(LazyList::default()),
+            Kind::Text => Self::Text(LazyText::default()),
+            Kind::Set => Self::Set(LazyBox::default()),
+            Kind::Counter => Self::Counter(LazyBox::default()),
+            Kind::Tree => Self::Tree(LazyBox::default()),
         }
     }
 
@@ -132,7 +132,7 @@ impl Body {
         match self {
             Self::List(list) => list.cells.take_restored(),
             // Into what is not built nothing came back.
-            Self::Text(TextPart::Built(text)) => text.chars.take_restored(),
+            Self::Text(LazyText::Built(text)) => text.chars.take_restored(),
             Self::Tree(tree) => tree.cells.take_restored(),
             Self::Text(_) | Self::Map(_) | Self::Set(_) | Self::Counter(_) => Vec::new(),
         }
@@ -141,35 +141,35 @@ impl Body {
     /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones. `seen` covers all items.
     pub(crate) fn restore_tombstones(
         &mut self,
-        items: &BodyItems,
+        items: &BodyPayload,
         wanted: &[Dot],
         seen: &VersionVector,
     ) -> Result<(), MergeError> {
         match (self, items) {
-            (Self::List(list), BodyItems::List(runs)) => {
+            (Self::List(list), BodyPayload::List(runs)) => {
                 list.cells.restore_tombstones(runs, wanted, seen)
             }
-            (Self::Tree(tree), BodyItems::Tree(runs)) => {
+            (Self::Tree(tree), BodyPayload::Tree(runs)) => {
                 tree.cells.restore_tombstones(runs, wanted, seen)
             }
-            (Self::Text(text), BodyItems::Text(items)) => {
+            (Self::Text(text), BodyPayload::Text(items)) => {
                 text.chars.restore_tombstones(&items.runs, wanted, seen)
             }
             _ => Ok(()),
         }
     }
 
-    pub(crate) fn collect(&self, interval: Interval<'_>) -> BodyItems {
+    pub(crate) fn collect(&self, interval: Interval<'_>) -> BodyPayload {
         match self {
-            Self::Map(map) => BodyItems::Map {
+            Self::Map(map) => BodyPayload::Map {
                 values: map.values.collect(interval),
                 children: map.children.collect(interval),
             },
-            Self::List(list) => BodyItems::List(list.cells.collect(interval)),
-            Self::Text(text) => BodyItems::Text(text.collect(interval)),
-            Self::Tree(tree) => BodyItems::Tree(tree.cells.collect(interval)),
-            Self::Set(set) => BodyItems::Set(set.collect(interval)),
-            Self::Counter(counter) => BodyItems::Counter(counter.collect(interval)),
+            Self::List(list) => BodyPayload::List(list.cells.collect(interval)),
+            Self::Text(text) => BodyPayload::Text(text.collect(interval)),
+            Self::Tree(tree) => BodyPayload::Tree(tree.cells.collect(interval)),
+            Self::Set(set) => BodyPayload::Set(set.collect(interval)),
+            Self::Counter(counter) => BodyPayload::Counter(counter.collect(interval)),
         }
     }
 
@@ -177,32 +177,32 @@ impl Body {
     /// of the same delta are in.
     pub(crate) fn check(
         &self,
-        items: &BodyItems,
+        items: &BodyPayload,
         wanted: &[Dot],
         seen: &VersionVector,
-    ) -> Result<Option<Plan>, MergeError> {
+    ) -> Result<Option<MergePlan>, MergeError> {
         let wanted = wanted.iter().copied();
         match (self, items) {
-            (Self::List(list), BodyItems::List(runs)) => {
+            (Self::List(list), BodyPayload::List(runs)) => {
                 let built = list.cells.check_with(runs, wanted, seen)?;
-                Ok(built.map(Plan::Cells))
+                Ok(built.map(MergePlan::Cells))
             }
-            (Self::Tree(tree), BodyItems::Tree(runs)) => {
+            (Self::Tree(tree), BodyPayload::Tree(runs)) => {
                 let built = tree.cells.check_with(runs, [], seen)?;
-                Ok(built.map(Plan::Cells))
+                Ok(built.map(MergePlan::Cells))
             }
-            (Self::Text(text), BodyItems::Text(items)) if text.takes(items, seen) => Ok(None),
-            (Self::Text(text), BodyItems::Text(items)) => {
+            (Self::Text(text), BodyPayload::Text(items)) if text.takes(items, seen) => Ok(None),
+            (Self::Text(text), BodyPayload::Text(items)) => {
                 let built = text.chars.check_with(&items.runs, items.anchors(), seen)?;
                 text.marks.check(&items.marks, seen)?;
-                Ok(built.map(Plan::Chars))
+                Ok(built.map(MergePlan::Chars))
             }
-            (Self::Map(map), BodyItems::Map { values, children }) => {
+            (Self::Map(map), BodyPayload::Map { values, children }) => {
                 map.values.check(values, seen)?;
                 map.children.check(children, seen)?;
                 Ok(None)
             }
-            (Self::Set(set), BodyItems::Set(items)) => {
+            (Self::Set(set), BodyPayload::Set(items)) => {
                 set.check(items, seen)?;
                 Ok(None)
             }
@@ -212,8 +212,8 @@ impl Body {
 
     /// The dots of a counter that the items may replace, and theirs. The newest word of a replica counts, so
     /// a hostile one that does not say that it took back what it had said leaves dots that are not alive.
-    pub(crate) fn counted(&self, items: &BodyItems) -> DotSet {
-        let (Self::Counter(counter), BodyItems::Counter(tallies)) = (self, items) else {
+    pub(crate) fn counted(&self, items: &BodyPayload) -> DotSet {
+        let (Self::Counter(counter), BodyPayload::Counter(tallies)) = (self, items) else {
             return DotSet::new();
         };
         let here = tallies
@@ -224,63 +224,63 @@ impl Body {
             .collect()
     }
 
-    /// Takes in what is new of the items; gives what a reader sees of it, in full only if it `is_told`.
+    /// Takes in what is new of the items; gives what a reader sees of it, in full only if it `emits_events`.
     pub(crate) fn join(
         &mut self,
-        items: Cow<'_, BodyItems>,
-        plan: Option<Plan>,
+        items: Cow<'_, BodyPayload>,
+        plan: Option<MergePlan>,
         wanted: &[Dot],
-        (seen, is_told): (&VersionVector, bool),
+        (seen, emits_events): (&VersionVector, bool),
     ) -> ChangeKind {
-        if let (Self::Map(_), BodyItems::Map { values, children }) = (&*self, &*items) {
+        if let (Self::Map(_), BodyPayload::Map { values, children }) = (&*self, &*items) {
             let at = values.iter().map(|item| (item.sibling.dot, &item.key));
             let inside = children.iter().map(|item| (item.sibling.dot, &item.key.0));
-            let told = at.chain(inside).take_while(|_| is_told);
-            let keys = told.filter(|&(dot, _)| !seen.contains(dot));
+            let event = at.chain(inside).take_while(|_| emits_events);
+            let keys = event.filter(|&(dot, _)| !seen.contains(dot));
             let keys = keys.map(|(_, key)| key.into()).collect();
             self.take_entries(items, seen);
             return ChangeKind::Map(keys);
         }
         match (self, &*items) {
-            (Self::List(list), BodyItems::List(items)) => {
-                let built = plan.and_then(Plan::cells);
+            (Self::List(list), BodyPayload::List(items)) => {
+                let built = plan.and_then(MergePlan::cells);
                 ChangeKind::List(list.join(items, built, wanted, seen))
             }
-            (Self::Text(text), BodyItems::Text(items)) => {
-                let built = plan.and_then(Plan::chars);
-                ChangeKind::Text(text.join(items, built, (seen, is_told)))
+            (Self::Text(text), BodyPayload::Text(items)) => {
+                let built = plan.and_then(MergePlan::chars);
+                ChangeKind::Text(text.join(items, built, (seen, emits_events)))
             }
-            (body @ Self::Set(_), BodyItems::Set(_)) => {
+            (body @ Self::Set(_), BodyPayload::Set(_)) => {
                 body.take_entries(items, seen);
                 ChangeKind::Set
             }
-            (Self::Counter(counter), BodyItems::Counter(items)) => {
+            (Self::Counter(counter), BodyPayload::Counter(items)) => {
                 counter.join(items, (), seen, &mut ());
                 ChangeKind::Counter
             }
-            (Self::Tree(tree), BodyItems::Tree(items)) => {
-                ChangeKind::Tree(tree.join(items, plan.and_then(Plan::cells), seen))
+            (Self::Tree(tree), BodyPayload::Tree(items)) => {
+                ChangeKind::Tree(tree.join(items, plan.and_then(MergePlan::cells), seen))
             }
             _ => unreachable!("a path ends in the kind of its container, and so do its items"),
         }
     }
 
     /// Takes in entries, those that nobody else needs without a copy.
-    fn take_entries(&mut self, items: Cow<'_, BodyItems>, seen: &VersionVector) {
+    fn take_entries(&mut self, items: Cow<'_, BodyPayload>, seen: &VersionVector) {
         match (self, items) {
-            (Self::Map(map), Cow::Owned(BodyItems::Map { values, children })) => {
-                map.values.take_in(Cow::Owned(values), seen);
-                map.children.take_in(Cow::Owned(children), seen);
+            (Self::Map(map), Cow::Owned(BodyPayload::Map { values, children })) => {
+                map.values.absorb(Cow::Owned(values), seen);
+                map.children.absorb(Cow::Owned(children), seen);
             }
-            (Self::Map(map), Cow::Borrowed(BodyItems::Map { values, children })) => {
-                map.values.take_in(Cow::Borrowed(values), seen);
-                map.children.take_in(Cow::Borrowed(children), seen);
+            (Self::Map(map), Cow::Borrowed(BodyPayload::Map { values, children })) => {
+                map.values.absorb(Cow::Borrowed(values), seen);
+                map.children.absorb(Cow::Borrowed(children), seen);
             }
-            (Self::Set(set), Cow::Owned(BodyItems::Set(items))) => {
-                set.take_in(Cow::Owned(items), seen);
+            (Self::Set(set), Cow::Owned(BodyPayload::Set(items))) => {
+                set.absorb(Cow::Owned(items), seen);
             }
-            (Self::Set(set), Cow::Borrowed(BodyItems::Set(items))) => {
-                set.take_in(Cow::Borrowed(items), seen);
+            (Self::Set(set), Cow::Borrowed(BodyPayload::Set(items))) => {
+                set.absorb(Cow::Borrowed(items), seen);
             }
             _ => {}
         }

@@ -4,7 +4,7 @@ use crate::limits::Limit;
 use crate::limits::COUNTER_MAX;
 use crate::plain::plain;
 use crate::{Change, Dot, DotRun, DotSet, DotStore, EditError, Interval, MergeError, ReplicaId};
-use crate::{Minute, Stamp, VersionVector};
+use crate::{Minute, Timestamp, VersionVector};
 
 /// What one replica has added and taken away so far, as of one of its changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -140,7 +140,7 @@ impl PnCounter {
 
     /// Takes in the next tally of a replica, in place of the one that it removed; `None`, with nothing
     /// done, if that is not there or another is.
-    pub(crate) fn strike(&mut self, removed: Option<Dot>, tally: &Tally) -> Option<()> {
+    pub(crate) fn try_apply(&mut self, removed: Option<Dot>, tally: &Tally) -> Option<()> {
         let old = self.tally_of(tally.dot.replica).map(|old| old.dot);
         if old != removed {
             return None;
@@ -188,7 +188,7 @@ impl DotStore for PnCounter {
         items.iter().map(|tally| tally.dot).collect()
     }
 
-    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Stamp> {
+    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Timestamp> {
         None
     }
 

@@ -113,7 +113,7 @@ impl Doc {
             return cursor;
         };
         let mut restored = Vec::new();
-        self.each_returned(&VersionVector::default(), |old, new| {
+        self.for_each_restored(&VersionVector::default(), |old, new| {
             restored.push((old, new));
         });
         // Several replicas may have restored the character. Each link is used once, so forged cycles end.

@@ -1,6 +1,6 @@
 //! What travels between copies.
 
-use crate::document::Items;
+use crate::document::DeltaPayload;
 use crate::{DotRun, Interval, Removals, VersionVector};
 
 /// A small state: everything that the changes after one version up to another left behind, and what
@@ -8,7 +8,7 @@ use crate::{DotRun, Interval, Removals, VersionVector};
 ///
 /// `I` is what a store has to say for itself; a [`Doc`](crate::Doc)'s deltas also have bytes.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Delta<I = Items> {
+pub struct Delta<I = DeltaPayload> {
     pub(crate) from: VersionVector,
     pub(crate) to: VersionVector,
     pub(crate) items: I,
@@ -20,10 +20,10 @@ pub struct Delta<I = Items> {
 
 /// So many runs are said that came and went in one delta, at least and at most. They weigh little, and whoever stands in between can be
 /// told of them, who else is sent the whole state.
-const PASSING: (u64, u64) = (4, 128);
+const TRANSIENT: (u64, u64) = (4, 128);
 
 /// Between those it is one for so many changes that the document has seen.
-const CHANGES_PER_PASSING: u64 = 128;
+const CHANGES_PER_TRANSIENT: u64 = 128;
 
 impl<I> Delta<I> {
     /// The delta that says nothing.
@@ -44,7 +44,7 @@ impl<I> Delta<I> {
 
     /// Leaves out what came and went inside, unless it is little. Of who comes back after a long time it would
     /// be most of what is sent. `all` is the version of the document.
-    pub(crate) fn leave_out_passing(&mut self, all: &VersionVector) {
+    pub(crate) fn omit_transient_removals(&mut self, all: &VersionVector) {
         let Self { from, to, .. } = self;
         // What is older than the delta comes first in a run.
         let older = |run: &DotRun| {
@@ -55,10 +55,10 @@ impl<I> Delta<I> {
             }
         };
         let runs = self.removals.values().flat_map(|removal| &removal.runs);
-        let passing = runs.filter(|run| older(run) < run.len);
-        let (least, most) = PASSING;
-        let count = passing.take(most as usize + 1).count() as u64;
-        let worth = || all.ahead_of(&VersionVector::new()) / CHANGES_PER_PASSING;
+        let transient = runs.filter(|run| older(run) < run.len);
+        let (least, most) = TRANSIENT;
+        let count = transient.take(most as usize + 1).count() as u64;
+        let worth = || all.ahead_of(&VersionVector::new()) / CHANGES_PER_TRANSIENT;
         if self.complete && (count <= least || count <= worth().min(most)) {
             return;
         }

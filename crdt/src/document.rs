@@ -19,18 +19,18 @@ mod tree;
 use crate::container::Changes;
 use crate::{Delta, Dot, DotSet, DotStore, MergeError, ReplicaId, Replicated, UndoManager};
 use crate::{Value, VersionVector};
-pub(crate) use departed::Departure;
+pub(crate) use departed::DeletedItem;
 pub use edit::{CounterEdit, Edit, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
-pub use items::Items;
-pub(crate) use items::Place;
+pub use items::DeltaPayload;
+pub(crate) use items::TableEntry;
 pub(crate) use path::KeyRef;
-pub use path::{Key, Kind, Path, Step};
+pub use path::{Key, Kind, Path, PathSegment};
 pub use read::{CounterRef, Item, ItemRef, ListRef, MapRef, NodeRef, SetRef, TextRef, TreeRef};
 pub use since::{ChangesSince, Difference};
-pub use stroke::TextStroke;
+pub use stroke::TextDelta;
 pub(crate) use tree::check_key;
-use tree::Noted;
-pub(crate) use tree::Tree;
+pub(crate) use tree::DocState;
+use tree::EventLog;
 
 /// A JSON-like document: maps, lists, texts, sets and counters inside of each other.
 ///
@@ -58,8 +58,8 @@ pub(crate) use tree::Tree;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Doc {
-    inner: Replicated<Tree>,
-    waiting: reclaim::Waiting,
+    inner: Replicated<DocState>,
+    waiting: reclaim::GcQueue,
     /// Up to here removals came from a saved document, without the names of what they removed.
     recalled: VersionVector,
 }
@@ -69,7 +69,7 @@ impl Doc {
     pub fn new(replica: ReplicaId) -> Self {
         Self {
             inner: Replicated::new(replica),
-            waiting: reclaim::Waiting::default(),
+            waiting: reclaim::GcQueue::default(),
             recalled: VersionVector::new(),
         }
     }
@@ -111,13 +111,13 @@ impl Doc {
     /// # use driftwood_crdt::{Doc, ReplicaId};
     /// let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
     /// doc.edit(0).text("body").insert(0, "Hello")?;
-    /// doc.commit_quietly();
+    /// doc.commit_without_delta();
     /// assert!(doc.edit(0).commit().is_empty());
-    /// other.merge_quietly(&doc.encode_since(other.version()))?;
+    /// other.merge_without_events(&doc.encode_since(other.version()))?;
     /// assert_eq!(other.text("body").to_string(), "Hello");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn commit_quietly(&mut self) {
+    pub fn commit_without_delta(&mut self) {
         if self.has_uncommitted() {
             self.inner.set_committed();
         }
@@ -144,27 +144,31 @@ impl Doc {
     /// [`Self::version`]. The others when the delta contradicts itself or what is here. The copy is
     /// then unchanged.
     pub fn merge(&mut self, delta: &Delta) -> Result<Changes, MergeError> {
-        match self.merge_stroke(delta) {
+        match self.apply_op(delta) {
             Some(changes) => Ok(changes),
-            None => self.merge_noting(delta, Noted::default()),
+            None => self.merge_with_effects(delta, EventLog::default()),
         }
     }
 
-    fn merge_noting(&mut self, delta: &Delta, noted: Noted) -> Result<Changes, MergeError> {
+    fn merge_with_effects(
+        &mut self,
+        delta: &Delta,
+        events: EventLog,
+    ) -> Result<Changes, MergeError> {
         self.check_erased(delta)?;
-        let noted = self.inner.merge_noting(delta, noted)?;
-        Ok(self.told(noted))
+        let events = self.inner.merge_with_effects(delta, events)?;
+        Ok(self.finish_merge(events))
     }
 
     /// As [`Self::merge`], of a delta that nobody else needs.
     pub(in crate::document) fn take(
         &mut self,
         delta: Delta,
-        noted: Noted,
+        events: EventLog,
     ) -> Result<Changes, MergeError> {
         self.check_erased(&delta)?;
-        let noted = self.inner.take_noting(delta, noted)?;
-        Ok(self.told(noted))
+        let events = self.inner.merge_owned(delta, events)?;
+        Ok(self.finish_merge(events))
     }
 
     /// Of what is yet to be written nothing can have been erased.
@@ -180,8 +184,8 @@ impl Doc {
     }
 
     /// What was noted, once what is of no use any more was let go.
-    fn told(&mut self, noted: Noted) -> Changes {
-        let changes = self.inner.store().containers.report(noted);
+    fn finish_merge(&mut self, events: EventLog) -> Changes {
+        let changes = self.inner.store().containers.report(events);
         self.inner.store_mut().sweep();
         changes
     }
@@ -252,8 +256,8 @@ impl Doc {
     }
 
     /// The same delta with its container named, if it leaves that to what it hangs on; it was merged here.
-    pub(crate) fn placed(&self, mut delta: Delta) -> Result<Delta, MergeError> {
-        if let Some(items) = self.inner.store().placed(&delta.items)? {
+    pub(crate) fn with_explicit_path(&self, mut delta: Delta) -> Result<Delta, MergeError> {
+        if let Some(items) = self.inner.store().with_explicit_path(&delta.items)? {
             delta.items = items;
         }
         Ok(delta)
@@ -295,20 +299,20 @@ impl Doc {
     }
 
     /// The document as a map of its root containers.
-    pub fn top(&self) -> MapRef<'_> {
-        NodeRef::top(self.inner.store()).as_map()
+    pub fn root(&self) -> MapRef<'_> {
+        NodeRef::root(self.inner.store()).as_map()
     }
 
     /// The whole document as a plain value.
     pub fn to_value(&self) -> Value {
-        self.top().to_value()
+        self.root().to_value()
     }
 
     /// Keeps the names of what is erased from now on, of containers and elements, or lets go of them; nothing of what was in them
     /// is kept. For who merges changes in the order in which they came and hands them on, as relays do: somebody who was away may have
     /// written where others erased, and that hangs on these names ([`MergeError::MissingAnchors`]).
-    pub fn keep_skeletons(&mut self, keep: bool) {
-        self.inner.store_mut().keep_skeletons(keep);
+    pub fn keep_tombstones(&mut self, keep: bool) {
+        self.inner.store_mut().keep_tombstones(keep);
     }
 
     /// How many containers this copy keeps a record of; for tests.

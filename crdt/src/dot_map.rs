@@ -6,33 +6,33 @@ use std::ops::Range;
 use crate::id::{Agent, Agents};
 use crate::ordered;
 use crate::plain::plain;
-use crate::sorted::{Place, Sorted};
+use crate::sorted::{ChunkedVec, Position};
 use crate::{limits, Dot, DotRun};
 
 /// Dots with numbers. Neighbours with equal numbers are one entry.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct DotMap {
     agents: Agents,
-    runs: Sorted<Entry>,
+    runs: ChunkedVec<PackedRun>,
     /// Where the last entry was written: the next dots mostly follow.
-    last: Place,
+    last: Position,
     /// The dots by which that entry can be made longer, and its number; if that is known.
     room: Option<(DotRun, u32)>,
     /// Where dots were sought last.
-    near: Place,
+    near: Position,
 }
 
 /// What is told of runs of dots, some at a time with their number.
 pub(crate) type Insert<'a> = &'a mut dyn FnMut(&[DotRun], u32);
 
 /// The name of a dot in one map: its replica by number, and below that its seq.
-type Key = u128;
+type PackedDot = u128;
 
 /// Dots, and their number. A document has some of these for each of its containers, so they are one number too: the
 /// name of the first dot, then its number, and in the lowest bits how many there are: a number, and above it how often
 /// that is to be made [`STEP`] bits longer. So a few are enough for any run, which takes but a few bytes of input.
 #[derive(Clone, Copy, Debug)]
-struct Entry(u128);
+struct PackedRun(u128);
 
 const SEQ_BITS: u32 = limits::SEQ_MAX.count_ones();
 const LEN_BITS: u32 = u128::BITS - Agent::BITS - SEQ_BITS - u32::BITS;
@@ -52,9 +52,9 @@ const PARTS_MAX: usize = 4;
 /// So many entries are each put among others that are in order; more are sorted with them.
 const FEW: usize = 8;
 
-impl Entry {
+impl PackedRun {
     /// So many dots, or as many of them as one entry can have.
-    fn new(start: Key, number: u32, len: u64) -> Self {
+    fn new(start: PackedDot, number: u32, len: u64) -> Self {
         let (mut steps, mut count) = (0, len);
         while count > if steps == 0 { LEN_MAX } else { COUNT_MAX } && steps < 3 {
             steps += 1;
@@ -65,12 +65,12 @@ impl Entry {
     }
 
     /// With a length that is written as it is.
-    fn short(start: Key, number: u32, len: u64) -> Self {
-        Self(Self::before(start) | Key::from(number) << LEN_BITS | Key::from(len))
+    fn short(start: PackedDot, number: u32, len: u64) -> Self {
+        Self(Self::before(start) | PackedDot::from(number) << LEN_BITS | PackedDot::from(len))
     }
 
     /// What is less than this starts before this dot.
-    fn before(dot: Key) -> u128 {
+    fn before(dot: PackedDot) -> u128 {
         dot << (u32::BITS + LEN_BITS)
     }
 
@@ -81,7 +81,7 @@ impl Entry {
         ((self.0 >> 64) as u64) < (limit >> 64) as u64 + borrow
     }
 
-    fn start(self) -> Key {
+    fn start(self) -> PackedDot {
         self.0 >> (u32::BITS + LEN_BITS)
     }
 
@@ -95,17 +95,17 @@ impl Entry {
     }
 
     /// One past the last dot.
-    fn end(self) -> Key {
-        self.start() + Key::from(self.len())
+    fn end(self) -> PackedDot {
+        self.start() + PackedDot::from(self.len())
     }
 
-    fn has(self, dot: Key) -> bool {
+    fn has(self, dot: PackedDot) -> bool {
         let within = u64::try_from(dot.wrapping_sub(self.start()));
         within.is_ok_and(|within| within < self.len())
     }
 }
 
-fn seq(dot: Key) -> u64 {
+fn seq(dot: PackedDot) -> u64 {
     dot as u64 & limits::SEQ_MAX
 }
 
@@ -127,22 +127,26 @@ impl DotMap {
         self.runs.is_empty()
     }
 
-    fn key(agent: Agent, seq: u64) -> Key {
-        Key::from(agent) << SEQ_BITS | Key::from(seq)
+    fn key(agent: Agent, seq: u64) -> PackedDot {
+        PackedDot::from(agent) << SEQ_BITS | PackedDot::from(seq)
     }
 
     /// These dots by their names; none of a replica that has none here.
-    fn keys(&self, run: DotRun) -> Range<Key> {
+    fn keys(&self, run: DotRun) -> Range<PackedDot> {
         let Some(agent) = self.agents.find(run.start.replica) else {
             return 0..0;
         };
         let start = Self::key(agent, run.start.seq);
-        start..(start + Key::from(run.len)).min(Self::key(agent, limits::SEQ_MAX) + 1)
+        start..(start + PackedDot::from(run.len)).min(Self::key(agent, limits::SEQ_MAX) + 1)
     }
 
-    fn entries_of(mut start: Key, number: u32, mut left: u64) -> impl Iterator<Item = Entry> {
+    fn entries_of(
+        mut start: PackedDot,
+        number: u32,
+        mut left: u64,
+    ) -> impl Iterator<Item = PackedRun> {
         iter::from_fn(move || {
-            let entry = (left > 0).then(|| Entry::new(start, number, left))?;
+            let entry = (left > 0).then(|| PackedRun::new(start, number, left))?;
             (start, left) = (entry.end(), left - entry.len());
             Some(entry)
         })
@@ -158,7 +162,7 @@ impl DotMap {
                 room.start.seq += run.len;
                 room.len -= run.len;
                 let last = self.runs.get_mut(self.last).expect("it has the room");
-                last.0 += Key::from(run.len);
+                last.0 += PackedDot::from(run.len);
             }
             _ if run.len == 0 => {}
             _ => self.insert_anywhere(run, number),
@@ -171,7 +175,7 @@ impl DotMap {
         let last = self.runs.last_mut().filter(|last| last.end() <= start);
         // What is new mostly comes after all else.
         if let Some(last) = last.filter(|_| run.len <= LEN_MAX) {
-            let mut entry = Entry::new(start, number, run.len);
+            let mut entry = PackedRun::new(start, number, run.len);
             self.last = if Self::extend(last, entry) {
                 entry = *last;
                 self.runs.last_place()
@@ -213,7 +217,7 @@ impl DotMap {
                     Self::count_plain(runs)
                 };
                 if plain > 0 {
-                    let entry = |run: &DotRun| Entry::short(key(run), number, run.len);
+                    let entry = |run: &DotRun| PackedRun::short(key(run), number, run.len);
                     entries.extend(runs[..plain].iter().map(entry));
                 } else {
                     for entry in Self::entries_of(key(first), number, first.len) {
@@ -223,7 +227,7 @@ impl DotMap {
                         }
                     }
                 }
-                end = entries.last().map_or(0, |last: &Entry| last.end());
+                end = entries.last().map_or(0, |last: &PackedRun| last.end());
                 runs = &runs[plain.max(1)..];
             }
         });
@@ -235,11 +239,12 @@ impl DotMap {
         if let Some(few) = &few {
             for old in few.runs.iter() {
                 let agent = self.agents.add(few.dot(old.start()).replica);
-                let entry = Entry::new(Self::key(agent, seq(old.start())), old.number(), old.len());
+                let entry =
+                    PackedRun::new(Self::key(agent, seq(old.start())), old.number(), old.len());
                 twice = twice.or(Self::add_to(&mut entries, entry));
             }
         }
-        self.runs = Sorted::copied(&entries);
+        self.runs = ChunkedVec::copied(&entries);
         (self.last, self.room, self.near) = Default::default();
         twice.map(|dot| self.dot(dot))
     }
@@ -256,12 +261,12 @@ impl DotMap {
         runs.iter().take_while(is_plain).count()
     }
 
-    fn dot(&self, key: Key) -> Dot {
+    fn dot(&self, key: PackedDot) -> Dot {
         Dot::new(self.agents.replica((key >> SEQ_BITS) as Agent), seq(key))
     }
 
     /// Puts an entry among others, which are in order; gives a dot that one of these has too, if any has.
-    fn add_to(entries: &mut Vec<Entry>, entry: Entry) -> Option<Key> {
+    fn add_to(entries: &mut Vec<PackedRun>, entry: PackedRun) -> Option<PackedDot> {
         let at = entries.partition_point(|other| other.end() <= entry.start());
         let next = entries.get(at).map(|next| next.start().max(entry.start()));
         entries.insert(at, entry);
@@ -269,7 +274,7 @@ impl DotMap {
     }
 
     /// Puts entries in order and joins neighbours; gives a dot that is in two, if any is.
-    fn sort(entries: &mut Vec<Entry>) -> Option<Key> {
+    fn sort(entries: &mut Vec<PackedRun>) -> Option<PackedDot> {
         let parts = entries.chunk_by(|a, b| a.start() <= b.start());
         if !cfg!(target_arch = "wasm32") && parts.take(PARTS_MAX + 1).count() > PARTS_MAX {
             ordered::sort_bits(entries, |entry| seq(entry.start()));
@@ -287,8 +292,8 @@ impl DotMap {
         twice
     }
 
-    fn insert_apart(&mut self, entry: Entry) {
-        let first = Entry::before(entry.start());
+    fn insert_apart(&mut self, entry: PackedRun) {
+        let first = PackedRun::before(entry.start());
         let place = self.runs.seek(|other| other.is_below(first));
         if let Some(place) = place.before() {
             let before = self.runs.get_mut(place);
@@ -308,14 +313,14 @@ impl DotMap {
 
     /// Makes an entry longer by the next one, if that is what comes after it.
     #[inline]
-    fn extend(entry: &mut Entry, next: Entry) -> bool {
-        let goes_on = entry.end() == next.start()
+    fn extend(entry: &mut PackedRun, next: PackedRun) -> bool {
+        let is_continuation = entry.end() == next.start()
             && entry.number() == next.number()
             && entry.len() + next.len() <= LEN_MAX;
-        if goes_on {
-            entry.0 += Key::from(next.len());
+        if is_continuation {
+            entry.0 += PackedDot::from(next.len());
         }
-        goes_on
+        is_continuation
     }
 
     /// Forgets a run that lies in one entry.
@@ -345,9 +350,9 @@ impl DotMap {
                 .chain(after)
                 .for_each(|entry| self.insert_apart(entry));
         }
-        let after = Entry::new(gone.end, whole.number(), rest);
+        let after = PackedRun::new(gone.end, whole.number(), rest);
         if skip > 0 {
-            *entry = Entry::new(whole.start(), whole.number(), skip);
+            *entry = PackedRun::new(whole.start(), whole.number(), skip);
             if rest > 0 {
                 self.runs.insert(place.after(), after);
             }
@@ -359,8 +364,8 @@ impl DotMap {
     }
 
     /// The place of the first entry that starts after this dot.
-    fn seek_after(&self, dot: Key) -> Place {
-        let next = Entry::before(dot + 1);
+    fn seek_after(&self, dot: PackedDot) -> Position {
+        let next = PackedRun::before(dot + 1);
         self.runs.seek(|entry| entry.is_below(next))
     }
 
@@ -398,7 +403,7 @@ impl DotMap {
     }
 
     /// The place of the entry that has a dot, or of the next one.
-    fn first_from(&self, dot: Key) -> Place {
+    fn first_from(&self, dot: PackedDot) -> Position {
         // What was sought or written last is asked for most.
         if self.has(self.near, dot) {
             return self.near;
@@ -411,13 +416,13 @@ impl DotMap {
         before.unwrap_or(next)
     }
 
-    fn has(&self, place: Place, dot: Key) -> bool {
+    fn has(&self, place: Position, dot: PackedDot) -> bool {
         let entry = self.runs.get(place);
         entry.is_some_and(|entry| entry.has(dot))
     }
 
     /// What of a run, which are these dots, lies in an entry.
-    fn part_of(entry: Entry, dots: &Range<Key>, run: DotRun) -> Option<(DotRun, u32)> {
+    fn part_of(entry: PackedRun, dots: &Range<PackedDot>, run: DotRun) -> Option<(DotRun, u32)> {
         let first = entry.start().max(dots.start);
         let len = entry.end().min(dots.end).checked_sub(first)? as u64;
         let start = run.start.plus((first - dots.start) as u64);
@@ -510,7 +515,7 @@ mod tests {
             new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
             is_reversed: bool,
         ) {
-            let apart = |mut all: Vec<(u64, u64, u64)>| {
+            let chunked = |mut all: Vec<(u64, u64, u64)>| {
                 all.sort_by_key(|&(replica, ..)| replica);
                 let mut free = [1; 2];
                 let runs = all.into_iter().map(|(replica, gap, len)| {
@@ -520,7 +525,7 @@ mod tests {
                 });
                 runs.collect::<Vec<_>>()
             };
-            let (old, mut new) = (apart(old), apart(new));
+            let (old, mut new) = (chunked(old), chunked(new));
             if is_reversed {
                 new.reverse();
             }

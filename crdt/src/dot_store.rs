@@ -5,7 +5,7 @@
 //! removed there. [`Replicated`](crate::Replicated) does that once for all stores; a store itself only
 //! gives out and takes in what is alive.
 
-use crate::{DotSet, Interval, MergeError, ReplicaId, Stamp, VersionVector};
+use crate::{DotSet, Interval, MergeError, ReplicaId, Timestamp, VersionVector};
 
 /// A store of live dots with what they carry.
 pub trait DotStore: Default {
@@ -26,7 +26,7 @@ pub trait DotStore: Default {
     fn dots_of(items: &Self::Items) -> DotSet;
 
     /// The greatest stamp among the items, or among those of one replica, if any has one.
-    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Stamp>;
+    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Timestamp>;
 
     /// Makes sure that [`Self::join`] can take the items.
     ///

@@ -8,12 +8,12 @@ pub(crate) type Agent = u16;
 
 /// A dot, with the replica by number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Id {
+pub(crate) struct LocalId {
     pub(crate) agent: Agent,
     pub(crate) seq: u64,
 }
 
-impl Id {
+impl LocalId {
     pub(crate) const fn plus(self, by: u64) -> Self {
         Self {
             agent: self.agent,
@@ -35,7 +35,7 @@ impl Agents {
         self.replicas[usize::from(agent)]
     }
 
-    pub(crate) fn dot(&self, id: Id) -> Dot {
+    pub(crate) fn dot(&self, id: LocalId) -> Dot {
         Dot::new(self.replica(id.agent), id.seq)
     }
 
@@ -71,8 +71,8 @@ impl Agents {
         Some(self.sorted[self.search(replica).ok()?])
     }
 
-    pub(crate) fn id(&self, dot: Dot) -> Option<Id> {
-        Some(Id {
+    pub(crate) fn id(&self, dot: Dot) -> Option<LocalId> {
+        Some(LocalId {
             agent: self.find(dot.replica)?,
             seq: dot.seq,
         })

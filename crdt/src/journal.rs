@@ -37,8 +37,8 @@ use redact::Redaction;
 #[derive(Clone, PartialEq, Debug)]
 pub struct Journal {
     /// The state that it begins with, as a delta from nothing.
-    base: Entry,
-    entries: Vec<Entry>,
+    base: JournalEntry,
+    entries: Vec<JournalEntry>,
     version: VersionVector,
     names: Vec<NamedVersion>,
     /// All that was erased, as far as is known here.
@@ -47,7 +47,7 @@ pub struct Journal {
 
 /// A delta, as bytes, and what it raises the version to.
 #[derive(Clone, PartialEq, Debug)]
-struct Entry {
+struct JournalEntry {
     to: VersionVector,
     bytes: Vec<u8>,
 }
@@ -109,7 +109,7 @@ pub enum JournalError {
     Decode(#[from] DecodeError),
 }
 
-impl Entry {
+impl JournalEntry {
     fn of(delta: &Delta) -> Self {
         Self {
             to: delta.to.clone(),
@@ -130,7 +130,7 @@ impl Journal {
     pub fn new(doc: &Doc) -> Self {
         let whole = doc.whole();
         Self {
-            base: Entry::of(&whole),
+            base: JournalEntry::of(&whole),
             entries: Vec::new(),
             version: doc.version().clone(),
             names: Vec::new(),
@@ -159,7 +159,7 @@ impl Journal {
             doc.merge(&delta)?;
             delta = self.news_of(&doc)?;
         }
-        self.entries.push(Entry::of(&delta));
+        self.entries.push(JournalEntry::of(&delta));
         let before = self.version.clone();
         self.version.merge(&delta.to);
         delta.items.erasures.retain(|(by, _)| !before.contains(*by));
@@ -227,7 +227,7 @@ impl Journal {
         self.names.push(NamedVersion {
             label: label.to_owned(),
             version: self.version.clone(),
-            minute: crate::Stamp::new(now_ms, 0).into(),
+            minute: crate::Timestamp::new(now_ms, 0).into(),
         });
         Ok(())
     }
@@ -249,7 +249,7 @@ impl Journal {
             last: self.version.clone(),
         })?;
         let mut doc = self.state_after(count)?;
-        doc.keep_skeletons(false);
+        doc.keep_tombstones(false);
         Ok(doc)
     }
 
@@ -262,7 +262,7 @@ impl Journal {
     fn state_after(&self, count: usize) -> Result<Doc, JournalError> {
         let mut doc = Doc::new(ReplicaId::new(0));
         // What follows was made by those who had them still.
-        doc.keep_skeletons(true);
+        doc.keep_tombstones(true);
         for entry in std::iter::once(&self.base).chain(&self.entries[..count]) {
             doc.merge(&entry.delta())?;
         }
@@ -275,7 +275,7 @@ impl Journal {
     pub fn dots_at(&self, map: &Path, key: &str) -> DotSet {
         let mut dots = DotSet::new();
         let tip = self.state_after(self.entries.len());
-        let deltas = tip.and_then(|tip| Ok(self.placed(&tip)?));
+        let deltas = tip.and_then(|tip| Ok(self.with_explicit_path(&tip)?));
         for delta in deltas.iter().flatten() {
             redact::dots_at(delta, map, key, &mut dots);
         }
@@ -292,7 +292,7 @@ impl Journal {
             return Ok(0);
         };
         let doc = self.state_after(count)?;
-        self.base = Entry::of(&doc.whole());
+        self.base = JournalEntry::of(&doc.whole());
         self.entries.drain(..count);
         let first = &self.base.to;
         self.names.retain(|named| named.version.includes(first));
@@ -318,8 +318,8 @@ impl Journal {
     /// Takes what was erased out of all that is recorded.
     fn redact(&mut self, dots: DotSet) -> Result<(), JournalError> {
         let mut tip = self.state_after(self.entries.len())?;
-        let mut deltas = self.placed(&tip)?;
-        tip.keep_skeletons(false);
+        let mut deltas = self.with_explicit_path(&tip)?;
+        tip.keep_tombstones(false);
         let earlier = self.erased.clone();
         self.erased.extend(&dots);
         let mut redaction = Redaction::of(dots, earlier);
@@ -330,7 +330,7 @@ impl Journal {
         let entries = std::iter::once(&mut self.base).chain(&mut self.entries);
         for (entry, delta) in entries.zip(&mut deltas) {
             if redaction.redact(delta) {
-                delta.items.leave_out_path();
+                delta.items.omit_path();
                 entry.bytes = delta.encode();
             }
         }
@@ -338,10 +338,10 @@ impl Journal {
     }
 
     /// All that is recorded, with the containers named; `tip` is the state after that.
-    fn placed(&self, tip: &Doc) -> Result<Vec<Delta>, MergeError> {
+    fn with_explicit_path(&self, tip: &Doc) -> Result<Vec<Delta>, MergeError> {
         let mut deltas = Vec::with_capacity(self.entries.len() + 1);
         for entry in std::iter::once(&self.base).chain(&self.entries) {
-            deltas.push(tip.placed(entry.delta())?);
+            deltas.push(tip.with_explicit_path(entry.delta())?);
         }
         Ok(deltas)
     }

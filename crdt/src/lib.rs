@@ -40,7 +40,7 @@
 //! knows by its [`VersionVector`] which dots it has seen; and a dot that one copy has seen and holds no
 //! more was deleted there. So deleting leaves nothing behind in maps, sets and counters, and nothing
 //! that was deleted ever comes back. Only texts, lists and trees keep the names of deleted elements,
-//! without their content, as others may hang on them, until [`Doc::reclaim`] drops them.
+//! without their content, as others may hang on them, until [`Doc::collect_garbage`] drops them.
 //!
 //! In a [`Doc`] lists can be moved in ([`ListEdit::move_to`]), texts have marks and embeds
 //! ([`TextEdit::mark`]), and there are trees ([`TreeEdit`]). [`Cursor`]s stay where they are,
@@ -100,9 +100,9 @@ pub use counter::{PnCounter, Tally};
 pub use cursor::Cursor;
 pub use delta::Delta;
 pub use document::{
-    ChangesSince, CounterEdit, CounterRef, Difference, Doc, Edit, Item, ItemRef, Items, Key, Kind,
-    ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef, Path, SetEdit, SetRef, Step, TextEdit,
-    TextRef, TextStroke, TreeEdit, TreeRef,
+    ChangesSince, CounterEdit, CounterRef, DeltaPayload, Difference, Doc, Edit, Item, ItemRef, Key,
+    Kind, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef, Path, PathSegment, SetEdit,
+    SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef,
 };
 pub use dot::{Dot, DotRun, DotSet, Interval};
 pub use dot_store::DotStore;
@@ -110,7 +110,7 @@ pub use error::{EditError, ImportError, LoadError, MergeError, SeedError};
 pub use journal::{Journal, JournalError, NamedVersion};
 pub use list::List;
 pub use map::{LwwMap, MapItem};
-pub use rank::Rank;
+pub use rank::KeyPrefix;
 pub use register::{MvRegister, Sibling};
 pub use replica_id::ReplicaId;
 pub use replicated::Replicated;
@@ -120,7 +120,7 @@ pub use sequence::content::{Chars, Content, Extent, Unit};
 pub use sequence::run::{PieceItem, Pieces, RunItem, Side};
 pub use sequence::{Patch, RunItems, Sequence};
 pub use set::OrSet;
-pub use stamp::{Minute, Stamp};
+pub use stamp::{Minute, Timestamp};
 pub use text::Text;
 pub use undo::{UndoManager, UndoOptions, Undone};
 pub use value::{Value, ValueMap};

@@ -7,11 +7,11 @@ use std::ops::Range;
 mod keyed;
 mod store;
 
-use crate::sorted::Place;
-use keyed::Entries;
+use crate::sorted::Position;
+use keyed::KeyTable;
 
-use crate::Stamp;
-use crate::{Change, Dot, DotRun, DotSet, Interval, MvRegister, Rank, Sibling};
+use crate::Timestamp;
+use crate::{Change, Dot, DotRun, DotSet, Interval, KeyPrefix, MvRegister, Sibling};
 
 /// A map whose values are [`MvRegister`]s: the last writer wins for a reader, concurrent writers are
 /// remembered. A deleted key leaves nothing behind, and a value written concurrently with the
@@ -20,12 +20,12 @@ use crate::{Change, Dot, DotRun, DotSet, Interval, MvRegister, Rank, Sibling};
 /// After DSON's observed-remove map (Rinberg et al., VLDB 2022, §4).
 #[derive(Clone)]
 pub struct LwwMap<K, V> {
-    entries: Entries<K, V>,
+    entries: KeyTable<K, V>,
 }
 
 impl<K, V> Default for LwwMap<K, V> {
     fn default() -> Self {
-        let entries = Entries::default();
+        let entries = KeyTable::default();
         Self { entries }
     }
 }
@@ -45,11 +45,11 @@ impl<K: PartialEq, V: PartialEq> PartialEq for LwwMap<K, V> {
 
 impl<K, V> LwwMap<K, V> {
     fn in_order(&self) -> impl Iterator<Item = &(K, MvRegister<V>)> {
-        plain(self.entries.iter_from(Place::default()))
+        plain(self.entries.iter_from(Position::default()))
     }
 }
 
-impl<K: Rank + Clone, V> LwwMap<K, V> {
+impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
     /// Writes a value over all that is seen at this key.
     pub fn set(&mut self, key: K, value: V, change: &mut Change) -> Dot {
         let slot = self.slot(key);
@@ -60,7 +60,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     pub(crate) fn write<'k, Q>(&mut self, key: &'k Q, value: V, change: &mut Change) -> Dot
     where
         K: std::borrow::Borrow<Q> + From<&'k Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         let slot = match self.entries.find(key) {
             Ok((_, slot)) => slot,
@@ -88,7 +88,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     pub fn delete<Q>(&mut self, key: &Q, change: &mut Change) -> bool
     where
         K: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         let runs = self.take(key);
         if runs.is_empty() {
@@ -103,7 +103,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     pub(crate) fn take<Q>(&mut self, key: &Q) -> Vec<DotRun>
     where
         K: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         let Ok((place, slot)) = self.entries.find(key) else {
             return Vec::new();
@@ -117,7 +117,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     pub fn register<Q>(&self, key: &Q) -> Option<&MvRegister<V>>
     where
         K: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         let (_, slot) = self.entries.find(key).ok()?;
         Some(&self.entries.get(slot).1)
@@ -127,7 +127,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     pub fn get<Q>(&self, key: &Q) -> Option<&V>
     where
         K: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         self.register(key).and_then(MvRegister::get)
     }
@@ -146,12 +146,15 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     }
 
     /// What is at some keys, by how many come before them, in order of key and dot.
-    pub(crate) fn entries_in(&self, keys: Range<usize>) -> impl Iterator<Item = Entry<'_, K, V>> {
+    pub(crate) fn entries_in(
+        &self,
+        keys: Range<usize>,
+    ) -> impl Iterator<Item = EntryRef<'_, K, V>> {
         let entries = self.entries.iter_from(self.entries.place_after(keys.start));
         let entries = entries.take(keys.len());
         plain(entries.flat_map(|(key, register)| {
             let siblings = register.siblings().iter();
-            siblings.map(move |sibling| Entry::new(key, sibling))
+            siblings.map(move |sibling| EntryRef::new(key, sibling))
         }))
     }
 
@@ -178,7 +181,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     }
 
     /// When the first of all values was written.
-    pub(crate) fn first_stamp(&self) -> Option<Stamp> {
+    pub(crate) fn first_stamp(&self) -> Option<Timestamp> {
         // As they lie, which is quicker than in order.
         let registers = self.entries.iter().map(|(_, register)| register);
         let siblings = registers.flat_map(MvRegister::siblings);
@@ -206,7 +209,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
 
     /// Adds a value beside those that are there, as if it had been written concurrently
     /// and at this time, unless that is yet to come.
-    pub(crate) fn add(&mut self, key: K, value: V, stamp: Stamp, change: &mut Change) -> Dot {
+    pub(crate) fn add(&mut self, key: K, value: V, stamp: Timestamp, change: &mut Change) -> Dot {
         let (dot, stamp) = (change.dot(), stamp.min(change.stamp()));
         let slot = self.slot(key);
         self.insert_at(slot, Sibling { dot, stamp, value });
@@ -296,7 +299,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     pub(crate) fn dots_at<Q>(&self, key: &Q) -> impl Iterator<Item = Dot> + '_
     where
         K: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         let siblings = self.register(key).map_or(&[][..], MvRegister::siblings);
         plain(siblings.iter().map(|sibling| sibling.dot))
@@ -350,22 +353,22 @@ pub struct MapItem<K, V> {
 }
 
 /// One value of a map, where it lies.
-pub(crate) struct Entry<'a, K, V> {
+pub(crate) struct EntryRef<'a, K, V> {
     pub(crate) key: &'a K,
     pub(crate) dot: Dot,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: Timestamp,
     pub(crate) value: &'a V,
 }
 
-impl<K, V> Copy for Entry<'_, K, V> {}
+impl<K, V> Copy for EntryRef<'_, K, V> {}
 
-impl<K, V> Clone for Entry<'_, K, V> {
+impl<K, V> Clone for EntryRef<'_, K, V> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<'a, K, V> Entry<'a, K, V> {
+impl<'a, K, V> EntryRef<'a, K, V> {
     pub(crate) fn new(key: &'a K, sibling: &'a Sibling<V>) -> Self {
         Self {
             key,
@@ -376,7 +379,7 @@ impl<'a, K, V> Entry<'a, K, V> {
     }
 }
 
-impl<'a, K, V> From<&'a MapItem<K, V>> for Entry<'a, K, V> {
+impl<'a, K, V> From<&'a MapItem<K, V>> for EntryRef<'a, K, V> {
     fn from(item: &'a MapItem<K, V>) -> Self {
         Self::new(&item.key, &item.sibling)
     }

@@ -8,7 +8,7 @@
 mod small;
 
 #[cfg(target_arch = "wasm32")]
-pub use small::{Map as BTreeMap, Set as BTreeSet};
+pub use small::{Map, Set};
 #[cfg(not(target_arch = "wasm32"))]
 pub use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,8 +3,8 @@
 /// The items, one at a time. In WebAssembly nothing but that is known of the iterator, so whatever is built on it is not
 /// built through it as well; natively it is what it was, with all the short ways that an iterator has.
 #[cfg(target_arch = "wasm32")]
-pub(crate) fn plain<I: Iterator>(items: I) -> Plain<I> {
-    Plain(items)
+pub(crate) fn plain<I: Iterator>(items: I) -> Opaque<I> {
+    Opaque(items)
 }
 
 #[cfg(not(target_arch = "wasm32"))]
@@ -14,10 +14,10 @@ pub(crate) fn plain<I: Iterator>(items: I) -> I {
 
 #[cfg(target_arch = "wasm32")]
 #[derive(Clone)]
-pub(crate) struct Plain<I>(I);
+pub(crate) struct Opaque<I>(I);
 
 #[cfg(target_arch = "wasm32")]
-impl<I: Iterator> Iterator for Plain<I> {
+impl<I: Iterator> Iterator for Opaque<I> {
     type Item = I::Item;
 
     #[inline(never)]
@@ -27,7 +27,7 @@ impl<I: Iterator> Iterator for Plain<I> {
 }
 
 #[cfg(target_arch = "wasm32")]
-impl<I: DoubleEndedIterator> DoubleEndedIterator for Plain<I> {
+impl<I: DoubleEndedIterator> DoubleEndedIterator for Opaque<I> {
     #[inline(never)]
     fn next_back(&mut self) -> Option<I::Item> {
         self.0.next_back()

@@ -1,4 +1,4 @@
-//! [`Rank`]: what makes keys quick to find.
+//! [`KeyPrefix`]: what makes keys quick to find.
 
 /// A key with a number that its order mostly shows in already, so that few keys are looked at to find one.
 ///
@@ -6,22 +6,22 @@
 /// which gives all the same rank, is right and no slower than comparing them.
 ///
 /// ```
-/// use driftwood_crdt::Rank;
+/// use driftwood_crdt::KeyPrefix;
 /// assert!("apple".rank() < "apricot".rank());
 /// assert_eq!("a long name".rank(), "a long name, too".rank());
 ///
 /// #[derive(PartialEq, Eq, PartialOrd, Ord)]
 /// struct Point(i64, i64);
-/// impl Rank for Point {}
+/// impl KeyPrefix for Point {}
 /// ```
-pub trait Rank: Ord {
+pub trait KeyPrefix: Ord {
     /// The rank; O(1).
     fn rank(&self) -> u64 {
         0
     }
 }
 
-impl Rank for [u8] {
+impl KeyPrefix for [u8] {
     fn rank(&self) -> u64 {
         if let Some(&first) = self.first_chunk() {
             return u64::from_be_bytes(first);
@@ -32,31 +32,31 @@ impl Rank for [u8] {
     }
 }
 
-impl Rank for str {
+impl KeyPrefix for str {
     fn rank(&self) -> u64 {
         self.as_bytes().rank()
     }
 }
 
-impl Rank for String {
+impl KeyPrefix for String {
     fn rank(&self) -> u64 {
         self.as_str().rank()
     }
 }
 
-impl Rank for Vec<u8> {
+impl KeyPrefix for Vec<u8> {
     fn rank(&self) -> u64 {
         self.as_slice().rank()
     }
 }
 
-impl<T: Rank + ?Sized> Rank for &T {
+impl<T: KeyPrefix + ?Sized> KeyPrefix for &T {
     fn rank(&self) -> u64 {
         (**self).rank()
     }
 }
 
-impl<A: Rank, B: Ord> Rank for (A, B) {
+impl<A: KeyPrefix, B: Ord> KeyPrefix for (A, B) {
     fn rank(&self) -> u64 {
         self.0.rank()
     }
@@ -64,7 +64,7 @@ impl<A: Rank, B: Ord> Rank for (A, B) {
 
 macro_rules! ranked {
     ($($number:ty),*) => {
-        $(impl Rank for $number {
+        $(impl KeyPrefix for $number {
             fn rank(&self) -> u64 {
                 u64::from(*self)
             }

@@ -1,7 +1,8 @@
 //! [`MvRegister`]: a value that remembers concurrent writes until one has seen them.
 
 use crate::{
-    Change, Dot, DotRun, DotSet, DotStore, Interval, MergeError, ReplicaId, Stamp, VersionVector,
+    Change, Dot, DotRun, DotSet, DotStore, Interval, MergeError, ReplicaId, Timestamp,
+    VersionVector,
 };
 
 /// One of the concurrent values of a register.
@@ -10,14 +11,14 @@ pub struct Sibling<V> {
     /// The write.
     pub dot: Dot,
     /// When it was made; ranks it among its siblings.
-    pub stamp: Stamp,
+    pub stamp: Timestamp,
     /// What was written.
     pub value: V,
 }
 
 impl<V> Sibling<V> {
     /// What decides which sibling a read shows: the greatest wins.
-    pub(crate) fn rank(&self) -> (Stamp, Dot) {
+    pub(crate) fn rank(&self) -> (Timestamp, Dot) {
         (self.stamp, self.dot)
     }
 }
@@ -206,7 +207,7 @@ impl<V: Clone + PartialEq + std::fmt::Debug> DotStore for MvRegister<V> {
         items.iter().map(|s| s.dot).collect()
     }
 
-    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Stamp> {
+    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Timestamp> {
         let items = items
             .iter()
             .filter(|s| of.is_none_or(|of| s.dot.replica == of));

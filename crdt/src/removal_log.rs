@@ -6,15 +6,15 @@ use std::collections::VecDeque;
 
 use gaps::Gaps;
 
-use crate::change::Gone;
-use crate::id::{Agent, Agents, Id};
-use crate::sorted::{Place, Sorted};
+use crate::change::RemovedRun;
+use crate::id::{Agent, Agents, LocalId};
+use crate::sorted::{ChunkedVec, Position};
 use crate::{Dot, DotRun, DotSet, Interval, Minute, Removal, Removals, ReplicaId, VersionVector};
 use smallvec::SmallVec;
 
 /// How what is in an entry lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Way {
+enum Direction {
     /// One change removed a run.
     Run,
     /// Each of the changes removed the dot after that of the one before.
@@ -26,7 +26,7 @@ enum Way {
 /// A record, which is a change and one run that it removed; or those of changes in a row that each removed one dot, these in a row too: what is typed away, counted on,
 /// or set again and again in turn. In 32 bytes, as there are many.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct LogEntry {
     /// The seq of the first change.
     by: u64,
     /// The seq of the first dot that it removed.
@@ -38,30 +38,30 @@ struct Entry {
     whose: u32,
 }
 
-impl Entry {
-    fn new(Gone { by, run }: Gone, minute: Minute, whose: Agent) -> Self {
+impl LogEntry {
+    fn new(RemovedRun { by, run }: RemovedRun, minute: Minute, whose: Agent) -> Self {
         Self {
             by,
             start: run.start.seq,
-            many: run.len << 2 | Way::Run as u64,
+            many: run.len << 2 | Direction::Run as u64,
             minute,
             whose: whose.into(),
         }
     }
 
-    fn way(&self) -> Way {
+    fn direction(&self) -> Direction {
         match self.many & 3 {
-            0 => Way::Run,
-            1 => Way::Up,
-            _ => Way::Down,
+            0 => Direction::Run,
+            1 => Direction::Up,
+            _ => Direction::Down,
         }
     }
 
     /// How many changes there are.
     fn count(&self) -> u64 {
-        match self.way() {
-            Way::Run => 1,
-            Way::Up | Way::Down => self.many >> 2,
+        match self.direction() {
+            Direction::Run => 1,
+            Direction::Up | Direction::Down => self.many >> 2,
         }
     }
 
@@ -72,17 +72,17 @@ impl Entry {
 
     /// The seqs that the change after `i` others removed, the first and how many.
     fn nth(&self, i: u64) -> (u64, u64) {
-        match self.way() {
-            Way::Run => (self.start, self.many >> 2),
-            Way::Up => (self.start + i, 1),
-            Way::Down => (self.start - i, 1),
+        match self.direction() {
+            Direction::Run => (self.start, self.many >> 2),
+            Direction::Up => (self.start + i, 1),
+            Direction::Down => (self.start - i, 1),
         }
     }
 
     /// Takes in that of the next change, if it goes on as this one.
     #[inline(always)]
     fn extend(&mut self, next: &Self) -> bool {
-        const ONE: u64 = 1 << 2 | Way::Run as u64;
+        const ONE: u64 = 1 << 2 | Direction::Run as u64;
         let count = self.count();
         if next.many != ONE
             || (self.minute, self.whose) != (next.minute, next.whose)
@@ -92,13 +92,13 @@ impl Entry {
             return false;
         }
         let (up, down) = (self.start + count, self.start.checked_sub(count));
-        let way = match self.way() {
-            Way::Run if self.many != ONE => return false,
-            Way::Run | Way::Up if next.start == up => Way::Up,
-            Way::Run | Way::Down if Some(next.start) == down => Way::Down,
+        let direction = match self.direction() {
+            Direction::Run if self.many != ONE => return false,
+            Direction::Run | Direction::Up if next.start == up => Direction::Up,
+            Direction::Run | Direction::Down if Some(next.start) == down => Direction::Down,
             _ => return false,
         };
-        self.many = (count + 1) << 2 | way as u64;
+        self.many = (count + 1) << 2 | direction as u64;
         true
     }
 }
@@ -110,7 +110,7 @@ pub(crate) struct RemovalLog {
     /// Who changed something, or is the author of what was removed.
     names: Agents,
     /// Of each the entries of its changes, in their order.
-    entries: Vec<Sorted<Entry>>,
+    entries: Vec<ChunkedVec<LogEntry>>,
     /// How many entries there are.
     len: usize,
     /// The order in which they came, oldest first: of whom, and how many in a row. Those of one replica come in
@@ -152,7 +152,12 @@ impl RemovalLog {
 
     /// Adds the records of changes of a replica, which as a rule come after all its others.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(crate) fn push(&mut self, of: ReplicaId, minute: Minute, all: impl Iterator<Item = Gone>) {
+    pub(crate) fn push(
+        &mut self,
+        of: ReplicaId,
+        minute: Minute,
+        all: impl Iterator<Item = RemovedRun>,
+    ) {
         let agent = self.names.add(of);
         if self.entries.len() <= usize::from(agent) {
             self.make_room(agent);
@@ -160,7 +165,7 @@ impl RemovalLog {
         let entries = &mut self.entries[usize::from(agent)];
         let before = entries.len();
         for gone in all {
-            let entry = Entry::new(gone, minute, self.names.add(gone.run.start.replica));
+            let entry = LogEntry::new(gone, minute, self.names.add(gone.run.start.replica));
             let last = entries.last_mut();
             let is_last = last.as_ref().is_none_or(|last| last.by <= entry.by);
             if !is_last {
@@ -183,7 +188,7 @@ impl RemovalLog {
     /// The same of one change.
     #[inline(never)]
     pub(crate) fn push_of(&mut self, by: Dot, minute: Minute, runs: &[DotRun]) {
-        let gone = runs.iter().map(|&run| Gone { by: by.seq, run });
+        let gone = runs.iter().map(|&run| RemovedRun { by: by.seq, run });
         self.push(by.replica, minute, gone);
     }
 
@@ -194,7 +199,7 @@ impl RemovalLog {
             // Most documents are of one.
             self.entries.reserve_exact(count);
         }
-        self.entries.resize_with(count, Sorted::default);
+        self.entries.resize_with(count, ChunkedVec::default);
     }
 
     /// Adds the records of changes that are not in `seen`; the others came before, or never will.
@@ -222,7 +227,7 @@ impl RemovalLog {
             let replica = self.names.replica(*agent);
             let mut left = self.len.saturating_sub(RECORDS_MAX - DROPPED).min(*count);
             let entries = &mut self.entries[usize::from(*agent)];
-            let dropped = entries.remove_while(Place::default(), |entry| {
+            let dropped = entries.remove_while(Position::default(), |entry| {
                 let last = Dot::new(replica, entry.last());
                 if left == 0 {
                     return false;
@@ -260,7 +265,7 @@ impl RemovalLog {
 
     /// The entries of a replica.
     #[inline(always)]
-    fn entries_of(&self, replica: ReplicaId) -> Option<&Sorted<Entry>> {
+    fn entries_of(&self, replica: ReplicaId) -> Option<&ChunkedVec<LogEntry>> {
         self.entries.get(usize::from(self.names.find(replica)?))
     }
 
@@ -291,10 +296,10 @@ impl RemovalLog {
     }
 
     /// What one change of an entry removed.
-    fn removed_by(&self, entry: &Entry, by: u64) -> DotRun {
+    fn removed_by(&self, entry: &LogEntry, by: u64) -> DotRun {
         let (seq, len) = entry.nth(by - entry.by);
         let agent = entry.whose as Agent;
-        let start = self.names.dot(Id { agent, seq });
+        let start = self.names.dot(LocalId { agent, seq });
         DotRun { start, len }
     }
 
@@ -342,7 +347,7 @@ impl RemovalLog {
 
     /// The dots and those that they replaced, and so on: former values of a key say, as far as is
     /// remembered. An element replaces nothing but what it was before it came again, and a run of them does so one for one.
-    pub(crate) fn with_former(&self, runs: &[DotRun], is_element: impl Fn(Dot) -> bool) -> DotSet {
+    pub(crate) fn with_aliases(&self, runs: &[DotRun], is_element: impl Fn(Dot) -> bool) -> DotSet {
         let mut all: DotSet = runs.iter().copied().collect();
         let mut open = runs.to_vec();
         let mut found = 0;
@@ -421,12 +426,12 @@ mod tests {
         ) {
             let (mut log, mut model) = (RemovalLog::default(), Removals::new());
             let mut version = VersionVector::new();
-            for (replica, skip, seq, len, way, times, minute) in steps {
+            for (replica, skip, seq, len, direction, times, minute) in steps {
                 let mut last = version.get(ReplicaId::new(replica)) + skip;
                 let minute = Minute::new(minute);
                 for i in 0..times {
                     last += 1;
-                    let seq = match way {
+                    let seq = match direction {
                         0 => seq + i,
                         1 => (seq + 8) - i,
                         _ => seq,
@@ -505,13 +510,13 @@ mod tests {
             .map(|(by, _)| (by.replica, by.seq))
             .collect();
         let since = log.since(&floor, &now).expect("all since then is there");
-        let said: Vec<_> = since
+        let payload: Vec<_> = since
             .iter()
             .map(|(&by, removal)| (by, removal.runs[0]))
             .collect();
         let mut left = left.to_vec();
         left.sort_unstable_by_key(|&(by, _)| by);
-        assert_eq!(said, left);
+        assert_eq!(payload, left);
         for (forgotten, _) in floor.iter() {
             let one_less = floor
                 .iter()

@@ -5,7 +5,7 @@ use crate::removal_log::RemovalLog;
 use crate::{
     limits, Change, Delta, Dot, DotRun, DotSet, DotStore, Interval, MergeError, Minute, Removals,
 };
-use crate::{ReplicaId, Stamp, VersionVector};
+use crate::{ReplicaId, Timestamp, VersionVector};
 
 /// One copy of a CRDT: a store of live dots and the version that it has reached.
 ///
@@ -28,7 +28,7 @@ pub struct Replicated<S> {
     store: S,
     removals: RemovalLog,
     /// The last stamp that this replica used.
-    stamp: Stamp,
+    stamp: Timestamp,
     /// The last own change of which a delta was made: the next one starts there.
     committed: u64,
     /// What of others was seen here before the last own change and no own delta implies yet: the next one names it.
@@ -50,11 +50,11 @@ impl<S: DotStore> Replicated<S> {
             version: VersionVector::new(),
             store: S::default(),
             removals: RemovalLog::default(),
-            stamp: Stamp::default(),
+            stamp: Timestamp::default(),
             committed: 0,
             news: VersionVector::new(),
             late: VersionVector::new(),
-            change: Change::new(replica, 0, Stamp::default()),
+            change: Change::new(replica, 0, Timestamp::default()),
         }
     }
 
@@ -68,7 +68,7 @@ impl<S: DotStore> Replicated<S> {
     pub fn set_replica(&mut self, replica: ReplicaId) -> Delta<S::Items> {
         let rest = self.commit();
         self.replica = replica;
-        self.stamp = Stamp::default();
+        self.stamp = Timestamp::default();
         self.committed = self.version.get(replica);
         // Nothing is implied by a change before: the first one under a name says all it has seen.
         let others = self.version.iter().filter(|&(other, _)| other != replica);
@@ -154,7 +154,7 @@ impl<S: DotStore> Replicated<S> {
     #[inline(never)]
     fn imply_late(&mut self) {
         if self.change.last() > self.version.get(self.replica) {
-            self.news.take_in(std::mem::take(&mut self.late));
+            self.news.absorb(std::mem::take(&mut self.late));
         }
     }
 
@@ -201,7 +201,7 @@ impl<S: DotStore> Replicated<S> {
             removals: self.removals.between(own, before, last),
             complete: true,
         };
-        head.leave_out_passing(&self.version);
+        head.omit_transient_removals(&self.version);
         head
     }
 
@@ -269,8 +269,8 @@ impl<S: DotStore> Replicated<S> {
             return Delta::empty();
         }
         // Who has nothing need not be told what went, so that is not looked for.
-        let untold = since.is_empty() && !self.removals.is_empty();
-        let removals = (!untold).then(|| self.removals.since(since, &self.version));
+        let silent = since.is_empty() && !self.removals.is_empty();
+        let removals = (!silent).then(|| self.removals.since(since, &self.version));
         let (from, removals) = match removals.flatten() {
             Some(removals) => {
                 let held = self
@@ -293,7 +293,7 @@ impl<S: DotStore> Replicated<S> {
             complete: removals.is_some() && self.removals.has_all_since(since),
             removals: removals.unwrap_or_default(),
         };
-        head.leave_out_passing(&self.version);
+        head.omit_transient_removals(&self.version);
         head
     }
 
@@ -303,11 +303,11 @@ impl<S: DotStore> Replicated<S> {
     /// [`MergeError::Gap`] when something before the delta is missing here; the others when it
     /// contradicts itself or what is here. The copy is then unchanged.
     pub fn merge(&mut self, delta: &Delta<S::Items>) -> Result<S::Effects, MergeError> {
-        self.merge_noting(delta, S::Effects::default())
+        self.merge_with_effects(delta, S::Effects::default())
     }
 
     /// As [`Self::merge`], with what takes up the effects.
-    pub(crate) fn merge_noting(
+    pub(crate) fn merge_with_effects(
         &mut self,
         delta: &Delta<S::Items>,
         mut effects: S::Effects,
@@ -320,8 +320,8 @@ impl<S: DotStore> Replicated<S> {
         Ok(effects)
     }
 
-    /// As [`Self::merge_noting`], of a delta that nobody else needs.
-    pub(crate) fn take_noting(
+    /// As [`Self::merge_with_effects`], of a delta that nobody else needs.
+    pub(crate) fn merge_owned(
         &mut self,
         mut delta: Delta<S::Items>,
         mut effects: S::Effects,
@@ -376,13 +376,13 @@ impl<S: DotStore> Replicated<S> {
         let (Some((replica, _)), None) = (to.next(), to.next()) else {
             return false;
         };
-        self.may_hear_of(replica)
+        self.accepts_replica(replica)
             && delta.from.get(replica) == self.version.get(replica)
             && self.version.includes(&delta.from)
     }
 
     /// Whether it is another replica, for whose changes there is room.
-    pub(crate) fn may_hear_of(&self, replica: ReplicaId) -> bool {
+    pub(crate) fn accepts_replica(&self, replica: ReplicaId) -> bool {
         replica != self.replica
             && (self.version.len() < limits::REPLICAS_MAX || self.version.get(replica) > 0)
     }
@@ -393,7 +393,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// The greatest stamp of this replica among what a delta brings; most have nothing of it.
-    fn own_stamp(&self, delta: &Delta<S::Items>) -> Option<Stamp> {
+    fn own_stamp(&self, delta: &Delta<S::Items>) -> Option<Timestamp> {
         if delta.to.get(self.replica) == 0 {
             return None;
         }
@@ -401,7 +401,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// As [`Self::note_merged`], with [that stamp](Self::own_stamp).
-    fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Stamp>) {
+    fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Timestamp>) {
         let own = self.replica;
         if self.committed == self.version.get(own) {
             self.committed = self.committed.max(delta.to.get(own));
@@ -427,7 +427,7 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Notes a stamp of this replica, if there is one.
-    pub(crate) fn note_stamp(&mut self, stamp: Option<Stamp>) {
+    pub(crate) fn note_stamp(&mut self, stamp: Option<Timestamp>) {
         // After a reload its stamps go on from its own last one. Those of others are never taken over.
         self.stamp = self.stamp.max(stamp.unwrap_or_default());
     }

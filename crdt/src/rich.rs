@@ -154,11 +154,11 @@ impl TextEdit<'_> {
             }
             let marks = op.marks().unwrap_or(&nothing);
             open.retain(|&name, &mut (from, value)| {
-                let goes_on = says(marks, name) == value;
-                if !goes_on {
+                let is_continuation = says(marks, name) == value;
+                if !is_continuation {
                     changes.push((from..start, name, value));
                 }
-                goes_on
+                is_continuation
             });
             for name in inherited.keys().chain(marks.keys()) {
                 let value = says(marks, name);

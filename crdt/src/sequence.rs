@@ -11,8 +11,8 @@
 //! needed again.
 //!
 //! Elements with neighbouring dots, each the right child of the one before, are kept as one *run*
-//! ([`Runs`]); what is alive and deleted of it, in reading order, as *spans* ([`Index`]), and
-//! [`Finder`] says in which leaf of that an element is. Deleting frees the content at once and keeps
+//! ([`RunStore`]); what is alive and deleted of it, in reading order, as *spans* ([`SpanTree`]), and
+//! [`LazyIdIndex`] says in which leaf of that an element is. Deleting frees the content at once and keeps
 //! the run.
 
 mod anchor;
@@ -48,21 +48,21 @@ pub(crate) mod ties;
 mod union;
 
 use crate::plain::plain;
-pub(crate) use build::Built;
+pub(crate) use build::Prebuilt;
 use std::cmp::Ordering;
 pub use table::RunItems;
 
-use crate::id::Id;
+use crate::id::LocalId;
 use crate::{Dot, DotRun, EditError, Minute, ReplicaId};
 use content::{Content, Extent, Unit};
-use homes::Finder;
-use index::{Index, Piece, Place};
-use runs::Runs;
-pub(crate) use span::Life;
+use homes::LazyIdIndex;
+use index::{SpanPos, SpanRef, SpanTree};
+use runs::RunStore;
 use span::Span;
+pub(crate) use span::Visibility;
 
 /// A sorted vector whose chunks are tiny in debug builds, so that small tests split them.
-type Chunks<T> = crate::sorted::Sorted<
+type Chunks<T> = crate::sorted::ChunkedVec<
     T,
     {
         if cfg!(debug_assertions) {
@@ -92,40 +92,40 @@ pub struct Patch<C: Content> {
 /// Elements in an order on which all copies agree.
 #[derive(Clone, Debug)]
 pub struct Sequence<C> {
-    runs: Runs,
-    index: Index<C>,
+    runs: RunStore,
+    index: SpanTree<C>,
     /// Set up when elements are looked for by their names, and let go when none was for long.
-    finder: Finder,
-    /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `finder`.
+    id_index: LazyIdIndex,
+    /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `id_index`.
     shift: usize,
     /// How many runs were typed since elements were looked for by their names.
     idle: usize,
     /// How many runs came since it was asked for what hangs on what.
-    unasked: usize,
+    unused_for: usize,
     /// After which element one was put last, and the first of those that were put there one after the other: nothing that such a
     /// one hangs on is between both. So the next that comes between them hangs on it, without a look at how deep it is. Most
     /// sequences have none.
-    last_put: Option<Box<(Option<Id>, Id)>>,
+    last_insert: Option<Box<(Option<LocalId>, LocalId)>>,
     /// The deleted elements that the last join brought back.
     restored: Vec<DotRun>,
 }
 
-fn told<C: Content>(view: C::View<'_>) -> C::Told {
-    let mut told = C::Told::default();
-    C::tell(view, &mut told);
-    told
+fn event<C: Content>(view: C::View<'_>) -> C::Told {
+    let mut event = C::Told::default();
+    C::tell(view, &mut event);
+    event
 }
 
 impl<C: Content> Default for Sequence<C> {
     fn default() -> Self {
         Self {
-            runs: Runs::default(),
-            index: Index::new(),
-            finder: Finder::default(),
+            runs: RunStore::default(),
+            index: SpanTree::new(),
+            id_index: LazyIdIndex::default(),
             shift: 0,
             idle: 0,
-            unasked: 0,
-            last_put: None,
+            unused_for: 0,
+            last_insert: None,
             restored: Vec::new(),
         }
     }
@@ -153,11 +153,11 @@ impl<C: Content> Sequence<C> {
         self.runs.all().take(count).count() == count
     }
 
-    fn dot_of(&self, id: Id) -> Dot {
+    fn dot_of(&self, id: LocalId) -> Dot {
         self.runs.agents.dot(id)
     }
 
-    fn id(&self, dot: Dot) -> Option<Id> {
+    fn id(&self, dot: Dot) -> Option<LocalId> {
         self.runs.agents.id(dot)
     }
 
@@ -185,7 +185,7 @@ impl<C: Content> Sequence<C> {
     pub fn offset_of(&self, dot: Dot) -> Option<Extent> {
         let (place, within) = self.locate(self.id(dot)?)?;
         let piece = self.index.piece(place);
-        let shown = piece.span.life().is_shown();
+        let shown = piece.span.visibility().is_shown();
         shown.then(|| self.index.before(place) + piece.extent_to(within as usize))
     }
 
@@ -196,7 +196,7 @@ impl<C: Content> Sequence<C> {
         let before = self.index.before(place);
         let within = within as usize;
         let piece = self.index.piece(place);
-        Some(if piece.span.life().is_shown() {
+        Some(if piece.span.visibility().is_shown() {
             (
                 before + piece.extent_to(within),
                 before + piece.extent_to(within + 1),
@@ -225,14 +225,14 @@ impl<C: Content> Sequence<C> {
     }
 
     /// What became of an element; `None` for an unknown one.
-    pub(crate) fn life_of(&self, dot: Dot) -> Option<Life> {
+    pub(crate) fn visibility_of(&self, dot: Dot) -> Option<Visibility> {
         let (place, _) = self.locate_near(self.id(dot)?)?;
-        Some(self.index.span(place).life())
+        Some(self.index.span(place).visibility())
     }
 
     /// Whether an element is there and was not deleted.
     pub(crate) fn is_alive(&self, dot: Dot) -> bool {
-        self.life_of(dot).is_some_and(Life::is_alive)
+        self.visibility_of(dot).is_some_and(Visibility::is_alive)
     }
 
     /// When the element was inserted; `None` for an unknown one.
@@ -252,13 +252,13 @@ impl<C: Content> Sequence<C> {
         // The rest of the left neighbour's own span is shown, if it has any.
         let inside = place.is_some_and(|(place, within)| {
             let span = self.index.span(place);
-            within + 1 < span.len() && span.life().is_shown()
+            within + 1 < span.len() && span.visibility().is_shown()
         });
         let from = place.map_or(self.index.first(), |(place, _)| place.next());
         let pieces = self.index.pieces_from(from);
         plain(
             pieces
-                .take_while(move |piece| !inside && !piece.span.life().is_shown())
+                .take_while(move |piece| !inside && !piece.span.visibility().is_shown())
                 .map(|piece| self.run_of_span(piece.span)),
         )
     }
@@ -300,7 +300,7 @@ impl<C: Content> Sequence<C> {
     }
 
     /// The span that has the element, deleted or not, and the element's number in it; O(log n).
-    fn locate(&self, id: Id) -> Option<(Place, u64)> {
+    fn locate(&self, id: LocalId) -> Option<(SpanPos, u64)> {
         // Most texts of a page have one, and never need to know.
         let leaf = match self.index.leaf_count() {
             1 => 0,
@@ -309,12 +309,12 @@ impl<C: Content> Sequence<C> {
         let spans = self.index.leaf(leaf).iter().enumerate();
         let mut found = spans.filter_map(|(slot, span)| Some((slot, span.find(id)?)));
         let (slot, within) = found.next()?;
-        Some((Place { leaf, slot }, within))
+        Some((SpanPos { leaf, slot }, within))
     }
 
     /// The leaf in which an element is, if it is anywhere.
-    fn leaf_of(&self, id: Id) -> Option<u32> {
-        if self.finder.homes.get().is_none() {
+    fn leaf_of(&self, id: LocalId) -> Option<u32> {
+        if self.id_index.dot_index.get().is_none() {
             let likely = self
                 .index
                 .find(Unit::Chars, self.shift.wrapping_add(id.seq as usize));
@@ -324,20 +324,20 @@ impl<C: Content> Sequence<C> {
                 return Some(place.leaf);
             }
         }
-        self.finder.leaf_of(&self.index, id)
+        self.id_index.leaf_of(&self.index, id)
     }
 
     /// As [`Self::locate`], of what is likely to be beside the last edit.
     #[inline]
-    fn locate_near(&self, id: Id) -> Option<(Place, u64)> {
-        self.index.near(id).or_else(|| self.locate(id))
+    fn locate_near(&self, id: LocalId) -> Option<(SpanPos, u64)> {
+        self.index.finger(id).or_else(|| self.locate(id))
     }
 
     /// As [`Self::locate`], but only after a place in the same leaf.
-    fn locate_after(&self, place: Place, id: Id) -> Option<(Place, u64)> {
+    fn locate_after(&self, place: SpanPos, id: LocalId) -> Option<(SpanPos, u64)> {
         let leaf = place.leaf;
         let mut spans = (0..).zip(self.index.leaf(leaf)).skip(place.slot + 1);
-        spans.find_map(|(slot, span)| Some((Place { leaf, slot }, span.find(id)?)))
+        spans.find_map(|(slot, span)| Some((SpanPos { leaf, slot }, span.find(id)?)))
     }
 
     /// The parts of spans with dots from `first` to `last`, in order of dot, and the number in the span
@@ -347,13 +347,13 @@ impl<C: Content> Sequence<C> {
         replica: ReplicaId,
         first: u64,
         last: u64,
-    ) -> impl Iterator<Item = (DotRun, Piece<'_, C>, usize)> + '_ {
+    ) -> impl Iterator<Item = (DotRun, SpanRef<'_, C>, usize)> + '_ {
         let runs = self.runs.between(replica, first, last);
         plain(runs.flat_map(move |run| self.spans_of(run.dots)))
     }
 
     /// The parts of spans of elements that are all known.
-    fn spans_of(&self, dots: DotRun) -> impl Iterator<Item = (DotRun, Piece<'_, C>, usize)> + '_ {
+    fn spans_of(&self, dots: DotRun) -> impl Iterator<Item = (DotRun, SpanRef<'_, C>, usize)> + '_ {
         let id = self.id(dots.start).expect("the elements are known");
         let end = id.seq + dots.len;
         let mut next = id;

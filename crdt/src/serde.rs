@@ -91,7 +91,7 @@ mod shape;
 pub(crate) use common::common;
 pub use error::{AssignError, ReadError};
 pub use field::{CounterField, PlainField, SetField, TextField};
-pub(crate) use read::Reader;
+pub(crate) use read::DocDeserializer;
 pub(crate) use shape::Shape;
 
 use crate::Value;
@@ -123,5 +123,5 @@ pub fn to_value<T: ::serde::Serialize + ?Sized>(value: &T) -> Result<Value, Assi
 /// # Ok::<(), driftwood_crdt::serde::ReadError>(())
 /// ```
 pub fn from_value<'a, T: ::serde::Deserialize<'a>>(value: &'a Value) -> Result<T, ReadError> {
-    T::deserialize(Reader::value(value))
+    T::deserialize(DocDeserializer::value(value))
 }

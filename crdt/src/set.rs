@@ -7,7 +7,7 @@ use std::fmt::Debug;
 
 use crate::map::{LwwMap, MapItem};
 use crate::VersionVector;
-use crate::{Change, Dot, DotSet, DotStore, Interval, MergeError, Rank, ReplicaId, Stamp};
+use crate::{Change, Dot, DotSet, DotStore, Interval, KeyPrefix, MergeError, ReplicaId, Timestamp};
 
 /// An observed-remove set: adding takes a new dot that replaces the element's older ones, removing
 /// takes the dots that were seen, so an element that is added concurrently stays. Removed elements
@@ -33,7 +33,7 @@ impl<V: PartialEq> PartialEq for OrSet<V> {
     }
 }
 
-impl<V: Rank + Clone> OrSet<V> {
+impl<V: KeyPrefix + Clone> OrSet<V> {
     /// Adds an element, or adds it again: a removal that did not see this has no effect on it.
     pub fn add(&mut self, element: V, change: &mut Change) -> Dot {
         self.elements.set(element, (), change)
@@ -43,7 +43,7 @@ impl<V: Rank + Clone> OrSet<V> {
     pub fn delete<Q>(&mut self, element: &Q, change: &mut Change) -> bool
     where
         V: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         self.elements.delete(element, change)
     }
@@ -52,7 +52,7 @@ impl<V: Rank + Clone> OrSet<V> {
     pub fn has<Q>(&self, element: &Q) -> bool
     where
         V: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         self.elements.register(element).is_some()
     }
@@ -89,21 +89,21 @@ impl<V: Rank + Clone> OrSet<V> {
     }
 
     /// As [`DotStore::join`], for whom knows the elements.
-    pub(crate) fn take_in(&mut self, items: Cow<'_, [MapItem<V, ()>]>, seen: &VersionVector)
+    pub(crate) fn absorb(&mut self, items: Cow<'_, [MapItem<V, ()>]>, seen: &VersionVector)
     where
         V: Debug,
     {
-        self.elements.take_in(items, seen);
+        self.elements.absorb(items, seen);
     }
 
-    /// As [`LwwMap::strike`].
-    pub(crate) fn strike(
+    /// As [`LwwMap::try_apply`].
+    pub(crate) fn try_apply(
         &mut self,
         removed: Option<Dot>,
         element: &V,
         added: &crate::Sibling<()>,
     ) -> Option<()> {
-        self.elements.strike(removed, element, added, V::clone)
+        self.elements.try_apply(removed, element, added, V::clone)
     }
 
     pub(crate) fn live_len(&self) -> usize {
@@ -111,7 +111,7 @@ impl<V: Rank + Clone> OrSet<V> {
     }
 }
 
-impl<V: Rank + Clone + Debug> DotStore for OrSet<V> {
+impl<V: KeyPrefix + Clone + Debug> DotStore for OrSet<V> {
     type Items = Vec<MapItem<V, ()>>;
     type Effects = BTreeSet<V>;
     type Plan = ();
@@ -128,7 +128,7 @@ impl<V: Rank + Clone + Debug> DotStore for OrSet<V> {
         LwwMap::dots_of(items)
     }
 
-    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Stamp> {
+    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Timestamp> {
         LwwMap::max_stamp(items, of)
     }
 

@@ -5,14 +5,14 @@ use crate::plain::plain;
 /// Values in numbered slots; the numbers of removed ones are given again. In chunks, so that growing
 /// moves nothing and leaves little room unused.
 #[derive(Clone, Debug)]
-pub(crate) struct Slots<T> {
+pub(crate) struct Slab<T> {
     chunks: Vec<Vec<Option<T>>>,
     free: Vec<u32>,
 }
 
 const CHUNK: usize = 256;
 
-impl<T> Default for Slots<T> {
+impl<T> Default for Slab<T> {
     fn default() -> Self {
         Self {
             chunks: Vec::new(),
@@ -21,7 +21,7 @@ impl<T> Default for Slots<T> {
     }
 }
 
-impl<T> Slots<T> {
+impl<T> Slab<T> {
     /// How many slots there are.
     pub(crate) fn len(&self) -> usize {
         self.chunks.iter().map(Vec::len).sum()

@@ -6,7 +6,7 @@ use crate::plain::plain;
 /// Entries in an order that the caller knows. Finding is O(log n); inserting and removing move at most
 /// one chunk, and of a million entries a few pointers.
 #[derive(Clone, Debug)]
-pub(crate) struct Sorted<T, const CHUNK_BYTES: usize = 4_096> {
+pub(crate) struct ChunkedVec<T, const CHUNK_BYTES: usize = 4_096> {
     /// None is empty.
     chunks: Vec<Vec<T>>,
     len: usize,
@@ -14,13 +14,13 @@ pub(crate) struct Sorted<T, const CHUNK_BYTES: usize = 4_096> {
 
 /// Where an entry is, or would be.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     chunk: usize,
     /// Zero in the first chunk only: what comes first in another is at the end of the one before.
     index: usize,
 }
 
-impl Place {
+impl Position {
     /// That of an entry before which so many come, where there is one chunk.
     pub(crate) fn of(index: usize) -> Self {
         Self { chunk: 0, index }
@@ -31,7 +31,7 @@ impl Place {
         self.index
     }
 
-    /// The place of the entry before one that [`Sorted::seek`] gave.
+    /// The place of the entry before one that [`ChunkedVec::seek`] gave.
     pub(crate) fn before(self) -> Option<Self> {
         let index = self.index.checked_sub(1)?;
         Some(Self { index, ..self })
@@ -44,7 +44,7 @@ impl Place {
     }
 }
 
-impl<T, const CHUNK_BYTES: usize> Default for Sorted<T, CHUNK_BYTES> {
+impl<T, const CHUNK_BYTES: usize> Default for ChunkedVec<T, CHUNK_BYTES> {
     fn default() -> Self {
         Self {
             chunks: Vec::new(),
@@ -53,7 +53,7 @@ impl<T, const CHUNK_BYTES: usize> Default for Sorted<T, CHUNK_BYTES> {
     }
 }
 
-impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
+impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
     /// Entries of a chunk: as many as are soon moved.
     const CHUNK_MAX: usize = CHUNK_BYTES / size_of::<T>();
 
@@ -94,13 +94,13 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     }
 
     /// The place of the first entry that is not before what is looked for; O(log n).
-    pub(crate) fn seek(&self, mut is_before: impl FnMut(&T) -> bool) -> Place {
+    pub(crate) fn seek(&self, mut is_before: impl FnMut(&T) -> bool) -> Position {
         let Some(last) = self.chunks.last() else {
-            return Place { chunk: 0, index: 0 };
+            return Position { chunk: 0, index: 0 };
         };
         // What is new mostly comes last, and what was new is looked for most.
         if last.last().is_some_and(&mut is_before) {
-            return Place {
+            return Position {
                 chunk: self.chunks.len() - 1,
                 index: last.len(),
             };
@@ -108,12 +108,16 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
         let after = self.chunks.partition_point(|chunk| is_before(&chunk[0]));
         let chunk = after.saturating_sub(1);
         let index = self.chunks[chunk].partition_point(is_before);
-        Place { chunk, index }
+        Position { chunk, index }
     }
 
     /// What [`Self::seek`] gives, if that is soon after the entry at any place: O(log of how far).
-    pub(crate) fn seek_after(&self, near: Place, is_before: impl Fn(&T) -> bool) -> Option<Place> {
-        let Place { chunk, index } = self.at(near);
+    pub(crate) fn seek_after(
+        &self,
+        near: Position,
+        is_before: impl Fn(&T) -> bool,
+    ) -> Option<Position> {
+        let Position { chunk, index } = self.at(near);
         let entries = self.chunks.get(chunk)?;
         if !is_before(entries.get(index)?) {
             return None;
@@ -124,19 +128,19 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
             return None;
         }
         let index = guess::count_before(entries.len(), index + 1, |at| is_before(&entries[at]));
-        Some(Place { chunk, index })
+        Some(Position { chunk, index })
     }
 
     /// Returns the last entry for which `is_before` holds, with its position. O(log n).
     #[inline]
-    pub(crate) fn last_before(&self, is_before: impl FnMut(&T) -> bool) -> Option<(Place, &T)> {
+    pub(crate) fn last_before(&self, is_before: impl FnMut(&T) -> bool) -> Option<(Position, &T)> {
         let place = self.seek(is_before).before()?;
         Some((place, &self.chunks[place.chunk][place.index]))
     }
 
     /// Like [`Self::get`], but returns `None` for a position past the end of its chunk.
     #[inline]
-    pub(crate) fn get_exact(&self, place: Place) -> Option<&T> {
+    pub(crate) fn get_exact(&self, place: Position) -> Option<&T> {
         self.chunks.get(place.chunk)?.get(place.index)
     }
 
@@ -146,9 +150,9 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     }
 
     /// Where the entry at a place really is.
-    pub(crate) fn at(&self, place: Place) -> Place {
+    pub(crate) fn at(&self, place: Position) -> Position {
         match self.chunks.get(place.chunk) {
-            Some(chunk) if place.index >= chunk.len() => Place {
+            Some(chunk) if place.index >= chunk.len() => Position {
                 chunk: place.chunk + 1,
                 index: 0,
             },
@@ -156,14 +160,14 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
         }
     }
 
-    pub(crate) fn get(&self, place: Place) -> Option<&T> {
-        let Place { chunk, index } = self.at(place);
+    pub(crate) fn get(&self, place: Position) -> Option<&T> {
+        let Position { chunk, index } = self.at(place);
         self.chunks.get(chunk)?.get(index)
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, place: Place) -> Option<&mut T> {
-        let Place { chunk, index } = place;
+    pub(crate) fn get_mut(&mut self, place: Position) -> Option<&mut T> {
+        let Position { chunk, index } = place;
         // Mostly it is not at the end of a chunk.
         if self.chunks.get(chunk)?.len() > index {
             return self.chunks[chunk].get_mut(index);
@@ -177,8 +181,8 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     }
 
     /// Where the last entry is; there is one.
-    pub(crate) fn last_place(&self) -> Place {
-        Place {
+    pub(crate) fn last_place(&self) -> Position {
+        Position {
             chunk: self.chunks.len() - 1,
             index: self.tail().len() - 1,
         }
@@ -191,22 +195,22 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
 
     /// Adds an entry after all others; gives where it is.
     #[inline]
-    pub(crate) fn push(&mut self, entry: T) -> Place {
+    pub(crate) fn push(&mut self, entry: T) -> Position {
         let chunk = self.chunks.len().saturating_sub(1);
         let index = self.tail().len();
         match self.chunks.last_mut() {
             Some(last) if index < Self::CHUNK_MAX => {
                 last.push(entry);
                 self.len += 1;
-                Place { chunk, index }
+                Position { chunk, index }
             }
-            _ => self.insert(Place { chunk, index }, entry),
+            _ => self.insert(Position { chunk, index }, entry),
         }
     }
 
     /// Inserts an entry before the one at a place; gives where it is then.
-    pub(crate) fn insert(&mut self, place: Place, entry: T) -> Place {
-        let Place { chunk, index } = place;
+    pub(crate) fn insert(&mut self, place: Position, entry: T) -> Position {
+        let Position { chunk, index } = place;
         self.len += 1;
         let Some(entries) = self.chunks.get_mut(chunk) else {
             // Many have one entry and never another.
@@ -229,7 +233,7 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
                     self.chunks.insert(next, new);
                 }
             }
-            return Place {
+            return Position {
                 chunk: next,
                 index: 0,
             };
@@ -238,7 +242,7 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
         let put = match index.checked_sub(Self::CHUNK_MAX / 2) {
             Some(index) if index > 0 => {
                 right.insert(index, entry);
-                Place { chunk: next, index }
+                Position { chunk: next, index }
             }
             _ => {
                 entries.insert(index, entry);
@@ -250,8 +254,8 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     }
 
     /// Removes the entry at a place.
-    pub(crate) fn remove(&mut self, place: Place) -> Option<T> {
-        let Place { chunk, index } = self.at(place);
+    pub(crate) fn remove(&mut self, place: Position) -> Option<T> {
+        let Position { chunk, index } = self.at(place);
         let entries = self.chunks.get_mut(chunk)?;
         if index >= entries.len() {
             return None;
@@ -272,8 +276,12 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     }
 
     /// Removes entries from a place on, as far as they lie together and `goes` says so; gives how many.
-    pub(crate) fn remove_while(&mut self, place: Place, mut goes: impl FnMut(&T) -> bool) -> usize {
-        let Place { chunk, index } = self.at(place);
+    pub(crate) fn remove_while(
+        &mut self,
+        place: Position,
+        mut goes: impl FnMut(&T) -> bool,
+    ) -> usize {
+        let Position { chunk, index } = self.at(place);
         let Some(entries) = self.chunks.get_mut(chunk) else {
             return 0;
         };
@@ -303,30 +311,33 @@ impl<T, const CHUNK_BYTES: usize> Sorted<T, CHUNK_BYTES> {
     }
 
     /// How many entries come before a place.
-    pub(crate) fn count_before(&self, Place { chunk, index }: Place) -> usize {
+    pub(crate) fn count_before(&self, Position { chunk, index }: Position) -> usize {
         let before = self.chunks.iter().take(chunk);
         before.map(Vec::len).sum::<usize>() + index
     }
 
     /// The place before which so many entries come.
-    pub(crate) fn place_after(&self, mut index: usize) -> Place {
+    pub(crate) fn place_after(&self, mut index: usize) -> Position {
         let mut chunk = 0;
         while let Some(entries) = self.chunks.get(chunk).filter(|all| all.len() < index) {
             index -= entries.len();
             chunk += 1;
         }
-        Place { chunk, index }
+        Position { chunk, index }
     }
 
     /// The entries from a place on.
-    pub(crate) fn iter_from(&self, Place { chunk, index }: Place) -> impl Iterator<Item = &T> + '_ {
+    pub(crate) fn iter_from(
+        &self,
+        Position { chunk, index }: Position,
+    ) -> impl Iterator<Item = &T> + '_ {
         let chunks = self.chunks.get(chunk..).unwrap_or_default();
         plain(chunks.iter().flatten().skip(index))
     }
 }
 
 /// Collects entries that are already in order, without spare capacity.
-impl<T, const CHUNK_BYTES: usize> FromIterator<T> for Sorted<T, CHUNK_BYTES> {
+impl<T, const CHUNK_BYTES: usize> FromIterator<T> for ChunkedVec<T, CHUNK_BYTES> {
     fn from_iter<I: IntoIterator<Item = T>>(entries: I) -> Self {
         let (mut all, mut entries) = (Self::default(), entries.into_iter());
         loop {
@@ -357,7 +368,7 @@ mod tests {
         Wide(entry, [0; 63])
     }
 
-    fn check(sorted: &Sorted<Wide>, model: &BTreeSet<u32>) {
+    fn check(sorted: &ChunkedVec<Wide>, model: &BTreeSet<u32>) {
         assert_eq!(sorted.len(), model.len());
         assert_eq!(sorted.is_empty(), model.is_empty());
         assert!(sorted.iter().map(|wide| &wide.0).eq(model));
@@ -369,10 +380,10 @@ mod tests {
         assert!(sorted
             .chunks
             .iter()
-            .all(|chunk| !chunk.is_empty() && chunk.len() <= Sorted::<Wide>::CHUNK_MAX));
+            .all(|chunk| !chunk.is_empty() && chunk.len() <= ChunkedVec::<Wide>::CHUNK_MAX));
     }
 
-    fn put(sorted: &mut Sorted<Wide>, entry: u32) -> bool {
+    fn put(sorted: &mut ChunkedVec<Wide>, entry: u32) -> bool {
         let place = sorted.seek(|other| other.0 < entry);
         let new = sorted.get(place) != Some(&wide(entry));
         if new {
@@ -381,7 +392,7 @@ mod tests {
         new
     }
 
-    fn take(sorted: &mut Sorted<Wide>, entry: u32) -> bool {
+    fn take(sorted: &mut ChunkedVec<Wide>, entry: u32) -> bool {
         let place = sorted.seek(|other| other.0 < entry);
         let there = sorted.get(place) == Some(&wide(entry));
         there && sorted.remove(place) == Some(wide(entry))
@@ -389,7 +400,7 @@ mod tests {
 
     #[test]
     fn descending_inserts_after_a_full_chunk_share_chunks() {
-        let mut sorted: Sorted<Wide> = (0..8).map(wide).collect();
+        let mut sorted: ChunkedVec<Wide> = (0..8).map(wide).collect();
         for entry in (8..408).rev() {
             put(&mut sorted, entry);
         }
@@ -402,20 +413,20 @@ mod tests {
 
         #[test]
         fn what_is_appended_leaves_full_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
-            let (mut sorted, mut model) = (Sorted::default(), BTreeSet::new());
+            let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
             for count in counts {
                 let more = (0..count).map(|at| model.len() as u32 + at).collect::<Vec<_>>();
                 sorted.append(&more.iter().copied().map(wide).collect::<Vec<_>>());
                 model.extend(more);
                 check(&sorted, &model);
-                let fewest = model.len().div_ceil(Sorted::<Wide>::CHUNK_MAX);
+                let fewest = model.len().div_ceil(ChunkedVec::<Wide>::CHUNK_MAX);
                 prop_assert_eq!(sorted.chunks.len(), fewest);
             }
         }
 
         #[test]
         fn is_an_ordered_set(steps in prop::collection::vec((any::<bool>(), 0u32..3_000, 1u32..300), 0..40)) {
-            let (mut sorted, mut model) = (Sorted::default(), BTreeSet::new());
+            let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
             for (puts, first, count) in steps {
                 for i in 0..count {
                     // Upwards, downwards and across.

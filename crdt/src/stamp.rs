@@ -9,9 +9,9 @@ use std::fmt;
 /// over from others, so a clock that is far ahead cannot spread (Kulkarni et al. 2014, without the
 /// receive rule).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Stamp(u64);
+pub struct Timestamp(u64);
 
-impl Stamp {
+impl Timestamp {
     /// Milliseconds that fit: until the year 10889.
     pub const MILLIS_MAX: u64 = (1 << 48) - 1;
 
@@ -48,10 +48,10 @@ impl Stamp {
     /// The next stamp of a replica whose last one was `self`, when its clock shows `now_ms`.
     ///
     /// ```
-    /// use driftwood_crdt::Stamp;
-    /// let a = Stamp::new(5, 0);
-    /// assert_eq!(a.next(7), Stamp::new(7, 0));
-    /// assert_eq!(a.next(3), Stamp::new(5, 1)); // the clock went back
+    /// use driftwood_crdt::Timestamp;
+    /// let a = Timestamp::new(5, 0);
+    /// assert_eq!(a.next(7), Timestamp::new(7, 0));
+    /// assert_eq!(a.next(3), Timestamp::new(5, 1)); // the clock went back
     /// ```
     #[must_use]
     pub const fn next(self, now_ms: u64) -> Self {
@@ -86,13 +86,13 @@ impl Minute {
     }
 }
 
-impl From<Stamp> for Minute {
-    fn from(stamp: Stamp) -> Self {
+impl From<Timestamp> for Minute {
+    fn from(stamp: Timestamp) -> Self {
         Self(u32::try_from(stamp.millis() / 60_000).unwrap_or(u32::MAX))
     }
 }
 
-impl fmt::Debug for Stamp {
+impl fmt::Debug for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}+{}", self.millis(), self.counter())
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::sequence::content::{self, Chars, Extent, Unit};
-use crate::sequence::edit::New;
+use crate::sequence::edit::NewContent;
 use crate::{Change, EditError, Sequence};
 
 /// A text: a [`Sequence`] of characters.
@@ -89,7 +89,7 @@ impl Sequence<Chars> {
         if !text.is_empty() {
             let extent = content::extent(text);
             inserted = extent.chars;
-            self.insert_new(start.chars, New::Seen(text, extent), change);
+            self.insert_new(start.chars, NewContent::Seen(text, extent), change);
         }
         if start != end {
             let by = change.dot();

@@ -20,8 +20,8 @@ pub(crate) mod write;
 
 use crate::ordered::BTreeMap;
 use crate::{Changes, Cursor, Delta, Doc, Dot, DotSet, Path, VersionVector};
-use names::Names;
-use write::Write;
+use names::Aliases;
+use write::RecordedWrite;
 
 /// What an [`UndoManager`] records, and how much.
 #[derive(Clone, PartialEq, Debug)]
@@ -59,15 +59,15 @@ pub struct Undone {
 
 /// One step: what is undone at once.
 #[derive(Clone, Default, Debug)]
-struct Step {
-    writes: Vec<Write>,
+struct UndoStep {
+    writes: Vec<RecordedWrite>,
     data: Vec<u8>,
 }
 
-impl Step {
+impl UndoStep {
     /// Adds a write. One that only sets a key again takes the place of the one before: else what is dragged would be kept, and
     /// taken back, frame by frame.
-    fn add(&mut self, write: Write, setters: &mut BTreeMap<Dot, usize>) {
+    fn add(&mut self, write: RecordedWrite, setters: &mut BTreeMap<Dot, usize>) {
         let Some(dot) = write.set() else {
             return self.writes.push(write);
         };
@@ -118,9 +118,9 @@ impl Step {
 #[derive(Clone, Default, Debug)]
 pub struct UndoManager {
     options: UndoOptions,
-    undo: Vec<Step>,
-    redo: Vec<Step>,
-    names: Names,
+    undo: Vec<UndoStep>,
+    redo: Vec<UndoStep>,
+    names: Aliases,
     data: Vec<u8>,
     /// What was erased, as far as is known, and what that was called here by then.
     erased: DotSet,
@@ -187,10 +187,10 @@ impl UndoManager {
     }
 
     /// What the steps may bring back stands beside these deleted elements: to be held when the document
-    /// [reclaims](Doc::reclaim), or some of it may come back elsewhere. O(steps).
-    pub fn held(&self) -> Vec<Cursor> {
+    /// [reclaims](Doc::collect_garbage), or some of it may come back elsewhere. O(steps).
+    pub fn gc_roots(&self) -> Vec<Cursor> {
         let steps = self.undo.iter().chain(&self.redo);
-        let lost = steps.flat_map(|step| step.writes.iter().flat_map(Write::lost_dots));
+        let lost = steps.flat_map(|step| step.writes.iter().flat_map(RecordedWrite::lost_dots));
         let all = lost.flat_map(|dot| [dot, self.names.now(dot)]);
         all.map(Cursor::beside).collect()
     }
@@ -240,13 +240,13 @@ impl UndoManager {
     pub fn forget(&mut self, container: &Path) {
         let names = &self.names;
         let now = names.path(container);
-        let holds = |write: &Write| {
+        let holds = |write: &RecordedWrite| {
             write
                 .parts
                 .iter()
                 .any(|part| container.contains(&part.at) || now.contains(&names.path(&part.at)))
         };
-        let keep = |step: &Step| !step.writes.iter().any(holds);
+        let keep = |step: &UndoStep| !step.writes.iter().any(holds);
         self.undo.retain(keep);
         self.redo.retain(keep);
         self.open = None;
@@ -254,7 +254,7 @@ impl UndoManager {
     }
 
     /// Adds what an edit wrote to the open step, or as a new one.
-    pub(crate) fn remember(&mut self, mut writes: Vec<Write>, now_ms: u64) {
+    pub(crate) fn remember(&mut self, mut writes: Vec<RecordedWrite>, now_ms: u64) {
         if !self.options.scopes.is_empty() {
             let scopes = self.options.scopes.iter().map(|path| self.names.path(path));
             let scopes: Vec<Path> = scopes.collect();
@@ -272,7 +272,7 @@ impl UndoManager {
         let grouped = self.open.replace(now_ms).is_some_and(near);
         if !grouped || self.undo.is_empty() {
             self.setters.clear();
-            self.undo.push(Step {
+            self.undo.push(UndoStep {
                 writes: Vec::with_capacity(writes.len()),
                 data: self.data.clone(),
             });
@@ -291,7 +291,7 @@ impl UndoManager {
     fn drop_oldest(&mut self) {
         let over = self.undo.len().saturating_sub(self.options.depth);
         if let Some(oldest) = over.checked_sub(1) {
-            self.undo[oldest] = Step::default();
+            self.undo[oldest] = UndoStep::default();
         }
         if over > self.options.depth {
             self.undo.drain(..over);
@@ -303,7 +303,7 @@ impl UndoManager {
         &mut self,
         doc: &mut Doc,
         now_ms: u64,
-        steps: fn(&mut Self) -> (&mut Vec<Step>, &mut Vec<Step>),
+        steps: fn(&mut Self) -> (&mut Vec<UndoStep>, &mut Vec<UndoStep>),
     ) -> Option<Undone> {
         self.open = None;
         self.names.learn_from(doc);
@@ -325,7 +325,7 @@ impl UndoManager {
                 continue;
             }
             is_seen |= writes.len() == step.writes.len();
-            let back = Step {
+            let back = UndoStep {
                 writes,
                 data: std::mem::replace(&mut self.data, step.data.clone()),
             };
@@ -335,7 +335,7 @@ impl UndoManager {
                 break;
             }
         }
-        edit.came_again(self.names.take_news());
+        edit.record_restored(self.names.take_news());
         let undone = data.map(|data| {
             let (delta, changes) = edit.commit_with_changes();
             Undone {
@@ -354,7 +354,7 @@ impl UndoManager {
             self.names.clear();
         } else if self.names.are_many() {
             let steps = self.undo.iter().chain(&self.redo);
-            let dots = steps.flat_map(|step| step.writes.iter().flat_map(Write::dots));
+            let dots = steps.flat_map(|step| step.writes.iter().flat_map(RecordedWrite::dots));
             self.names.keep(&dots.collect());
         }
     }
@@ -430,7 +430,7 @@ mod tests {
             edit.map("m").set("k", 1).expect("a short key");
             drop(edit);
             came = 0;
-            doc.each_returned(&undo.names.seen, |_, _| came += 1);
+            doc.for_each_restored(&undo.names.seen, |_, _| came += 1);
             assert!(undo.undo(&mut doc, 1_000 * at).is_some());
         }
         assert_eq!(came, 0, "all was known");

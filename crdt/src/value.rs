@@ -5,7 +5,7 @@ use crate::ordered::BTreeMap;
 use std::cmp::Ordering;
 use std::collections;
 
-use crate::{limits, EditError, Rank};
+use crate::{limits, EditError, KeyPrefix};
 
 /// A value that is written and replaced as a whole, JSON and bytes.
 ///
@@ -265,7 +265,7 @@ impl Ord for Value {
     }
 }
 
-impl Rank for Value {
+impl KeyPrefix for Value {
     fn rank(&self) -> u64 {
         let within = match self {
             Self::Int(int) => int.cast_unsigned() ^ 1 << 63,

@@ -79,7 +79,7 @@ impl VersionVector {
     }
 
     /// The entries of which `other` has seen less, in order of replica; O(entries).
-    pub fn beyond<'a>(
+    pub fn difference<'a>(
         &'a self,
         other: &'a VersionVector,
     ) -> impl Iterator<Item = (ReplicaId, u64)> + 'a {
@@ -147,7 +147,7 @@ impl VersionVector {
     }
 
     /// As [`Self::merge`], of what is not needed any more.
-    pub(crate) fn take_in(&mut self, other: VersionVector) {
+    pub(crate) fn absorb(&mut self, other: VersionVector) {
         if self.is_empty() {
             *self = other;
         } else {
@@ -322,7 +322,7 @@ mod tests {
             prop_assert_eq!(vector(&theirs).includes(&vector(&mine)), ahead == 0);
             let mut beyond = mine.clone();
             beyond.retain(|id, seq| *seq > theirs.get(id).copied().unwrap_or(0));
-            prop_assert_eq!(vector(&mine).beyond(&vector(&theirs)).collect::<VersionVector>(), vector(&beyond));
+            prop_assert_eq!(vector(&mine).difference(&vector(&theirs)).collect::<VersionVector>(), vector(&beyond));
         }
     }
 }

@@ -63,7 +63,7 @@ impl<O: Write> Replica<O> for Driftwood<O> {
 
     fn merge(&mut self, update: &[u8]) {
         // Nobody asks what changed: as with the others, that is told to who listens.
-        let merged = self.doc.merge_quietly(update);
+        let merged = self.doc.merge_without_events(update);
         merged.expect("deltas of our own can be read, and come in their order");
     }
 
@@ -86,7 +86,7 @@ impl<O: Write> Replica<O> for Driftwood<O> {
     /// asked for them, as Loro cannot take what was made before the start of its shallow snapshot.
     fn save_without_history(&mut self) -> Option<Vec<u8>> {
         let mut doc = self.doc.clone();
-        doc.reclaim(self.now_ms, 0, &[]);
+        doc.collect_garbage(self.now_ms, 0, &[]);
         Some(doc.save())
     }
 }

@@ -1,6 +1,6 @@
 //! Whether the parts of a delta agree.
 
-use super::delta::{mentioned, Full};
+use super::delta::{mentioned, FullDelta};
 use crate::ordered;
 use crate::plain::plain;
 use crate::{Delta, Dot, DotRun, Minute, ReplicaId};
@@ -19,17 +19,17 @@ pub(super) fn check(
     };
     // What is deleted may be older: what others hang on comes along when it is asked for.
     let known = |dot: Dot| dot.seq <= delta.from.get(dot.replica).max(delta.to.get(dot.replica));
-    let (mut apart, mut all_known, mut all_inside) = (true, true, true);
+    let (mut chunked, mut all_known, mut all_inside) = (true, true, true);
     let mut last = None;
     for_each_sorted_run(delta, |run| {
-        apart &= last < Some(run.start);
+        chunked &= last < Some(run.start);
         last = Some(end(&run));
         // What is inside is known.
         let is_inside = inside(&run);
         all_known &= is_inside || known(end(&run));
         all_inside &= is_inside;
     });
-    if !apart {
+    if !chunked {
         return Err("two operations share an ID");
     }
     if !all_known {
@@ -55,7 +55,7 @@ pub(super) fn check(
         return Err("item is both live and removed");
     }
     // One encoding: the times are counted from the first, the table has no more than is used.
-    let (first, named) = mentioned(&Full::of(delta));
+    let (first, named) = mentioned(&FullDelta::of(delta));
     if first != base {
         return Err("non-canonical base timestamp");
     }

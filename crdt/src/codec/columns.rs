@@ -4,7 +4,7 @@
 //! from one container to the next: a page of notes is thousands that are alike, so most columns come to nothing once they
 //! are compressed.
 
-use super::names::Steps;
+use super::names::DeltaCoder;
 use super::varint::{DecodeError, Reader, Writer};
 
 /// What stands in a column, in the order in which columns are written.
@@ -34,26 +34,26 @@ const COLUMNS: usize = Column::Texts as usize + 1;
 
 /// The columns as they are written.
 #[derive(Default)]
-pub(super) struct Columns {
+pub(super) struct ColumnWriter {
     all: [Writer; COLUMNS],
     /// Where those stand in which each number is counted from the one before.
-    steps: [Option<Steps>; COLUMNS],
+    steps: [Option<DeltaCoder>; COLUMNS],
     /// Whether they run on from one container to the next.
-    run_on: bool,
+    shared: bool,
 }
 
-impl Columns {
+impl ColumnWriter {
     /// Columns that run on from one container to the next, or do not.
-    pub(super) fn new(run_on: bool) -> Self {
+    pub(super) fn new(shared: bool) -> Self {
         Self {
-            run_on,
+            shared,
             ..Self::default()
         }
     }
 
     /// Whether they run on.
-    pub(super) fn run_on(&self) -> bool {
-        self.run_on
+    pub(super) fn shared(&self) -> bool {
+        self.shared
     }
 
     /// One of them.
@@ -66,14 +66,14 @@ impl Columns {
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn step(&mut self, column: Column, start: u64, number: u64) {
-        let steps = self.steps[column as usize].get_or_insert(Steps::from(start));
+        let steps = self.steps[column as usize].get_or_insert(DeltaCoder::from(start));
         steps.write(&mut self.all[column as usize], number);
     }
 
     /// Adds a number of which there is mostly one in a container: as [`Self::step`], where columns run on; else by how far it
     /// is after `start`.
     pub(super) fn count_from(&mut self, column: Column, start: u64, number: u64) {
-        if self.run_on {
+        if self.shared {
             self.step(column, start, number);
         } else {
             self.at(column).varint(number - start);
@@ -82,12 +82,12 @@ impl Columns {
 
     /// Goes on in such a column from another number.
     pub(super) fn step_from(&mut self, column: Column, number: u64) {
-        self.steps[column as usize] = Some(Steps::from(number));
+        self.steps[column as usize] = Some(DeltaCoder::from(number));
     }
 
     /// Ends what belongs together: unless they run on, all columns are written and begin anew.
     pub(super) fn end_part(&mut self, out: &mut Writer) {
-        if !self.run_on {
+        if !self.shared {
             for column in &mut self.all {
                 out.append(column);
             }
@@ -97,7 +97,7 @@ impl Columns {
 
     /// Writes those that ran on, each with its length.
     pub(super) fn finish(self, out: &mut Writer) {
-        if self.run_on {
+        if self.shared {
             for mut column in self.all {
                 out.varint(column.len() as u64);
                 out.append(&mut column);
@@ -108,10 +108,10 @@ impl Columns {
 
 /// A column that is read, as far as it was.
 #[derive(Clone, Debug)]
-pub(super) struct Strand<'a> {
+pub(super) struct ColumnCursor<'a> {
     bytes: &'a [u8],
     offset: usize,
-    steps: Option<Steps>,
+    steps: Option<DeltaCoder>,
 }
 
 /// Columns that run on. In all others these do nothing, as what is asked for comes next.
@@ -121,23 +121,23 @@ impl Reader<'_> {
     /// # Errors
     /// When the input ends before they do.
     pub(super) fn open_columns(&mut self) -> Result<(), DecodeError> {
-        let mut strands = Vec::with_capacity(COLUMNS + 1);
+        let mut cursors = Vec::with_capacity(COLUMNS + 1);
         for _ in 0..COLUMNS {
             let len = self.bytes()?.len();
             self.elsewhere += len;
-            strands.push(Strand {
+            cursors.push(ColumnCursor {
                 bytes: &self.bytes[..self.offset],
                 offset: self.offset - len,
                 steps: None,
             });
         }
         // Its place while another is read.
-        strands.push(Strand {
+        cursors.push(ColumnCursor {
             bytes: &[],
             offset: 0,
             steps: None,
         });
-        (self.strands, self.strand) = (strands, COLUMNS);
+        (self.cursors, self.column_cursor) = (cursors, COLUMNS);
         Ok(())
     }
 
@@ -146,9 +146,9 @@ impl Reader<'_> {
     /// # Errors
     /// When something of them was not read.
     pub(super) fn close_columns(&mut self) -> Result<(), DecodeError> {
-        if !self.strands.is_empty() {
+        if !self.cursors.is_empty() {
             self.turn(COLUMNS);
-            self.strands = Vec::new();
+            self.cursors = Vec::new();
             if std::mem::take(&mut self.elsewhere) > 0 {
                 return Err(self.error("bytes left over"));
             }
@@ -157,47 +157,47 @@ impl Reader<'_> {
     }
 
     /// Whether columns are read that run on.
-    pub(super) fn runs_on(&self) -> bool {
-        !self.strands.is_empty()
+    pub(super) fn has_shared_columns(&self) -> bool {
+        !self.cursors.is_empty()
     }
 
     /// Goes on in a column.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
-    pub(super) fn turn_to(&mut self, column: Column) {
-        if !self.strands.is_empty() {
+    pub(super) fn switch_to(&mut self, column: Column) {
+        if !self.cursors.is_empty() {
             self.turn(column as usize);
         }
     }
 
     fn turn(&mut self, to: usize) {
         self.elsewhere += self.remaining();
-        let from = &mut self.strands[self.strand];
+        let from = &mut self.cursors[self.column_cursor];
         (from.bytes, from.offset) = (self.bytes, self.offset);
-        let next = &self.strands[to];
-        (self.bytes, self.offset, self.strand) = (next.bytes, next.offset, to);
+        let next = &self.cursors[to];
+        (self.bytes, self.offset, self.column_cursor) = (next.bytes, next.offset, to);
         self.elsewhere -= self.remaining();
     }
 
-    /// Goes on in a column in which each number is counted from the one before: what [`Columns::step`] wrote, from
+    /// Goes on in a column in which each number is counted from the one before: what [`ColumnWriter::step`] wrote, from
     /// `start` or where its last part ended.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
-    pub(super) fn turn_to_steps(&mut self, column: Column, start: u64) -> Steps {
-        self.turn_to(column);
-        let strand = self.strands.get(self.strand);
-        strand
-            .and_then(|strand| strand.steps)
-            .unwrap_or(Steps::from(start))
+    pub(super) fn switch_to_deltas(&mut self, column: Column, start: u64) -> DeltaCoder {
+        self.switch_to(column);
+        let column_cursor = self.cursors.get(self.column_cursor);
+        column_cursor
+            .and_then(|column_cursor| column_cursor.steps)
+            .unwrap_or(DeltaCoder::from(start))
     }
 
     /// Notes where a part of such a column ends.
-    pub(super) fn end_steps(&mut self, steps: Steps) {
-        if let Some(strand) = self.strands.get_mut(self.strand) {
-            strand.steps = Some(steps);
+    pub(super) fn end_deltas(&mut self, steps: DeltaCoder) {
+        if let Some(column_cursor) = self.cursors.get_mut(self.column_cursor) {
+            column_cursor.steps = Some(steps);
         }
     }
 
-    /// What [`Columns::count_from`] wrote, up to `max`.
+    /// What [`ColumnWriter::count_from`] wrote, up to `max`.
     ///
     /// # Errors
     /// With `what` when it is beyond that.
@@ -208,10 +208,10 @@ impl Reader<'_> {
         max: u64,
         what: &'static str,
     ) -> Result<u64, DecodeError> {
-        let mut steps = self.turn_to_steps(column, start);
-        if self.runs_on() {
+        let mut steps = self.switch_to_deltas(column, start);
+        if self.has_shared_columns() {
             let number = steps.read(self, start, max, what)?;
-            self.end_steps(steps);
+            self.end_deltas(steps);
             return Ok(number);
         }
         let number = start.checked_add(self.varint()?);

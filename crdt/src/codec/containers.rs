@@ -1,12 +1,12 @@
 //! The containers that a delta speaks of: a table of them, and the items of those that have some.
 
-use super::columns::{Column, Columns};
-use super::delta::Full;
+use super::columns::{Column, ColumnWriter};
+use super::delta::FullDelta;
 use super::items::{self, kind_code, kind_of, read_key};
-use super::names::Names;
+use super::names::ReplicaTable;
 use super::varint::{DecodeError, Reader, Writer};
-use crate::container::Said;
-use crate::document::{Items, Key, KeyRef, Place, Step};
+use crate::container::PayloadView;
+use crate::document::{DeltaPayload, Key, KeyRef, PathSegment, TableEntry};
 use crate::limits::Limit;
 use crate::{limits, Kind};
 
@@ -23,12 +23,17 @@ const PLACE_BYTES: usize = 3;
 const BODY_BYTES: usize = 5;
 
 /// The table of containers, then the items of those that have some.
-pub(super) fn write(out: &mut Writer, mut columns: Columns, full: &Full<'_>, names: &Names) {
-    let Full { table, bodies, .. } = full;
+pub(super) fn write(
+    out: &mut Writer,
+    mut columns: ColumnWriter,
+    full: &FullDelta<'_>,
+    names: &ReplicaTable,
+) {
+    let FullDelta { table, bodies, .. } = full;
     let top = match bodies[..] {
         // They are of another container.
-        [(0, Said::Text { .. })] => Kind::Text,
-        [(0, Said::List(_))] => Kind::List,
+        [(0, PayloadView::Text { .. })] => Kind::Text,
+        [(0, PayloadView::List(_))] => Kind::List,
         _ => Kind::Map,
     };
     let has_top = matches!(bodies[..], [(0, _), ..]);
@@ -39,10 +44,10 @@ pub(super) fn write(out: &mut Writer, mut columns: Columns, full: &Full<'_>, nam
     let numbers = bodies[usize::from(has_top)..]
         .iter()
         .map(|&(number, _)| number);
-    let table = table.iter().map(|place| (place.parent, &place.step));
+    let table = table.iter().map(|place| (place.parent, &place.segment));
     write_table(out, &mut columns, table, numbers, names);
-    for (_, said) in bodies {
-        items::write(out, &mut columns, said, names);
+    for (_, payload) in bodies {
+        items::write(out, &mut columns, payload, names);
     }
     columns.finish(out);
 }
@@ -50,10 +55,10 @@ pub(super) fn write(out: &mut Writer, mut columns: Columns, full: &Full<'_>, nam
 /// The table of containers; `with_items` are the numbers of those that have some.
 pub(super) fn write_table<'a>(
     out: &mut Writer,
-    columns: &mut Columns,
-    table: impl Iterator<Item = (u32, &'a Step)>,
+    columns: &mut ColumnWriter,
+    table: impl Iterator<Item = (u32, &'a PathSegment)>,
     with_items: impl Iterator<Item = u32>,
-    names: &Names,
+    names: &ReplicaTable,
 ) {
     let mut with_items = with_items.peekable();
     let mut has_items = |number: u32| match with_items.next_if_eq(&number) {
@@ -62,11 +67,11 @@ pub(super) fn write_table<'a>(
     };
     // The containers that the last one is in, from the top, and itself.
     let mut way = vec![0];
-    for (number, (parent, step)) in (1..).zip(table) {
-        let flags = kind_code(step.kind) | has_items(number);
+    for (number, (parent, segment)) in (1..).zip(table) {
+        let flags = kind_code(segment.kind) | has_items(number);
         let depth = way.iter().rposition(|&around| around == parent);
         let depth = depth.expect("containers come in the order of their paths");
-        let around = if columns.run_on() {
+        let around = if columns.shared() {
             way.len() - 1 - depth
         } else {
             parent as usize
@@ -74,7 +79,7 @@ pub(super) fn write_table<'a>(
         columns.at(Column::Counts).varint(around as u64);
         way.truncate(depth + 1);
         way.push(number);
-        match &step.key {
+        match &segment.key {
             Key::Name(name) => {
                 columns.at(Column::Kinds).byte(flags | NAME);
                 columns.at(Column::Keys).str(name);
@@ -90,10 +95,10 @@ pub(super) fn write_table<'a>(
 
 pub(super) fn read(
     input: &mut Reader<'_>,
-    names: &Names,
-    apart: &[u32],
+    names: &ReplicaTable,
+    chunked: &[u32],
     is_wide: bool,
-) -> Result<Items, DecodeError> {
+) -> Result<DeltaPayload, DecodeError> {
     let count = input.count(u32::MAX as usize, "too many containers", 1)?;
     let listed = count.checked_sub(1);
     let listed = listed.ok_or_else(|| input.error("container without items"))?;
@@ -109,17 +114,17 @@ pub(super) fn read(
         input.open_columns()?;
     }
     let mut with_items = usize::from(top != 0);
-    let mut order = Order::default();
+    let mut order = OrderCheck::default();
     // Which containers have items is remembered by bits, a byte for eight of them.
     let mut bits = Vec::with_capacity(1 + listed.min(input.remaining()));
     bits.push(top);
-    let mut apart = apart.iter().copied().peekable();
-    let table = input.times(listed, PLACE_BYTES, |input, table: &[Place]| {
-        input.turn_to(Column::Kinds);
+    let mut chunked = chunked.iter().copied().peekable();
+    let table = input.times(listed, PLACE_BYTES, |input, table: &[TableEntry]| {
+        input.switch_to(Column::Kinds);
         let flags = input.byte()?;
         let place = read_place(input, flags, &order, table, names)?;
-        let is_apart = apart.next_if_eq(&(table.len() as u32 + 1)).is_some();
-        let fits = match place.step.kind {
+        let is_apart = chunked.next_if_eq(&(table.len() as u32 + 1)).is_some();
+        let fits = match place.segment.kind {
             Kind::Text => flags & HAS_ITEMS == 0,
             Kind::List => flags & HAS_ITEMS == 0,
             // Of a map its values are apart, and not which containers are in it.
@@ -133,13 +138,13 @@ pub(super) fn read(
         with_items += usize::from(flags & HAS_ITEMS != 0);
         Ok(place)
     })?;
-    if apart.next().is_some() {
+    if chunked.next().is_some() {
         return Err(input.error("unknown container"));
     }
     if !order.used && !table.is_empty() {
         return Err(input.error("container without items"));
     }
-    let mut items = Items {
+    let mut items = DeltaPayload {
         table,
         bodies: Vec::new(),
         erasures: Vec::new(),
@@ -170,14 +175,14 @@ const ALIKE: usize = 4;
 fn read_place(
     input: &mut Reader<'_>,
     flags: u8,
-    order: &Order,
-    before: &[Place],
-    names: &Names,
-) -> Result<Place, DecodeError> {
+    order: &OrderCheck,
+    before: &[TableEntry],
+    names: &ReplicaTable,
+) -> Result<TableEntry, DecodeError> {
     let kind = kind_of(flags & KIND, input)?;
-    input.turn_to(Column::Counts);
+    input.switch_to(Column::Counts);
     let parent = u32::try_from(input.varint()?).ok();
-    let parent = if input.runs_on() {
+    let parent = if input.has_shared_columns() {
         parent.and_then(|levels| order.around(levels))
     } else {
         parent
@@ -185,31 +190,31 @@ fn read_place(
     let parent = parent.ok_or_else(|| input.error("unknown container"))?;
     let key = match flags & !(HAS_ITEMS | KIND) {
         NAME => {
-            input.turn_to(Column::Keys);
+            input.switch_to(Column::Keys);
             let name = KeyRef::Name(read_key(input)?);
             let before = before.iter().rev().take(ALIKE);
-            let mut before = before.map(|place| &place.step.key);
+            let mut before = before.map(|place| &place.segment.key);
             let alike = before.find(|key| key.borrowed() == name);
             alike.cloned().unwrap_or_else(|| name.into())
         }
         ELEMENT => Key::Element(names.read_lone_dot(input)?),
         _ => return Err(input.error("invalid container")),
     };
-    let step = Step { key, kind };
-    Ok(Place { parent, step })
+    let segment = PathSegment { key, kind };
+    Ok(TableEntry { parent, segment })
 }
 
 /// Checks that containers come in the order of their paths, each after what it is in, and that none
 /// is named for nothing; O(depth) a container.
 #[derive(Default)]
-pub(super) struct Order {
+pub(super) struct OrderCheck {
     /// The containers that the last one is in, from the top, and itself.
     way: Vec<u32>,
     /// Whether the last one has items.
     used: bool,
 }
 
-impl Order {
+impl OrderCheck {
     /// The container so many levels up from the last one.
     fn around(&self, levels: u32) -> Option<u32> {
         let way = if self.way.is_empty() {
@@ -223,8 +228,8 @@ impl Order {
     pub(super) fn add(
         &mut self,
         input: &Reader<'_>,
-        table: &[Place],
-        place: &Place,
+        table: &[TableEntry],
+        place: &TableEntry,
         has_items: bool,
     ) -> Result<(), DecodeError> {
         if self.way.is_empty() {
@@ -233,13 +238,13 @@ impl Order {
         let depth = self.way.iter().rposition(|&number| number == place.parent);
         let depth = depth.ok_or_else(|| input.error("containers out of order"))?;
         let kind = match place.parent.checked_sub(1) {
-            Some(at) => table[at as usize].step.kind,
+            Some(at) => table[at as usize].segment.kind,
             None => Kind::Map,
         };
-        let fits = match (&place.step.key, kind) {
+        let fits = match (&place.segment.key, kind) {
             (Key::Name(_), Kind::Map) | (Key::Element(_), Kind::List) => true,
             // The data of a node.
-            (Key::Element(_), Kind::Tree) => place.step.kind == Kind::Map,
+            (Key::Element(_), Kind::Tree) => place.segment.kind == Kind::Map,
             _ => false,
         };
         if !fits {
@@ -249,7 +254,7 @@ impl Order {
             return Err(input.exceeds(Limit::ContainerDepth));
         }
         if let Some(&before) = self.way.get(depth + 1) {
-            if table[before as usize - 1].step >= place.step {
+            if table[before as usize - 1].segment >= place.segment {
                 return Err(input.error("containers out of order"));
             }
             if !self.used {

@@ -1,19 +1,19 @@
 //! A document's delta as bytes.
 
-use super::columns::Columns;
+use super::columns::ColumnWriter;
 use super::containers::{self, WIDE_MIN};
 use super::items;
-use super::names::Names;
+use super::names::ReplicaTable;
 use super::removals::{self, DOT_RUN_BYTES};
-use super::snapshot::{self, is_paged};
-use super::step::{self, Decoded, Step};
+use super::snapshot::{self, is_chunked};
+use super::step::{self, CompactOp, DecodedOp};
 use super::varint::{DecodeError, Reader, Writer};
 use super::{check, packed};
-use crate::container::Said;
-use crate::document::{Key, Place};
+use crate::container::PayloadView;
+use crate::document::{Key, TableEntry};
 use crate::limits::Limit;
 use crate::VersionVector;
-use crate::{limits, Delta, Dot, DotRun, Minute, ReplicaId, Stamp};
+use crate::{limits, Delta, Dot, DotRun, Minute, ReplicaId, Timestamp};
 
 /// The first byte of a delta: that it is written in full, and the flags below.
 const FULL: u8 = 0x08;
@@ -27,13 +27,13 @@ const TIMED: u8 = 2;
 const ERASED: u8 = 4;
 
 /// Room for the bytes of a keystroke, or of a number at a short key.
-pub(crate) const STROKE: usize = 40;
+pub(crate) const KEYSTROKE_BYTES: usize = 40;
 
 impl Delta {
     /// The delta as bytes: a step of one replica in few, a large delta compressed where that makes it
     /// smaller.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(STROKE);
+        let mut out = Vec::with_capacity(KEYSTROKE_BYTES);
         self.encode_into(&mut out);
         out
     }
@@ -61,8 +61,8 @@ impl Delta {
     /// # Errors
     /// When already the header is malformed. Without an error the rest may be malformed yet.
     pub fn span(mut bytes: &[u8]) -> Result<(VersionVector, VersionVector), DecodeError> {
-        if is_paged(bytes) {
-            bytes = snapshot::beside_pages(&mut Reader::new(bytes))?;
+        if is_chunked(bytes) {
+            bytes = snapshot::skip_chunks(&mut Reader::new(bytes))?;
         }
         match packed::unpack(bytes)? {
             None => read_span(&mut Reader::new(bytes)),
@@ -74,7 +74,7 @@ impl Delta {
     pub fn adds_content(&self) -> bool {
         self.items
             .bodies()
-            .any(crate::container::BodyItems::has_live)
+            .any(crate::container::BodyPayload::has_live)
     }
 
     /// Whether changes in it erase something: what was kept of that elsewhere has to go.
@@ -84,8 +84,8 @@ impl Delta {
 
     /// What [`Self::erases`] says, of bytes that were decoded when they came. O(1) unless they are compressed.
     pub fn is_erasing(mut bytes: &[u8]) -> bool {
-        if is_paged(bytes) {
-            bytes = snapshot::beside_pages(&mut Reader::new(bytes)).unwrap_or_default();
+        if is_chunked(bytes) {
+            bytes = snapshot::skip_chunks(&mut Reader::new(bytes)).unwrap_or_default();
         }
         let plain = packed::unpack(bytes).unwrap_or_default();
         let first = plain.as_ref().map_or(bytes, |(plain, _)| plain).first();
@@ -93,7 +93,7 @@ impl Delta {
     }
 
     /// The greatest stamp among what the delta brings.
-    pub fn max_stamp(&self) -> Option<Stamp> {
+    pub fn max_stamp(&self) -> Option<Timestamp> {
         self.items
             .bodies()
             .filter_map(|body| body.max_stamp(None))
@@ -120,49 +120,49 @@ fn check_weight(plain: &[u8], weight: usize) {
 }
 
 /// The delta of a saved document in which the content of some containers stands apart; these by number.
-pub(crate) fn read_beside(bytes: &[u8], apart: &[u32]) -> Result<Delta, DecodeError> {
+pub(crate) fn read_unchunked(bytes: &[u8], chunked: &[u32]) -> Result<Delta, DecodeError> {
     match packed::unpack(bytes)? {
-        None => read_all(&mut Reader::new(bytes), apart),
-        Some((plain, room)) => read_all(&mut Reader::with_room(&plain, room), apart),
+        None => read_all(&mut Reader::new(bytes), chunked),
+        Some((plain, room)) => read_all(&mut Reader::with_room(&plain, room), chunked),
     }
 }
 
-fn read_all(input: &mut Reader<'_>, apart: &[u32]) -> Result<Delta, DecodeError> {
-    let mut delta = read(input, apart)?;
+fn read_all(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
+    let mut delta = read(input, chunked)?;
     input.finish()?;
-    if apart.is_empty() {
+    if chunked.is_empty() {
         // Once it was said all the same, and is in stores and journals.
-        delta.items.leave_out_path();
+        delta.items.omit_path();
     }
     Ok(delta)
 }
 
 /// Writes a delta, whose columns may run on or must not.
 fn write(out: &mut Writer, delta: &Delta, may_be_wide: bool) {
-    if let Some(step) = Step::of(delta) {
+    if let Some(step) = CompactOp::of(delta) {
         step.write(delta, out);
     } else {
-        let full = Full::of(delta);
+        let full = FullDelta::of(delta);
         write_full(out, &full, may_be_wide && full.is_wide());
     }
 }
 
 /// A delta that is written in full, wherever what it says lies.
-pub(crate) struct Full<'a> {
+pub(crate) struct FullDelta<'a> {
     /// All but what it says of containers.
     pub(crate) head: &'a Delta,
-    pub(crate) table: &'a [Place],
-    pub(crate) bodies: Vec<(u32, Said<'a>)>,
+    pub(crate) table: &'a [TableEntry],
+    pub(crate) bodies: Vec<(u32, PayloadView<'a>)>,
 }
 
-impl<'a> Full<'a> {
+impl<'a> FullDelta<'a> {
     pub(super) fn of(delta: &'a Delta) -> Self {
         let bodies = delta.items.bodies.iter();
         Self {
             head: delta,
             table: &delta.items.table,
             bodies: bodies
-                .map(|(number, items)| (*number, Said::from(items)))
+                .map(|(number, items)| (*number, PayloadView::from(items)))
                 .collect(),
         }
     }
@@ -181,9 +181,9 @@ impl<'a> Full<'a> {
     }
 }
 
-fn write_full(out: &mut Writer, full: &Full<'_>, is_wide: bool) {
+fn write_full(out: &mut Writer, full: &FullDelta<'_>, is_wide: bool) {
     let (base, replicas) = mentioned(full);
-    let names = &Names {
+    let names = &ReplicaTable {
         replicas,
         base: base.unwrap_or_default(),
     };
@@ -203,7 +203,7 @@ fn write_full(out: &mut Writer, full: &Full<'_>, is_wide: bool) {
         .for_each(|replica| out.u64_le(replica.get()));
     write_version(out, &delta.from, &VersionVector::new(), names);
     write_version(out, &delta.to, &delta.from, names);
-    containers::write(out, Columns::new(is_wide), full, names);
+    containers::write(out, ColumnWriter::new(is_wide), full, names);
     removals::write(out, &delta.removals, names);
     if erased {
         out.count(delta.items.erasures.len(), ERASURE_BYTES);
@@ -214,7 +214,7 @@ fn write_full(out: &mut Writer, full: &Full<'_>, is_wide: bool) {
     }
 }
 
-fn write_dot_runs(out: &mut Writer, runs: &[DotRun], names: &Names) {
+fn write_dot_runs(out: &mut Writer, runs: &[DotRun], names: &ReplicaTable) {
     out.count(runs.len(), DOT_RUN_BYTES);
     for run in runs {
         names.write_dot(out, run.start);
@@ -224,7 +224,7 @@ fn write_dot_runs(out: &mut Writer, runs: &[DotRun], names: &Names) {
 
 /// The first minute of what the delta brings and removes, from which its times are counted, and every replica that it names,
 /// in order.
-pub(super) fn mentioned(full: &Full<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
+pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
     let delta = full.head;
     // Those that made changes come first and in order, and neighbours are mostly of one replica.
     let mut names: Vec<ReplicaId> = Vec::new();
@@ -242,13 +242,13 @@ pub(super) fn mentioned(full: &Full<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
     versions.for_each(|(replica, _)| note(replica));
     let removals = delta.removals.values().map(|removal| removal.minute);
     let mut first = removals.min();
-    for (_, said) in &full.bodies {
+    for (_, payload) in &full.bodies {
         // Both at once: what is said of each container lies far from all else.
-        first = first.into_iter().chain(items::min_minute(said)).min();
-        items::replicas(said, &mut note);
+        first = first.into_iter().chain(items::min_minute(payload)).min();
+        items::replicas(payload, &mut note);
     }
     for place in full.table {
-        if let Key::Element(dot) = &place.step.key {
+        if let Key::Element(dot) = &place.segment.key {
             note(dot.replica);
         }
     }
@@ -267,7 +267,12 @@ pub(super) fn mentioned(full: &Full<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
 }
 
 /// The entries of a version, counted from those of another that it is not behind.
-fn write_version(out: &mut Writer, version: &VersionVector, after: &VersionVector, names: &Names) {
+fn write_version(
+    out: &mut Writer,
+    version: &VersionVector,
+    after: &VersionVector,
+    names: &ReplicaTable,
+) {
     out.count(version.len(), ENTRY_BYTES);
     for (replica, seq) in version.iter() {
         names.write_replica(out, replica);
@@ -278,7 +283,7 @@ fn write_version(out: &mut Writer, version: &VersionVector, after: &VersionVecto
 fn read_version(
     input: &mut Reader<'_>,
     after: &VersionVector,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<VersionVector, DecodeError> {
     let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, ENTRY_BYTES)?;
     let mut version = VersionVector::new();
@@ -306,7 +311,7 @@ const ERASURE_BYTES: usize = 4;
 
 fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), DecodeError> {
     let flags = input.byte()?;
-    if step::is_step(flags) {
+    if step::is_compact(flags) {
         let step = step::read(input, flags)?.into_delta();
         return Ok((step.from, step.to));
     }
@@ -317,7 +322,7 @@ fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), D
 /// What a delta that is written in full begins with.
 struct Header {
     base: Option<Minute>,
-    names: Names,
+    names: ReplicaTable,
     from: VersionVector,
     to: VersionVector,
 }
@@ -346,7 +351,7 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
         }
         Ok(replica)
     })?;
-    let names = Names {
+    let names = ReplicaTable {
         replicas,
         base: base.unwrap_or_default(),
     };
@@ -360,10 +365,10 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
     })
 }
 
-fn read(input: &mut Reader<'_>, apart: &[u32]) -> Result<Delta, DecodeError> {
+fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
     let flags = input.byte()?;
-    if step::is_step(flags) && apart.is_empty() {
-        return step::read(input, flags).map(Decoded::into_delta);
+    if step::is_compact(flags) && chunked.is_empty() {
+        return step::read(input, flags).map(DecodedOp::into_delta);
     }
     let Header {
         base,
@@ -372,7 +377,7 @@ fn read(input: &mut Reader<'_>, apart: &[u32]) -> Result<Delta, DecodeError> {
         to,
     } = read_header(input, flags)?;
     let is_wide = flags & WIDE == WIDE;
-    let mut items = containers::read(input, &names, apart, is_wide)?;
+    let mut items = containers::read(input, &names, chunked, is_wide)?;
     let removals = removals::read(input, &names)?;
     if flags & ERASED != 0 {
         items.erasures = read_erasures(input, &names)?;
@@ -386,13 +391,13 @@ fn read(input: &mut Reader<'_>, apart: &[u32]) -> Result<Delta, DecodeError> {
     };
     check::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
     // Some steps were written in full once, and are so in stores and journals.
-    if apart.is_empty() && Step::of(&delta).is_some_and(|step| !step.is_new()) {
+    if chunked.is_empty() && CompactOp::of(&delta).is_some_and(|step| !step.is_new()) {
         return Err(input.error("non-canonical delta: compact encoding required"));
     }
     Ok(delta)
 }
 
-fn read_dot_runs(input: &mut Reader<'_>, names: &Names) -> Result<Vec<DotRun>, DecodeError> {
+fn read_dot_runs(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Vec<DotRun>, DecodeError> {
     let runs = input.many(
         usize::MAX,
         "too many removals",
@@ -414,7 +419,7 @@ fn read_dot_runs(input: &mut Reader<'_>, names: &Names) -> Result<Vec<DotRun>, D
 
 fn read_erasures(
     input: &mut Reader<'_>,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<Vec<(Dot, Vec<DotRun>)>, DecodeError> {
     let max = usize::MAX;
     let erasures = input.many(max, "too many erasures", ERASURE_BYTES, |input, before| {

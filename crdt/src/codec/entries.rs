@@ -1,13 +1,13 @@
 //! What is at keys, as columns: the keys, the replicas, the seqs, the times, the values.
 
-use super::columns::{Column, Columns};
-use super::names::{read_counter, Names};
+use super::columns::{Column, ColumnWriter};
+use super::names::{read_counter, ReplicaTable};
 use super::varint::{DecodeError, Reader, Writer};
-use crate::container::Entries;
+use crate::container::EntriesView;
 use crate::limits::Limit;
 use crate::map::MapItem;
-use crate::name::{self, Name};
-use crate::{limits, Dot, Rank, ReplicaId, Sibling, Stamp};
+use crate::name::{self, KeyString};
+use crate::{limits, Dot, KeyPrefix, ReplicaId, Sibling, Timestamp};
 
 /// The fewest bytes of an entry: of a key two, a seq, a time and its counter.
 pub(super) const ENTRY_BYTES: usize = 5;
@@ -21,7 +21,7 @@ const _: () = assert!(SHARED_MAX < 0x80, "it is written in one byte");
 const SHARED_WEIGHT: usize = 24;
 
 /// Writes a key by how much of the one before it begins with.
-pub(super) fn write_key(out: &mut Writer, before: Option<&Name>, key: &Name) {
+pub(super) fn write_key(out: &mut Writer, before: Option<&KeyString>, key: &KeyString) {
     let before = before.map_or(&[][..], |before| before.as_bytes());
     let shared = count_shared(before, key.as_bytes());
     out.weigh(shared / SHARED_WEIGHT);
@@ -47,7 +47,10 @@ fn count_shared(a: &[u8], b: &[u8]) -> usize {
     pairs.take_while(|(a, b)| a == b).count()
 }
 
-pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<Name, DecodeError> {
+pub(super) fn read_key(
+    input: &mut Reader<'_>,
+    before: Option<&KeyString>,
+) -> Result<KeyString, DecodeError> {
     let (name, before) = (before, before.map_or(&[][..], |before| before.as_bytes()));
     let shared = input.varint()?;
     let most = before.len().min(SHARED_MAX);
@@ -64,7 +67,7 @@ pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<
     if shared + rest.len() > limits::KEY_BYTES_MAX {
         return Err(input.exceeds(Limit::KeyBytes));
     }
-    if let Some(key) = name.and_then(|name| name::ending_otherwise(name, shared, rest)) {
+    if let Some(key) = name.and_then(|name| name::with_suffix(name, shared, rest)) {
         return Ok(key);
     }
     let (mut short, mut long) = ([0; SHARED_MAX], Vec::new());
@@ -75,18 +78,18 @@ pub(super) fn read_key(input: &mut Reader<'_>, before: Option<&Name>) -> Result<
     key[..shared].copy_from_slice(&before[..shared]);
     key[shared..].copy_from_slice(rest);
     let key = std::str::from_utf8(key).map_err(|_| input.error("text is not UTF-8"));
-    key.map(Name::from)
+    key.map(KeyString::from)
 }
 
 /// `key` writes a key, seeing the one before; `value` adds to the columns of values. Each entry is looked at once: those
 /// of a large map lie far from each other.
-pub(super) fn write<K: Rank + Clone, V>(
+pub(super) fn write<K: KeyPrefix + Clone, V>(
     out: &mut Writer,
-    columns: &mut Columns,
-    entries: &Entries<'_, K, V>,
-    (names, bytes_each): (&Names, usize),
+    columns: &mut ColumnWriter,
+    entries: &EntriesView<'_, K, V>,
+    (names, bytes_each): (&ReplicaTable, usize),
     mut key: impl FnMut(&mut Writer, Option<&K>, &K),
-    value: impl Fn(&mut Columns, &V),
+    value: impl Fn(&mut ColumnWriter, &V),
 ) {
     columns.at(Column::Counts).count(entries.len(), bytes_each);
     let mut before = None;
@@ -107,7 +110,7 @@ pub(super) fn write<K: Rank + Clone, V>(
 /// `key` reads a key, seeing the one before; `values` the column of values.
 pub(super) fn read<'a, K: Ord, V: Default>(
     input: &mut Reader<'a>,
-    names: &Names,
+    names: &ReplicaTable,
     bytes_each: usize,
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
@@ -118,42 +121,42 @@ pub(super) fn read<'a, K: Ord, V: Default>(
         _ => None,
     };
     let nobody = Dot::new(only.unwrap_or(ReplicaId::new(0)), 0);
-    input.turn_to(Column::Counts);
+    input.switch_to(Column::Counts);
     let count = input.count(usize::MAX, "too many entries", bytes_each)?;
     if count == 0 {
         return Ok(Vec::new());
     }
-    input.turn_to(Column::Keys);
+    input.switch_to(Column::Keys);
     let mut items = input.each(count, bytes_each, |input, before: &[MapItem<K, V>]| {
         Ok(MapItem {
             key: key(input, before.last().map(|item| &item.key))?,
             sibling: Sibling {
                 dot: nobody,
-                stamp: Stamp::default(),
+                stamp: Timestamp::default(),
                 value: V::default(),
             },
         })
     })?;
     if only.is_none() {
-        input.turn_to(Column::Replicas);
+        input.switch_to(Column::Replicas);
         for item in &mut items {
             item.sibling.dot.replica = names.read_replica(input)?;
         }
     }
-    let mut seqs = input.turn_to_steps(Column::Seqs, 0);
+    let mut seqs = input.switch_to_deltas(Column::Seqs, 0);
     for item in &mut items {
         item.sibling.dot.seq = seqs.read(input, 1, limits::SEQ_MAX, "seq out of range")?;
     }
-    input.end_steps(seqs);
-    let mut times = input.turn_to_steps(Column::Times, names.base.millis());
+    input.end_deltas(seqs);
+    let mut times = input.switch_to_deltas(Column::Times, names.base.millis());
     for item in &mut items {
-        let millis = times.read(input, 0, Stamp::MILLIS_MAX, "timestamp over 64 bits")?;
-        item.sibling.stamp = Stamp::new(millis, 0);
+        let millis = times.read(input, 0, Timestamp::MILLIS_MAX, "timestamp over 64 bits")?;
+        item.sibling.stamp = Timestamp::new(millis, 0);
     }
-    input.end_steps(times);
-    input.turn_to(Column::Counters);
+    input.end_deltas(times);
+    input.switch_to(Column::Counters);
     for item in &mut items {
-        item.sibling.stamp = Stamp::new(item.sibling.stamp.millis(), read_counter(input)?);
+        item.sibling.stamp = Timestamp::new(item.sibling.stamp.millis(), read_counter(input)?);
     }
     values(input, &mut items)?;
     check_order(input, &items)?;
@@ -190,7 +193,7 @@ mod tests {
         fn a_key_is_read_after_another(
             both in "[aéè]{0,11}", ends in ["[abéè]{0,4}", "[abéè]{0,4}"], last in any::<u8>(),
         ) {
-            let [before, key] = ends.map(|end| Name::from(format!("{both}{end}").as_str()));
+            let [before, key] = ends.map(|end| KeyString::from(format!("{both}{end}").as_str()));
             let mut out = Writer::new();
             write_key(&mut out, Some(&before), &key);
             let mut bytes = out.into_vec();
@@ -202,7 +205,7 @@ mod tests {
                 for bytes in [&mut bytes, &mut expected] {
                     *bytes.last_mut().unwrap() = last;
                 }
-                prop_assert_eq!(read(&bytes), std::str::from_utf8(&expected).ok().map(Name::from));
+                prop_assert_eq!(read(&bytes), std::str::from_utf8(&expected).ok().map(KeyString::from));
             }
         }
     }

@@ -3,9 +3,9 @@
 
 /// The bytes that are yet to be read.
 #[derive(Clone, Copy)]
-pub(super) struct Input<'a>(pub(super) &'a [u8]);
+pub(super) struct RawReader<'a>(pub(super) &'a [u8]);
 
-impl Input<'_> {
+impl RawReader<'_> {
     #[inline]
     pub(super) fn raw<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (&first, rest) = self.0.split_first_chunk()?;
@@ -74,7 +74,7 @@ impl Input<'_> {
     fn rare_varint(&mut self) -> Option<u64> {
         #[cold]
         #[inline(never)]
-        fn read(input: &mut Input<'_>) -> Option<u64> {
+        fn read(input: &mut RawReader<'_>) -> Option<u64> {
             input.varint()
         }
         let mut rest = *self;
@@ -96,7 +96,7 @@ mod tests {
 
         #[test]
         fn only_zeros_are_passed_over(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
-            let mut input = Input(&bytes);
+            let mut input = RawReader(&bytes);
             let count = input.zeros();
             prop_assert_eq!(input.0, &bytes[count..]);
             if let Some(first) = bytes.first_chunk::<8>() {
@@ -113,8 +113,8 @@ mod tests {
             let mut reader = Reader::new(&bytes);
             let number = reader.varint().ok().filter(|number| number >> 56 == 0);
             let expected = number.map(|number| (number, reader.remaining()));
-            for read in [Input::varint, Input::short_varint, Input::mixed_varint] {
-                let mut input = Input(&bytes);
+            for read in [RawReader::varint, RawReader::short_varint, RawReader::mixed_varint] {
+                let mut input = RawReader(&bytes);
                 prop_assert_eq!(read(&mut input).map(|number| (number, input.0.len())), expected);
             }
         }

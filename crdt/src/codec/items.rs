@@ -1,25 +1,25 @@
 //! What a delta says of each container, as bytes.
 
-use super::columns::{Column, Columns};
+use super::columns::{Column, ColumnWriter};
 use super::entries::{ENTRY_BYTES, MARK_BYTES};
-use super::names::Names;
-use super::page::Shown;
-use super::runs::Living;
+use super::names::ReplicaTable;
+use super::page::ChunkContent;
+use super::runs::ContentCodec;
 use super::varint::{DecodeError, Reader, Writer};
 use super::{entries, runs, value};
-use crate::container::cell::{self, Again, Cell, Cells, CellsView, Moved};
-use crate::container::text::{Anchor, Span, TextItems};
-use crate::container::{BodyItems, Entries, Said};
+use crate::container::cell::{self, Cell, Cells, CellsView, MoveOp, RestoreOp};
+use crate::container::text::{Anchor, MarkSpan, TextPayload};
+use crate::container::{BodyPayload, EntriesView, PayloadView};
 use crate::counter::Tally;
 use crate::limits::Limit;
 use crate::map::MapItem;
-use crate::name::Name;
+use crate::name::KeyString;
 use crate::sequence::run::Side;
 use crate::sequence::RunItems;
 use crate::{limits, Dot, Kind, Minute, ReplicaId, Sequence, Value};
 
 /// What a map says is there: the key and kind of a container.
-type Slot = (Name, Kind);
+type ChildKey = (KeyString, Kind);
 
 /// A kind as a number.
 pub(super) fn kind_code(kind: Kind) -> u8 {
@@ -48,30 +48,37 @@ pub(super) fn read_key<'a>(input: &mut Reader<'a>) -> Result<&'a str, DecodeErro
     Ok(key)
 }
 
-pub(super) fn write(out: &mut Writer, columns: &mut Columns, said: &Said<'_>, names: &Names) {
+pub(super) fn write(
+    out: &mut Writer,
+    columns: &mut ColumnWriter,
+    payload: &PayloadView<'_>,
+    names: &ReplicaTable,
+) {
     let (entry, mark) = ((names, ENTRY_BYTES), (names, MARK_BYTES));
-    match said {
-        Said::Map { values, children } => {
+    match payload {
+        PayloadView::Map { values, children } => {
             write_values(out, columns, values, names);
-            let write_slot = |out: &mut Writer, before: Option<&Slot>, (key, kind): &Slot| {
-                entries::write_key(out, before.map(|(key, _)| key), key);
-                out.byte(kind_code(*kind));
-            };
+            let write_slot =
+                |out: &mut Writer, before: Option<&ChildKey>, (key, kind): &ChildKey| {
+                    entries::write_key(out, before.map(|(key, _)| key), key);
+                    out.byte(kind_code(*kind));
+                };
             entries::write(out, columns, children, entry, write_slot, |_, ()| {});
         }
-        Said::List(runs) | Said::Tree(runs) => runs::write(out, columns, runs, names),
-        Said::Text { runs, marks } => {
+        PayloadView::List(runs) | PayloadView::Tree(runs) => runs::write(out, columns, runs, names),
+        PayloadView::Text { runs, marks } => {
             runs::write(out, columns, runs, names);
-            let write_span =
-                |out: &mut Writer, _: Option<&Span>, span: &Span| write_span(out, span, names);
+            let write_span = |out: &mut Writer, _: Option<&MarkSpan>, span: &MarkSpan| {
+                write_span(out, span, names)
+            };
             entries::write(out, columns, marks, mark, write_span, write_value);
         }
-        Said::Set(elements) => {
+        PayloadView::Set(elements) => {
             let write_element =
                 |out: &mut Writer, _: Option<&Value>, value: &Value| value::write(out, value);
             entries::write(out, columns, elements, entry, write_element, |_, ()| {});
         }
-        Said::Counter(tallies) => {
+        PayloadView::Counter(tallies) => {
             columns.at(Column::Counts).count(tallies.len(), TALLY_BYTES);
             let base = u64::from(names.base.get());
             for tally in &**tallies {
@@ -86,9 +93,9 @@ pub(super) fn write(out: &mut Writer, columns: &mut Columns, said: &Said<'_>, na
     }
 }
 
-impl Living for Cells {
+impl ContentCodec for Cells {
     /// What each is, then what each holds.
-    fn write(columns: &mut Columns, views: &[CellsView<'_>], names: &Names) {
+    fn write(columns: &mut ColumnWriter, views: &[CellsView<'_>], names: &ReplicaTable) {
         let codes = columns.at(Column::Codes);
         let before = codes.len();
         for view in views {
@@ -111,9 +118,9 @@ impl Living for Cells {
 /// The values of a map.
 pub(super) fn write_values(
     out: &mut Writer,
-    columns: &mut Columns,
-    all: &Entries<'_, Name, Value>,
-    names: &Names,
+    columns: &mut ColumnWriter,
+    all: &EntriesView<'_, KeyString, Value>,
+    names: &ReplicaTable,
 ) {
     let names = (names, ENTRY_BYTES);
     entries::write(out, columns, all, names, entries::write_key, write_value);
@@ -121,26 +128,26 @@ pub(super) fn write_values(
 
 pub(super) fn read_values_of(
     input: &mut Reader<'_>,
-    names: &Names,
-) -> Result<Vec<MapItem<Name, Value>>, DecodeError> {
+    names: &ReplicaTable,
+) -> Result<Vec<MapItem<KeyString, Value>>, DecodeError> {
     entries::read(input, names, ENTRY_BYTES, entries::read_key, read_values)
 }
 
-impl Shown for Cells {
+impl ChunkContent for Cells {
     /// Plain values, as in a delta.
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let views: Vec<_> = all.contents().collect();
-        let names = Names {
+        let names = ReplicaTable {
             replicas: Vec::new(),
             base: Minute::default(),
         };
-        let mut columns = Columns::default();
-        <Self as Living>::write(&mut columns, &views, &names);
+        let mut columns = ColumnWriter::default();
+        <Self as ContentCodec>::write(&mut columns, &views, &names);
         columns.end_part(out);
     }
 
     fn read(input: &mut Reader<'_>, count: usize) -> Result<Self, DecodeError> {
-        let names = Names {
+        let names = ReplicaTable {
             replicas: Vec::new(),
             base: Minute::default(),
         };
@@ -153,7 +160,7 @@ impl Shown for Cells {
     }
 }
 
-fn write_value(columns: &mut Columns, value: &Value) {
+fn write_value(columns: &mut ColumnWriter, value: &Value) {
     columns.at(Column::Codes).byte(value::code(value));
     value::write_content(columns.at(Column::Contents), value);
 }
@@ -161,16 +168,16 @@ fn write_value(columns: &mut Columns, value: &Value) {
 pub(super) fn read(
     input: &mut Reader<'_>,
     kind: Kind,
-    names: &Names,
-) -> Result<BodyItems, DecodeError> {
+    names: &ReplicaTable,
+) -> Result<BodyPayload, DecodeError> {
     Ok(match kind {
-        Kind::Map => BodyItems::Map {
+        Kind::Map => BodyPayload::Map {
             values: read_values_of(input, names)?,
             children: entries::read(input, names, ENTRY_BYTES, read_slot, |_, _| Ok(()))?,
         },
-        Kind::List => BodyItems::List(read_cells(input, kind, names)?),
-        Kind::Tree => BodyItems::Tree(read_cells(input, kind, names)?),
-        Kind::Text => BodyItems::Text(TextItems {
+        Kind::List => BodyPayload::List(read_cells(input, kind, names)?),
+        Kind::Tree => BodyPayload::Tree(read_cells(input, kind, names)?),
+        Kind::Text => BodyPayload::Text(TextPayload {
             runs: runs::read_texts(input, names)?,
             marks: entries::read(
                 input,
@@ -182,7 +189,7 @@ pub(super) fn read(
         }),
         Kind::Set => {
             let element = |input: &mut Reader<'_>, _: Option<&Value>| value::read(input);
-            BodyItems::Set(entries::read(
+            BodyPayload::Set(entries::read(
                 input,
                 names,
                 ENTRY_BYTES,
@@ -190,7 +197,7 @@ pub(super) fn read(
                 |_, _| Ok(()),
             )?)
         }
-        Kind::Counter => BodyItems::Counter(read_tallies(input, names)?),
+        Kind::Counter => BodyPayload::Counter(read_tallies(input, names)?),
     })
 }
 
@@ -203,8 +210,8 @@ fn read_values<K>(
 
 fn read_slot(
     input: &mut Reader<'_>,
-    before: Option<&(Name, Kind)>,
-) -> Result<(Name, Kind), DecodeError> {
+    before: Option<&(KeyString, Kind)>,
+) -> Result<(KeyString, Kind), DecodeError> {
     let key = entries::read_key(input, before.map(|(key, _)| key))?;
     let code = input.byte()?;
     Ok((key, kind_of(code, input)?))
@@ -213,7 +220,7 @@ fn read_slot(
 fn read_cells(
     input: &mut Reader<'_>,
     kind: Kind,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<RunItems<Cells>, DecodeError> {
     let shapes = runs::read(input, names)?;
     let cells = read_living(input, kind, shapes.living, names)?;
@@ -225,12 +232,12 @@ fn read_living(
     input: &mut Reader<'_>,
     kind: Kind,
     count: usize,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<Cells, DecodeError> {
-    input.turn_to(Column::Codes);
+    input.switch_to(Column::Codes);
     let codes = input.raw(count)?;
     input.weigh(count.saturating_mul(CELL_BYTES - 1))?;
-    input.turn_to(Column::Contents);
+    input.switch_to(Column::Contents);
     if kind == Kind::List && codes.iter().all(|&code| code == value::INT) {
         return Ok(Cells::Ints(input.ints(count)?));
     }
@@ -262,12 +269,12 @@ fn cell_code(cell: &Cell) -> u8 {
         Cell::Child(_) => CHILD,
         Cell::Node { .. } => NODE,
         Cell::Place(_) => PLACE,
-        Cell::Again(again) => AGAIN | cell_code(&again.cell),
+        Cell::Restore(again) => AGAIN | cell_code(&again.cell),
     }
 }
 
 /// What a cell holds; what it is was said before.
-fn write_cell(out: &mut Writer, cell: &Cell, names: &Names) {
+fn write_cell(out: &mut Writer, cell: &Cell, names: &ReplicaTable) {
     let write_under = |out: &mut Writer, under: &Option<Dot>| {
         out.byte(if under.is_some() { UNDER } else { 0 });
         if let Some(dot) = under {
@@ -284,7 +291,7 @@ fn write_cell(out: &mut Writer, cell: &Cell, names: &Names) {
             names.write_dot(out, moved.of);
             names.write_stamp(out, moved.stamp);
         }
-        Cell::Again(again) => {
+        Cell::Restore(again) => {
             out.weigh(PLACE_WEIGHT);
             names.write_dot(out, again.of);
             write_cell(out, &again.cell, names);
@@ -297,7 +304,7 @@ fn read_cell(
     input: &mut Reader<'_>,
     kind: Kind,
     code: u8,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<Cell, DecodeError> {
     if code & AGAIN == 0 {
         return read_made(input, kind, code, names);
@@ -308,14 +315,14 @@ fn read_cell(
     if cell.made().is_none() {
         return Err(input.error("invalid element"));
     }
-    Ok(Cell::Again(Box::new(Again { of, cell })))
+    Ok(Cell::Restore(Box::new(RestoreOp { of, cell })))
 }
 
 fn read_made(
     input: &mut Reader<'_>,
     kind: Kind,
     code: u8,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<Cell, DecodeError> {
     let fits = match code {
         NODE => kind == Kind::Tree,
@@ -341,7 +348,7 @@ fn read_made(
         return Ok(Cell::Node { under });
     }
     input.weigh(PLACE_WEIGHT)?;
-    Ok(Cell::Place(Box::new(Moved {
+    Ok(Cell::Place(Box::new(MoveOp {
         under,
         of: names.read_dot(input)?,
         stamp: names.read_stamp(input)?,
@@ -352,13 +359,13 @@ fn read_made(
 const AFTER: u8 = 1;
 const AT: u8 = 2;
 
-fn write_anchor(out: &mut Writer, anchor: Anchor, names: &Names) {
+fn write_anchor(out: &mut Writer, anchor: Anchor, names: &ReplicaTable) {
     let side = if anchor.side == Side::Right { AFTER } else { 0 };
     out.byte(side | if anchor.at.is_some() { AT } else { 0 });
     anchor.at.iter().for_each(|dot| names.write_dot(out, *dot));
 }
 
-fn read_anchor(input: &mut Reader<'_>, names: &Names) -> Result<Anchor, DecodeError> {
+fn read_anchor(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Anchor, DecodeError> {
     let flags = input.byte()?;
     if flags & !(AFTER | AT) != 0 {
         return Err(input.error("invalid anchor"));
@@ -376,18 +383,18 @@ fn read_anchor(input: &mut Reader<'_>, names: &Names) -> Result<Anchor, DecodeEr
     Ok(Anchor { at, side })
 }
 
-fn write_span(out: &mut Writer, span: &Span, names: &Names) {
+fn write_span(out: &mut Writer, span: &MarkSpan, names: &ReplicaTable) {
     out.str(&span.name);
     write_anchor(out, span.start, names);
     write_anchor(out, span.end, names);
     out.varint(u64::from(span.level));
 }
 
-fn read_span(input: &mut Reader<'_>, names: &Names) -> Result<Span, DecodeError> {
+fn read_span(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<MarkSpan, DecodeError> {
     let name = read_key(input)?.to_owned();
     let (start, end) = (read_anchor(input, names)?, read_anchor(input, names)?);
     let level = u32::try_from(input.varint()?);
-    Ok(Span {
+    Ok(MarkSpan {
         name,
         start,
         end,
@@ -395,8 +402,8 @@ fn read_span(input: &mut Reader<'_>, names: &Names) -> Result<Span, DecodeError>
     })
 }
 
-fn read_tallies(input: &mut Reader<'_>, names: &Names) -> Result<Vec<Tally>, DecodeError> {
-    input.turn_to(Column::Counts);
+fn read_tallies(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Vec<Tally>, DecodeError> {
+    input.switch_to(Column::Counts);
     let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, TALLY_BYTES)?;
     input.each(count, TALLY_BYTES, |input, before| {
         let dot = names.read_lone_dot(input)?;
@@ -408,7 +415,7 @@ fn read_tallies(input: &mut Reader<'_>, names: &Names) -> Result<Vec<Tally>, Dec
         }
         let (base, max) = (u64::from(names.base.get()), u64::from(u32::MAX));
         let minute = input.counted_from(Column::Minutes, base, max, "minute over 32 bits")?;
-        input.turn_to(Column::Contents);
+        input.switch_to(Column::Contents);
         let (up, down) = (input.varint()?, input.varint()?);
         if up.max(down) > limits::COUNTER_MAX {
             return Err(input.exceeds(Limit::Counter));
@@ -423,32 +430,32 @@ fn read_tallies(input: &mut Reader<'_>, names: &Names) -> Result<Vec<Tally>, Dec
 }
 
 /// Every replica that is named, but those that entries bear the name of: these made changes of the delta.
-pub(super) fn replicas(said: &Said<'_>, mut note: impl FnMut(ReplicaId)) {
-    match said {
-        Said::Map { .. } | Said::Set(_) => {}
-        Said::List(runs) | Said::Tree(runs) => {
+pub(super) fn replicas(payload: &PayloadView<'_>, mut note: impl FnMut(ReplicaId)) {
+    match payload {
+        PayloadView::Map { .. } | PayloadView::Set(_) => {}
+        PayloadView::List(runs) | PayloadView::Tree(runs) => {
             runs.for_each_replica(&mut note);
             runs.for_each_content(|cells| {
                 cell::named(cells).for_each(|dot| note(dot.replica));
             });
         }
-        Said::Text { runs, marks } => {
+        PayloadView::Text { runs, marks } => {
             runs.for_each_replica(&mut note);
             marks.for_each(|mark| {
                 let anchors = mark.key.anchors();
                 anchors.into_iter().for_each(|dot| note(dot.replica));
             });
         }
-        Said::Counter(tallies) => tallies.iter().for_each(|tally| note(tally.dot.replica)),
+        PayloadView::Counter(tallies) => tallies.iter().for_each(|tally| note(tally.dot.replica)),
     }
 }
 
 /// The first minute in which something of it was made.
-pub(super) fn min_minute(said: &Said<'_>) -> Option<Minute> {
-    let (a, b) = match said {
-        Said::Map { values, children } => (values.first_minute(), children.first_minute()),
-        Said::Set(elements) => (elements.first_minute(), None),
-        Said::List(runs) | Said::Tree(runs) => {
+pub(super) fn min_minute(payload: &PayloadView<'_>) -> Option<Minute> {
+    let (a, b) = match payload {
+        PayloadView::Map { values, children } => (values.first_minute(), children.first_minute()),
+        PayloadView::Set(elements) => (elements.first_minute(), None),
+        PayloadView::List(runs) | PayloadView::Tree(runs) => {
             let mut first: Option<Minute> = None;
             runs.for_each_content(|cells| {
                 for stamp in cell::stamps(cells) {
@@ -458,8 +465,8 @@ pub(super) fn min_minute(said: &Said<'_>) -> Option<Minute> {
             });
             (runs.first_minute(), first)
         }
-        Said::Text { runs, marks } => (runs.first_minute(), marks.first_minute()),
-        Said::Counter(tallies) => (tallies.iter().map(|tally| tally.minute).min(), None),
+        PayloadView::Text { runs, marks } => (runs.first_minute(), marks.first_minute()),
+        PayloadView::Counter(tallies) => (tallies.iter().map(|tally| tally.minute).min(), None),
     };
     a.into_iter().chain(b).min()
 }

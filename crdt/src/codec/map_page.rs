@@ -3,22 +3,22 @@
 
 use std::sync::Arc;
 
-use super::columns::Columns;
+use super::columns::ColumnWriter;
 use super::items;
-use super::names::Names;
+use super::names::ReplicaTable;
 use super::packed;
 use super::varint::{DecodeError, Reader, Writer};
-use crate::container::{Entries, MapPage, Page};
-use crate::map::{Entry, MapItem};
-use crate::name::Name;
+use crate::container::{Chunk, EntriesView, MapChunk};
+use crate::map::{EntryRef, MapItem};
+use crate::name::KeyString;
 use crate::ordered::{self, BTreeMap};
-use crate::{LwwMap, Minute, ReplicaId, Sibling, Stamp, Value, VersionVector};
+use crate::{LwwMap, Minute, ReplicaId, Sibling, Timestamp, Value, VersionVector};
 
 /// The first byte of a page that is not compressed.
-const PAGE: u8 = 0;
+const CHUNK: u8 = 0;
 
 /// The page of what is at some neighbouring keys, of which there is one at least.
-pub(crate) fn write(keys: usize, entries: &[Entry<'_, Name, Value>]) -> MapPage {
+pub(crate) fn write_map_chunk(keys: usize, entries: &[EntryRef<'_, KeyString, Value>]) -> MapChunk {
     let (first, values) = (entries[0].key.clone(), entries.len());
     let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
     // Neighbours are mostly of one, which leaves little to sort.
@@ -28,35 +28,35 @@ pub(crate) fn write(keys: usize, entries: &[Entry<'_, Name, Value>]) -> MapPage 
     replicas.shrink_to_fit();
     let base = entries.iter().map(|entry| entry.stamp).min();
     let base = base.map(Minute::from).unwrap_or_default();
-    let names = Names { replicas, base };
+    let names = ReplicaTable { replicas, base };
     let mut out = Writer::new();
-    out.byte(PAGE);
+    out.byte(CHUNK);
     out.varint(base.get().into());
-    let all = Entries::Listed(entries);
-    items::write_values(&mut out, &mut Columns::default(), &all, &names);
+    let all = EntriesView::Listed(entries);
+    items::write_values(&mut out, &mut ColumnWriter::default(), &all, &names);
     out.weigh(names.replicas.len());
     let weight = out.weight();
-    let page = Page::of(names.replicas, out.into_vec(), weight);
-    MapPage {
+    let chunk = Chunk::of(names.replicas, out.into_vec(), weight);
+    MapChunk {
         first,
         keys,
         values,
-        page: Arc::new(page),
+        chunk: Arc::new(chunk),
     }
 }
 
 /// What was read of the pages of a map. Each is put in its place at once, while the caches have it.
 #[derive(Default)]
-pub(crate) struct Values {
-    pub(crate) pages: Vec<MapPage>,
-    pub(crate) map: LwwMap<Name, Value>,
-    last_key: Option<Name>,
+pub(crate) struct LoadedMap {
+    pub(crate) chunks: Vec<MapChunk>,
+    pub(crate) map: LwwMap<KeyString, Value>,
+    last_key: Option<KeyString>,
     /// The greatest of each replica.
-    stamps: BTreeMap<ReplicaId, Stamp>,
+    stamps: BTreeMap<ReplicaId, Timestamp>,
 }
 
-impl Values {
-    /// Reads the next page, which has values of these replicas. Gives its [excess](Page::excess), and whether all of them
+impl LoadedMap {
+    /// Reads the next page, which has values of these replicas. Gives its [excess](Chunk::excess), and whether all of them
     /// are in the version.
     pub(super) fn read(
         &mut self,
@@ -64,8 +64,8 @@ impl Values {
         bytes: &[u8],
         version: &VersionVector,
     ) -> Result<(usize, bool), DecodeError> {
-        let (page, values) = read(replicas, bytes)?;
-        if self.last_key.as_ref() >= Some(&page.first) {
+        let (chunk, values) = read(replicas, bytes)?;
+        if self.last_key.as_ref() >= Some(&chunk.first) {
             return Err(Reader::new(bytes).error("entries out of order"));
         }
         self.last_key = values.last().map(|item| item.key.clone());
@@ -81,13 +81,13 @@ impl Values {
             *greatest = stamp.max(*greatest);
         }
         self.map.append(values);
-        let excess = page.page.excess();
-        self.pages.push(page);
+        let excess = chunk.chunk.excess();
+        self.chunks.push(chunk);
         Ok((excess, all_inside))
     }
 
     /// The greatest stamp of a replica.
-    pub(super) fn max_stamp(&self, of: ReplicaId) -> Option<Stamp> {
+    pub(super) fn max_stamp(&self, of: ReplicaId) -> Option<Timestamp> {
         self.stamps.get(&of).copied()
     }
 }
@@ -96,7 +96,7 @@ impl Values {
 fn read(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
-) -> Result<(MapPage, Vec<MapItem<Name, Value>>), DecodeError> {
+) -> Result<(MapChunk, Vec<MapItem<KeyString, Value>>), DecodeError> {
     let unpacked = packed::unpack(bytes)?;
     let (plain, room) = match &unpacked {
         Some((plain, room)) => (&plain[..], *room),
@@ -104,28 +104,28 @@ fn read(
     };
     let mut input = Reader::with_room(plain, room);
     input.weigh(replicas.len())?;
-    if input.byte()? != PAGE {
+    if input.byte()? != CHUNK {
         return Err(input.error("unknown format"));
     }
     let base = u32::try_from(input.varint()?);
     let base = base.map_err(|_| input.error("minute over 32 bits"))?;
     let base = Minute::new(base);
-    let names = Names { replicas, base };
+    let names = ReplicaTable { replicas, base };
     let values = items::read_values_of(&mut input, &names)?;
     input.finish()?;
     let first = values.first().map(|item| item.key.clone());
     let first = first.ok_or_else(|| input.error("no values"))?;
     let cost = packed::cost(plain.len(), input.weight());
-    let page = Page {
+    let chunk = Chunk {
         replicas: names.replicas,
         bytes: bytes.to_vec(),
         cost,
     };
-    let page = MapPage {
+    let chunk = MapChunk {
         first,
         keys: values.chunk_by(|a, b| a.key == b.key).count(),
         values: values.len(),
-        page: Arc::new(page),
+        chunk: Arc::new(chunk),
     };
-    Ok((page, values))
+    Ok((chunk, values))
 }

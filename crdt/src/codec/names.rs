@@ -1,17 +1,17 @@
 //! What a delta says once: the replicas it speaks of, and the minute that its times are counted from.
 
-use super::columns::{Column, Columns};
+use super::columns::{Column, ColumnWriter};
 use super::varint::{DecodeError, Reader, Writer};
-use crate::{limits, Dot, Minute, ReplicaId, Stamp};
+use crate::{limits, Dot, Minute, ReplicaId, Timestamp};
 
 /// The replicas that a delta speaks of, by number, and the minute that its times are counted from.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct ReplicaTable {
     pub(super) replicas: Vec<ReplicaId>,
     pub(super) base: Minute,
 }
 
-impl Names {
+impl ReplicaTable {
     /// Whether replicas have to be told apart: where there is one, no number is written.
     pub(super) fn many(&self) -> bool {
         self.replicas.len() > 1
@@ -58,13 +58,13 @@ impl Names {
     }
 
     /// As [`Self::write_dot`], where there is mostly one in a container.
-    pub(super) fn write_lone_dot(&self, columns: &mut Columns, dot: Dot) {
+    pub(super) fn write_lone_dot(&self, columns: &mut ColumnWriter, dot: Dot) {
         self.write_replica(columns.at(Column::Replicas), dot.replica);
         columns.count_from(Column::Seqs, 0, dot.seq);
     }
 
     pub(super) fn read_lone_dot(&self, input: &mut Reader<'_>) -> Result<Dot, DecodeError> {
-        input.turn_to(Column::Replicas);
+        input.switch_to(Column::Replicas);
         let replica = self.read_replica(input)?;
         let seq = input.counted_from(Column::Seqs, 0, limits::SEQ_MAX, "seq out of range")?;
         if seq == 0 {
@@ -73,16 +73,16 @@ impl Names {
         Ok(Dot::new(replica, seq))
     }
 
-    pub(super) fn write_stamp(&self, out: &mut Writer, stamp: Stamp) {
+    pub(super) fn write_stamp(&self, out: &mut Writer, stamp: Timestamp) {
         out.varint(stamp.millis() - self.base.millis());
         out.varint(u64::from(stamp.counter()));
     }
 
-    pub(super) fn read_stamp(&self, input: &mut Reader<'_>) -> Result<Stamp, DecodeError> {
+    pub(super) fn read_stamp(&self, input: &mut Reader<'_>) -> Result<Timestamp, DecodeError> {
         let millis = self.base.millis().checked_add(input.varint()?);
-        let millis = millis.filter(|&millis| millis <= Stamp::MILLIS_MAX);
+        let millis = millis.filter(|&millis| millis <= Timestamp::MILLIS_MAX);
         let millis = millis.ok_or_else(|| input.error("timestamp over 64 bits"))?;
-        Ok(Stamp::new(millis, read_counter(input)?))
+        Ok(Timestamp::new(millis, read_counter(input)?))
     }
 }
 
@@ -94,9 +94,9 @@ pub(super) fn read_counter(input: &mut Reader<'_>) -> Result<u16, DecodeError> {
 
 /// A column of numbers each counted from the one before, in both directions.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Steps(u64);
+pub(super) struct DeltaCoder(u64);
 
-impl Steps {
+impl DeltaCoder {
     /// The first is counted from `start`.
     pub(super) fn from(start: u64) -> Self {
         Self(start)

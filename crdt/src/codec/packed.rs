@@ -4,7 +4,7 @@ mod entropy;
 mod parts;
 
 use super::varint::{DecodeError, Reader, Writer};
-use parts::Parts;
+use parts::Lz4Streams;
 
 /// The first byte of a delta: what follows is how long it is, and that delta compressed.
 const PACKED: u8 = 0x11;
@@ -77,7 +77,7 @@ pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>
 
 /// What [`compress`] gave for a reader who takes more for nothing, as it would give it for this one; `None` also if it is
 /// in the form that was written once, which cannot be made longer.
-pub(super) fn fill_up(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
+pub(super) fn pad(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     let plain = Reader::new(packed.strip_prefix(&[PACKED])?).varint().ok()?;
     let len = packed.len().max(least(cost, free));
     let mut filled = Writer::new();
@@ -119,8 +119,8 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, DecodeErr
 }
 
 /// The parts of a block that comes to `len` bytes.
-fn read_parts(input: &mut Reader<'_>, len: usize) -> Result<Parts, DecodeError> {
-    let mut parts = Parts::default();
+fn read_parts(input: &mut Reader<'_>, len: usize) -> Result<Lz4Streams, DecodeError> {
+    let mut parts = Lz4Streams::default();
     // With nothing to copy it is a little longer than that.
     let mut left = len + len / 255 + 2;
     let mut codes = Vec::new();
@@ -155,7 +155,7 @@ mod tests {
             let cost = len * costs;
             let least = cost.saturating_sub(free).div_ceil(FACTOR);
             let alone = compress(&plain, 0, 0);
-            let filled = alone.as_ref().and_then(|alone| fill_up(alone, cost, free));
+            let filled = alone.as_ref().and_then(|alone| pad(alone, cost, free));
             prop_assert_eq!(filled, compress(&plain, cost, free));
             let alone = alone.map_or(len, |packed| packed.len());
             let Some(packed) = compress(&plain, cost, free) else {

@@ -8,27 +8,27 @@ use std::borrow::Cow;
 
 use super::packed;
 use super::varint::{DecodeError, Reader, Writer};
-use crate::container::{Page, PAGE_MIN};
+use crate::container::{Chunk, CHUNK_MIN};
 use crate::sequence::content::{Chars, Content};
 use crate::{DotRun, ReplicaId, Sequence};
-use read::{Checked, Columns};
-pub(crate) use write::write;
+use read::{ChunkColumns, ChunkSummary};
+pub(crate) use write::write_chunk;
 
 /// The first byte of a page that is not compressed.
-const PAGE: u8 = 0;
+const CHUNK: u8 = 0;
 /// What a run and a piece take of memory, in bytes of input.
 const RUN_BYTES: usize = 5;
 const PIECE_BYTES: usize = 2;
 
 /// What stands in a page as it is read.
-pub(crate) trait Shown: Content {
+pub(crate) trait ChunkContent: Content {
     /// Writes it.
     fn write(out: &mut Writer, all: &Sequence<Self>);
     /// Reads so many elements, to the end.
     fn read(input: &mut Reader<'_>, count: usize) -> Result<Self, DecodeError>;
 }
 
-impl Shown for Chars {
+impl ChunkContent for Chars {
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let start = out.len();
         all.contents().for_each(|part| out.raw(part.as_bytes()));
@@ -48,7 +48,7 @@ impl Shown for Chars {
     }
 }
 
-impl Page {
+impl Chunk {
     pub(super) fn of(replicas: Vec<ReplicaId>, plain: Vec<u8>, weight: usize) -> Self {
         let cost = packed::cost(plain.len(), weight);
         let bytes = packed::compress(&plain, cost, packed::FREE).unwrap_or(plain);
@@ -75,7 +75,7 @@ impl Page {
         if let Some(left) = free.checked_sub(self.excess()) {
             return (Cow::Borrowed(&self.bytes), left);
         }
-        let filled = packed::fill_up(&self.bytes, self.cost, free);
+        let filled = packed::pad(&self.bytes, self.cost, free);
         let bytes = filled.map_or_else(|| self.plain(), Cow::Owned);
         let left = free - packed::excess(self.cost, &bytes);
         (bytes, left)
@@ -83,10 +83,10 @@ impl Page {
 }
 
 /// A page, what it shows, and where its elements are, neighbours as one run.
-pub(super) fn read<C: Shown>(
+pub(super) fn read<C: ChunkContent>(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
-) -> Result<(Page, C, Vec<DotRun>), DecodeError> {
+) -> Result<(Chunk, C, Vec<DotRun>), DecodeError> {
     let unpacked = packed::unpack(bytes)?;
     let (plain, room) = match &unpacked {
         Some((plain, room)) => (&plain[..], *room),
@@ -94,13 +94,13 @@ pub(super) fn read<C: Shown>(
     };
     let mut input = Reader::with_room(plain, room);
     input.weigh(replicas.len())?;
-    let checked = Columns::read(&mut input, &replicas)?.check();
-    let Checked {
+    let checked = ChunkColumns::read(&mut input, &replicas)?.check();
+    let ChunkSummary {
         living,
         known,
         holds,
     } = checked.map_err(|reason| input.error(reason))?;
-    if living < PAGE_MIN as u64 {
+    if living < CHUNK_MIN as u64 {
         return Err(input.error("text length mismatch"));
     }
     let shown = C::read(&mut input, usize::try_from(living).unwrap_or(usize::MAX))?;
@@ -108,24 +108,24 @@ pub(super) fn read<C: Shown>(
         return Err(input.error("cycle in element parents"));
     }
     let weight = input.weight();
-    let page = match unpacked {
-        Some(_) => Page {
+    let chunk = match unpacked {
+        Some(_) => Chunk {
             replicas,
             bytes: bytes.to_vec(),
             cost: packed::cost(plain.len(), weight),
         },
-        None => Page::of(replicas, bytes.to_vec(), weight),
+        None => Chunk::of(replicas, bytes.to_vec(), weight),
     };
-    Ok((page, shown, known))
+    Ok((chunk, shown, known))
 }
 
 /// Makes the sequence of a page that was read, and of what it shows.
-pub(crate) fn build<C: Content>(page: &Page, shown: &C) -> Sequence<C> {
-    sequence(&page.plain(), &page.replicas, shown).expect("the bytes were checked")
+pub(crate) fn build_chunk<C: Content>(chunk: &Chunk, shown: &C) -> Sequence<C> {
+    sequence(&chunk.plain(), &chunk.replicas, shown).expect("the bytes were checked")
 }
 
 fn sequence<C: Content>(plain: &[u8], replicas: &[ReplicaId], shown: &C) -> Option<Sequence<C>> {
-    let (heads, pieces) = Columns::read(&mut Reader::new(plain), replicas)
+    let (heads, pieces) = ChunkColumns::read(&mut Reader::new(plain), replicas)
         .ok()?
         .all()?;
     Sequence::in_reading_order(&heads, &pieces, shown)

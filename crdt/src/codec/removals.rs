@@ -1,6 +1,6 @@
 //! What changes removed, as columns: the changes, their minutes, how many runs, the runs.
 
-use super::names::{Names, Steps};
+use super::names::{DeltaCoder, ReplicaTable};
 use super::varint::{DecodeError, Reader, Writer};
 use crate::plain::plain;
 use crate::{limits, Dot, DotRun, Minute, Removal, Removals, ReplicaId};
@@ -9,16 +9,16 @@ use crate::{limits, Dot, DotRun, Minute, Removal, Removals, ReplicaId};
 const REMOVAL_BYTES: usize = 5;
 pub(super) const DOT_RUN_BYTES: usize = 2;
 
-pub(super) fn write(out: &mut Writer, removals: &Removals, names: &Names) {
+pub(super) fn write(out: &mut Writer, removals: &Removals, names: &ReplicaTable) {
     out.count(removals.len(), REMOVAL_BYTES);
     for by in removals.keys() {
         names.write_replica(out, by.replica);
     }
-    let mut seqs = Steps::from(0);
+    let mut seqs = DeltaCoder::from(0);
     for by in removals.keys() {
         seqs.write(out, by.seq);
     }
-    let mut minutes = Steps::from(u64::from(names.base.get()));
+    let mut minutes = DeltaCoder::from(u64::from(names.base.get()));
     for removal in removals.values() {
         minutes.write(out, u64::from(removal.minute.get()));
     }
@@ -29,7 +29,7 @@ pub(super) fn write(out: &mut Writer, removals: &Removals, names: &Names) {
     for run in runs() {
         names.write_replica(out, run.start.replica);
     }
-    let mut starts = Steps::from(0);
+    let mut starts = DeltaCoder::from(0);
     for run in runs() {
         starts.write(out, run.start.seq);
     }
@@ -38,7 +38,7 @@ pub(super) fn write(out: &mut Writer, removals: &Removals, names: &Names) {
     }
 }
 
-pub(super) fn read(input: &mut Reader<'_>, names: &Names) -> Result<Removals, DecodeError> {
+pub(super) fn read(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Removals, DecodeError> {
     let nobody = Dot::new(ReplicaId::new(0), 0);
     let count = input.count(usize::MAX, "too many removals", REMOVAL_BYTES)?;
     let mut removals = Vec::with_capacity(count);
@@ -47,14 +47,14 @@ pub(super) fn read(input: &mut Reader<'_>, names: &Names) -> Result<Removals, De
         let (minute, runs) = (Minute::default(), Vec::new());
         removals.push((by, Removal { minute, runs }));
     }
-    let mut seqs = Steps::from(0);
+    let mut seqs = DeltaCoder::from(0);
     for (by, _) in &mut removals {
         by.seq = seqs.read(input, 1, limits::SEQ_MAX, "seq out of range")?;
     }
     if removals.windows(2).any(|pair| pair[0].0 >= pair[1].0) {
         return Err(input.error("removals out of order"));
     }
-    let mut minutes = Steps::from(u64::from(names.base.get()));
+    let mut minutes = DeltaCoder::from(u64::from(names.base.get()));
     for (_, removal) in &mut removals {
         let minute = minutes.read(input, 0, u64::from(u32::MAX), "minute over 32 bits")?;
         removal.minute = Minute::new(minute as u32);
@@ -76,7 +76,7 @@ pub(super) fn read(input: &mut Reader<'_>, names: &Names) -> Result<Removals, De
 
 fn read_runs(
     input: &mut Reader<'_>,
-    names: &Names,
+    names: &ReplicaTable,
     removals: &mut [(Dot, Removal)],
 ) -> Result<(), DecodeError> {
     fn runs(removals: &mut [(Dot, Removal)]) -> impl Iterator<Item = &mut DotRun> {
@@ -89,7 +89,7 @@ fn read_runs(
     for run in runs(removals) {
         run.start.replica = names.read_replica(input)?;
     }
-    let mut starts = Steps::from(0);
+    let mut starts = DeltaCoder::from(0);
     for run in runs(removals) {
         run.start.seq = starts.read(input, 1, limits::SEQ_MAX, "seq out of range")?;
     }

@@ -1,13 +1,13 @@
 //! The runs of a sequence, as columns: what is alike stands together. In the order of their dots.
 
-use super::columns::{Column, Columns};
-use super::names::{Names, Steps};
+use super::columns::{Column, ColumnWriter};
+use super::names::{DeltaCoder, ReplicaTable};
 use super::varint::{DecodeError, Reader, Writer};
-use crate::container::Runs;
+use crate::container::RunsView;
 use crate::sequence::content::{self, Chars, Content};
 use crate::sequence::link::RunLink;
 use crate::sequence::run::Side;
-use crate::sequence::table::{Head, Piece, Sink, Table};
+use crate::sequence::table::{Piece, RunHeader, RunSink, RunTable};
 use crate::sequence::RunItems;
 use crate::{limits, Dot, DotRun, Minute, ReplicaId};
 
@@ -45,16 +45,16 @@ pub(super) fn side(place: u8) -> Side {
 }
 
 /// What is alive in a sequence, as the last of its columns.
-pub(super) trait Living: Content {
+pub(super) trait ContentCodec: Content {
     /// Writes it.
-    fn write(columns: &mut Columns, views: &[Self::View<'_>], names: &Names);
+    fn write(columns: &mut ColumnWriter, views: &[Self::View<'_>], names: &ReplicaTable);
 }
 
 /// Fills the columns a run at a time.
-struct Filling<'a> {
+struct RunWriter<'a> {
     out: &'a mut Writer,
-    columns: &'a mut Columns,
-    names: &'a Names,
+    columns: &'a mut ColumnWriter,
+    names: &'a ReplicaTable,
     runs: usize,
     pieces: usize,
     /// The replica of the last run, and one past its last element.
@@ -63,13 +63,13 @@ struct Filling<'a> {
 }
 
 /// Writes all columns of runs.
-pub(super) fn write<C: Living>(
+pub(super) fn write<C: ContentCodec>(
     out: &mut Writer,
-    columns: &mut Columns,
-    runs: &Runs<'_, C>,
-    names: &Names,
+    columns: &mut ColumnWriter,
+    runs: &RunsView<'_, C>,
+    names: &ReplicaTable,
 ) {
-    runs.give(&mut Filling {
+    runs.give(&mut RunWriter {
         out,
         columns,
         names,
@@ -80,7 +80,7 @@ pub(super) fn write<C: Living>(
     });
 }
 
-impl<C: Living> Sink<C> for Filling<'_> {
+impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
     fn run(&mut self, run: &RunLink, pieces: &[Piece], _: usize) {
         let columns = &mut *self.columns;
         self.runs += 1;
@@ -101,7 +101,7 @@ impl<C: Living> Sink<C> for Filling<'_> {
             self.number = number;
         }
         match free {
-            None if columns.run_on() => columns.step(Column::Seqs, 0, start.seq),
+            None if columns.shared() => columns.step(Column::Seqs, 0, start.seq),
             _ => {
                 let free = free.map_or(1, |free| free.seq);
                 columns.at(Column::Gaps).varint(start.seq - free);
@@ -138,14 +138,14 @@ impl<C: Living> Sink<C> for Filling<'_> {
 }
 
 /// What stands in columns, before its content was read.
-pub(super) struct Shapes {
-    heads: Vec<Head>,
+pub(super) struct RunColumns {
+    heads: Vec<RunHeader>,
     pieces: Vec<Piece>,
     /// How many elements are alive.
     pub(super) living: usize,
 }
 
-impl Shapes {
+impl RunColumns {
     /// The runs with their content; `skip` says where that of so many elements ends, from where it begins.
     // Browsers compile a function with a long loop anew, and all that is inlined around it.
     #[inline(never)]
@@ -168,30 +168,33 @@ impl Shapes {
             let living = own.iter().filter(|piece| piece.is_alive());
             at = skip(at, living.map(|piece| piece.len() as usize).sum());
         }
-        RunItems::from(Table::new(heads, pieces, content))
+        RunItems::from(RunTable::new(heads, pieces, content))
     }
 }
 
 /// All columns but that of the content.
-pub(super) fn read(input: &mut Reader<'_>, names: &Names) -> Result<Shapes, DecodeError> {
+pub(super) fn read(
+    input: &mut Reader<'_>,
+    names: &ReplicaTable,
+) -> Result<RunColumns, DecodeError> {
     let (mut heads, pieces) = read_shapes(input)?;
     if heads.is_empty() {
-        return Ok(Shapes {
+        return Ok(RunColumns {
             heads,
             pieces,
             living: 0,
         });
     }
     read_starts(input, &mut heads, names)?;
-    input.turn_to(Column::Places);
+    input.switch_to(Column::Places);
     let places = input.raw(heads.len())?;
-    let mut minutes = input.turn_to_steps(Column::Minutes, u64::from(names.base.get()));
+    let mut minutes = input.switch_to_deltas(Column::Minutes, u64::from(names.base.get()));
     for head in &mut heads {
         let minute = minutes.read(input, 0, u64::from(u32::MAX), "minute over 32 bits")?;
         head.minute = Minute::new(minute as u32);
     }
-    input.end_steps(minutes);
-    input.turn_to(Column::Parents);
+    input.end_deltas(minutes);
+    input.switch_to(Column::Parents);
     for (head, &place) in heads.iter_mut().zip(places) {
         let parent = read_parent(input, names, head.start, place)?;
         head.set_parent(parent, side(place));
@@ -204,7 +207,7 @@ pub(super) fn read(input: &mut Reader<'_>, names: &Names) -> Result<Shapes, Deco
     if living > input.free() {
         return Err(input.error("input ends early"));
     }
-    Ok(Shapes {
+    Ok(RunColumns {
         heads,
         pieces,
         living,
@@ -212,10 +215,10 @@ pub(super) fn read(input: &mut Reader<'_>, names: &Names) -> Result<Shapes, Deco
 }
 
 /// Runs of pieces with their lengths.
-fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<Head>, Vec<Piece>), DecodeError> {
-    input.turn_to(Column::Counts);
+fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<RunHeader>, Vec<Piece>), DecodeError> {
+    input.switch_to(Column::Counts);
     let count = input.count(u32::MAX as usize, "too many runs", RUN_BYTES)?;
-    input.turn_to(Column::Shapes);
+    input.switch_to(Column::Shapes);
     let mut heads = Vec::with_capacity(count);
     let mut total = 0u64;
     let nothing = RunLink {
@@ -233,7 +236,7 @@ fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<Head>, Vec<Piece>), Decode
             return Err(input.error("empty run"));
         }
         // Whether the first piece is alive stands where it says later where its content is.
-        heads.push(Head::new(&nothing, total as usize, code as usize & 1));
+        heads.push(RunHeader::new(&nothing, total as usize, code as usize & 1));
         total = total.saturating_add(code >> 1);
         if total > input.free().min(u32::MAX as usize) as u64 {
             return Err(input.error("input ends early"));
@@ -241,7 +244,7 @@ fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<Head>, Vec<Piece>), Decode
     }
     input.weigh((total as usize).saturating_mul(PIECE_BYTES))?;
     let mut pieces: Vec<Piece> = Vec::with_capacity(total as usize);
-    input.turn_to(Column::Lens);
+    input.switch_to(Column::Lens);
     for run in 0..heads.len() {
         let end = heads
             .get(run + 1)
@@ -263,11 +266,11 @@ fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<Head>, Vec<Piece>), Decode
 
 fn read_starts(
     input: &mut Reader<'_>,
-    runs: &mut [Head],
-    names: &Names,
+    runs: &mut [RunHeader],
+    names: &ReplicaTable,
 ) -> Result<(), DecodeError> {
     let mut number = 0u64;
-    input.turn_to(Column::Replicas);
+    input.switch_to(Column::Replicas);
     for run in &mut *runs {
         if names.many() {
             number = number.saturating_add(input.varint()?);
@@ -275,15 +278,15 @@ fn read_starts(
         run.start.replica = names.replica(number, input)?;
     }
     let mut free = None;
-    input.turn_to(Column::Gaps);
+    input.switch_to(Column::Gaps);
     for run in runs {
         let from = free.filter(|free: &Dot| free.replica == run.start.replica);
         let max = limits::SEQ_MAX + 1 - run.len;
-        run.start.seq = if from.is_none() && input.runs_on() {
-            let mut seqs = input.turn_to_steps(Column::Seqs, 0);
+        run.start.seq = if from.is_none() && input.has_shared_columns() {
+            let mut seqs = input.switch_to_deltas(Column::Seqs, 0);
             let seq = seqs.read(input, 1, max, "seq out of range")?;
-            input.end_steps(seqs);
-            input.turn_to(Column::Gaps);
+            input.end_deltas(seqs);
+            input.switch_to(Column::Gaps);
             seq
         } else {
             let seq = from.map_or(1, |from| from.seq).checked_add(input.varint()?);
@@ -292,14 +295,14 @@ fn read_starts(
         };
         free = Some(run.start.plus(run.len));
     }
-    input.turn_to(Column::Seqs);
-    input.end_steps(Steps::from(free.map_or(1, |free| free.seq)));
+    input.switch_to(Column::Seqs);
+    input.end_deltas(DeltaCoder::from(free.map_or(1, |free| free.seq)));
     Ok(())
 }
 
 fn read_parent(
     input: &mut Reader<'_>,
-    names: &Names,
+    names: &ReplicaTable,
     start: Dot,
     place: u8,
 ) -> Result<Option<Dot>, DecodeError> {
@@ -322,9 +325,9 @@ fn read_parent(
     }
 }
 
-impl Living for Chars {
+impl ContentCodec for Chars {
     /// In one piece: by how many bytes they are more than characters, then UTF-8.
-    fn write(columns: &mut Columns, texts: &[&str], _: &Names) {
+    fn write(columns: &mut ColumnWriter, texts: &[&str], _: &ReplicaTable) {
         let more = |text: &&str| text.len() - content::extent(text).chars;
         let more = texts.iter().map(more).sum::<usize>() as u64;
         columns.at(Column::Codes).varint(more);
@@ -336,9 +339,9 @@ impl Living for Chars {
 
 /// The characters of all runs, and whether each is one byte. UTF-8 is checked here, once.
 fn read_text<'a>(input: &mut Reader<'a>, chars: usize) -> Result<(&'a str, bool), DecodeError> {
-    input.turn_to(Column::Codes);
+    input.switch_to(Column::Codes);
     let more = usize::try_from(input.varint()?).ok();
-    input.turn_to(Column::Texts);
+    input.switch_to(Column::Texts);
     let bytes = more.and_then(|more| chars.checked_add(more));
     let raw = input.raw(bytes.unwrap_or(usize::MAX))?;
     let text = std::str::from_utf8(raw).map_err(|_| input.error("text is not UTF-8"))?;
@@ -351,7 +354,7 @@ fn read_text<'a>(input: &mut Reader<'a>, chars: usize) -> Result<(&'a str, bool)
 
 pub(super) fn read_texts(
     input: &mut Reader<'_>,
-    names: &Names,
+    names: &ReplicaTable,
 ) -> Result<RunItems<Chars>, DecodeError> {
     let shapes = read(input, names)?;
     let (text, is_ascii) = read_text(input, shapes.living)?;

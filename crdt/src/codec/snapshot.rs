@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use super::delta::read_beside;
+use super::delta::read_unchunked;
 use super::packed::{self, FREE};
 use super::varint::{DecodeError, Reader, Writer};
 use super::{map_page, page};
 use crate::checksum::crc32;
 use crate::container::cell::Cells;
-use crate::container::{BodyItems, Page, PAGE_MIN};
-use crate::document::{Key, Place};
+use crate::container::{BodyPayload, Chunk, CHUNK_MIN};
+use crate::document::{Key, TableEntry};
 use crate::limits::Limit;
 use crate::sequence::content::Chars;
-use crate::{limits, Delta, DotRun, Kind, LoadError, ReplicaId, Stamp, VersionVector};
+use crate::{limits, Delta, DotRun, Kind, LoadError, ReplicaId, Timestamp, VersionVector};
 
 /// The format of a document that is its state and no more.
 const FORMAT: u8 = 1;
@@ -21,26 +21,26 @@ const FORMAT_REMOVALS: u8 = 2;
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
 /// The first byte of a delta from nothing that has pages.
-const PAGED: u8 = 0x20;
+const CHUNKED: u8 = 0x20;
 /// The fewest bytes of a page.
-const PAGE_BYTES: usize = PAGE_MIN / 256;
+const CHUNK_BYTES: usize = CHUNK_MIN / 256;
 
 /// What was read beside the delta of a container, by its number there.
-pub(crate) struct Paged {
+pub(crate) struct LoadedChunk {
     pub(crate) container: u32,
-    pub(crate) apart: Apart,
+    pub(crate) chunked: ChunkBody,
 }
 
 /// A large text or list, with where its elements are, or the values of a large map.
-pub(crate) enum Apart {
-    Text(Page, Chars, Vec<DotRun>),
-    List(Page, Cells, Vec<DotRun>),
-    Map(map_page::Values),
+pub(crate) enum ChunkBody {
+    Text(Chunk, Chars, Vec<DotRun>),
+    List(Chunk, Cells, Vec<DotRun>),
+    Map(map_page::LoadedMap),
 }
 
-impl Apart {
+impl ChunkBody {
     /// The greatest stamp of a replica.
-    pub(crate) fn max_stamp(&self, of: ReplicaId) -> Option<Stamp> {
+    pub(crate) fn max_stamp(&self, of: ReplicaId) -> Option<Timestamp> {
         match self {
             Self::Map(values) => values.max_stamp(of),
             Self::Text(..) | Self::List(..) => None,
@@ -49,7 +49,7 @@ impl Apart {
 }
 
 /// The same before it is read, whose elements it has, by number.
-type Listed<'a> = (u32, Vec<u64>, &'a [u8]);
+type RawChunk<'a> = (u32, Vec<u64>, &'a [u8]);
 
 /// Magic, format, checksum of what follows, a delta of nothing but removals if there is one, and the delta that `write` appends.
 pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
@@ -68,17 +68,17 @@ pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -
 }
 
 /// Appends pages by the numbers of their containers. What follows is the delta that has this head, in which these have nothing.
-pub(crate) fn write_pages(out: &mut Vec<u8>, pages: &[(u32, Arc<Page>)], head: &Delta) {
-    let size: usize = pages.iter().map(|(_, page)| page.bytes.len()).sum();
+pub(crate) fn write_chunks(out: &mut Vec<u8>, chunks: &[(u32, Arc<Chunk>)], head: &Delta) {
+    let size: usize = chunks.iter().map(|(_, chunk)| chunk.bytes.len()).sum();
     out.reserve(size + size / 8);
     let mut listed = Writer::after(std::mem::take(out));
-    listed.byte(PAGED);
-    listed.varint(pages.len() as u64);
+    listed.byte(CHUNKED);
+    listed.varint(chunks.len() as u64);
     let mut free = FREE;
-    for (container, page) in pages {
+    for (container, chunk) in chunks {
         listed.varint(u64::from(*container));
-        write_replicas(&mut listed, &page.replicas, head);
-        let (bytes, left) = page.within(free);
+        write_replicas(&mut listed, &chunk.replicas, head);
+        let (bytes, left) = chunk.within(free);
         listed.bytes(&bytes);
         free = left;
     }
@@ -110,26 +110,26 @@ fn read_replicas(input: &mut Reader<'_>) -> Result<Vec<u64>, DecodeError> {
 }
 
 /// A delta, and what stands apart in it.
-type Parts = (Delta, Vec<Paged>);
+type ChunkedDelta = (Delta, Vec<LoadedChunk>);
 
 /// Whether these are the bytes of a delta with pages.
-pub(crate) fn is_paged(bytes: &[u8]) -> bool {
-    bytes.first() == Some(&PAGED)
+pub(crate) fn is_chunked(bytes: &[u8]) -> bool {
+    bytes.first() == Some(&CHUNKED)
 }
 
 /// Reads a delta with pages, which are of texts alone: whoever gets one may not read others.
-pub(crate) fn read_paged(bytes: &[u8]) -> Result<Parts, DecodeError> {
+pub(crate) fn read_chunked(bytes: &[u8]) -> Result<ChunkedDelta, DecodeError> {
     read_parts(&mut Reader::new(bytes), false)
 }
 
 /// The delta of such bytes, in which the pages are missing.
-pub(super) fn beside_pages<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
-    list_pages(input)?;
+pub(super) fn skip_chunks<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
+    list_chunks(input)?;
     Ok(input.rest())
 }
 
 /// The delta of a saved document with the pages beside it, and that of its removals.
-pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Option<Delta>), LoadError> {
+pub(crate) fn load(saved: &[u8]) -> Result<(ChunkedDelta, Option<Delta>), LoadError> {
     let rest = saved.strip_prefix(MAGIC).ok_or(LoadError::NotADocument)?;
     let (&format, rest) = rest.split_first().ok_or(LoadError::Damaged)?;
     if format > FORMAT_REMOVALS {
@@ -148,25 +148,25 @@ pub(crate) fn load(saved: &[u8]) -> Result<(Parts, Option<Delta>), LoadError> {
     let mut input = Reader::new(rest);
     let mut removals = None;
     if format == FORMAT_REMOVALS {
-        removals = Some(read_beside(input.bytes()?, &[])?);
+        removals = Some(read_unchunked(input.bytes()?, &[])?);
     }
     let rest = input.rest();
-    let parts = if is_paged(rest) {
+    let parts = if is_chunked(rest) {
         read_parts(&mut Reader::new(rest), true)?
     } else {
-        (read_beside(rest, &[])?, Vec::new())
+        (read_unchunked(rest, &[])?, Vec::new())
     };
     Ok((parts, removals))
 }
 
-fn list_pages<'a>(input: &mut Reader<'a>) -> Result<Vec<Listed<'a>>, DecodeError> {
+fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>>, DecodeError> {
     input.byte()?;
     let max = u32::MAX as usize;
     input.many(
         max,
         "too many snapshot chunks",
-        PAGE_BYTES,
-        |input, before: &[Listed<'_>]| {
+        CHUNK_BYTES,
+        |input, before: &[RawChunk<'_>]| {
             let container = input.varint()?;
             let last = before.last().map_or(0, |&(last, ..)| last);
             let container = u32::try_from(container).ok();
@@ -178,28 +178,29 @@ fn list_pages<'a>(input: &mut Reader<'a>) -> Result<Vec<Listed<'a>>, DecodeError
     )
 }
 
-/// `any` says whether there may be pages of lists and maps.
-fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
-    let listed = list_pages(input)?;
+/// `all_kinds` says whether there may be pages of lists and maps.
+fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, DecodeError> {
+    let listed = list_chunks(input)?;
     if listed.is_empty() {
         return Err(input.error("empty snapshot chunk list"));
     }
     let mut containers: Vec<u32> = listed.iter().map(|&(container, ..)| container).collect();
     containers.dedup();
-    let whole = read_beside(input.rest(), &containers)?;
+    let whole = read_unchunked(input.rest(), &containers)?;
     if !whole.from.is_empty() || !whole.removals.is_empty() {
         return Err(input.error("invalid snapshot chunk"));
     }
-    let is_twice = |(number, body): &(u32, BodyItems)| {
-        let has_values = matches!(body, BodyItems::Map { values, .. } if !values.is_empty());
+    let is_twice = |(number, body): &(u32, BodyPayload)| {
+        let has_values = matches!(body, BodyPayload::Map { values, .. } if !values.is_empty());
         has_values && containers.binary_search(number).is_ok()
     };
     if whole.items.bodies.iter().any(is_twice) {
         return Err(input.error("invalid snapshot chunk"));
     }
     // What is in a list or a tree says there whether an element is shown.
-    let in_elements = |place: &Place| {
-        matches!(place.step.key, Key::Element(_)) && containers.binary_search(&place.parent).is_ok()
+    let in_elements = |place: &TableEntry| {
+        matches!(place.segment.key, Key::Element(_))
+            && containers.binary_search(&place.parent).is_ok()
     };
     if whole.items.table.iter().any(in_elements) {
         return Err(input.error("invalid snapshot chunk"));
@@ -211,7 +212,7 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
     }
     let replicas: Vec<ReplicaId> = whole.to.iter().map(|(replica, _)| replica).collect();
     let mut free = FREE;
-    let mut pages: Vec<Paged> = Vec::with_capacity(containers.len());
+    let mut chunks: Vec<LoadedChunk> = Vec::with_capacity(containers.len());
     for (container, numbers, bytes) in listed {
         let of = numbers
             .iter()
@@ -222,35 +223,35 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
             of.collect()
         };
         let of = of.ok_or_else(|| input.error("unknown replica"))?;
-        let before = pages.last_mut().filter(|last| last.container == container);
-        let before = before.map(|last| &mut last.apart);
-        let (excess, all_inside, apart) = match (whole.items.kind(container), before) {
-            (Kind::Map, Some(Apart::Map(values))) if any => {
+        let before = chunks.last_mut().filter(|last| last.container == container);
+        let before = before.map(|last| &mut last.chunked);
+        let (excess, all_inside, chunked) = match (whole.items.kind(container), before) {
+            (Kind::Map, Some(ChunkBody::Map(values))) if all_kinds => {
                 let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
                 (excess, all_inside, None)
             }
-            (Kind::Map, None) if any => {
-                let mut values = map_page::Values::default();
+            (Kind::Map, None) if all_kinds => {
+                let mut values = map_page::LoadedMap::default();
                 let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
-                (excess, all_inside, Some(Apart::Map(values)))
+                (excess, all_inside, Some(ChunkBody::Map(values)))
             }
             (_, Some(_)) => return Err(input.error("snapshot chunks out of order")),
-            (Kind::List, None) if any => {
-                let (page, cells, known) = page::read(of, bytes)?;
+            (Kind::List, None) if all_kinds => {
+                let (chunk, cells, known) = page::read(of, bytes)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (
-                    page.excess(),
+                    chunk.excess(),
                     all_inside,
-                    Some(Apart::List(page, cells, known)),
+                    Some(ChunkBody::List(chunk, cells, known)),
                 )
             }
             (Kind::Text, None) => {
-                let (page, chars, known) = page::read(of, bytes)?;
+                let (chunk, chars, known) = page::read(of, bytes)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (
-                    page.excess(),
+                    chunk.excess(),
                     all_inside,
-                    Some(Apart::Text(page, chars, known)),
+                    Some(ChunkBody::Text(chunk, chars, known)),
                 )
             }
             _ => return Err(input.error("invalid snapshot chunk")),
@@ -262,9 +263,9 @@ fn read_parts(input: &mut Reader<'_>, any: bool) -> Result<Parts, DecodeError> {
         if !all_inside {
             return Err(input.error("operation ID outside the delta's range"));
         }
-        pages.extend(apart.map(|apart| Paged { container, apart }));
+        chunks.extend(chunked.map(|chunked| LoadedChunk { container, chunked }));
     }
-    Ok((whole, pages))
+    Ok((whole, chunks))
 }
 
 /// Whether runs, which are in order of dot, are all in a version.

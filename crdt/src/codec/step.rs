@@ -11,24 +11,24 @@ mod write;
 use super::packed::PLAIN_MAX;
 use super::runs::{self, LEFT, RIGHT};
 use crate::container::cell::CellsView;
-use crate::container::text::TextItems;
-use crate::container::BodyItems;
+use crate::container::text::TextPayload;
+use crate::container::BodyPayload;
 use crate::counter::Tally;
-use crate::document::{Key, Place};
+use crate::document::{Key, TableEntry};
 use crate::plain::plain;
 use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
 use crate::sequence::run::RunItem;
-use crate::{Delta, Dot, DotRun, Minute, ReplicaId, Sibling, Stamp, Value, VersionVector};
-pub(crate) use decoded::Decoded;
-pub(crate) use keystroke::{Keystroke, Removed};
-pub(crate) use made::Made;
+use crate::{Delta, Dot, DotRun, Minute, ReplicaId, Sibling, Timestamp, Value, VersionVector};
+pub(crate) use decoded::DecodedOp;
+pub(crate) use keystroke::{Keystroke, RemovalBuffer};
+pub(crate) use made::CreatedContainers;
 pub(super) use read::read;
-pub use signature::Signature;
+pub use signature::OpHeader;
 use smallvec::SmallVec;
 
 /// The first byte of a step; its other bits say what comes.
-const STEP: u8 = 0x80;
+const COMPACT: u8 = 0x80;
 /// The same where several runs are removed: there is no bit for that, and the one for others comes in its place.
 const SEVERAL: u8 = 0x40;
 /// Other replicas are named.
@@ -47,25 +47,25 @@ const NOTHING: u8 = 0;
 const VALUE: u8 = 1;
 const ELEMENT: u8 = 2;
 const TALLY: u8 = 3;
-const THING: u8 = SEQUENCE | PLACE;
+const CONTENT: u8 = SEQUENCE | PLACE;
 
 /// What stands in the place of a path where the container is the one of what the thing hangs on. Else it would be an
 /// element, of which there are none at the top.
-const BESIDE: u64 = 2;
+const IMPLICIT_PATH: u64 = 2;
 
 /// Whether a delta that begins so is a step.
-pub(super) fn is_step(first: u8) -> bool {
-    first & (STEP | SEVERAL) != 0
+pub(super) fn is_compact(first: u8) -> bool {
+    first & (COMPACT | SEVERAL) != 0
 }
 
 /// What the first byte of a step says, in the bits of one that removes a run at most; and whether it removes several.
 #[inline]
 fn flags_of(first: u8) -> (u8, bool) {
-    if first & STEP != 0 {
+    if first & COMPACT != 0 {
         return (first, false);
     }
     let others = (first & OTHERS >> 1) << 1;
-    (REMOVED | others | first & (FIRST | THING), true)
+    (REMOVED | others | first & (FIRST | CONTENT), true)
 }
 
 /// 2020: minutes are counted from here in three bytes, which end in 2051.
@@ -74,7 +74,7 @@ const MINUTES: u32 = 1 << 24;
 
 /// What a step writes.
 #[derive(Clone, Copy)]
-pub(crate) enum Thing<'a> {
+pub(crate) enum OpContent<'a> {
     /// It only removes.
     Nothing,
     Text(RunLink, &'a str),
@@ -85,51 +85,51 @@ pub(crate) enum Thing<'a> {
 }
 
 /// What can be written the short way. There is no other way to write it.
-pub(crate) struct Step<'a> {
-    who: Who,
+pub(crate) struct CompactOp<'a> {
+    context: OpContext,
     minute: Minute,
     removed: Option<DotRun>,
     /// What else is removed.
     more: &'a [DotRun],
-    thing: Thing<'a>,
-    made: Made,
+    op_content: OpContent<'a>,
+    made: CreatedContainers,
 }
 
 /// Whose step it is, and which other replicas it names.
-struct Who {
+struct OpContext {
     own: ReplicaId,
     /// The seq of the change before.
     seen: u64,
-    others: SmallVec<[Seen; 1]>,
+    others: SmallVec<[Dependency; 1]>,
 }
 
 /// Another replica, and the seq of the last change that was seen of it; 0 for none.
-type Seen = (ReplicaId, u64);
+type Dependency = (ReplicaId, u64);
 
-impl<'a> Step<'a> {
+impl<'a> CompactOp<'a> {
     /// The step of a replica from the dot `first` to the one with seq `last`, which may remove runs, or make
     /// containers on its way; `None` if these are not all of its dots, or it does not fit otherwise.
     pub(crate) fn new(
         first: Dot,
         last: u64,
         removal: Option<(Minute, &'a [DotRun])>,
-        (thing, made): (Thing<'a>, Made),
+        (op_content, made): (OpContent<'a>, CreatedContainers),
     ) -> Option<Self> {
         // The dots are taken one after the other.
-        let (start, len, minute) = thing.dots()?;
-        let after = match thing {
-            Thing::Text(..) | Thing::List(..) => len + u64::from(removal.is_some()),
+        let (start, len, minute) = op_content.dots()?;
+        let after = match op_content {
+            OpContent::Text(..) | OpContent::List(..) => len + u64::from(removal.is_some()),
             _ => len,
         };
         if let Some(stamp) = made.stamp() {
-            let with = thing.stamp().is_none_or(|other| other == stamp);
+            let with = op_content.stamp().is_none_or(|other| other == stamp);
             if !with || minute != Some(Minute::from(stamp)) || removal.is_some() {
                 return None;
             }
         }
         let minute = minute.or(removal.map(|(minute, _)| minute))?;
         let seen = first.seq - 1;
-        let is_step = start.is_none_or(|start| start == first)
+        let is_compact = start.is_none_or(|start| start == first)
             && seen + after + made.len() == last
             && removal.is_none_or(|(of_removal, _)| of_removal == minute)
             && (EPOCH..EPOCH + MINUTES).contains(&minute.get());
@@ -140,8 +140,8 @@ impl<'a> Step<'a> {
                 (Some(first), more)
             }
         };
-        is_step.then_some(Self {
-            who: Who {
+        is_compact.then_some(Self {
+            context: OpContext {
                 own: first.replica,
                 seen,
                 others: SmallVec::new(),
@@ -149,7 +149,7 @@ impl<'a> Step<'a> {
             minute,
             removed,
             more,
-            thing,
+            op_content,
             made,
         })
     }
@@ -170,40 +170,43 @@ impl<'a> Step<'a> {
         let table = &delta.items.table;
         let is_path = (0..).zip(table).all(|(above, place)| place.parent == above);
         let first = Dot::new(own, delta.from.get(own) + 1);
-        let thing = match &delta.items.bodies[..] {
-            [] if table.is_empty() => (Thing::Nothing, Made::default()),
+        let op_content = match &delta.items.bodies[..] {
+            [] if table.is_empty() => (OpContent::Nothing, CreatedContainers::default()),
             [marks @ .., (number, items)] if is_path && *number as usize == table.len() => {
-                let thing = Thing::of(items)?;
-                let (_, len, _) = thing.dots()?;
-                (thing, Made::of(marks, table, first.plus(len))?)
+                let op_content = OpContent::of(items)?;
+                let (_, len, _) = op_content.dots()?;
+                (
+                    op_content,
+                    CreatedContainers::of(marks, table, first.plus(len))?,
+                )
             }
             _ => return None,
         };
-        let mut step = Self::new(first, last, removal, thing)?;
+        let mut step = Self::new(first, last, removal, op_content)?;
         // The document itself has nothing of the kind.
-        if table.is_empty() && !delta.items.bodies.is_empty() && !step.is_beside() {
+        if table.is_empty() && !delta.items.bodies.is_empty() && !step.has_implicit_path() {
             return None;
         }
-        if !step.named(table).all(|dot| step.who.knows(dot)) {
+        if !step.named(table).all(|dot| step.context.knows(dot)) {
             return None;
         }
-        step.who.others = step.others(&delta.from, table);
+        step.context.others = step.others(&delta.from, table);
         Some(step)
     }
 
     /// The dots that it builds on, each the last of a run, but those on the way to it.
-    fn built_on(&self) -> impl Iterator<Item = Dot> + '_ {
+    fn dependencies(&self) -> impl Iterator<Item = Dot> + '_ {
         let removed = self.removed.iter().chain(self.more);
         let removed = removed.map(|run| run.start.plus(run.len - 1));
-        plain(removed.chain(self.thing.parent()))
+        plain(removed.chain(self.op_content.parent()))
     }
 
-    fn named<'p>(&'p self, path: &'p [Place]) -> impl Iterator<Item = Dot> + 'p {
-        let elements = path.iter().filter_map(|place| match &place.step.key {
+    fn named<'p>(&'p self, path: &'p [TableEntry]) -> impl Iterator<Item = Dot> + 'p {
+        let elements = path.iter().filter_map(|place| match &place.segment.key {
             Key::Element(dot) => Some(*dot),
             Key::Name(_) => None,
         });
-        plain(self.built_on().chain(elements))
+        plain(self.dependencies().chain(elements))
     }
 
     /// Whether there was no such step once: it makes containers, or removes several runs.
@@ -213,26 +216,26 @@ impl<'a> Step<'a> {
 
     /// Whether a dot can be named without others being listed for it.
     pub(crate) fn can_name(&self, dot: Dot) -> bool {
-        dot.replica == self.who.own && self.who.knows(dot)
+        dot.replica == self.context.own && self.context.knows(dot)
     }
 
     /// Names the other replicas that it builds on, and those of which `from` says what was seen; whether it can
     /// be written so. Its path has none of their elements.
-    pub(crate) fn name_others(&mut self, from: &VersionVector) -> bool {
-        let own = self.who.own;
-        if !from.is_empty() || self.built_on().any(|dot| dot.replica != own) {
-            self.who.others = self.others(from, &[]);
+    pub(crate) fn add_dependencies(&mut self, from: &VersionVector) -> bool {
+        let own = self.context.own;
+        if !from.is_empty() || self.dependencies().any(|dot| dot.replica != own) {
+            self.context.others = self.others(from, &[]);
         }
-        self.built_on().all(|dot| self.who.knows(dot))
+        self.dependencies().all(|dot| self.context.knows(dot))
     }
 
-    fn others(&self, from: &VersionVector, path: &[Place]) -> SmallVec<[Seen; 1]> {
+    fn others(&self, from: &VersionVector, path: &[TableEntry]) -> SmallVec<[Dependency; 1]> {
         let named = self.named(path).map(|dot| dot.replica);
         let named = named.map(|replica| (replica, from.get(replica)));
-        let mut others: SmallVec<[Seen; 1]> = SmallVec::new();
+        let mut others: SmallVec<[Dependency; 1]> = SmallVec::new();
         for (replica, seen) in from.iter().chain(named) {
             let place = others.binary_search_by_key(&replica, |&(other, _)| other);
-            if let Some(place) = place.err().filter(|_| replica != self.who.own) {
+            if let Some(place) = place.err().filter(|_| replica != self.context.own) {
                 others.insert(place, (replica, seen));
             }
         }
@@ -245,14 +248,14 @@ impl<'a> Step<'a> {
     }
 }
 
-impl<'a> Thing<'a> {
+impl<'a> OpContent<'a> {
     /// Elements of a list, if all are plain values.
     pub(crate) fn list(link: RunLink, cells: CellsView<'a>) -> Option<Self> {
         cells.are_values().then_some(Self::List(link, cells))
     }
 
     /// The element that it hangs on.
-    pub(crate) fn hangs_on(self) -> Option<Dot> {
+    pub(crate) fn origin(self) -> Option<Dot> {
         match self {
             Self::Text(link, _) | Self::List(link, _) => link.parent,
             _ => None,
@@ -260,8 +263,8 @@ impl<'a> Thing<'a> {
     }
 
     /// Whether its container is known by what it hangs on, in a step that makes these.
-    fn is_beside(self, made: Made) -> bool {
-        self.hangs_on().is_some() && made.len() == 0
+    fn has_implicit_path(self, made: CreatedContainers) -> bool {
+        self.origin().is_some() && made.len() == 0
     }
 
     /// The dots that it makes alive.
@@ -271,29 +274,29 @@ impl<'a> Thing<'a> {
     }
 
     /// The one thing that the items are.
-    pub(crate) fn of(items: &'a BodyItems) -> Option<Self> {
+    pub(crate) fn of(items: &'a BodyPayload) -> Option<Self> {
         Some(match items {
-            BodyItems::Text(TextItems { runs, marks }) if marks.is_empty() => {
+            BodyPayload::Text(TextPayload { runs, marks }) if marks.is_empty() => {
                 let (link, chars) = lone(runs.lone())?;
                 Self::Text(link, chars.as_str())
             }
-            BodyItems::List(runs) => {
+            BodyPayload::List(runs) => {
                 let (link, cells) = lone(runs.lone())?;
                 Self::list(link, cells.all())?
             }
-            BodyItems::Map { values, children } => match (&values[..], &children[..]) {
+            BodyPayload::Map { values, children } => match (&values[..], &children[..]) {
                 ([item], []) => Self::Value(&item.key, &item.sibling),
                 _ => return None,
             },
-            BodyItems::Set(items) => match &items[..] {
+            BodyPayload::Set(items) => match &items[..] {
                 [item] => Self::Element(&item.key, &item.sibling),
                 _ => return None,
             },
-            BodyItems::Counter(tallies) => match &tallies[..] {
+            BodyPayload::Counter(tallies) => match &tallies[..] {
                 [tally] => Self::Tally(tally),
                 _ => return None,
             },
-            BodyItems::Text(_) | BodyItems::Tree(_) => return None,
+            BodyPayload::Text(_) | BodyPayload::Tree(_) => return None,
         })
     }
 
@@ -317,7 +320,7 @@ impl<'a> Thing<'a> {
     }
 
     /// Its stamp, if it has one.
-    fn stamp(self) -> Option<Stamp> {
+    fn stamp(self) -> Option<Timestamp> {
         match self {
             Self::Value(_, sibling) => Some(sibling.stamp),
             Self::Element(_, sibling) => Some(sibling.stamp),
@@ -368,7 +371,7 @@ const MANY: u8 = 0x10;
 /// The fewest bytes of another replica: its id, and what was seen of it.
 const OTHER_BYTES: usize = 9;
 
-impl Who {
+impl OpContext {
     /// Whether a dot can be named: of its own replica those before the step can.
     fn knows(&self, dot: Dot) -> bool {
         dot.replica != self.own || dot.seq <= self.seen

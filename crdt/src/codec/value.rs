@@ -29,9 +29,9 @@ pub(super) fn read_all<'a>(
     input: &mut Reader<'_>,
     values: impl ExactSizeIterator<Item = &'a mut Value>,
 ) -> Result<(), DecodeError> {
-    input.turn_to(Column::Codes);
+    input.switch_to(Column::Codes);
     let codes = input.raw(values.len())?;
-    input.turn_to(Column::Contents);
+    input.switch_to(Column::Contents);
     for (&code, value) in codes.iter().zip(values) {
         *value = match code {
             INT => Value::Int(input.signed()?),

@@ -4,7 +4,7 @@ mod writer;
 
 use std::fmt;
 
-use super::columns::Strand;
+use super::columns::ColumnCursor;
 use crate::limits::{self, Limit};
 pub(super) use writer::varint_word;
 pub use writer::Writer;
@@ -65,8 +65,8 @@ pub struct Reader<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) offset: usize,
     /// Where other columns stand, which one is read, and how many bytes are left in the others.
-    pub(super) strands: Vec<Strand<'a>>,
-    pub(super) strand: usize,
+    pub(super) cursors: Vec<ColumnCursor<'a>>,
+    pub(super) column_cursor: usize,
     pub(super) elsewhere: usize,
     /// What was counted and is yet to be read takes so many bytes at least.
     owed: usize,
@@ -82,8 +82,8 @@ impl<'a> Reader<'a> {
         Self {
             bytes,
             offset: 0,
-            strands: Vec::new(),
-            strand: 0,
+            cursors: Vec::new(),
+            column_cursor: 0,
             elsewhere: 0,
             owed: 0,
             room: usize::MAX,
@@ -405,8 +405,8 @@ impl<'a> Reader<'a> {
         let mut things = Vec::with_capacity(count);
         for _ in 0..count {
             self.owed -= bytes_each;
-            let thing = read(self, &things)?;
-            things.push(thing);
+            let op_content = read(self, &things)?;
+            things.push(op_content);
         }
         Ok(things)
     }

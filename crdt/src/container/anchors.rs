@@ -1,28 +1,28 @@
 //! Beside which characters the marks of a text end.
 
-use super::text::Span;
-use crate::sorted::{Place, Sorted};
+use super::text::MarkSpan;
+use crate::sorted::{ChunkedVec, Position};
 use crate::{Dot, DotRun};
 
 /// The marks by the characters that their ends are beside; at `None` those at the start or the end of the
 /// text. A mark is named by its dot, which is a quarter of what it says.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Anchors {
+pub(super) struct AnchorIndex {
     /// Characters with marks, in order.
-    ends: Sorted<(Option<Dot>, Dot)>,
+    ends: ChunkedVec<(Option<Dot>, Dot)>,
 }
 
-impl Anchors {
+impl AnchorIndex {
     pub(super) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    fn place(&self, end: (Option<Dot>, Dot)) -> Place {
+    fn place(&self, end: (Option<Dot>, Dot)) -> Position {
         self.ends.seek(|other| *other < end)
     }
 
     /// Notes a mark at both of its ends.
-    pub(super) fn insert(&mut self, span: &Span, mark: Dot) {
+    pub(super) fn insert(&mut self, span: &MarkSpan, mark: Dot) {
         for end in [(span.start.at, mark), (span.end.at, mark)] {
             let place = self.place(end);
             if self.ends.get(place) != Some(&end) {
@@ -32,7 +32,7 @@ impl Anchors {
     }
 
     /// Forgets a mark.
-    pub(super) fn remove(&mut self, span: &Span, mark: Dot) {
+    pub(super) fn remove(&mut self, span: &MarkSpan, mark: Dot) {
         for end in [(span.start.at, mark), (span.end.at, mark)] {
             let place = self.place(end);
             if self.ends.get(place) == Some(&end) {

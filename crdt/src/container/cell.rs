@@ -6,8 +6,8 @@ use crate::plain::plain;
 pub(crate) use cells::{CellRef, Cells, CellsView};
 
 use crate::sequence::RunItems;
-use crate::sorted::Sorted;
-use crate::{Dot, DotRun, DotSet, Kind, Minute, ReplicaId, Sequence, Stamp, Value};
+use crate::sorted::ChunkedVec;
+use crate::{Dot, DotRun, DotSet, Kind, Minute, ReplicaId, Sequence, Timestamp, Value};
 
 /// One element of the sequence under a list or a tree.
 #[derive(Clone, PartialEq, Debug)]
@@ -20,23 +20,23 @@ pub(crate) enum Cell {
     Node { under: Option<Dot> },
     /// Where an element or a node has been moved to; of several that are alive the one with the
     /// greatest (stamp, dot) counts.
-    Place(Box<Moved>),
+    Place(Box<MoveOp>),
     /// An element or a node that was deleted, and brought back under its old name.
-    Again(Box<Again>),
+    Restore(Box<RestoreOp>),
 }
 
 /// Where an element or node has been moved to.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Moved {
+pub(crate) struct MoveOp {
     pub(crate) of: Dot,
     /// In a tree: under which node, or at the top.
     pub(crate) under: Option<Dot>,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: Timestamp,
 }
 
 /// An element or a node that is there again.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Again {
+pub(crate) struct RestoreOp {
     pub(crate) of: Dot,
     /// What it had been made as: neither a place nor this.
     pub(crate) cell: Cell,
@@ -47,7 +47,7 @@ impl Cell {
     pub(crate) fn about(&self) -> Option<Dot> {
         match self {
             Self::Place(moved) => Some(moved.of),
-            Self::Again(again) => Some(again.of),
+            Self::Restore(again) => Some(again.of),
             Self::Value(_) | Self::Child(_) | Self::Node { .. } => None,
         }
     }
@@ -57,7 +57,7 @@ impl Cell {
         match self {
             Self::Node { under } => *under,
             Self::Place(moved) => moved.under,
-            Self::Again(again) => again.cell.under(),
+            Self::Restore(again) => again.cell.under(),
             Self::Value(_) | Self::Child(_) => None,
         }
     }
@@ -66,7 +66,7 @@ impl Cell {
     pub(crate) fn made(&self) -> Option<&Self> {
         match self {
             Self::Place(_) => None,
-            Self::Again(again) => Some(&again.cell),
+            Self::Restore(again) => Some(&again.cell),
             Self::Value(_) | Self::Child(_) | Self::Node { .. } => Some(self),
         }
     }
@@ -75,12 +75,12 @@ impl Cell {
 /// The living cells that say something of elements or nodes which others made: the element, when, and the cell. In order,
 /// so that of the places of an element the last one counts.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Places {
-    all: Sorted<(Dot, Stamp, Dot)>,
+pub(super) struct MoveIndex {
+    all: ChunkedVec<(Dot, Timestamp, Dot)>,
 }
 
-impl Places {
-    pub(super) fn insert(&mut self, of: Dot, stamp: Stamp, place: Dot) {
+impl MoveIndex {
+    pub(super) fn insert(&mut self, of: Dot, stamp: Timestamp, place: Dot) {
         let new = (of, stamp, place);
         let at = self.all.seek(|other| *other < new);
         self.all.insert(at, new);
@@ -124,7 +124,7 @@ impl Sequence<Cells> {
     pub(super) fn made_by<'a>(
         &'a self,
         cells: &'a DotSet,
-        again: &'a Places,
+        again: &'a MoveIndex,
     ) -> impl Iterator<Item = Dot> + 'a {
         let made = cells.dots().filter_map(|dot| match self.cell(dot)? {
             CellRef::Int(_) => Some(dot),
@@ -162,7 +162,7 @@ impl RunItems<Cells> {
     }
 
     /// The greatest stamp among the places, or among those of one replica.
-    pub(super) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Stamp> {
+    pub(super) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Timestamp> {
         match of {
             None => self.contents().flat_map(stamps).max(),
             Some(of) if self.others().any(|cell| matches!(cell, Cell::Place(_))) => {
@@ -175,7 +175,7 @@ impl RunItems<Cells> {
 }
 
 /// The stamps of the places.
-pub(crate) fn stamps(cells: &Cells) -> impl Iterator<Item = Stamp> + '_ {
+pub(crate) fn stamps(cells: &Cells) -> impl Iterator<Item = Timestamp> + '_ {
     let places = cells.all().others().iter().map(CellRef::Any);
     plain(places.filter_map(|cell| Some(cell.place()?.stamp)))
 }

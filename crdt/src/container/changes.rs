@@ -7,7 +7,7 @@ use super::cell::Cells;
 use super::Touched;
 use crate::sequence::content::{Chars, Extent};
 use crate::sequence::Patch;
-use crate::{Dot, Kind, Path, Step};
+use crate::{Dot, Kind, Path, PathSegment};
 
 /// A change to a text; see [`Patch`]. Offsets and lengths are in both units. Those that delete and insert nothing
 /// come in pairs, and say that marks changed somewhere between the two.
@@ -125,34 +125,34 @@ impl From<Patch<Cells>> for ListPatch {
 pub struct Changes {
     /// The containers in which something happened, and those that these are in, in order of what each is
     /// in and of its step there. A vector, as a tree's nodes are mostly half empty.
-    entries: Vec<Entry>,
+    entries: Vec<EventNode>,
 }
 
 /// A container, and what happened in it.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
-    pub(crate) parent: Number,
-    pub(crate) number: Number,
-    pub(crate) step: Step,
+pub(crate) struct EventNode {
+    pub(crate) parent: EventNodeId,
+    pub(crate) number: EventNodeId,
+    pub(crate) segment: PathSegment,
     // Boxed, as in many that are named nothing happened.
     pub(crate) change: Option<Box<ChangeKind>>,
 }
 
-impl Entry {
-    fn place(&self) -> (Number, &Step) {
-        (self.parent, &self.step)
+impl EventNode {
+    fn place(&self) -> (EventNodeId, &PathSegment) {
+        (self.parent, &self.segment)
     }
 }
 
 /// The number of a container, here only.
-type Number = u32;
+type EventNodeId = u32;
 
 /// That of the document itself, which is not among the containers.
-const TOP: Number = 0;
+const TOP: EventNodeId = 0;
 
 impl Changes {
     /// Of the containers in which something happened, and of all that they are in.
-    pub(crate) fn new(mut entries: Vec<Entry>) -> Self {
+    pub(crate) fn new(mut entries: Vec<EventNode>) -> Self {
         // In place: a delta may name many containers.
         ordered::sort_unstable_by(&mut entries, |a, b| a.place().cmp(&b.place()));
         Self { entries }
@@ -170,10 +170,10 @@ impl Changes {
                 continue;
             };
             let entry = &self.entries[at];
-            steps.push(entry.step.clone());
+            steps.push(entry.segment.clone());
             open.push(self.inside(entry.number));
             if let Some(change) = entry.change.as_deref() {
-                return Some((Path::from_steps(steps.clone()), change));
+                return Some((Path::from_segments(steps.clone()), change));
             }
         })
     }
@@ -181,9 +181,9 @@ impl Changes {
     /// What happened in one container; a logarithm for each step of the path.
     pub fn of(&self, path: &Path) -> Option<&ChangeKind> {
         let mut last = None;
-        for step in path.steps() {
-            let parent = last.map_or(TOP, |entry: &Entry| entry.number);
-            last = Some(&self.entries[self.find(parent, step).ok()?]);
+        for segment in path.segments() {
+            let parent = last.map_or(TOP, |entry: &EventNode| entry.number);
+            last = Some(&self.entries[self.find(parent, segment).ok()?]);
         }
         last?.change.as_deref()
     }
@@ -208,7 +208,7 @@ impl Changes {
             for at in later.inside(of_later) {
                 let entry = &mut later.entries[at];
                 let change = entry.change.take();
-                let number = if let Ok(own) = self.find(parent, &entry.step) {
+                let number = if let Ok(own) = self.find(parent, &entry.segment) {
                     let own = &mut self.entries[own];
                     match (&mut own.change, change) {
                         (Some(earlier), Some(change)) => earlier.extend(*change),
@@ -218,10 +218,10 @@ impl Changes {
                     own.number
                 } else {
                     last += 1;
-                    new.push(Entry {
+                    new.push(EventNode {
                         parent,
                         number: last,
-                        step: entry.step.clone(),
+                        segment: entry.segment.clone(),
                         change,
                     });
                     last
@@ -237,14 +237,14 @@ impl Changes {
     }
 
     /// Which of the entries is this container, or where it would be.
-    fn find(&self, parent: Number, step: &Step) -> Result<usize, usize> {
-        let place = (parent, step);
+    fn find(&self, parent: EventNodeId, segment: &PathSegment) -> Result<usize, usize> {
+        let place = (parent, segment);
         self.entries
             .binary_search_by(|entry| entry.place().cmp(&place))
     }
 
     /// Which of the entries are in one, in the order of their steps.
-    fn inside(&self, number: Number) -> Range<usize> {
+    fn inside(&self, number: EventNodeId) -> Range<usize> {
         let start = self.entries.partition_point(|entry| entry.parent < number);
         let end = self.entries.partition_point(|entry| entry.parent <= number);
         start..end

@@ -1,8 +1,8 @@
 //! Which dots are in a container.
 
 use super::cell::Cells;
-use super::{Body, TextPart};
-use crate::document::Departure;
+use super::{Body, LazyText};
+use crate::document::DeletedItem;
 use crate::{Dot, DotRun, DotSet, DotStore, Interval, Sequence};
 
 impl Body {
@@ -91,19 +91,19 @@ impl Body {
 
     /// Whether nothing has a name here, neither alive nor as the skeleton of a sequence.
     pub(crate) fn is_bare(&self) -> bool {
-        let skeleton = match self {
+        let tombstones = match self {
             Self::List(list) => list.cells.known_runs().next(),
             Self::Tree(tree) => tree.cells.known_runs().next(),
-            Self::Text(TextPart::Unread(_)) => return false,
+            Self::Text(LazyText::Frozen(_)) => return false,
             Self::Text(text) => text.chars.known_runs().next(),
             Self::Map(_) | Self::Set(_) | Self::Counter(_) => None,
         };
-        skeleton.is_none() && self.live_len() == 0
+        tombstones.is_none() && self.live_len() == 0
     }
 
     /// The parts of a run of deleted dots that name nothing here any more: in sequences deleted dots
     /// stay, as others hang on them.
-    pub(crate) fn unnamed_in(&self, run: DotRun) -> Vec<DotRun> {
+    pub(crate) fn forgotten_in(&self, run: DotRun) -> Vec<DotRun> {
         match self {
             Self::List(list) => list.cells.unknown_in(run),
             Self::Text(text) => text.chars.unknown_in(run),
@@ -113,10 +113,10 @@ impl Body {
     }
 
     /// Whether all that is deleted here goes on naming something: in a sequence, but for its marks.
-    pub(crate) fn keeps_names(&self) -> bool {
+    pub(crate) fn keeps_deleted_ids(&self) -> bool {
         match self {
             // A text that is not built has none.
-            Self::Text(TextPart::Built(text)) => text.marks.is_empty(),
+            Self::Text(LazyText::Built(text)) => text.marks.is_empty(),
             Self::List(_) | Self::Tree(_) | Self::Text(_) => true,
             Self::Map(_) | Self::Set(_) | Self::Counter(_) => false,
         }
@@ -128,23 +128,23 @@ impl Body {
     }
 
     /// What the living ones of the dots stand for, where that leaves nothing behind, or something else than they are.
-    pub(crate) fn names_of(&self, dots: &DotSet) -> Vec<(Dot, Departure)> {
+    pub(crate) fn names_of(&self, dots: &DotSet) -> Vec<(Dot, DeletedItem)> {
         match self {
             Self::Map(map) => {
                 let children = map.children.named(dots).map(|(dot, (key, _))| (dot, key));
                 let names = map.values.named(dots).chain(children);
-                let names = names.map(|(dot, key)| (dot, Departure::Key(key.into())));
+                let names = names.map(|(dot, key)| (dot, DeletedItem::Key(key.into())));
                 names.collect()
             }
             Self::Set(set) => {
                 let elements = set.named(dots);
                 elements
-                    .map(|(dot, value)| (dot, Departure::Element(value.clone())))
+                    .map(|(dot, value)| (dot, DeletedItem::Element(value.clone())))
                     .collect()
             }
             Self::List(list) => list
                 .hidden_of(dots)
-                .map(|dot| (dot, list.departure_of(dot)))
+                .map(|dot| (dot, list.deleted_item(dot)))
                 .collect(),
             Self::Tree(tree) => tree.others_of(dots).collect(),
             Self::Text(_) | Self::Counter(_) => Vec::new(),
@@ -154,7 +154,7 @@ impl Body {
     /// The first of these dots that is a mark of this text.
     pub(crate) fn mark_in(&self, run: DotRun) -> Option<Dot> {
         match self {
-            Self::Text(TextPart::Built(text)) => text.marks.first_in(run),
+            Self::Text(LazyText::Built(text)) => text.marks.first_in(run),
             _ => None,
         }
     }

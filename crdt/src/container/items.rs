@@ -1,36 +1,36 @@
 //! What a delta says of a container.
 
 use super::cell::{Cell, Cells};
-use super::text::TextItems;
+use super::text::TextPayload;
 use super::Body;
 use crate::counter::Tally;
 use crate::map::MapItem;
-use crate::name::Name;
+use crate::name::KeyString;
 use crate::ordered;
 use crate::plain::plain;
 use crate::sequence::content::Content;
 use crate::sequence::run::RunItem;
 use crate::sequence::RunItems;
 use crate::{
-    Dot, DotRun, DotSet, DotStore, Kind, LwwMap, OrSet, PnCounter, ReplicaId, Sequence, Stamp,
+    Dot, DotRun, DotSet, DotStore, Kind, LwwMap, OrSet, PnCounter, ReplicaId, Sequence, Timestamp,
     Value, VersionVector,
 };
 
 /// What a delta says of a container.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum BodyItems {
+pub(crate) enum BodyPayload {
     Map {
-        values: Vec<MapItem<Name, Value>>,
-        children: Vec<MapItem<(Name, Kind), ()>>,
+        values: Vec<MapItem<KeyString, Value>>,
+        children: Vec<MapItem<(KeyString, Kind), ()>>,
     },
     List(RunItems<Cells>),
-    Text(TextItems),
+    Text(TextPayload),
     Set(Vec<MapItem<Value, ()>>),
     Counter(Vec<Tally>),
     Tree(RunItems<Cells>),
 }
 
-impl BodyItems {
+impl BodyPayload {
     /// Nothing about a container of this kind.
     pub(crate) fn none(kind: Kind) -> Self {
         match kind {
@@ -39,7 +39,7 @@ impl BodyItems {
                 children: Vec::new(),
             },
             Kind::List => Self::List(RunItems::default()),
-            Kind::Text => Self::Text(TextItems::default()),
+            Kind::Text => Self::Text(TextPayload::default()),
             Kind::Set => Self::Set(Vec::new()),
             Kind::Counter => Self::Counter(Vec::new()),
             Kind::Tree => Self::Tree(RunItems::default()),
@@ -47,7 +47,7 @@ impl BodyItems {
     }
 
     /// What its only run hangs on, if it is one of a text or list and all that is said: where that is, this is too.
-    pub(crate) fn hangs_on(&self) -> Option<Dot> {
+    pub(crate) fn origin(&self) -> Option<Dot> {
         match self {
             Self::Text(text) if text.marks.is_empty() => text.runs.lone().first()?.parent,
             Self::List(runs) => runs.lone().first()?.parent,
@@ -55,10 +55,10 @@ impl BodyItems {
         }
     }
 
-    /// A copy of what [hangs on something](Self::hangs_on).
+    /// A copy of what [hangs on something](Self::origin).
     pub(crate) fn lone(&self) -> Self {
         match self {
-            Self::Text(text) => Self::Text(TextItems {
+            Self::Text(text) => Self::Text(TextPayload {
                 runs: text.runs.item(0).into(),
                 marks: Vec::new(),
             }),
@@ -77,14 +77,14 @@ impl BodyItems {
     }
 
     /// The elements of a list that are said to be there again.
-    pub(crate) fn elements_again(&self) -> impl Iterator<Item = Dot> + '_ {
+    pub(crate) fn restored_elements(&self) -> impl Iterator<Item = Dot> + '_ {
         let runs = match self {
             Self::List(runs) => Some(runs),
             _ => None,
         };
         let cells = runs.into_iter().flat_map(RunItems::others);
         plain(cells.filter_map(|cell| match cell {
-            Cell::Again(again) => Some(again.of),
+            Cell::Restore(again) => Some(again.of),
             _ => None,
         }))
     }
@@ -175,18 +175,18 @@ impl BodyItems {
     }
 
     /// Adds deleted elements that others hang on.
-    pub(crate) fn add_skeleton(&mut self, body: &Body, dots: &[Dot], from: &VersionVector) {
-        fn add<C: Content>(runs: &mut RunItems<C>, skeleton: Vec<RunItem<C>>) {
+    pub(crate) fn add_tombstones(&mut self, body: &Body, dots: &[Dot], from: &VersionVector) {
+        fn add<C: Content>(runs: &mut RunItems<C>, tombstones: Vec<RunItem<C>>) {
             runs.change(|runs| {
-                runs.extend(skeleton);
+                runs.extend(tombstones);
                 ordered::sort_by_key(runs, |run| run.start);
             });
         }
         match (self, body) {
-            (Self::List(runs), Body::List(list)) => add(runs, list.cells.skeleton_of(dots, from)),
-            (Self::Tree(runs), Body::Tree(tree)) => add(runs, tree.cells.skeleton_of(dots, from)),
+            (Self::List(runs), Body::List(list)) => add(runs, list.cells.tombstones_of(dots, from)),
+            (Self::Tree(runs), Body::Tree(tree)) => add(runs, tree.cells.tombstones_of(dots, from)),
             (Self::Text(text), Body::Text(body)) => {
-                add(&mut text.runs, body.chars.skeleton_of(dots, from));
+                add(&mut text.runs, body.chars.tombstones_of(dots, from));
             }
             _ => {}
         }
@@ -218,7 +218,7 @@ impl BodyItems {
         }
     }
 
-    pub(crate) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Stamp> {
+    pub(crate) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Timestamp> {
         match self {
             Self::Map { values, children } => {
                 LwwMap::max_stamp(values, of).max(LwwMap::max_stamp(children, of))

@@ -6,22 +6,24 @@
 //! of an element that is elsewhere, and places that do not count, are hidden.
 //!
 //! A deleted element of whose container something survived is *kept*: it is shown where it was. One that is brought back
-//! gets a [`Cell::Again`] there, which makes it once more under the name that it had.
+//! gets a [`Cell::Restore`] there, which makes it once more under the name that it had.
 
-use crate::document::Departure;
+use crate::document::DeletedItem;
 use crate::ordered::{self, BTreeSet};
 use crate::plain::plain;
-use crate::sorted::Sorted;
+use crate::sorted::ChunkedVec;
 
-use super::cell::{Cell, CellRef, Cells, CellsView, Moved, Places};
+use super::cell::{Cell, CellRef, Cells, CellsView, MoveIndex, MoveOp};
 use super::ListPatch;
 use crate::sequence::content::even;
 use crate::sequence::link::RunLink;
-use crate::sequence::near::{Returned, Spot};
+use crate::sequence::near::{LastRestored, RestorePoint};
 use crate::sequence::run::Side;
-use crate::sequence::stroke::Typed;
-use crate::sequence::{Built, Life, RunItems};
-use crate::{Change, Dot, DotRun, DotSet, DotStore, Kind, Sequence, Stamp, Value, VersionVector};
+use crate::sequence::stroke::NewRun;
+use crate::sequence::{Prebuilt, RunItems, Visibility};
+use crate::{
+    Change, Dot, DotRun, DotSet, DotStore, Kind, Sequence, Timestamp, Value, VersionVector,
+};
 
 /// What a list shows at an index.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -57,11 +59,11 @@ impl<'a> Element<'a> {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ListBody {
     pub(crate) cells: Sequence<Cells>,
-    places: Places,
+    places: MoveIndex,
     /// The cells that made elements once more.
-    again: Places,
+    again: MoveIndex,
     /// The elements of whose containers something lives: of use once they are deleted.
-    inside: Sorted<(Dot, Kind)>,
+    inside: ChunkedVec<(Dot, Kind)>,
     /// How many cells are alive.
     live: usize,
 }
@@ -154,8 +156,8 @@ impl ListBody {
     }
 
     /// Notes that a cell which was just inserted makes an element once more that was gone.
-    pub(crate) fn show_again(&mut self, cell: Dot, of: Dot) {
-        self.again.insert(of, Stamp::default(), cell);
+    pub(crate) fn show_restored(&mut self, cell: Dot, of: Dot) {
+        self.again.insert(of, Timestamp::default(), cell);
         self.settle(of, &mut Vec::new());
     }
 
@@ -169,19 +171,19 @@ impl ListBody {
     ) -> Vec<ListPatch> {
         let (of, _) = self.get(from).expect("the caller has bounded the index");
         let before = if to > from { to + 1 } else { to };
-        let cell = Cell::Place(Box::new(Moved {
+        let cell = Cell::Place(Box::new(MoveOp {
             of,
             under: None,
             stamp: change.stamp(),
         }));
         let place = self.cells.insert_at(before, cell.into(), change);
-        self.cells.set_life(place, Life::Hidden, None);
+        self.cells.set_visibility(place, Visibility::Hidden, None);
         self.live += 1;
         let old: DotSet = self.places.of(of).collect();
         self.places.forget(of, &|_| true);
         self.places.insert(of, change.stamp(), place);
         change.removed(place, old.runs());
-        let mut patches = self.bury(&old);
+        let mut patches = self.tombstone(&old);
         self.settle(of, &mut patches);
         patches
     }
@@ -202,14 +204,14 @@ impl ListBody {
     /// Those of the dots of living cells that are not shown.
     pub(super) fn hidden_of<'a>(&'a self, dots: &'a DotSet) -> impl Iterator<Item = Dot> + 'a {
         let all = Some(dots).filter(|_| !self.is_plain()).into_iter();
-        let is_hidden = |dot: &Dot| self.cells.life_of(*dot) == Some(Life::Hidden);
+        let is_hidden = |dot: &Dot| self.cells.visibility_of(*dot) == Some(Visibility::Hidden);
         all.flat_map(DotSet::dots).filter(is_hidden)
     }
 
     /// What is to be remembered of a living cell that is not shown.
-    pub(super) fn departure_of(&self, dot: Dot) -> Departure {
+    pub(super) fn deleted_item(&self, dot: Dot) -> DeletedItem {
         let place = self.place_of(dot);
-        place.map_or(Departure::Nothing, Departure::Moved)
+        place.map_or(DeletedItem::Nothing, DeletedItem::Moved)
     }
 
     /// The living places of an element.
@@ -239,14 +241,14 @@ impl ListBody {
     }
 
     /// Puts a cell where another stood; what a reader sees of it.
-    pub(crate) fn put_again(
+    pub(crate) fn restore_element(
         &mut self,
-        spot: Spot,
+        spot: RestorePoint,
         cell: &Cell,
-        before: &mut Returned,
+        before: &mut LastRestored,
         change: &mut Change,
     ) -> Vec<ListPatch> {
-        let dot = (self.cells).put_again(spot, cell.clone().into(), before, change);
+        let dot = (self.cells).restore_element(spot, cell.clone().into(), before, change);
         self.live += 1;
         let mut shown = Vec::new();
         let about = self.learn_cell(dot, cell);
@@ -266,7 +268,7 @@ impl ListBody {
     fn learn_cell(&mut self, dot: Dot, cell: &Cell) -> Option<Dot> {
         match cell {
             Cell::Place(moved) => self.places.insert(moved.of, moved.stamp, dot),
-            Cell::Again(again) => self.again.insert(again.of, Stamp::default(), dot),
+            Cell::Restore(again) => self.again.insert(again.of, Timestamp::default(), dot),
             Cell::Value(_) | Cell::Child(_) | Cell::Node { .. } => {}
         }
         cell.about()
@@ -275,7 +277,7 @@ impl ListBody {
     pub(crate) fn join(
         &mut self,
         items: &RunItems<Cells>,
-        built: Option<Built<Cells>>,
+        built: Option<Prebuilt<Cells>>,
         wanted: &[Dot],
         seen: &VersionVector,
     ) -> Vec<ListPatch> {
@@ -337,21 +339,21 @@ impl ListBody {
 
     /// Takes in new elements that are plain values; `None`, with nothing done, if they hang on nothing known.
     /// O(log n).
-    pub(crate) fn strike(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
+    pub(crate) fn try_apply(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
         let is_known = |dot| self.place_of(dot).is_some() || self.kept_kind(dot).is_some();
         if self.len() == 0 || link.dots.dots().any(is_known) {
             return None;
         }
         let inserted = content.len();
-        let typed = Typed {
+        let typed = NewRun {
             link,
             content,
             extent: even(inserted),
         };
-        let struck = self.cells.strike(&[], Some(&typed))?;
+        let splice = self.cells.try_apply(&[], Some(&typed))?;
         self.live += inserted;
         Some(ListPatch {
-            at: struck.came?.chars,
+            at: splice.came?.chars,
             deleted: 0,
             inserted,
         })
@@ -382,7 +384,7 @@ impl ListBody {
                 cells.forget(*element, &|cell| dots.contains(cell));
             }
         }
-        let mut patches = self.bury(dots);
+        let mut patches = self.tombstone(dots);
         for element in touched {
             self.settle(element, &mut patches);
         }
@@ -422,7 +424,7 @@ impl ListBody {
         (other == element).then_some(kind)
     }
 
-    fn bury(&mut self, dots: &DotSet) -> Vec<ListPatch> {
+    fn tombstone(&mut self, dots: &DotSet) -> Vec<ListPatch> {
         let mut patches = Vec::new();
         let alive = dots.runs().flat_map(|run| self.cells.alive_in(run));
         self.live -= alive.map(|run| run.len as usize).sum::<usize>();
@@ -435,13 +437,13 @@ impl ListBody {
         let places = self.places.of(element).chain(self.again.of(element));
         let places: Vec<Dot> = places.collect();
         // Most were neither moved nor deleted.
-        if places.is_empty() && self.cells.life_of(element) == Some(Life::Shown) {
+        if places.is_empty() && self.cells.visibility_of(element) == Some(Visibility::Shown) {
             return;
         }
         if self.cells.cell(element).and_then(CellRef::about).is_some() {
             // A place is no element, whatever a hostile copy says: it cannot be moved.
             for place in places {
-                let hidden = self.cells.set_life(place, Life::Hidden, None);
+                let hidden = self.cells.set_visibility(place, Visibility::Hidden, None);
                 patches.extend(hidden.map(ListPatch::from));
             }
             return;
@@ -450,30 +452,30 @@ impl ListBody {
         let there = kept.is_some() || self.is_alive(element);
         let winner = self.place_of(element).filter(|_| there);
         let here = there && winner.is_none();
-        let life = match (alive, here) {
-            (true, true) => Life::Shown,
-            (true, false) => Life::Hidden,
-            (false, true) => Life::Kept,
-            (false, false) => Life::Dead,
+        let visibility = match (alive, here) {
+            (true, true) => Visibility::Shown,
+            (true, false) => Visibility::Hidden,
+            (false, true) => Visibility::Kept,
+            (false, false) => Visibility::Dead,
         };
         let content = kept.map(|kind| Cells::from(Cell::Child(kind)));
-        let mut set = |dot, life, content| {
-            let patch = self.cells.set_life(dot, life, content);
+        let mut set = |dot, visibility, content| {
+            let patch = self.cells.set_visibility(dot, visibility, content);
             patches.extend(patch.map(ListPatch::from));
         };
         if !here {
-            set(element, life, content.clone());
+            set(element, visibility, content.clone());
         }
         for place in places {
             if Some(place) != winner {
-                set(place, Life::Hidden, None);
+                set(place, Visibility::Hidden, None);
             }
         }
         // What is hidden goes first: a reader never sees the element twice.
         if here {
-            set(element, life, content);
+            set(element, visibility, content);
         } else if let Some(winner) = winner {
-            set(winner, Life::Shown, None);
+            set(winner, Visibility::Shown, None);
         }
     }
 

@@ -6,19 +6,19 @@ use std::sync::{Arc, OnceLock};
 
 use super::cell::{CellRef, Cells, CellsView};
 use super::list::{Element, ListBody};
-use super::part::Shared;
+use super::part::SharedEmpty;
 use super::text::{Segment, TextBody};
 use super::unread;
-use crate::name::Name;
+use crate::name::KeyString;
 use crate::ordered::BTreeMap;
 use crate::plain::plain;
 use crate::sequence::content::{Chars, Content, Extent};
-use crate::sequence::dense::Dense;
+use crate::sequence::dense::PackedRuns;
 use crate::{Dot, Minute, ReplicaId, Sequence};
 
 /// A text without marks, a list of plain values, or neighbouring values of a map, as they are saved by themselves.
 #[derive(Debug)]
-pub(crate) struct Page {
+pub(crate) struct Chunk {
     /// Whose elements it has, in order.
     pub(crate) replicas: Vec<ReplicaId>,
     pub(crate) bytes: Vec<u8>,
@@ -28,80 +28,80 @@ pub(crate) struct Page {
 
 /// The page of some neighbouring keys of a map.
 #[derive(Clone, Debug)]
-pub(crate) struct MapPage {
-    pub(crate) first: Name,
+pub(crate) struct MapChunk {
+    pub(crate) first: KeyString,
     /// How many keys there are, and how many values at them.
     pub(crate) keys: usize,
     pub(crate) values: usize,
-    pub(crate) page: Arc<Page>,
+    pub(crate) chunk: Arc<Chunk>,
 }
 
 /// What a container has around a sequence.
-pub(crate) trait Around: Shared + From<Sequence<Self::Content>> {
+pub(crate) trait SequenceBody: SharedEmpty + From<Sequence<Self::Content>> {
     /// What is in the sequence.
     type Content: Content;
 }
 
-impl Around for TextBody {
+impl SequenceBody for TextBody {
     type Content = Chars;
 }
 
-impl Around for ListBody {
+impl SequenceBody for ListBody {
     type Content = Cells;
 }
 
 /// The fewest characters or elements of a page: what is less stands in the delta, and costs little.
-pub(crate) const PAGE_MIN: usize = 1_024;
+pub(crate) const CHUNK_MIN: usize = 1_024;
 
 /// The content of a text or list. What came as one is only what it shows and what else its sequence can be made of, until
 /// somebody asks for more than that: to edit it, to merge into it, for a part of it, for a cursor.
 #[derive(Clone, Default, Debug)]
-pub(crate) enum PagePart<B: Around> {
+pub(crate) enum Lazy<B: SequenceBody> {
     /// It takes no memory before there is something in it.
     #[default]
     Empty,
     Built(Box<B>),
-    Unread(Box<Unread<B>>),
+    Frozen(Box<Frozen<B>>),
 }
 
-pub(crate) type TextPart = PagePart<TextBody>;
-pub(crate) type ListPart = PagePart<ListBody>;
+pub(crate) type LazyText = Lazy<TextBody>;
+pub(crate) type LazyList = Lazy<ListBody>;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Unread<B: Around> {
+pub(crate) struct Frozen<B: SequenceBody> {
     pub(super) shown: B::Content,
-    pub(super) source: Source<B::Content>,
+    pub(super) source: FrozenSource<B::Content>,
     built: OnceLock<Box<B>>,
 }
 
 /// What a sequence is made of besides what it shows.
 #[derive(Clone, Debug)]
-pub(super) enum Source<C> {
+pub(super) enum FrozenSource<C> {
     /// The page that it came in, which was checked; and what makes the sequence of both.
-    Page(Arc<Page>, fn(&Page, &C) -> Sequence<C>),
+    Page(Arc<Chunk>, fn(&Chunk, &C) -> Sequence<C>),
     /// It is one run, which hangs on nothing: its first element, and when it was inserted.
     Run(Dot, Minute),
     /// They are these, and read in the order of their dots.
-    Straight(Dense),
+    Straight(PackedRuns),
     /// They are these, and what is alive of them in the order of their dots.
-    Mixed(Box<(Dense, C)>),
+    Mixed(Box<(PackedRuns, C)>),
 }
 
-impl<B: Around> Unread<B> {
+impl<B: SequenceBody> Frozen<B> {
     fn build(&self) -> B {
         B::from(match &self.source {
-            Source::Page(page, make) => make(page, &self.shown),
-            Source::Run(start, minute) => {
+            FrozenSource::Page(chunk, make) => make(chunk, &self.shown),
+            FrozenSource::Run(start, minute) => {
                 let run = unread::link(*start, *minute, &self.shown);
                 Sequence::of_run(run, &self.shown)
             }
-            Source::Straight(runs) => Sequence::of_dense(runs, &self.shown),
-            Source::Mixed(runs) => Sequence::of_dense(&runs.0, &runs.1),
+            FrozenSource::Straight(runs) => Sequence::from_packed(runs, &self.shown),
+            FrozenSource::Mixed(runs) => Sequence::from_packed(&runs.0, &runs.1),
         })
     }
 }
 
-impl<B: Around> Deref for PagePart<B> {
+impl<B: SequenceBody> Deref for Lazy<B> {
     type Target = B;
 
     #[inline]
@@ -109,12 +109,12 @@ impl<B: Around> Deref for PagePart<B> {
         match self {
             Self::Built(body) => body,
             Self::Empty => B::empty(),
-            Self::Unread(unread) => unread.built.get_or_init(|| Box::new(unread.build())),
+            Self::Frozen(frozen) => frozen.built.get_or_init(|| Box::new(frozen.build())),
         }
     }
 }
 
-impl<B: Around> DerefMut for PagePart<B> {
+impl<B: SequenceBody> DerefMut for Lazy<B> {
     #[inline]
     fn deref_mut(&mut self) -> &mut B {
         if !matches!(self, Self::Built(_)) {
@@ -127,18 +127,18 @@ impl<B: Around> DerefMut for PagePart<B> {
     }
 }
 
-impl<B: Around> PagePart<B> {
+impl<B: SequenceBody> Lazy<B> {
     /// What was loaded, and checked; `make` makes the sequence of it.
     pub(crate) fn loaded(
-        page: Page,
+        chunk: Chunk,
         shown: B::Content,
-        make: fn(&Page, &B::Content) -> Sequence<B::Content>,
+        make: fn(&Chunk, &B::Content) -> Sequence<B::Content>,
     ) -> Self {
-        Self::unread_of(shown, Source::Page(Arc::new(page), make))
+        Self::from_frozen(shown, FrozenSource::Page(Arc::new(chunk), make))
     }
 
-    pub(super) fn unread_of(shown: B::Content, source: Source<B::Content>) -> Self {
-        Self::Unread(Box::new(Unread {
+    pub(super) fn from_frozen(shown: B::Content, source: FrozenSource<B::Content>) -> Self {
+        Self::Frozen(Box::new(Frozen {
             shown,
             source,
             built: OnceLock::new(),
@@ -150,18 +150,18 @@ impl<B: Around> PagePart<B> {
         *self = Self::Built(match std::mem::take(self) {
             Self::Empty => Box::default(),
             Self::Built(body) => body,
-            Self::Unread(mut unread) => unread
+            Self::Frozen(mut frozen) => frozen
                 .built
                 .take()
-                .unwrap_or_else(|| Box::new(unread.build())),
+                .unwrap_or_else(|| Box::new(frozen.build())),
         });
     }
 
     /// The bytes that it came in, while they are true.
-    pub(crate) fn page(&self) -> Option<&Arc<Page>> {
+    pub(crate) fn chunk(&self) -> Option<&Arc<Chunk>> {
         match self {
-            Self::Unread(unread) => match &unread.source {
-                Source::Page(page, _) => Some(page),
+            Self::Frozen(frozen) => match &frozen.source {
+                FrozenSource::Page(chunk, _) => Some(chunk),
                 _ => None,
             },
             _ => None,
@@ -169,30 +169,30 @@ impl<B: Around> PagePart<B> {
     }
 
     /// What it shows, if nothing else was looked at yet: then there are no marks, and nothing was moved.
-    fn unread(&self) -> Option<&B::Content> {
+    fn frozen(&self) -> Option<&B::Content> {
         match self {
-            Self::Unread(unread) => Some(&unread.shown),
+            Self::Frozen(frozen) => Some(&frozen.shown),
             _ => None,
         }
     }
 }
 
-impl TextPart {
+impl LazyText {
     /// How much is shown.
     pub(crate) fn extent(&self) -> Extent {
-        let chars = self.unread().map(Content::extent);
+        let chars = self.frozen().map(Content::extent);
         chars.unwrap_or_else(|| self.chars.extent())
     }
 
     /// How many dots are alive.
     pub(crate) fn live_len(&self) -> usize {
-        let chars = self.unread().map(|chars| chars.extent().chars);
+        let chars = self.frozen().map(|chars| chars.extent().chars);
         chars.unwrap_or_else(|| TextBody::live_len(self))
     }
 
     /// As [`TextBody::segments`].
     pub(crate) fn segments(&self) -> Vec<Segment> {
-        let Some(chars) = self.unread() else {
+        let Some(chars) = self.frozen() else {
             return TextBody::segments(self);
         };
         let text = Some(chars.as_str()).filter(|text| !text.is_empty());
@@ -205,31 +205,31 @@ impl TextPart {
     }
 }
 
-impl fmt::Display for TextPart {
+impl fmt::Display for LazyText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.unread() {
+        match self.frozen() {
             Some(chars) => f.write_str(chars.as_str()),
             None => self.chars.fmt(f),
         }
     }
 }
 
-impl ListPart {
+impl LazyList {
     /// How many elements there are.
     pub(crate) fn len(&self) -> usize {
-        let cells = self.unread().map(|cells| cells.all().len());
+        let cells = self.frozen().map(|cells| cells.all().len());
         cells.unwrap_or_else(|| ListBody::len(self))
     }
 
     /// How many dots are alive.
     pub(crate) fn live_len(&self) -> usize {
-        let cells = self.unread().map(|cells| cells.all().len());
+        let cells = self.frozen().map(|cells| cells.all().len());
         cells.unwrap_or_else(|| ListBody::live_len(self))
     }
 
     /// What is at an index; O(log n).
     pub(crate) fn at(&self, index: usize) -> Option<Element<'_>> {
-        match self.unread() {
+        match self.frozen() {
             Some(cells) => cells.all().iter().nth(index).and_then(Element::of),
             None => self.get(index).map(|(_, element)| element),
         }
@@ -244,17 +244,17 @@ impl ListPart {
         int: impl Fn(i64) -> T + 'a,
         mut other: impl FnMut(Option<Dot>, Element<'a>) -> T + 'a,
     ) -> impl Iterator<Item = T> + 'a {
-        let unread = list.and_then(Self::unread).map(Cells::all);
-        let built = list.filter(|_| unread.is_none()).map(|list| &**list);
+        let frozen = list.and_then(Self::frozen).map(Cells::all);
+        let built = list.filter(|_| frozen.is_none()).map(|list| &**list);
         let mut parts = built.map(|list| list.cells.shown());
         // What is left of the part that was reached, and the dot of the next of these cells.
-        let (mut ints, mut cells) = unread.map(CellsView::both).unwrap_or_default();
+        let (mut ints, mut cells) = frozen.map(CellsView::both).unwrap_or_default();
         let mut next: Option<Dot> = None;
         plain(std::iter::from_fn(move || {
             if let Some(&number) = ints.split_off_first() {
                 return Some(int(number));
             }
-            apart(|| loop {
+            chunked(|| loop {
                 let Some(cell) = cells.split_off_first().map(CellRef::Any) else {
                     let (start, part) = parts.as_mut()?.next()?;
                     (next, (ints, cells)) = (Some(start), part.both());
@@ -277,6 +277,6 @@ impl ListPart {
 
 /// Keeps what is called out of its caller, which stays small enough to go into its own.
 #[cfg_attr(not(target_arch = "wasm32"), inline(never))]
-fn apart<T>(call: impl FnOnce() -> T) -> T {
+fn chunked<T>(call: impl FnOnce() -> T) -> T {
     call()
 }

@@ -12,21 +12,21 @@ use crate::{OrSet, PnCounter, Value};
 /// What is empty until it is first changed: of a container that a peer names in three bytes no more is
 /// made than its name.
 #[derive(Clone, Debug)]
-pub(crate) struct Part<T>(Option<Box<T>>);
+pub(crate) struct LazyBox<T>(Option<Box<T>>);
 
-impl<T> Default for Part<T> {
+impl<T> Default for LazyBox<T> {
     fn default() -> Self {
         Self(None)
     }
 }
 
 /// What has an empty one that all share.
-pub(crate) trait Shared: Default + 'static {
+pub(crate) trait SharedEmpty: Default + 'static {
     /// That one.
     fn empty() -> &'static Self;
 }
 
-impl<T: Shared> Deref for Part<T> {
+impl<T: SharedEmpty> Deref for LazyBox<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -34,7 +34,7 @@ impl<T: Shared> Deref for Part<T> {
     }
 }
 
-impl<T: Shared> DerefMut for Part<T> {
+impl<T: SharedEmpty> DerefMut for LazyBox<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.0.get_or_insert_default()
     }
@@ -50,7 +50,7 @@ macro_rules! shared {
 
         static EMPTY: LazyLock<Empty> = LazyLock::new(Default::default);
 
-        $(impl Shared for $part {
+        $(impl SharedEmpty for $part {
             fn empty() -> &'static Self {
                 &EMPTY.$name
             }

@@ -3,45 +3,45 @@
 use std::borrow::Cow;
 
 use super::cell::Cells;
-use super::text::{Span, TextItems};
-use super::{Body, BodyItems, Entries};
+use super::text::{MarkSpan, TextPayload};
+use super::{Body, BodyPayload, EntriesView};
 use crate::counter::Tally;
-use crate::name::Name;
+use crate::name::KeyString;
 use crate::sequence::content::{Chars, Content};
-use crate::sequence::dense::Dense;
+use crate::sequence::dense::PackedRuns;
 use crate::sequence::link::RunLink;
-use crate::sequence::table::{Frame, Head, Piece, Sink, TableBuilder};
+use crate::sequence::table::{Piece, RunHeader, RunSink, RunStructure, TableBuilder};
 use crate::sequence::RunItems;
 use crate::{DotRun, DotStore, Interval, Kind, Minute, ReplicaId, Sequence, Value};
 
 /// What a delta says of a container, without a copy of what it says it of.
-pub(crate) enum Said<'a> {
+pub(crate) enum PayloadView<'a> {
     Map {
-        values: Entries<'a, Name, Value>,
-        children: Entries<'a, (Name, Kind), ()>,
+        values: EntriesView<'a, KeyString, Value>,
+        children: EntriesView<'a, (KeyString, Kind), ()>,
     },
-    List(Runs<'a, Cells>),
+    List(RunsView<'a, Cells>),
     Text {
-        runs: Runs<'a, Chars>,
-        marks: Entries<'a, Span, Value>,
+        runs: RunsView<'a, Chars>,
+        marks: EntriesView<'a, MarkSpan, Value>,
     },
-    Set(Entries<'a, Value, ()>),
+    Set(EntriesView<'a, Value, ()>),
     Counter(Cow<'a, [Tally]>),
-    Tree(Runs<'a, Cells>),
+    Tree(RunsView<'a, Cells>),
 }
 
 /// The runs of a sequence, in order of dot.
-pub(crate) enum Runs<'a, C: Content> {
+pub(crate) enum RunsView<'a, C: Content> {
     /// At most one, of one piece, and what that holds if it is alive.
     Lone(Option<(RunLink, Option<&'a C>)>),
     /// With what is alive of them.
-    Many(&'a Frame, &'a C),
-    Dense(&'a Dense, &'a C),
+    Many(&'a RunStructure, &'a C),
+    Dense(&'a PackedRuns, &'a C),
     /// All of a sequence that is in the interval, which is all.
     Stored(&'a Sequence<C>, Interval<'a>),
 }
 
-impl<'a, C: Content> From<&'a RunItems<C>> for Runs<'a, C> {
+impl<'a, C: Content> From<&'a RunItems<C>> for RunsView<'a, C> {
     fn from(runs: &'a RunItems<C>) -> Self {
         match runs.many() {
             Some(table) => Self::Many(table.frame(), table.content()),
@@ -50,15 +50,15 @@ impl<'a, C: Content> From<&'a RunItems<C>> for Runs<'a, C> {
     }
 }
 
-impl<C: Content> From<&Runs<'_, C>> for RunItems<C> {
-    fn from(runs: &Runs<'_, C>) -> Self {
+impl<C: Content> From<&RunsView<'_, C>> for RunItems<C> {
+    fn from(runs: &RunsView<'_, C>) -> Self {
         let mut table = TableBuilder::with_capacity(1);
         runs.give(&mut table);
         Self::from(table.finish())
     }
 }
 
-impl<C: Content> Runs<'_, C> {
+impl<C: Content> RunsView<'_, C> {
     /// Calls back with the dots of each.
     pub(super) fn for_each_dots(&self, mut each: impl FnMut(DotRun)) {
         match self {
@@ -108,7 +108,7 @@ impl<C: Content> Runs<'_, C> {
                 for head in heads {
                     each(head.start.replica);
                 }
-                let parents = heads.iter().filter_map(Head::parent);
+                let parents = heads.iter().filter_map(RunHeader::parent);
                 parents.for_each(|parent| each(parent.replica));
             }
             // What hangs on what is all there.
@@ -132,7 +132,7 @@ impl<C: Content> Runs<'_, C> {
     }
 
     /// Gives them out.
-    pub(crate) fn give(&self, sink: &mut dyn Sink<C>) {
+    pub(crate) fn give(&self, sink: &mut dyn RunSink<C>) {
         match self {
             Self::Lone(None) => sink.content(&[]),
             Self::Lone(Some((run, content))) => {
@@ -148,21 +148,21 @@ impl<C: Content> Runs<'_, C> {
     }
 }
 
-impl<'a> From<&'a BodyItems> for Said<'a> {
-    fn from(items: &'a BodyItems) -> Self {
+impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
+    fn from(items: &'a BodyPayload) -> Self {
         match items {
-            BodyItems::Map { values, children } => Self::Map {
-                values: Entries::Items(values),
-                children: Entries::Items(children),
+            BodyPayload::Map { values, children } => Self::Map {
+                values: EntriesView::Items(values),
+                children: EntriesView::Items(children),
             },
-            BodyItems::List(runs) => Self::List(runs.into()),
-            BodyItems::Text(TextItems { runs, marks }) => Self::Text {
+            BodyPayload::List(runs) => Self::List(runs.into()),
+            BodyPayload::Text(TextPayload { runs, marks }) => Self::Text {
                 runs: runs.into(),
-                marks: Entries::Items(marks),
+                marks: EntriesView::Items(marks),
             },
-            BodyItems::Set(items) => Self::Set(Entries::Items(items)),
-            BodyItems::Counter(tallies) => Self::Counter(Cow::Borrowed(tallies)),
-            BodyItems::Tree(runs) => Self::Tree(runs.into()),
+            BodyPayload::Set(items) => Self::Set(EntriesView::Items(items)),
+            BodyPayload::Counter(tallies) => Self::Counter(Cow::Borrowed(tallies)),
+            BodyPayload::Tree(runs) => Self::Tree(runs.into()),
         }
     }
 }
@@ -179,31 +179,31 @@ impl Body {
     }
 
     /// All of it.
-    pub(crate) fn said<'a>(&'a self, all: Interval<'a>) -> Said<'a> {
+    pub(crate) fn payload<'a>(&'a self, all: Interval<'a>) -> PayloadView<'a> {
         match self {
-            Self::Map(map) => Said::Map {
-                values: Entries::Stored(&map.values),
-                children: Entries::Stored(&map.children),
+            Self::Map(map) => PayloadView::Map {
+                values: EntriesView::Stored(&map.values),
+                children: EntriesView::Stored(&map.children),
             },
-            Self::List(list) => Said::List(Runs::Stored(&list.cells, all)),
+            Self::List(list) => PayloadView::List(RunsView::Stored(&list.cells, all)),
             Self::Text(text) => match text.runs() {
-                Some(runs) => Said::Text {
+                Some(runs) => PayloadView::Text {
                     runs,
-                    marks: Entries::Items(&[]),
+                    marks: EntriesView::Items(&[]),
                 },
-                None => Said::Text {
-                    runs: Runs::Stored(&text.chars, all),
-                    marks: Entries::Stored(&text.marks),
+                None => PayloadView::Text {
+                    runs: RunsView::Stored(&text.chars, all),
+                    marks: EntriesView::Stored(&text.marks),
                 },
             },
-            Self::Set(set) => Said::Set(Entries::Stored(set.elements())),
-            Self::Counter(counter) => Said::Counter(Cow::Owned(counter.collect(all))),
-            Self::Tree(tree) => Said::Tree(Runs::Stored(&tree.cells, all)),
+            Self::Set(set) => PayloadView::Set(EntriesView::Stored(set.elements())),
+            Self::Counter(counter) => PayloadView::Counter(Cow::Owned(counter.collect(all))),
+            Self::Tree(tree) => PayloadView::Tree(RunsView::Stored(&tree.cells, all)),
         }
     }
 }
 
-impl Said<'_> {
+impl PayloadView<'_> {
     /// Whether it says so many things at least.
     pub(crate) fn has(&self, count: usize) -> bool {
         match self {

@@ -13,19 +13,21 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::anchors::Anchors;
+use super::anchors::AnchorIndex;
 use super::TextPatch;
 use crate::map::MapItem;
 use crate::sequence::content::{Chars, Content, Extent, Unit};
 use crate::sequence::run::Side;
 use crate::sequence::Patch;
-use crate::sequence::{Built, RunItems};
-use crate::{Change, Dot, DotSet, DotStore, EditError, LwwMap, Stamp, Text, Value, VersionVector};
+use crate::sequence::{Prebuilt, RunItems};
+use crate::{
+    Change, Dot, DotSet, DotStore, EditError, LwwMap, Text, Timestamp, Value, VersionVector,
+};
 
 mod marks;
 mod places;
 
-pub(crate) use places::Places;
+pub(crate) use places::MarkPositions;
 
 /// One end of a mark, or a place of a cursor: right before or right after a character.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
@@ -37,7 +39,7 @@ pub(crate) struct Anchor {
 
 /// What a mark says, but its value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Span {
+pub(crate) struct MarkSpan {
     pub(crate) name: String,
     pub(crate) start: Anchor,
     pub(crate) end: Anchor,
@@ -93,9 +95,9 @@ pub struct Segment {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct TextBody {
     pub(crate) chars: Text,
-    pub(crate) marks: LwwMap<Span, Value>,
+    pub(crate) marks: LwwMap<MarkSpan, Value>,
     /// The marks by the characters that they end beside.
-    anchored: Anchors,
+    anchored: AnchorIndex,
     /// The seq of the last own character. As long as that is the last own change and its pen is held, no mark ends among the
     /// deleted ones after it.
     typed: u64,
@@ -103,21 +105,21 @@ pub(crate) struct TextBody {
 
 /// What a delta says of a text.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(crate) struct TextItems {
+pub(crate) struct TextPayload {
     pub(crate) runs: RunItems<Chars>,
-    pub(crate) marks: Vec<MapItem<Span, Value>>,
+    pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
 }
 
-impl crate::Rank for Span {}
+impl crate::KeyPrefix for MarkSpan {}
 
-impl TextItems {
+impl TextPayload {
     /// The characters that the marks are anchored on.
     pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> + '_ {
         plain(self.marks.iter().flat_map(|item| item.key.anchors()))
     }
 }
 
-impl Span {
+impl MarkSpan {
     fn expand(&self) -> Expand {
         let before = (self.start.side == Side::Right) == self.start.at.is_some();
         let after = (self.end.side == Side::Left) == self.end.at.is_some();
@@ -178,7 +180,7 @@ impl TextBody {
         if inserted > 0 {
             let (left, right) = self.gap(start.chars);
             self.chars.insert_between(left, right, chars, change);
-            self.chars.hold_pen_after(change);
+            self.chars.set_cursor_after(change);
             self.typed = change.last();
         }
         if start != end {
@@ -221,13 +223,13 @@ impl TextBody {
     }
 
     /// The spans of the marks that end beside a character, or at the start or end of the text.
-    fn spans_beside(&self, at: Option<Dot>) -> impl Iterator<Item = &Span> {
+    fn spans_beside(&self, at: Option<Dot>) -> impl Iterator<Item = &MarkSpan> {
         let marks = self.anchored.beside(at);
         marks.filter_map(|mark| self.marks.key_of(mark))
     }
 
     /// The marks that cover nothing, after what stood at an offset was deleted.
-    fn empty_marks(&self, offset: usize) -> BTreeSet<Span> {
+    fn empty_marks(&self, offset: usize) -> BTreeSet<MarkSpan> {
         if self.anchored.is_empty() {
             return BTreeSet::new();
         }
@@ -248,7 +250,7 @@ impl TextBody {
         empty.cloned().collect()
     }
 
-    fn drop_marks(&mut self, spans: BTreeSet<Span>, by: Dot, change: &mut Change) {
+    fn drop_marks(&mut self, spans: BTreeSet<MarkSpan>, by: Dot, change: &mut Change) {
         for span in spans {
             if let (Some(dropped), Some(register)) =
                 (&mut change.dropped_marks, self.marks.register(&span))
@@ -283,9 +285,9 @@ impl TextBody {
     /// Adds a mark beside those of the same span, as of this time.
     pub(crate) fn put_mark(
         &mut self,
-        span: &Span,
+        span: &MarkSpan,
         value: Value,
-        stamp: Stamp,
+        stamp: Timestamp,
         change: &mut Change,
     ) -> Dot {
         let mark = self.marks.add(span.clone(), value, stamp, change);
@@ -354,14 +356,14 @@ impl TextBody {
     /// Takes in what is new; gives what a reader sees of it.
     pub(crate) fn join(
         &mut self,
-        items: &TextItems,
-        built: Option<Built<Chars>>,
-        (seen, is_told): (&VersionVector, bool),
+        items: &TextPayload,
+        built: Option<Prebuilt<Chars>>,
+        (seen, emits_events): (&VersionVector, bool),
     ) -> Vec<TextPatch> {
         let mut patches = Vec::new();
-        let told = is_told.then_some(&mut patches);
+        let event = emits_events.then_some(&mut patches);
         self.chars
-            .join_with(&items.runs, built, items.anchors(), seen, told);
+            .join_with(&items.runs, built, items.anchors(), seen, event);
         let new = items
             .marks
             .iter()
@@ -370,9 +372,9 @@ impl TextBody {
             self.anchored.insert(key, sibling.dot);
             self.typed = 0;
         }
-        self.marks.take_in(Cow::Borrowed(&items.marks), seen);
-        let marked = is_told.then(|| self.reach(&mut new.map(|item| &item.key)));
-        told_of(patches, marked.flatten())
+        self.marks.absorb(Cow::Borrowed(&items.marks), seen);
+        let marked = emits_events.then(|| self.reach(&mut new.map(|item| &item.key)));
+        patches_of(patches, marked.flatten())
     }
 
     /// Removes those of the dots that are alive.
@@ -389,7 +391,7 @@ impl TextBody {
             marked = self.reach(&mut spans.into_iter());
             self.marks.remove(dots, &mut BTreeSet::new());
         }
-        told_of(patches, marked)
+        patches_of(patches, marked)
     }
 
     /// From its start to its end.
@@ -398,7 +400,7 @@ impl TextBody {
     }
 
     /// A range in which all of these are, if there are any.
-    fn reach(&self, spans: &mut dyn Iterator<Item = &Span>) -> Option<(Extent, Extent)> {
+    fn reach(&self, spans: &mut dyn Iterator<Item = &MarkSpan>) -> Option<(Extent, Extent)> {
         let mut reach = None;
         for (count, span) in spans.enumerate() {
             let ends = self.resolve(span.start).zip(self.resolve(span.end));
@@ -434,10 +436,10 @@ impl TextBody {
 }
 
 /// What a reader is told of what happened to the characters, and of marks.
-fn told_of(patches: Vec<Patch<Chars>>, marked: Option<(Extent, Extent)>) -> Vec<TextPatch> {
-    let mut told: Vec<_> = patches.into_iter().map(TextPatch::from).collect();
+fn patches_of(patches: Vec<Patch<Chars>>, marked: Option<(Extent, Extent)>) -> Vec<TextPatch> {
+    let mut event: Vec<_> = patches.into_iter().map(TextPatch::from).collect();
     if let Some(range) = marked {
-        told.extend(TextPatch::of_marks(range));
+        event.extend(TextPatch::of_marks(range));
     }
-    told
+    event
 }

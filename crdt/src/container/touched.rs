@@ -1,12 +1,12 @@
 //! What a change touched.
 
-use crate::sorted::Sorted;
+use crate::sorted::ChunkedVec;
 
 /// What a change touched: keys or nodes, in order, each once. One takes little more than itself, which a
 /// tree's node for eleven does not.
 #[derive(Clone)]
 pub struct Touched<T> {
-    all: Sorted<T>,
+    all: ChunkedVec<T>,
 }
 
 impl<T: std::fmt::Debug> std::fmt::Debug for Touched<T> {
@@ -18,7 +18,7 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Touched<T> {
 impl<T> Default for Touched<T> {
     fn default() -> Self {
         Self {
-            all: Sorted::default(),
+            all: ChunkedVec::default(),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! All nodes stand in one sequence, whose order is that of the children of each. A node is named by the
 //! dot of the cell that made it, which also says under which node; moving it puts a [`Cell::Place`],
-//! in place of those that were seen, and bringing back a deleted one a [`Cell::Again`]. Concurrent moves
+//! in place of those that were seen, and bringing back a deleted one a [`Cell::Restore`]. Concurrent moves
 //! may close a cycle, and no copy could know: so
 //! the parents are made out when the tree is read. Of all places, and of what was said when the nodes
 //! were made, those count that come first by (stamp, dot), from the greatest down, leaving out what
@@ -16,29 +16,29 @@ mod shape;
 mod siblings;
 
 use crate::ordered::BTreeSet;
-pub(crate) use shape::Shape;
+pub(crate) use shape::Hierarchy;
 use std::sync::OnceLock;
 
-use super::cell::{Again, Cell, Cells, Moved, Places};
+use super::cell::{Cell, Cells, MoveIndex, MoveOp, RestoreOp};
 use super::Touched;
-use crate::document::Departure;
-use crate::sequence::near::{Returned, Spot};
-use crate::sequence::{Built, RunItems};
-use crate::{Change, Dot, DotRun, DotSet, DotStore, EditError, Sequence, Stamp, VersionVector};
+use crate::document::DeletedItem;
+use crate::sequence::near::{LastRestored, RestorePoint};
+use crate::sequence::{Prebuilt, RunItems};
+use crate::{Change, Dot, DotRun, DotSet, DotStore, EditError, Sequence, Timestamp, VersionVector};
 
 #[derive(Clone, Default, Debug)]
 pub(crate) struct TreeBody {
     pub(crate) cells: Sequence<Cells>,
-    places: Places,
+    places: MoveIndex,
     /// The cells that made nodes once more.
-    again: Places,
+    again: MoveIndex,
     /// The nodes of whose data something lives: of use once they are deleted.
     inside: BTreeSet<Dot>,
     live: usize,
     /// Made out when it is first asked for after a change.
-    shape: OnceLock<Shape>,
+    shape: OnceLock<Hierarchy>,
     /// How many changes there were after which it had to be, wrapping.
-    pub(crate) reshuffles: u32,
+    pub(crate) rebuild_count: u32,
 }
 
 impl TreeBody {
@@ -47,8 +47,8 @@ impl TreeBody {
     }
 
     /// Which node is where; O(1) but after a merge of much: then O(n log n).
-    pub(crate) fn shape(&self) -> &Shape {
-        self.shape.get_or_init(|| self.make_out())
+    pub(crate) fn shape(&self) -> &Hierarchy {
+        self.shape.get_or_init(|| self.compute())
     }
 
     /// A cell that has content.
@@ -77,7 +77,7 @@ impl TreeBody {
         let right = self.cells.alive_after(left);
         let cell = Cell::Node { under };
         let cell = match again {
-            Some(of) => Cell::Again(Box::new(Again { of, cell })),
+            Some(of) => Cell::Restore(Box::new(RestoreOp { of, cell })),
             None => cell,
         };
         let dot = (self.cells).insert_between(left, right, cell.clone().into(), change);
@@ -107,7 +107,7 @@ impl TreeBody {
         let left = self.left_of(under, index, Some(node))?;
         let right = self.cells.alive_after(left);
         let stamp = change.stamp();
-        let cell = Cell::Place(Box::new(Moved {
+        let cell = Cell::Place(Box::new(MoveOp {
             of: node,
             under,
             stamp,
@@ -126,7 +126,7 @@ impl TreeBody {
 
     /// Whether a node can have a place again: not where that is in the node itself, unless what closes the cycle had to give way
     /// before, as it is older.
-    pub(crate) fn may_put(&self, node: Dot, place: &Moved) -> bool {
+    pub(crate) fn may_put(&self, node: Dot, place: &MoveOp) -> bool {
         let shape = self.shape();
         if !shape.is_within(place.under, node) {
             return true;
@@ -203,10 +203,10 @@ impl TreeBody {
     pub(super) fn others_of<'a>(
         &'a self,
         dots: &'a DotSet,
-    ) -> impl Iterator<Item = (Dot, Departure)> + 'a {
+    ) -> impl Iterator<Item = (Dot, DeletedItem)> + 'a {
         dots.dots().filter_map(|dot| match self.cell(dot)? {
-            Cell::Again(again) => Some((dot, Departure::Node(again.of))),
-            Cell::Place(_) => Some((dot, Departure::Nothing)),
+            Cell::Restore(again) => Some((dot, DeletedItem::Node(again.of))),
+            Cell::Place(_) => Some((dot, DeletedItem::Nothing)),
             _ => None,
         })
     }
@@ -236,15 +236,15 @@ impl TreeBody {
     }
 
     /// Puts a cell where another stood; gives the node that it is about.
-    pub(crate) fn put_again(
+    pub(crate) fn restore_element(
         &mut self,
-        spot: Spot,
+        spot: RestorePoint,
         cell: &Cell,
-        before: &mut Returned,
+        before: &mut LastRestored,
         change: &mut Change,
     ) -> Option<Dot> {
         let content = cell.clone().into();
-        let dot = self.cells.put_again(spot, content, before, change);
+        let dot = self.cells.restore_element(spot, content, before, change);
         self.live += 1;
         let node = self.learn(dot, cell);
         self.settle(&node.into_iter().collect(), None);
@@ -259,8 +259,8 @@ impl TreeBody {
                 self.places.insert(moved.of, moved.stamp, dot);
                 Some(moved.of)
             }
-            Cell::Again(again) => {
-                self.again.insert(again.of, Stamp::default(), dot);
+            Cell::Restore(again) => {
+                self.again.insert(again.of, Timestamp::default(), dot);
                 Some(again.of)
             }
             Cell::Value(_) | Cell::Child(_) => None,
@@ -276,7 +276,7 @@ impl TreeBody {
     pub(crate) fn join(
         &mut self,
         items: &RunItems<Cells>,
-        built: Option<Built<Cells>>,
+        built: Option<Prebuilt<Cells>>,
         seen: &VersionVector,
     ) -> Touched<Dot> {
         self.cells.join_with(items, built, [], seen, None);

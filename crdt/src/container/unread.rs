@@ -3,14 +3,14 @@
 
 use std::ops::Range;
 
-use super::page::Source;
-use super::text::{TextBody, TextItems};
-use super::{Runs, TextPart, TextPatch, PAGE_MIN};
+use super::page::FrozenSource;
+use super::text::{TextBody, TextPayload};
+use super::{LazyText, RunsView, TextPatch, CHUNK_MIN};
 use crate::sequence::content::{Chars, Content, Extent, Unit};
 use crate::sequence::link::RunLink;
 use crate::sequence::run::Side;
-use crate::sequence::ties::Ties;
-use crate::sequence::{Built, RunItems};
+use crate::sequence::ties::ParentGraph;
+use crate::sequence::{Prebuilt, RunItems};
 use crate::{
     Change, Dot, DotRun, DotSet, DotStore, EditError, Interval, Minute, Sequence, VersionVector,
 };
@@ -26,7 +26,7 @@ pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLi
     }
 }
 
-impl TextItems {
+impl TextPayload {
     /// Whether there is nothing in them that was not seen before.
     fn are_seen(&self, seen: &VersionVector) -> bool {
         let is_seen = |run: RunLink| run.dots.end() <= seen.get(run.dots.start.replica) + 1;
@@ -45,37 +45,37 @@ impl TextItems {
         };
         let living: usize = self.runs.contents().map(|part| part.extent().chars).sum();
         self.marks.is_empty()
-            && living < PAGE_MIN
+            && living < CHUNK_MIN
             && self.runs.links().all(&mut fits)
             && self.runs.many().is_none_or(|runs| runs.frame().is_joined())
     }
 
     /// Whether what they show is known without a sequence of them.
-    fn are_straight(&self) -> bool {
+    fn are_linear(&self) -> bool {
         match (self.runs.many(), self.runs.lone()) {
-            (Some(table), _) => table.frame().is_straight(),
+            (Some(table), _) => table.frame().is_linear(),
             (None, [run]) => run.parent.is_none() && run.lone().is_some(),
             (None, _) => false,
         }
     }
 
     /// Whether it is sure, without a sequence of them, that they are one.
-    fn hang_together(&self) -> bool {
-        let ties = Ties::among(self.runs.len(), || self.runs.links());
-        ties.is_some_and(|ties| ties.finish().1)
+    fn is_connected(&self) -> bool {
+        let parent_graph = ParentGraph::among(self.runs.len(), || self.runs.links());
+        parent_graph.is_some_and(|parent_graph| parent_graph.finish().1)
     }
 
     /// The text that they are, if they are one; `built` is its sequence, if that was made.
-    fn unread(&self, built: Option<&Sequence<Chars>>) -> Option<TextPart> {
-        if self.are_straight() {
+    fn frozen(&self, built: Option<&Sequence<Chars>>) -> Option<LazyText> {
+        if self.are_linear() {
             let shown = self.runs.contents().next()?.clone();
             let source = if let Some(table) = self.runs.many() {
-                Source::Straight(table.frame().into())
+                FrozenSource::Straight(table.frame().into())
             } else {
                 let run = self.runs.link(0);
-                Source::Run(run.dots.start, run.minute)
+                FrozenSource::Run(run.dots.start, run.minute)
             };
-            return Some(TextPart::unread_of(shown, source));
+            return Some(LazyText::from_frozen(shown, source));
         }
         let table = self.runs.many()?;
         let shown = match built {
@@ -83,16 +83,19 @@ impl TextItems {
             None => self.runs.shown()?,
         };
         let runs = (table.frame().into(), table.content().clone());
-        Some(TextPart::unread_of(shown, Source::Mixed(Box::new(runs))))
+        Some(LazyText::from_frozen(
+            shown,
+            FrozenSource::Mixed(Box::new(runs)),
+        ))
     }
 }
 
 /// A text of so many runs stays as it is: it would take long to make its sequence again.
 const RUNS_MAX: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
-impl TextPart {
+impl LazyText {
     /// Keeps no more than its runs and what it shows, if it is short: until somebody writes in it again.
-    pub(crate) fn put_away(&mut self) {
+    pub(crate) fn freeze(&mut self) {
         let Self::Built(text) = self else {
             return;
         };
@@ -106,36 +109,36 @@ impl TextPart {
             from: &from,
             to: &to,
         };
-        let items = TextItems {
+        let items = TextPayload {
             runs: text.chars.collect(all),
             marks: Vec::new(),
         };
         if items.are_short(&from) {
-            if let Some(unread) = items.unread(Some(&text.chars)) {
-                *self = unread;
+            if let Some(frozen) = items.frozen(Some(&text.chars)) {
+                *self = frozen;
             }
         }
     }
 
     /// Its runs, if no more than that is kept.
-    pub(crate) fn runs(&self) -> Option<Runs<'_, Chars>> {
-        let Self::Unread(unread) = self else {
+    pub(crate) fn runs(&self) -> Option<RunsView<'_, Chars>> {
+        let Self::Frozen(frozen) = self else {
             return None;
         };
-        let shown = &unread.shown;
-        match &unread.source {
-            Source::Run(start, minute) => Some(Runs::Lone(Some((
+        let shown = &frozen.shown;
+        match &frozen.source {
+            FrozenSource::Run(start, minute) => Some(RunsView::Lone(Some((
                 link(*start, *minute, shown),
                 Some(shown),
             )))),
-            Source::Straight(runs) => Some(Runs::Dense(runs, shown)),
-            Source::Mixed(runs) => Some(Runs::Dense(&runs.0, &runs.1)),
-            Source::Page(..) => None,
+            FrozenSource::Straight(runs) => Some(RunsView::Dense(runs, shown)),
+            FrozenSource::Mixed(runs) => Some(RunsView::Dense(&runs.0, &runs.1)),
+            FrozenSource::Page(..) => None,
         }
     }
 
     /// The same, and whether they are in an interval; `None` also where a part of them is.
-    pub(crate) fn runs_in(&self, interval: Interval<'_>) -> Option<(Runs<'_, Chars>, bool)> {
+    pub(crate) fn runs_in(&self, interval: Interval<'_>) -> Option<(RunsView<'_, Chars>, bool)> {
         let runs = self.runs()?;
         let (mut are_in, mut are_out) = (true, true);
         runs.for_each_dots(|DotRun { start, len }| {
@@ -149,14 +152,14 @@ impl TextPart {
     }
 
     /// As [`DotStore::collect`].
-    pub(crate) fn collect(&self, interval: Interval<'_>) -> TextItems {
+    pub(crate) fn collect(&self, interval: Interval<'_>) -> TextPayload {
         match self.runs_in(interval) {
-            None => TextItems {
+            None => TextPayload {
                 runs: self.chars.collect(interval),
                 marks: self.marks.collect(interval),
             },
-            Some((_, false)) => TextItems::default(),
-            Some((runs, true)) => TextItems {
+            Some((_, false)) => TextPayload::default(),
+            Some((runs, true)) => TextPayload {
                 runs: RunItems::from(&runs),
                 marks: Vec::new(),
             },
@@ -178,11 +181,11 @@ impl TextPart {
 
     /// Whether it is sure that the items can be taken in, without a look at its sequence: when there is nothing new in them, or
     /// nothing but them.
-    pub(crate) fn takes(&self, items: &TextItems, seen: &VersionVector) -> bool {
+    pub(crate) fn takes(&self, items: &TextPayload, seen: &VersionVector) -> bool {
         match self {
             Self::Built(_) => false,
-            Self::Empty if items.are_short(seen) => items.are_straight() || items.hang_together(),
-            Self::Empty | Self::Unread(_) => items.are_seen(seen),
+            Self::Empty if items.are_short(seen) => items.are_linear() || items.is_connected(),
+            Self::Empty | Self::Frozen(_) => items.are_seen(seen),
         }
     }
 
@@ -199,11 +202,11 @@ impl TextPart {
         }
         let chars = Chars::from(text);
         let len = chars.extent().chars;
-        if len == 0 || len >= PAGE_MIN {
+        if len == 0 || len >= CHUNK_MIN {
             return TextBody::replace(self, unit, range, text, change);
         }
-        let source = Source::Run(change.dots(len as u64), change.stamp().into());
-        *self = Self::unread_of(chars, source);
+        let source = FrozenSource::Run(change.dots(len as u64), change.stamp().into());
+        *self = Self::from_frozen(chars, source);
         Ok(<(Extent, Extent)>::default())
     }
 
@@ -214,7 +217,9 @@ impl TextPart {
             return text.chars.typed(dots);
         }
         match self.runs()? {
-            Runs::Lone(Some((run, Some(chars)))) if run.dots == dots => Some((run, chars.as_str())),
+            RunsView::Lone(Some((run, Some(chars)))) if run.dots == dots => {
+                Some((run, chars.as_str()))
+            }
             _ => None,
         }
     }
@@ -222,28 +227,28 @@ impl TextPart {
     /// As [`TextBody::join`].
     pub(crate) fn join(
         &mut self,
-        items: &TextItems,
-        built: Option<Built<Chars>>,
-        (seen, is_told): (&VersionVector, bool),
+        items: &TextPayload,
+        built: Option<Prebuilt<Chars>>,
+        (seen, emits_events): (&VersionVector, bool),
     ) -> Vec<TextPatch> {
         if matches!(self, Self::Empty) && items.are_short(seen) {
-            if let Some(unread) = items.unread(built.as_deref()) {
-                *self = unread;
-                let shown = is_told.then(|| self.to_string());
-                let told = shown
+            if let Some(frozen) = items.frozen(built.as_deref()) {
+                *self = frozen;
+                let shown = emits_events.then(|| self.to_string());
+                let event = shown
                     .filter(|shown| !shown.is_empty())
                     .map(|inserted| TextPatch {
                         at: Extent::default(),
                         deleted: Extent::default(),
                         inserted,
                     });
-                return told.into_iter().collect();
+                return event.into_iter().collect();
             }
         }
         if !matches!(self, Self::Built(_)) && items.are_seen(seen) {
             return Vec::new();
         }
-        TextBody::join(self, items, built, (seen, is_told))
+        TextBody::join(self, items, built, (seen, emits_events))
     }
 }
 
@@ -252,7 +257,7 @@ mod tests {
     use super::*;
     use crate::sequence::run::{PieceItem, RunItem};
     use crate::testing::test;
-    use crate::{ReplicaId, Stamp};
+    use crate::{ReplicaId, Timestamp};
 
     fn run(seq: u64, parent: Option<u64>, side: Side, text: &str) -> RunItem<Chars> {
         let dot = |seq| Dot::new(ReplicaId::new(1), seq);
@@ -269,12 +274,12 @@ mod tests {
         }
     }
 
-    fn text(runs: &[RunItem<Chars>]) -> TextPart {
-        let items = TextItems {
+    fn text(runs: &[RunItem<Chars>]) -> LazyText {
+        let items = TextPayload {
             runs: runs.to_vec().into(),
             marks: Vec::new(),
         };
-        let mut text = TextPart::default();
+        let mut text = LazyText::default();
         let patches = text.join(&items, None, (&VersionVector::new(), true));
         assert_eq!(patches.len(), 1);
         assert_eq!(patches[0].inserted, text.to_string());
@@ -288,23 +293,23 @@ mod tests {
             run(9, Some(4), Side::Left, "p he"),
         ]);
         assert_eq!(text.to_string(), "help hed");
-        assert!(matches!(text, TextPart::Unread(_)));
+        assert!(matches!(text, LazyText::Frozen(_)));
     }
 
     #[test]
     fn what_was_written_is_put_away_and_taken_out_again() {
         let mut text = text(&[run(1, None, Side::Right, "held")]);
         let mut seq = 4;
-        let mut type_in = |text: &mut TextPart, range: Range<usize>, typed: &str| {
+        let mut type_in = |text: &mut LazyText, range: Range<usize>, typed: &str| {
             let replica = ReplicaId::new(1);
-            let mut change = Change::new(replica, seq, Stamp::new(seq, 0));
+            let mut change = Change::new(replica, seq, Timestamp::new(seq, 0));
             let written = text.replace(Unit::Chars, range, typed, &mut change);
             written.expect("inside of the text");
             seq = change.last();
         };
         type_in(&mut text, 2..3, "a");
         type_in(&mut text, 4..4, "y");
-        assert!(matches!(text, TextPart::Built(_)));
+        assert!(matches!(text, LazyText::Built(_)));
         let version = [(ReplicaId::new(1), 9)].into_iter().collect();
         let none = VersionVector::new();
         let all = Interval {
@@ -312,8 +317,8 @@ mod tests {
             to: &version,
         };
         let before = text.collect(all);
-        text.put_away();
-        assert!(matches!(text, TextPart::Unread(_)));
+        text.freeze();
+        assert!(matches!(text, LazyText::Frozen(_)));
         assert_eq!(text.to_string(), "heady");
         assert_eq!(text.collect(all), before);
         type_in(&mut text, 0..1, "b");

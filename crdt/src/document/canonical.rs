@@ -1,6 +1,6 @@
 //! What of a whole state is the same in every copy: see [`Doc::canonical`](crate::Doc::canonical).
 
-use crate::container::BodyItems;
+use crate::container::BodyPayload;
 use crate::sequence::content::Content;
 use crate::sequence::run::RunItem;
 use crate::sequence::RunItems;
@@ -12,15 +12,15 @@ pub(super) fn prune(mut whole: Delta, pins: &DotSet) -> Delta {
     let mut kept = whole.items.wanted();
     for (number, items) in &mut whole.items.bodies {
         match items {
-            BodyItems::Text(text) => {
+            BodyPayload::Text(text) => {
                 let anchors: Vec<Dot> = text.anchors().collect();
                 prune_runs(&mut text.runs, anchors, pins);
             }
-            BodyItems::List(runs) => {
+            BodyPayload::List(runs) => {
                 prune_runs(runs, kept.remove(number).unwrap_or_default(), pins);
             }
-            BodyItems::Tree(runs) => prune_runs(runs, [], pins),
-            BodyItems::Map { .. } | BodyItems::Set(_) | BodyItems::Counter(_) => {}
+            BodyPayload::Tree(runs) => prune_runs(runs, [], pins),
+            BodyPayload::Map { .. } | BodyPayload::Set(_) | BodyPayload::Counter(_) => {}
         }
     }
     whole.items.tidy();

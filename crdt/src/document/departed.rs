@@ -9,7 +9,7 @@ use crate::{Dot, DotRun, ReplicaId, Value};
 
 /// What a deleted dot stood for.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Departure {
+pub(crate) enum DeletedItem {
     /// Something at a key of a map.
     Key(String),
     /// An element of a set.
@@ -25,8 +25,8 @@ pub(crate) enum Departure {
 /// A deleted key leaves nothing behind, not even its name; this remembers the last ones. It is a
 /// cache, no part of the state.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Departed {
-    dots: BTreeMap<Dot, (ContainerId, Departure)>,
+pub(super) struct RecentDeletes {
+    dots: BTreeMap<Dot, (ContainerId, DeletedItem)>,
     by_container: BTreeSet<(ContainerId, Dot)>,
     /// Oldest first.
     order: VecDeque<Dot>,
@@ -37,13 +37,13 @@ pub(super) struct Departed {
 /// How many are remembered, as many as deletions are.
 const DEPARTED_MAX: usize = 4_096;
 
-impl Departed {
+impl RecentDeletes {
     /// Gives the container of what was forgotten to make room.
     pub(super) fn note(
         &mut self,
         dot: Dot,
         from: ContainerId,
-        what: Departure,
+        what: DeletedItem,
     ) -> Option<ContainerId> {
         if self.dots.insert(dot, (from, what)).is_none() {
             self.order.push_back(dot);
@@ -75,9 +75,9 @@ impl Departed {
         // Its dots stay in the order, where they do no harm, until their turn comes.
     }
 
-    /// Forgets all: what was erased must not be found anywhere. Adds the containers that it was in to `loose`.
-    pub(super) fn clear(&mut self, loose: &mut Vec<ContainerId>) {
-        loose.extend(self.by_container.iter().map(|&(container, _)| container));
+    /// Forgets all: what was erased must not be found anywhere. Adds the containers that it was in to `gc_candidates`.
+    pub(super) fn clear(&mut self, gc_candidates: &mut Vec<ContainerId>) {
+        gc_candidates.extend(self.by_container.iter().map(|&(container, _)| container));
         *self = Self {
             forgotten: self.order.back().copied().or(self.forgotten),
             ..Self::default()
@@ -85,7 +85,7 @@ impl Departed {
     }
 
     /// What the dots of a run stood for, and in which container.
-    pub(super) fn of(&self, run: DotRun) -> impl Iterator<Item = (Dot, ContainerId, &Departure)> {
+    pub(super) fn of(&self, run: DotRun) -> impl Iterator<Item = (Dot, ContainerId, &DeletedItem)> {
         let range = run.start..=run.start.plus(run.len - 1);
         let found = self.dots.range(range);
         plain(found.map(|(&dot, (from, what))| (dot, *from, what)))

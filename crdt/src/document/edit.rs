@@ -13,7 +13,7 @@ mod text;
 mod tree;
 
 use super::path::{Kind, Path};
-use super::tree::{ContainerId, Noted, Tree};
+use super::tree::{ContainerId, DocState, EventLog};
 use crate::codec;
 use crate::container::Changes;
 use crate::{Change, Delta, Dot, Replicated, UndoManager};
@@ -31,22 +31,22 @@ pub use tree::TreeEdit;
 #[derive(Debug)]
 #[must_use = "commit gives the delta to send"]
 pub struct Edit<'a> {
-    inner: &'a mut Replicated<Tree>,
+    inner: &'a mut Replicated<DocState>,
     has_ended: bool,
-    noted: Noted,
+    events: EventLog,
     /// Who remembers the edit once it ends, so that it can be undone.
     undo: Option<(&'a mut UndoManager, u64)>,
 }
 
 impl<'a> Edit<'a> {
     #[inline]
-    pub(super) fn new(inner: &'a mut Replicated<Tree>, now_ms: u64) -> Self {
+    pub(super) fn new(inner: &'a mut Replicated<DocState>, now_ms: u64) -> Self {
         inner.begin(now_ms);
         Self {
             inner,
             has_ended: false,
             // Nobody has said yet that they want to know.
-            noted: Noted::silent(),
+            events: EventLog::silent(),
             undo: None,
         }
     }
@@ -97,22 +97,22 @@ impl<'a> Edit<'a> {
     /// Any container, to be turned into the edit of its kind by `into()`.
     #[inline(always)]
     pub fn at(&mut self, path: &Path) -> NodeEdit<'_> {
-        self.node(|tree| tree.containers.find_or_name(path.steps()))
+        self.node(|state| state.containers.ensure_path(path.segments()))
     }
 
     #[inline]
     fn root(&mut self, name: &str, kind: Kind) -> NodeEdit<'_> {
-        self.node(|tree| tree.containers.root_named(name, kind))
+        self.node(|state| state.containers.ensure_root(name, kind))
     }
 
     #[inline]
-    fn node(&mut self, find: impl FnOnce(&mut Tree) -> ContainerId) -> NodeEdit<'_> {
-        let (tree, change) = self.inner.editing();
-        let at = find(tree);
+    fn node(&mut self, find: impl FnOnce(&mut DocState) -> ContainerId) -> NodeEdit<'_> {
+        let (state, change) = self.inner.editing();
+        let at = find(state);
         NodeEdit {
-            tree,
+            state,
             change,
-            noted: &mut self.noted,
+            events: &mut self.events,
             at,
         }
     }
@@ -126,7 +126,7 @@ impl<'a> Edit<'a> {
     /// As [`Self::commit`], as the bytes of [`Delta::encode`]: for a keystroke in a fraction of the time.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn commit_encoded(self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(codec::STROKE);
+        let mut out = Vec::with_capacity(codec::KEYSTROKE_BYTES);
         self.commit_into(&mut out);
         out
     }
@@ -160,15 +160,15 @@ impl<'a> Edit<'a> {
 
     /// From here on, what changes for a reader is gathered, for [`Self::commit_with_changes`].
     pub fn watch(mut self) -> Self {
-        self.noted = Noted::default();
+        self.events = EventLog::default();
         self
     }
 
     /// As [`Self::commit`], and what changed for a reader since [`Self::watch`].
     pub fn commit_with_changes(mut self) -> (Delta, Changes) {
         self.close();
-        let noted = std::mem::replace(&mut self.noted, Noted::silent());
-        let changes = self.inner.store().containers.report(noted);
+        let events = std::mem::replace(&mut self.events, EventLog::silent());
+        let changes = self.inner.store().containers.report(events);
         self.inner.store_mut().sweep();
         (self.inner.commit(), changes)
     }
@@ -216,7 +216,7 @@ impl<'a> Edit<'a> {
         let first = Dot::new(own, self.inner.version().get(own) + 1);
         self.inner.end();
         for (by, runs) in self.inner.store().erased_after(first) {
-            let runs = self.inner.with_former(&runs).runs().collect();
+            let runs = self.inner.with_aliases(&runs).runs().collect();
             self.inner.store_mut().erase(by, runs);
         }
     }
@@ -232,9 +232,9 @@ impl Drop for Edit<'_> {
 /// A container that is being edited.
 #[derive(Debug)]
 pub struct NodeEdit<'e> {
-    tree: &'e mut Tree,
+    state: &'e mut DocState,
     change: &'e mut Change,
-    noted: &'e mut Noted,
+    events: &'e mut EventLog,
     at: ContainerId,
 }
 
@@ -245,7 +245,7 @@ macro_rules! from_node {
             /// When the container is of another kind.
             #[track_caller]
             fn from(node: NodeEdit<'e>) -> Self {
-                let kind = node.tree.get(node.at).body.kind();
+                let kind = node.state.get(node.at).body.kind();
                 assert_eq!(kind, Kind::$kind, "the path names a container of another kind");
                 Self(node)
             }

@@ -2,7 +2,9 @@
 
 use crate::ordered::BTreeMap;
 
-use crate::{Dot, DotRun, DotSet, DotStore, Interval, MergeError, ReplicaId, Stamp, VersionVector};
+use crate::{
+    Dot, DotRun, DotSet, DotStore, Interval, MergeError, ReplicaId, Timestamp, VersionVector,
+};
 
 /// The dots that each erasing change named; it has no content, and nothing of it ever goes.
 #[derive(Clone, Default, Debug)]
@@ -73,7 +75,7 @@ impl DotStore for Erasures {
         items.iter().map(|&(by, _)| by).collect()
     }
 
-    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Stamp> {
+    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Timestamp> {
         None
     }
 

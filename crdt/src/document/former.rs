@@ -1,6 +1,6 @@
 //! What was there under another name before: replaced, or deleted and brought back by an undo.
 
-use super::tree::Tree;
+use super::tree::DocState;
 use super::Doc;
 use crate::container::cell::Cells;
 use crate::container::Body;
@@ -17,22 +17,26 @@ impl Doc {
         let (mut erased, to) = (DotSet::new(), self.version());
         let records = self.inner.store().erased(Interval { from, to });
         for &run in records.iter().flat_map(|(_, runs)| runs) {
-            erased.extend(&self.inner.with_former(&[run]));
+            erased.extend(&self.inner.with_aliases(&[run]));
         }
         erased
     }
 
     /// Whether what has this dot is there.
     pub(crate) fn is_alive(&self, dot: Dot) -> bool {
-        let home = self.inner.store().home_of(dot);
+        let home = self.inner.store().body_of_dot(dot);
         home.is_some_and(|body| !body.alive_of(&[dot].into_iter().collect()).is_empty())
     }
 
     /// Calls back with elements that were deleted and came back after `since`, and with what the first of them is called now,
     /// as far as is remembered.
-    pub(crate) fn each_returned(&self, since: &VersionVector, mut each: impl FnMut(DotRun, Dot)) {
-        let tree = self.inner.store();
-        for (replica, last) in self.version().beyond(since) {
+    pub(crate) fn for_each_restored(
+        &self,
+        since: &VersionVector,
+        mut each: impl FnMut(DotRun, Dot),
+    ) {
+        let state = self.inner.store();
+        for (replica, last) in self.version().difference(since) {
             let seen = since.get(replica);
             let (start, len) = (Dot::new(replica, seen + 1), last - seen);
             let removals = self.inner.removals();
@@ -42,7 +46,7 @@ impl Doc {
                     let cell = cells.cell(by);
                     cell.is_some_and(|cell| cell.place().is_none())
                 };
-                let is_back = match tree.home_of(by) {
+                let is_back = match state.body_of_dot(by) {
                     Some(Body::Text(text)) => text.chars.knows(by),
                     Some(Body::List(list)) => is_element(&list.cells),
                     Some(Body::Tree(tree)) => is_element(&tree.cells),
@@ -57,25 +61,25 @@ impl Doc {
     }
 }
 
-impl Replicated<Tree> {
+impl Replicated<DocState> {
     /// The dots and what they replaced, or were before they came back, as far as is remembered.
-    pub(crate) fn with_former(&self, runs: &[DotRun]) -> DotSet {
+    pub(crate) fn with_aliases(&self, runs: &[DotRun]) -> DotSet {
         let is_element = |dot| self.store().is_element(dot);
-        self.removals().with_former(runs, is_element)
+        self.removals().with_aliases(runs, is_element)
     }
 }
 
-impl Tree {
+impl DocState {
     /// Whether the dot is that of an element of a sequence, or of a place of one.
     pub(crate) fn is_element(&self, dot: Dot) -> bool {
-        self.home_of(dot).is_some_and(|body| match body {
+        self.body_of_dot(dot).is_some_and(|body| match body {
             Body::Text(text) => text.chars.knows(dot),
             body => body.is_sequence(),
         })
     }
 
-    pub(crate) fn home_of(&self, dot: Dot) -> Option<&Body> {
-        let (_, id) = self.homes.first_of(DotRun { start: dot, len: 1 })?;
+    pub(crate) fn body_of_dot(&self, dot: Dot) -> Option<&Body> {
+        let (_, id) = self.dot_index.first_of(DotRun { start: dot, len: 1 })?;
         Some(&self.get(id).body)
     }
 }

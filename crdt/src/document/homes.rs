@@ -6,14 +6,14 @@ use crate::{Dot, DotRun};
 
 /// The containers of runs of dots: of those alive, and of the skeletons of sequences.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Homes {
+pub(super) struct DotIndex {
     runs: DotMap,
 }
 
-impl Homes {
+impl DotIndex {
     /// Notes in which container these dots are.
     #[inline]
-    pub(super) fn settle(&mut self, id: ContainerId, runs: impl IntoIterator<Item = DotRun>) {
+    pub(super) fn insert(&mut self, id: ContainerId, runs: impl IntoIterator<Item = DotRun>) {
         for run in runs {
             self.runs.insert(run, id);
         }
@@ -25,7 +25,7 @@ impl Homes {
     }
 
     /// Takes a run, which lies in one entry, out of the map of homes.
-    pub(super) fn cut_out(&mut self, run: DotRun) {
+    pub(super) fn remove(&mut self, run: DotRun) {
         self.runs.remove(run);
     }
 
@@ -50,7 +50,7 @@ impl Homes {
     }
 
     /// The same of many containers at once; gives a dot that is in more than one, if there is any.
-    pub(super) fn settle_all(&mut self, mut runs: impl FnMut(Insert<'_>)) -> Option<Dot> {
+    pub(super) fn insert_all(&mut self, mut runs: impl FnMut(Insert<'_>)) -> Option<Dot> {
         self.runs.insert_all(&mut runs)
     }
 

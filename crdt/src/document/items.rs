@@ -3,17 +3,17 @@
 use crate::ordered::BTreeMap;
 use crate::plain::plain;
 
-use super::path::{Key, Kind, Step};
-use crate::container::BodyItems;
+use super::path::{Key, Kind, PathSegment};
+use crate::container::BodyPayload;
 use crate::{Dot, DotRun, DotSet};
 
 /// A container of the table. The document itself is number 0 and not listed; the first one listed is
 /// number 1.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct TableEntry {
     /// The number of what it is in; lower than its own.
     pub(crate) parent: u32,
-    pub(crate) step: Step,
+    pub(crate) segment: PathSegment,
 }
 
 /// The live part of a document's delta: what it says of each container.
@@ -22,28 +22,28 @@ pub(crate) struct Place {
 /// equal items are equal tables. Every container in it has items, or one inside of it has. Of what is typed
 /// beside something the container is not named.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub struct Items {
-    pub(crate) table: Vec<Place>,
+pub struct DeltaPayload {
+    pub(crate) table: Vec<TableEntry>,
     /// The items of containers by number, ascending; none is empty.
-    pub(crate) bodies: Vec<(u32, BodyItems)>,
+    pub(crate) bodies: Vec<(u32, BodyPayload)>,
     /// The dots that changes erased, by the change.
     pub(crate) erasures: Vec<(Dot, Vec<DotRun>)>,
 }
 
-impl Items {
+impl DeltaPayload {
     /// The element that all hangs on, if its container is the one that is meant: then there is no table, and the items are
     /// those of number 0.
     pub(crate) fn beside(&self) -> Option<Dot> {
         match &self.bodies[..] {
-            [(0, items)] if self.erasures.is_empty() => items.hangs_on(),
+            [(0, items)] if self.erasures.is_empty() => items.origin(),
             _ => None,
         }
     }
 
     /// Leaves out in which container it is, where that can be seen from what it hangs on.
-    pub(crate) fn leave_out_path(&mut self) {
+    pub(crate) fn omit_path(&mut self) {
         if let [(number, items)] = &mut self.bodies[..] {
-            if self.erasures.is_empty() && items.hangs_on().is_some() {
+            if self.erasures.is_empty() && items.origin().is_some() {
                 *number = 0;
                 self.table = Vec::new();
             }
@@ -51,7 +51,7 @@ impl Items {
     }
 
     /// The items of all containers.
-    pub(crate) fn bodies(&self) -> impl Iterator<Item = &BodyItems> + Clone {
+    pub(crate) fn bodies(&self) -> impl Iterator<Item = &BodyPayload> + Clone {
         plain(self.bodies.iter().map(|(_, items)| items))
     }
 
@@ -60,10 +60,10 @@ impl Items {
     pub(crate) fn wanted(&self) -> BTreeMap<u32, Vec<Dot>> {
         let mut wanted: BTreeMap<u32, Vec<Dot>> = BTreeMap::new();
         for (number, items) in &self.bodies {
-            let again = items.elements_again();
+            let again = items.restored_elements();
             again.for_each(|dot| wanted.entry(*number).or_default().push(dot));
         }
-        let is_inside = |place: &Place| matches!(place.step.key, Key::Element(_));
+        let is_inside = |place: &TableEntry| matches!(place.segment.key, Key::Element(_));
         if !self.table.iter().any(is_inside) {
             return wanted;
         }
@@ -80,7 +80,7 @@ impl Items {
             .zip(&lives[1..])
             .filter(|(_, lives)| **lives)
         {
-            if let Key::Element(dot) = place.step.key {
+            if let Key::Element(dot) = place.segment.key {
                 if self.kind(place.parent) == Kind::List {
                     wanted.entry(place.parent).or_default().push(dot);
                 }
@@ -98,8 +98,8 @@ impl Items {
     /// Whether all that a container is in are maps.
     pub(crate) fn is_in_maps(&self, mut number: u32) -> bool {
         while let Some(at) = number.checked_sub(1) {
-            let Place { parent, step } = &self.table[at as usize];
-            if matches!(step.key, Key::Element(_)) {
+            let TableEntry { parent, segment } = &self.table[at as usize];
+            if matches!(segment.key, Key::Element(_)) {
                 return false;
             }
             number = *parent;
@@ -110,7 +110,7 @@ impl Items {
     /// What the container of this number is.
     pub(crate) fn kind(&self, number: u32) -> Kind {
         let place = (number as usize).checked_sub(1).map(|at| &self.table[at]);
-        place.map_or(Kind::Map, |place| place.step.kind)
+        place.map_or(Kind::Map, |place| place.segment.kind)
     }
 
     /// The dots of all elements of sequences, alive and deleted.

@@ -102,7 +102,7 @@ impl From<Dot> for Key {
 
 /// One step down: the part of a container's name that its parent does not have.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct Step {
+pub struct PathSegment {
     /// Where in the parent.
     pub key: Key,
     /// What it is.
@@ -122,7 +122,7 @@ pub struct Step {
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Path {
-    steps: Vec<Step>,
+    steps: Vec<PathSegment>,
 }
 
 impl Path {
@@ -134,7 +134,7 @@ impl Path {
     /// A container at the top of the document.
     pub fn root(name: &str, kind: Kind) -> Self {
         Self {
-            steps: vec![Step {
+            steps: vec![PathSegment {
                 key: name.into(),
                 kind,
             }],
@@ -144,7 +144,7 @@ impl Path {
     /// The container at a key of this map.
     #[must_use]
     pub fn key(&self, key: &str, kind: Kind) -> Self {
-        self.child(Step {
+        self.child(PathSegment {
             key: key.into(),
             kind,
         })
@@ -153,7 +153,7 @@ impl Path {
     /// The container in an element of this list.
     #[must_use]
     pub fn element(&self, element: Dot, kind: Kind) -> Self {
-        self.child(Step {
+        self.child(PathSegment {
             key: element.into(),
             kind,
         })
@@ -161,26 +161,26 @@ impl Path {
 
     /// The container a step down from this one.
     #[must_use]
-    pub fn child(&self, step: Step) -> Self {
+    pub fn child(&self, segment: PathSegment) -> Self {
         let mut steps = self.steps.clone();
-        steps.push(step);
+        steps.push(segment);
         Self { steps }
     }
 
     /// From its steps; without any it is the document itself.
-    pub(crate) fn from_steps(steps: Vec<Step>) -> Self {
+    pub(crate) fn from_segments(steps: Vec<PathSegment>) -> Self {
         Self { steps }
     }
 
     /// The steps, from the top.
-    pub fn steps(&self) -> &[Step] {
+    pub fn segments(&self) -> &[PathSegment] {
         &self.steps
     }
 
     /// What the container is.
     #[inline(always)]
     pub fn kind(&self) -> Kind {
-        self.steps.last().map_or(Kind::Map, |step| step.kind)
+        self.steps.last().map_or(Kind::Map, |segment| segment.kind)
     }
 
     /// Whether `other` is this container or lies in it.
@@ -191,11 +191,11 @@ impl Path {
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, step) in self.steps.iter().enumerate() {
+        for (i, segment) in self.steps.iter().enumerate() {
             if i > 0 {
                 f.write_str("/")?;
             }
-            match &step.key {
+            match &segment.key {
                 Key::Name(name) => f.write_str(name)?,
                 Key::Element(dot) => write!(f, "[{}:{}]", dot.replica, dot.seq)?,
             }

@@ -9,7 +9,7 @@ mod tree;
 mod typed;
 
 use super::path::{KeyRef, Kind, Path};
-use super::tree::{ContainerId, Tree, ROOT};
+use super::tree::{ContainerId, DocState, ROOT};
 use crate::container::list::Element;
 use crate::container::Body;
 use crate::{OrSet, Value};
@@ -52,39 +52,39 @@ impl From<Element<'_>> for Item {
 /// Any container, for reading; one that is not there reads as empty.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeRef<'a> {
-    tree: &'a Tree,
+    state: &'a DocState,
     at: Option<ContainerId>,
 }
 
 impl<'a> NodeRef<'a> {
-    pub(super) fn new(tree: &'a Tree, path: &Path) -> Self {
+    pub(super) fn new(state: &'a DocState, path: &Path) -> Self {
         Self {
-            tree,
-            at: tree.containers.find(path.steps()),
+            state,
+            at: state.containers.find(path.segments()),
         }
     }
 
-    pub(super) fn at_id(tree: &'a Tree, at: Option<ContainerId>) -> Self {
-        Self { tree, at }
+    pub(super) fn at_id(state: &'a DocState, at: Option<ContainerId>) -> Self {
+        Self { state, at }
     }
 
-    pub(super) fn top(tree: &'a Tree) -> Self {
+    pub(super) fn root(state: &'a DocState) -> Self {
         Self {
-            tree,
+            state,
             at: Some(ROOT),
         }
     }
 
     fn body(&self) -> Option<&'a Body> {
-        Some(&self.tree.get(self.at?).body)
+        Some(&self.state.get(self.at?).body)
     }
 
     fn child(&self, key: KeyRef<'_>, kind: Kind) -> NodeRef<'a> {
         let at = self
             .at
-            .and_then(|at| self.tree.containers.child_at(at, key, kind));
+            .and_then(|at| self.state.containers.child_at(at, key, kind));
         NodeRef {
-            tree: self.tree,
+            state: self.state,
             at,
         }
     }

@@ -12,11 +12,11 @@ use crate::{Cursor, Delta, Dot, DotRun, DotSet, MergeError, ReplicaId};
 
 /// The unneeded elements that were found by earlier calls, and when, oldest first.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Waiting {
+pub(super) struct GcQueue {
     since_ms: Vec<(u64, DotSet)>,
 }
 
-impl Waiting {
+impl GcQueue {
     /// Takes note of what is unneeded now; gives what has been so for `grace_ms`.
     fn note(&mut self, unneeded: &DotSet, now_ms: u64, grace_ms: u64) -> DotSet {
         let mut known = DotSet::new();
@@ -44,7 +44,7 @@ impl Waiting {
 
 impl Doc {
     /// Drops the deleted elements of texts, lists and trees that nothing has needed for `grace_ms`:
-    /// nothing alive hangs on them, no mark is anchored on them, none of the cursors `held` is beside
+    /// nothing alive hangs on them, no mark is anchored on them, none of the cursors `gc_roots` is beside
     /// them, among which those of an [`UndoManager`](crate::UndoManager::held) should be. Gives how many. Content is freed at
     /// once when it is deleted; this frees the ids.
     ///
@@ -57,7 +57,7 @@ impl Doc {
     /// without [`Self::set_tombstone_ages`].
     ///
     /// O(document).
-    pub fn reclaim(&mut self, now_ms: u64, grace_ms: u64, held: &[Cursor]) -> u64 {
+    pub fn collect_garbage(&mut self, now_ms: u64, grace_ms: u64, held: &[Cursor]) -> u64 {
         let pins: DotSet = held.iter().filter_map(Cursor::dot).collect();
         let unneeded = self.unneeded(&pins);
         let old = self.waiting.note(&unneeded, now_ms, grace_ms);
@@ -73,7 +73,7 @@ impl Doc {
         dropped.len()
     }
 
-    /// Encodes when [`Self::reclaim`] first found each tombstone unreferenced. The result is empty if none is waiting.
+    /// Encodes when [`Self::collect_garbage`] first found each tombstone unreferenced. The result is empty if none is waiting.
     ///
     /// Store it next to the saved document to let the grace period span restarts. It holds IDs and times, no content.
     ///
@@ -82,11 +82,11 @@ impl Doc {
     /// let mut doc = Doc::new(ReplicaId::new(1));
     /// doc.edit(0).text("t").insert(0, "abc")?;
     /// doc.edit(0).text("t").delete(1..3)?;
-    /// assert_eq!(doc.reclaim(0, 1_000, &[]), 0);
+    /// assert_eq!(doc.collect_garbage(0, 1_000, &[]), 0);
     ///
     /// let mut loaded = Doc::load(ReplicaId::new(1), &doc.save())?;
     /// loaded.set_tombstone_ages(&doc.tombstone_ages())?;
-    /// assert_eq!(loaded.reclaim(1_000, 1_000, &[]), 2);
+    /// assert_eq!(loaded.collect_garbage(1_000, 1_000, &[]), 2);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn tombstone_ages(&self) -> Vec<u8> {
@@ -111,14 +111,14 @@ impl Doc {
         out.into_vec()
     }
 
-    /// Restores the result of [`Self::tombstone_ages`]. Stale ages are harmless, because [`Self::reclaim`] checks again
+    /// Restores the result of [`Self::tombstone_ages`]. Stale ages are harmless, because [`Self::collect_garbage`] checks again
     /// that each tombstone is unreferenced.
     ///
     /// # Errors
     /// If the bytes are malformed. The document is then unchanged.
     pub fn set_tombstone_ages(&mut self, ages: &[u8]) -> Result<(), DecodeError> {
         let mut input = Reader::new(ages);
-        let mut waiting = Waiting::default();
+        let mut waiting = GcQueue::default();
         while input.remaining() > 0 {
             let (since_ms, mut dots) = (input.varint()?, DotSet::new());
             let mut end = Dot::new(ReplicaId::new(0), 0);
@@ -140,7 +140,7 @@ impl Doc {
         Ok(())
     }
 
-    /// Reverses [`Self::reclaim`] for the elements of an already merged delta, and returns whether any was missing.
+    /// Reverses [`Self::collect_garbage`] for the elements of an already merged delta, and returns whether any was missing.
     /// Content and version do not change.
     ///
     /// [`Self::merge`] restores only the tombstones that the delta itself references. A store with several writers
@@ -178,9 +178,9 @@ mod tests {
         let mut doc = Doc::new(ReplicaId::new(1));
         doc.edit(0).text("t").insert(0, "abc").expect("the start");
         doc.edit(0).text("t").delete(2..3).expect("it is there");
-        (0..100).for_each(|now| assert_eq!(doc.reclaim(now, 100, &[]), 0));
+        (0..100).for_each(|now| assert_eq!(doc.collect_garbage(now, 100, &[]), 0));
         assert_eq!(doc.waiting.since_ms.len(), 1);
-        assert_eq!(doc.reclaim(100, 100, &[]), 1);
+        assert_eq!(doc.collect_garbage(100, 100, &[]), 1);
         assert!(doc.waiting.since_ms.is_empty());
     }
 }

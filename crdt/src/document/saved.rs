@@ -1,9 +1,9 @@
 //! Documents as bytes to keep. A large text without marks, or list of plain values, stands by itself in them, and is not
 //! looked at further before somebody does more than read it; so do the values of a large map, some keys at a time.
 
-use super::tree::Noted;
+use super::tree::EventLog;
 use super::Doc;
-use crate::codec::{self, DecodeError, Paged, Reader};
+use crate::codec::{self, DecodeError, LoadedChunk, Reader};
 use crate::container::Changes;
 use crate::{Delta, ImportError, LoadError, MergeError, ReplicaId, VersionVector};
 
@@ -29,7 +29,7 @@ impl Doc {
     /// let doc = Doc::load(ReplicaId::new(3), &doc.save_for(server.version()))?;
     /// let delta = doc.encode_since(server.version());
     /// assert!(delta.len() < 50);
-    /// server.merge_quietly(&delta)?;
+    /// server.merge_without_events(&delta)?;
     /// assert_eq!(server.canonical(), doc.canonical());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -43,11 +43,11 @@ impl Doc {
     }
 
     /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
-    /// too if `any` says so.
-    pub(super) fn encode_all(&self, mut head: Delta, any: bool, out: &mut Vec<u8>) {
-        let tree = self.inner.store();
-        head.items.erasures = tree.erased(head.interval());
-        tree.encode_anew(head, any, out);
+    /// too if `all_kinds` says so.
+    pub(super) fn encode_all(&self, mut head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
+        let state = self.inner.store();
+        head.items.erasures = state.erased(head.interval());
+        state.encode_chunked(head, all_kinds, out);
     }
 
     /// Loads what [`Self::save`] or [`Self::save_for`] gave, and checks all of it. A large text without marks then takes no more than its
@@ -80,7 +80,7 @@ impl Doc {
     /// When the bytes were damaged, are something else, or come from a newer version.
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
         let (parts, removals) = codec::load(saved)?;
-        let (mut doc, _) = Self::of_parts(replica, parts, Noted::silent())?;
+        let (mut doc, _) = Self::of_parts(replica, parts, EventLog::silent())?;
         if let Some(head) = removals {
             if !doc.inner.recall(&head) {
                 return Err(LoadError::Damaged);
@@ -93,39 +93,41 @@ impl Doc {
     /// The document that a delta from nothing makes, with what stands apart in it; and what came.
     fn of_parts(
         replica: ReplicaId,
-        (whole, pages): (Delta, Vec<Paged>),
-        noted: Noted,
+        (whole, chunks): (Delta, Vec<LoadedChunk>),
+        events: EventLog,
     ) -> Result<(Self, Changes), MergeError> {
         let mut doc = Self::new(replica);
         doc.check_erased(&whole)?;
-        let table = if pages.is_empty() {
+        let table = if chunks.is_empty() {
             Vec::new()
         } else {
             whole.items.table.clone()
         };
-        let mut noted = doc.inner.take_noting(whole, noted)?;
-        let stamps = pages.iter().map(|paged| paged.apart.max_stamp(replica));
+        let mut events = doc.inner.merge_owned(whole, events)?;
+        let stamps = chunks
+            .iter()
+            .map(|chunked| chunked.chunked.max_stamp(replica));
         doc.inner.note_stamp(stamps.max().flatten());
         let version = doc.inner.version().clone();
-        let tree = doc.inner.store_mut();
-        tree.take_pages(&table, pages, &version, &mut noted)?;
-        let changes = doc.told(noted);
+        let state = doc.inner.store_mut();
+        state.load_chunks(&table, chunks, &version, &mut events)?;
+        let changes = doc.finish_merge(events);
         Ok((doc, changes))
     }
 
     /// The same delta with all in its place.
-    fn whole_of(parts: (Delta, Vec<Paged>)) -> Result<Delta, MergeError> {
-        let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, Noted::silent())?;
+    fn whole_of(parts: (Delta, Vec<LoadedChunk>)) -> Result<Delta, MergeError> {
+        let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, EventLog::silent())?;
         Ok(doc.delta_since(&VersionVector::new()))
     }
 
     /// Merges a delta from nothing with texts that stand apart into a document in which nothing is yet, and leaves them so.
-    pub(super) fn take_paged(
+    pub(super) fn merge_chunked(
         &mut self,
         bytes: &[u8],
-        noted: Noted,
+        events: EventLog,
     ) -> Result<Changes, ImportError> {
-        let (doc, changes) = Self::of_parts(self.replica(), codec::read_paged(bytes)?, noted)?;
+        let (doc, changes) = Self::of_parts(self.replica(), codec::read_chunked(bytes)?, events)?;
         *self = doc;
         Ok(changes)
     }
@@ -140,10 +142,10 @@ impl Delta {
     /// themselves. The time and memory it takes are bounded by the number of bytes. In what is
     /// compressed, the offset is that in the bytes that come out.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        if codec::is_paged(bytes) {
-            let whole = Doc::whole_of(codec::read_paged(bytes)?);
+        if codec::is_chunked(bytes) {
+            let whole = Doc::whole_of(codec::read_chunked(bytes)?);
             return whole.map_err(|_| Reader::new(bytes).error("invalid snapshot chunk"));
         }
-        codec::read_beside(bytes, &[])
+        codec::read_unchunked(bytes, &[])
     }
 }

@@ -4,13 +4,13 @@ mod difference;
 
 use crate::ordered::{self, BTreeMap};
 
-use super::departed::Departure;
+use super::departed::DeletedItem;
 use super::read::{Item, NodeRef};
-use super::tree::{ContainerId, Tree, ROOT};
+use super::tree::{ContainerId, DocState, ROOT};
 use super::{Doc, Path};
-use crate::container::cell::Moved;
+use crate::container::cell::MoveOp;
 use crate::container::list::Element;
-use crate::container::{Body, MapBody, Runs, TextPart};
+use crate::container::{Body, LazyText, MapBody, RunsView};
 use crate::map::MapItem;
 use crate::sequence::content::Extent;
 use crate::VersionVector;
@@ -54,30 +54,34 @@ impl Doc {
     /// ```
     pub fn changes_since(&self, since: &VersionVector) -> ChangesSince {
         let removals = self.inner.removals_since(since);
-        let tree = self.inner.store();
+        let state = self.inner.store();
         let interval = Interval {
             from: since,
             to: self.version(),
         };
         let mut found: BTreeMap<ContainerId, Vec<Difference>> = BTreeMap::new();
-        for id in tree.containers_in(interval) {
-            let differences = tree.new_in(id, interval);
+        for id in state.containers_in(interval) {
+            let differences = state.new_in(id, interval);
             found.entry(id).or_default().extend(differences);
         }
         let mut counted = DotSet::new();
         for (by, removal) in removals.iter().flatten() {
-            tree.gone_by((*by, removal), since, &mut counted, &mut found);
+            state.gone_by((*by, removal), since, &mut counted, &mut found);
         }
         self.gone_after_writes(removals.iter().flatten(), since, &mut found);
         found.remove(&ROOT);
         let mut containers: Vec<(Path, Vec<Difference>)> = found
             .into_iter()
             .filter(|(_, differences)| !differences.is_empty())
-            .map(|(id, differences)| (tree.containers.path(id), differences))
+            .map(|(id, differences)| (state.containers.path(id), differences))
             .collect();
         ordered::sort_by(&mut containers, |(a, _), (b, _)| a.cmp(b));
-        let is_forgotten =
-            |run: &DotRun| tree.departed.forgotten.is_some_and(|dot| run.contains(dot));
+        let is_forgotten = |run: &DotRun| {
+            state
+                .recent_deletes
+                .forgotten
+                .is_some_and(|dot| run.contains(dot))
+        };
         let mut gone = removals
             .iter()
             .flatten()
@@ -97,7 +101,7 @@ impl Doc {
         since: &VersionVector,
         found: &mut BTreeMap<ContainerId, Vec<Difference>>,
     ) {
-        let tree = self.inner.store();
+        let state = self.inner.store();
         let runs = removals.flat_map(|(by, removal)| {
             removal
                 .runs
@@ -105,14 +109,14 @@ impl Doc {
                 .map(move |run| (by, removal.minute, run))
         });
         for (by, minute, run) in runs {
-            for (start, id, what) in tree.departed.of(*run) {
+            for (start, id, what) in state.recent_deletes.of(*run) {
                 let was_there = |dot| since.contains(dot);
                 if was_there(start) {
                     continue;
                 }
-                let former = self.inner.with_former(&[DotRun { start, len: 1 }]);
+                let former = self.inner.with_aliases(&[DotRun { start, len: 1 }]);
                 if former.dots().any(was_there) {
-                    let gone = tree.gone_name(id, what, by.replica, minute);
+                    let gone = state.gone_name(id, what, by.replica, minute);
                     tell(gone, found.entry(id).or_default());
                 }
             }
@@ -130,7 +134,7 @@ fn tell(gone: Option<Difference>, of_container: &mut Vec<Difference>) {
     }
 }
 
-impl Tree {
+impl DocState {
     /// What is alive in a container and new.
     fn new_in(&self, id: ContainerId, interval: Interval<'_>) -> Vec<Difference> {
         match &self.get(id).body {
@@ -180,9 +184,9 @@ impl Tree {
                 let new = new.filter_map(|(minute, (dot, cell))| {
                     let by = dot.replica;
                     let node = cell.about().unwrap_or(dot);
-                    if let Some(&Moved { stamp, .. }) = cell.place() {
-                        let is_there = tree.shape().has(node);
-                        return is_there.then_some(Difference::NodeMoved { node, by, stamp });
+                    if let Some(&MoveOp { stamp, .. }) = cell.place() {
+                        let is_present = tree.shape().has(node);
+                        return is_present.then_some(Difference::NodeMoved { node, by, stamp });
                     }
                     Some(Difference::NodeCreated { node, by, minute })
                 });
@@ -227,7 +231,7 @@ impl Tree {
         found: &mut BTreeMap<ContainerId, Vec<Difference>>,
     ) {
         // An element that removed something is that which came again, and was gone before.
-        let came_again = self.is_element(by);
+        let record_restored = self.is_element(by);
         let (by, minute) = (by.replica, removal.minute);
         for run in &removal.runs {
             let seen = since.get(run.start.replica);
@@ -238,10 +242,10 @@ impl Tree {
                 len: run.len.min(len),
                 ..*run
             };
-            let mut told = DotSet::new();
-            for (dot, id, what) in self.departed.of(run) {
-                told.insert(dot);
-                if let Departure::Moved(start) = *what {
+            let mut event = DotSet::new();
+            for (dot, id, what) in self.recent_deletes.of(run) {
+                event.insert(dot);
+                if let DeletedItem::Moved(start) = *what {
                     // A place that was there then is told for itself.
                     let list = NodeRef::at_id(self, Some(id)).as_list();
                     if !since.contains(start) && list.index_of(dot).is_none() {
@@ -254,14 +258,14 @@ impl Tree {
                 tell(gone, found.entry(id).or_default());
                 debug_assert!(run.contains(dot), "only what was asked for is found");
             }
-            if came_again {
+            if record_restored {
                 continue;
             }
             // Several may have deleted the same.
             let rest: DotSet = [run].into_iter().collect();
-            let rest = rest.difference(&told).difference(counted);
+            let rest = rest.difference(&event).difference(counted);
             counted.extend(&rest);
-            for (part, id) in rest.runs().flat_map(|run| self.homes.of(run)) {
+            for (part, id) in rest.runs().flat_map(|run| self.dot_index.of(run)) {
                 let gone = self.gone_elements(id, part, by, minute);
                 found.entry(id).or_default().extend(gone);
             }
@@ -271,27 +275,31 @@ impl Tree {
     fn gone_name(
         &self,
         id: ContainerId,
-        what: &Departure,
+        what: &DeletedItem,
         by: ReplicaId,
         minute: Minute,
     ) -> Option<Difference> {
         let node = NodeRef::at_id(self, Some(id));
         match what {
-            Departure::Key(key) if !node.as_map().has(key) => Some(Difference::Deleted {
+            DeletedItem::Key(key) if !node.as_map().has(key) => Some(Difference::Deleted {
                 key: key.clone(),
                 by,
                 minute,
             }),
-            Departure::Element(value) if !node.as_set().has(value) => Some(Difference::TakenOut {
-                value: value.clone(),
-                by,
-                minute,
-            }),
-            Departure::Node(gone) if !node.as_tree().has(*gone) => Some(Difference::NodeDeleted {
-                node: *gone,
-                by,
-                minute,
-            }),
+            DeletedItem::Element(value) if !node.as_set().has(value) => {
+                Some(Difference::TakenOut {
+                    value: value.clone(),
+                    by,
+                    minute,
+                })
+            }
+            DeletedItem::Node(gone) if !node.as_tree().has(*gone) => {
+                Some(Difference::NodeDeleted {
+                    node: *gone,
+                    by,
+                    minute,
+                })
+            }
             _ => None,
         }
     }
@@ -343,10 +351,10 @@ impl Tree {
     }
 }
 
-fn new_in_text(text: &TextPart, interval: Interval<'_>) -> Vec<Difference> {
+fn new_in_text(text: &LazyText, interval: Interval<'_>) -> Vec<Difference> {
     match text.runs_in(interval) {
         Some((_, false)) => return Vec::new(),
-        Some((Runs::Lone(Some((run, Some(chars)))), true)) => {
+        Some((RunsView::Lone(Some((run, Some(chars)))), true)) => {
             return vec![Difference::TextInserted {
                 start: Extent::default(),
                 text: chars.as_str().to_owned(),

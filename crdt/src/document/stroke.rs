@@ -3,47 +3,47 @@
 mod bytes;
 mod merge;
 
-pub(super) use bytes::Replaced;
-pub use bytes::TextStroke;
+pub(super) use bytes::LastTextEdit;
+pub use bytes::TextDelta;
 
-use super::tree::{Container, ContainerId, Tree, ROOT};
-use crate::codec::{Made, Step as Short, Thing, Writer};
+use super::tree::{Container, ContainerId, DocState, ROOT};
+use crate::codec::{CompactOp, CreatedContainers, OpContent, Writer};
 use crate::container::Body;
-use crate::document::path::{Key, Step};
+use crate::document::path::{Key, PathSegment};
 use crate::{DotRun, Replicated};
 
-impl Replicated<Tree> {
+impl Replicated<DocState> {
     /// Appends the bytes of what [`Self::commit`] gives.
     pub(super) fn commit_into(&mut self, out: &mut Vec<u8>) {
-        if !self.commit_stroke(out) {
-            self.commit_any(out);
+        if !self.commit_fast(out) {
+            self.commit_general(out);
         }
     }
 
     #[inline(never)]
-    fn commit_any(&mut self, out: &mut Vec<u8>) {
+    fn commit_general(&mut self, out: &mut Vec<u8>) {
         let head = self.commit_head();
         self.store().encode_with(head, out);
     }
 
     /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke; else does nothing and says so. O(log n).
     #[inline(always)]
-    pub(super) fn commit_stroke(&mut self, out: &mut Vec<u8>) -> bool {
+    pub(super) fn commit_fast(&mut self, out: &mut Vec<u8>) -> bool {
         if self.write_keystroke(out).is_some() {
             self.set_committed();
             return true;
         }
-        self.commit_step(out)
+        self.commit_compact(out)
     }
 
     /// The same of any one thing that is written.
     #[inline(never)]
-    fn commit_step(&mut self, out: &mut Vec<u8>) -> bool {
+    fn commit_compact(&mut self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let mut writer = Writer::after(std::mem::take(out));
-        let written = self.write_stroke(&mut writer);
+        let written = self.write_compact(&mut writer);
         *out = writer.into_vec();
-        let done = written.is_some() && Short::fits(out.len() - start);
+        let done = written.is_some() && CompactOp::fits(out.len() - start);
         if done {
             self.set_committed();
         } else {
@@ -52,20 +52,20 @@ impl Replicated<Tree> {
         done
     }
 
-    fn write_stroke(&self, out: &mut Writer) -> Option<()> {
+    fn write_compact(&self, out: &mut Writer) -> Option<()> {
         let dots = self.to_commit()?;
-        let tree = self.store();
+        let state = self.store();
         let last = dots.start.plus(dots.len - 1);
         let (minute, removed) = self.removals().by_last_of(dots)?;
-        if !tree.erased_after(dots.start).is_empty() {
+        if !state.erased_after(dots.start).is_empty() {
             return None;
         }
         let removal = (!removed.is_empty()).then_some((minute, &removed[..]));
-        let made = tree.homes.first_of(dots);
-        let thing = match made {
-            None => (Thing::Nothing, Made::default()),
+        let made = state.dot_index.first_of(dots);
+        let op_content = match made {
+            None => (OpContent::Nothing, CreatedContainers::default()),
             Some((made, id)) => {
-                let body = &tree.get(id).body;
+                let body = &state.get(id).body;
                 let after = made.start.plus(made.len);
                 let rest = DotRun {
                     start: after,
@@ -73,96 +73,103 @@ impl Replicated<Tree> {
                 };
                 // Of a sequence the removal takes a dot of its own, which makes nothing.
                 let is_own = body.is_sequence() && removal.is_some();
-                let is_removal = is_own && rest.len == 1 && tree.homes.first_of(rest).is_none();
+                let is_removal =
+                    is_own && rest.len == 1 && state.dot_index.first_of(rest).is_none();
                 let marks = if is_removal {
-                    Made::default()
+                    CreatedContainers::default()
                 } else {
-                    tree.marked(id, rest)?
+                    state.marked(id, rest)?
                 };
                 if made.start != dots.start {
                     return None;
                 }
-                (thing_of(body, made)?, marks)
+                (op_content_of(body, made)?, marks)
             }
         };
-        let mut step = Short::new(dots.start, last.seq, removal, thing)?;
-        if !step.name_others(self.news()?) {
+        let mut step = CompactOp::new(dots.start, last.seq, removal, op_content)?;
+        if !step.add_dependencies(self.news()?) {
             return None;
         }
         step.write_head(out);
         match made {
-            Some(_) if step.is_beside() => Short::write_beside(out),
-            Some((_, id)) => drop(tree.write_path(id, true, &step, out)?),
+            Some(_) if step.has_implicit_path() => CompactOp::write_implicit_path(out),
+            Some((_, id)) => drop(state.write_path(id, true, &step, out)?),
             None => {}
         }
-        step.write_thing(out);
+        step.write_op_content(out);
         Some(())
     }
 }
 
 /// What was made by these dots, if it is one thing.
-fn thing_of(body: &Body, made: DotRun) -> Option<Thing<'_>> {
+fn op_content_of(body: &Body, made: DotRun) -> Option<OpContent<'_>> {
     let one = (made.len == 1).then_some(made.start);
     match body {
         Body::Text(text) => {
             let (link, typed) = text.typed(made)?;
-            Some(Thing::Text(link, typed))
+            Some(OpContent::Text(link, typed))
         }
         Body::List(list) => {
             let (link, cells) = list.cells.typed(made)?;
-            Thing::list(link, cells)
+            OpContent::list(link, cells)
         }
         Body::Map(map) => {
             let (key, sibling) = map.values.written(one?)?;
-            Some(Thing::Value(key, sibling))
+            Some(OpContent::Value(key, sibling))
         }
         Body::Set(set) => {
             let (element, sibling) = set.elements().written(one?)?;
-            Some(Thing::Element(element, sibling))
+            Some(OpContent::Element(element, sibling))
         }
         Body::Counter(counter) => {
             let tally = counter.written(one?)?;
-            Some(Thing::Tally(tally))
+            Some(OpContent::Tally(tally))
         }
         Body::Tree(_) => None,
     }
 }
 
-impl Tree {
+impl DocState {
     /// Writes the way to a container, from the top; `None` if somebody else's element is on it. Gives its place on it.
     pub(crate) fn write_path(
         &self,
         id: ContainerId,
         is_last: bool,
-        as_step: &Short<'_>,
+        op: &CompactOp<'_>,
         out: &mut Writer,
     ) -> Option<usize> {
         let container = self.get(id);
-        let step = container.step.as_ref();
-        let step = step.filter(|Step { key, .. }| match key {
+        let step = container.segment.as_ref();
+        let step = step.filter(|PathSegment { key, .. }| match key {
             Key::Name(_) => true,
-            Key::Element(dot) => as_step.can_name(*dot),
+            Key::Element(dot) => op.can_name(*dot),
         })?;
         let at = match container.parent {
             ROOT => 0,
-            parent => self.write_path(parent, false, as_step, out)? + 1,
+            parent => self.write_path(parent, false, op, out)? + 1,
         };
-        as_step.write_place(step, at, is_last, out);
+        op.write_place(step, at, is_last, out);
         Some(at)
     }
 
     /// The containers from this one up that these dots mark as there, the innermost first; `None` if they do
     /// anything else.
-    pub(crate) fn marked(&self, mut id: ContainerId, mut dots: DotRun) -> Option<Made> {
-        let mut made = Made::default();
+    pub(crate) fn marked(
+        &self,
+        mut id: ContainerId,
+        mut dots: DotRun,
+    ) -> Option<CreatedContainers> {
+        let mut made = CreatedContainers::default();
         if dots.len == 0 {
             return Some(made);
         }
         let mut at = self.containers.depth(id);
         while id != ROOT && dots.len > 0 {
             at -= 1;
-            let Container { parent, step, .. } = self.get(id);
-            let (step, map) = (step.as_ref()?, self.containers.map_body(*parent));
+            let Container {
+                parent, segment, ..
+            } = self.get(id);
+            let (step, map) = (segment.as_ref()?, self.containers.map_body(*parent));
             if let Some(((name, kind), mark)) = map.and_then(|map| map.children.written(dots.start))
             {
                 if *kind != step.kind || !step.key.is_name(name) {
@@ -183,7 +190,7 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use crate::container::{ChangeKind, Changes};
-    use crate::document::tree::Noted;
+    use crate::document::tree::EventLog;
     use crate::testing::test;
     use crate::{Delta, Doc, Edit, EditError, ImportError, MergeError, ReplicaId};
     use proptest::prelude::*;
@@ -192,7 +199,7 @@ mod tests {
 
     /// As [`Doc::merge`], always the long way.
     fn merge_long(doc: &mut Doc, delta: &Delta) -> Result<Changes, MergeError> {
-        doc.merge_noting(delta, Noted::default())
+        doc.merge_with_effects(delta, EventLog::default())
     }
 
     /// As [`Doc::merge_encoded`], always the long way.
@@ -208,11 +215,11 @@ mod tests {
             let mut edit = doc.edit(NOW);
             edit.text("t").insert(0, "own").expect("at the start");
         }
-        let [mut long, mut told, mut untold] = [doc.clone(), doc.clone(), doc.clone()];
+        let [mut long, mut event, mut silent] = [doc.clone(), doc.clone(), doc.clone()];
         let merged = merge_bytes_long(&mut long, bytes);
-        assert_eq!(told.merge_encoded(bytes), merged);
-        assert_eq!(untold.merge_quietly(bytes), merged.map(drop));
-        for mut short in [told, untold] {
+        assert_eq!(event.merge_encoded(bytes), merged);
+        assert_eq!(silent.merge_without_events(bytes), merged.map(drop));
+        for mut short in [event, silent] {
             short.assert_invariants();
             assert_eq!(short.save(), long.save());
             assert_eq!(short.version(), long.version());
@@ -277,16 +284,16 @@ mod tests {
         edit: &mut Edit<'_>,
         (what, at, len): (u8, usize, usize),
     ) -> Result<(), EditError> {
-        let mut page = edit.list("page");
-        let blocks = page.len();
+        let mut chunk = edit.list("page");
+        let blocks = chunk.len();
         if blocks == 0 || what % 24 == 20 {
-            return page.insert_map(at.min(blocks))?.set("level", 0);
+            return chunk.insert_map(at.min(blocks))?.set("level", 0);
         }
         if len == 5 {
             let at = at % blocks;
-            return page.delete(at..at + 1);
+            return chunk.delete(at..at + 1);
         }
-        let mut block = page.map(at % blocks)?;
+        let mut block = chunk.map(at % blocks)?;
         match what % 24 {
             21 => block.set("level", len as u32),
             22 => block.text("text").insert(0, "first"),
@@ -414,7 +421,7 @@ mod tests {
                 }
             }
             for doc in docs.iter_mut().chain([&mut reader]) {
-                doc.merge_quietly(&bytes).unwrap();
+                doc.merge_without_events(&bytes).unwrap();
             }
         }
     }
@@ -456,18 +463,18 @@ mod tests {
             change(&mut edit).unwrap();
             let bytes = edit.commit_encoded();
             let reader = &docs[2];
-            assert!(reader.clone().merge_step(&bytes).is_some(), "{number}");
+            assert!(reader.clone().merge_compact(&bytes).is_some(), "{number}");
             check_merges(reader, &bytes);
             for bit in 0..8 * bytes.len() {
                 let mut bytes = bytes.clone();
                 bytes[bit / 8] ^= 1 << (bit % 8);
-                if reader.clone().merge_step(&bytes).is_some() {
+                if reader.clone().merge_compact(&bytes).is_some() {
                     check_merges(reader, &bytes);
                 }
             }
             for doc in &mut docs {
-                doc.merge_quietly(&bytes).unwrap();
-                assert_eq!(doc.merge_step(&bytes), None, "it came");
+                doc.merge_without_events(&bytes).unwrap();
+                assert_eq!(doc.merge_compact(&bytes), None, "it came");
             }
         }
     }
@@ -513,7 +520,7 @@ mod tests {
             write(&mut edit, (what, at, 2));
             drop(edit);
             let mut out = vec![7];
-            assert!(ada.clone().inner.commit_stroke(&mut out), "{what}");
+            assert!(ada.clone().inner.commit_fast(&mut out), "{what}");
             let mut same = vec![7];
             ada.clone().commit_into(&mut same);
             assert_eq!(same, out, "{what}");
@@ -525,25 +532,25 @@ mod tests {
             let told_long = ben.clone().merge_keystroke(&out[1..], |_| false);
             assert_eq!(told_long, changes, "{what}");
             let mut patch = None;
-            let rest = ben.clone().merge_keystroke(&out[1..], |stroke| {
-                assert!(stroke.is_in(&stroke.path()));
+            let rest = ben.clone().merge_keystroke(&out[1..], |keystroke| {
+                assert!(keystroke.is_in(&keystroke.path()));
                 patch = Some((
-                    stroke.path(),
-                    stroke.at,
-                    stroke.deleted,
-                    stroke.inserted.len(),
+                    keystroke.path(),
+                    keystroke.at,
+                    keystroke.deleted,
+                    keystroke.inserted.len(),
                 ));
                 true
             });
             if let Some((path, at, deleted, inserted)) = patch {
-                let Some(ChangeKind::Text(told)) = changes.as_ref().and_then(|all| all.of(&path))
+                let Some(ChangeKind::Text(event)) = changes.as_ref().and_then(|all| all.of(&path))
                 else {
                     panic!("it is told of another container")
                 };
-                assert_eq!(told[0].at, at, "{what}");
-                assert_eq!(told[0].deleted, deleted, "{what}");
+                assert_eq!(event[0].at, at, "{what}");
+                assert_eq!(event[0].deleted, deleted, "{what}");
                 assert_eq!(
-                    told.last().map(|last| last.inserted.len()),
+                    event.last().map(|last| last.inserted.len()),
                     Some(inserted),
                     "{what}"
                 );
@@ -551,8 +558,8 @@ mod tests {
             } else {
                 assert_eq!(rest, changes, "{what}");
             }
-            assert!(ben.merge_stroke(&delta).is_some(), "{what}");
-            assert!(ben.merge_stroke(&delta).is_none(), "it came");
+            assert!(ben.apply_op(&delta).is_some(), "{what}");
+            assert!(ben.apply_op(&delta).is_none(), "it came");
             assert_eq!(ada.canonical(), ben.canonical());
         }
     }
@@ -576,11 +583,11 @@ mod tests {
                 first(&mut edit);
                 drop(edit);
                 let mut out = Vec::new();
-                assert!(doc.clone().inner.commit_stroke(&mut out), "{number}");
+                assert!(doc.clone().inner.commit_fast(&mut out), "{number}");
                 let delta = doc.edit(NOW).commit();
                 assert_eq!(out, delta.encode(), "{number}");
                 let changes = merge_long(&mut long, &delta).unwrap();
-                let merged = short.merge_stroke(&delta);
+                let merged = short.apply_op(&delta);
                 assert_eq!(merged.is_some(), id > 1, "{number}");
                 assert_eq!(
                     merged.unwrap_or_else(|| short.merge(&delta).unwrap()),

@@ -15,24 +15,24 @@ mod sweep;
 mod way;
 mod written;
 
-use super::departed::Departed;
+use super::departed::RecentDeletes;
 use super::erasures::Erasures;
-use super::homes::Homes;
-use super::path::{Key, Kind, Step};
-use super::stroke::Replaced;
+use super::homes::DotIndex;
+use super::path::{Key, Kind, PathSegment};
+use super::stroke::LastTextEdit;
 use crate::container::{Body, ChangeKind, Touched};
 use crate::limits::Limit;
 use crate::ordered::BTreeSet;
-use crate::undo::write::Record;
+use crate::undo::write::UndoRecord;
 use crate::{limits, Dot, DotRun, DotSet, EditError};
 use children::Children;
-use kept::Kept;
-pub(crate) use named::{ContainerTree, Listed};
-use placed::Placed;
-pub(crate) use report::Noted;
-pub(crate) use seen::Seen;
-pub(crate) use way::Way;
-use written::Written;
+use kept::ChunkCache;
+pub(crate) use named::{ChildCursor, ContainerTree};
+use placed::MarkCache;
+pub(crate) use report::EventLog;
+pub(crate) use seen::Visible;
+pub(crate) use way::Ancestors;
+use written::HotTexts;
 
 /// The number of a container in this copy. That of one that was let go is given again: nobody holds
 /// a number beyond an edit or a merge.
@@ -45,7 +45,7 @@ pub(crate) const ROOT: ContainerId = 0;
 pub(crate) struct Container {
     pub(crate) parent: ContainerId,
     /// `None` for the top.
-    pub(crate) step: Option<Step>,
+    pub(crate) segment: Option<PathSegment>,
     pub(crate) body: Body,
     /// The containers that are named in this one, in the order of their steps.
     children: Children,
@@ -55,28 +55,28 @@ pub(crate) struct Container {
 
 /// All containers of a document.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Tree {
+pub(crate) struct DocState {
     pub(crate) containers: ContainerTree,
-    pub(super) homes: Homes,
-    pub(super) departed: Departed,
+    pub(super) dot_index: DotIndex,
+    pub(super) recent_deletes: RecentDeletes,
     erasures: Erasures,
     /// Whether the skeletons of what was erased stay, for older changes that may hang on them.
-    keeps_skeletons: bool,
-    kept: Kept,
-    pub(crate) mark_cache: Placed,
+    keeps_tombstones: bool,
+    chunk_cache: ChunkCache,
+    pub(crate) mark_cache: MarkCache,
     /// The texts that are ready to be written in.
-    written: Written,
+    hot_texts: HotTexts,
     /// The last write to a text, so that its delta is made without a search.
-    pub(super) replaced: Option<Replaced>,
+    pub(super) replaced: Option<LastTextEdit>,
     /// The undo record of the current edit, if it is recorded.
-    pub(crate) record: Option<Box<Record>>,
+    pub(crate) record: Option<Box<UndoRecord>>,
 }
 
 impl Container {
     fn top() -> Self {
         Self {
             parent: ROOT,
-            step: None,
+            segment: None,
             body: Body::new(Kind::Map),
             children: Children::default(),
             live: 0,
@@ -84,7 +84,7 @@ impl Container {
     }
 }
 
-impl Tree {
+impl DocState {
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn get(&self, id: ContainerId) -> &Container {
         &self.containers.arena[id]
@@ -96,8 +96,11 @@ impl Tree {
         if self.containers.ready != Some(id) {
             self.containers.ready = None;
         }
-        if self.written.last != id || !self.mark_cache.is_empty() || !self.kept.has_forgotten(id) {
-            self.leave_derived(id);
+        if self.hot_texts.last != id
+            || !self.mark_cache.is_empty()
+            || !self.chunk_cache.is_invalidated(id)
+        {
+            self.invalidate_caches(id);
         }
         &mut self.containers.arena[id].body
     }
@@ -105,59 +108,59 @@ impl Tree {
     /// Returns the most recently changed container, if it is a hydrated, non-empty text.
     #[inline]
     pub(crate) fn written_text(&self) -> Option<ContainerId> {
-        self.written.last_text(&self.containers.arena)
+        self.hot_texts.last_text(&self.containers.arena)
     }
 
     /// Lets go of what was derived from a container that is about to change.
     #[inline(never)]
-    fn leave_derived(&mut self, id: ContainerId) {
-        self.kept.forget(id);
+    fn invalidate_caches(&mut self, id: ContainerId) {
+        self.chunk_cache.invalidate(id);
         self.mark_cache.take(id);
-        if self.written.last != id {
-            self.written.turn_to(id, &mut self.containers.arena);
+        if self.hot_texts.last != id {
+            self.hot_texts.switch_to(id, &mut self.containers.arena);
         }
     }
 
     /// The container in which an element is, if something lives there: then all that this is in is there too.
     #[inline]
-    pub(super) fn awake_beside(&mut self, element: Dot) -> Option<ContainerId> {
+    pub(super) fn live_container_of(&mut self, element: Dot) -> Option<ContainerId> {
         let one = DotRun {
             start: element,
             len: 1,
         };
-        let (_, id) = self.homes.seek(one)?;
-        self.containers.is_awake(id).then_some(id)
+        let (_, id) = self.dot_index.seek(one)?;
+        self.containers.has_live_dots(id).then_some(id)
     }
 
     /// Removes dots from one container and notes what happened.
-    pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, noted: &mut Noted) {
+    pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, events: &mut EventLog) {
         let before = self.get(id).body.live_len();
-        self.note_departing(id, dots);
+        self.record_deletes(id, dots);
         let places = self.mark_cache.take(id);
         let change = self.body_mut(id).remove(dots);
         if let Some(places) = places {
             self.mark_cache
                 .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
         }
-        self.containers.note(id, change, noted);
-        self.unsettle(dots.runs(), Some(id));
-        self.recount(id, before, noted);
+        self.containers.note(id, change, events);
+        self.unindex(dots.runs(), Some(id));
+        self.recount(id, before, events);
     }
 
     /// Remembers the names of what is about to be deleted.
-    pub(super) fn note_departing(&mut self, id: ContainerId, dots: &DotSet) {
+    pub(super) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
         for (dot, what) in self.get(id).body.names_of(dots) {
             self.containers
-                .loose
-                .extend(self.departed.note(dot, id, what));
+                .gc_candidates
+                .extend(self.recent_deletes.note(dot, id, what));
         }
     }
 
     /// Brings the live counts up to date after a container's own went from `before` to what it is.
     /// What lives in an element or node keeps it in sight.
-    pub(crate) fn recount(&mut self, id: ContainerId, before: usize, noted: &mut Noted) {
+    pub(crate) fn recount(&mut self, id: ContainerId, before: usize, events: &mut EventLog) {
         let after = self.get(id).body.live_len();
-        self.count(id, (after, before), noted);
+        self.count(id, (after, before), events);
     }
 
     /// As [`Self::recount`], where it is known how many dots came and went.
@@ -166,64 +169,66 @@ impl Tree {
         &mut self,
         id: ContainerId,
         (came, went): (usize, usize),
-        noted: &mut Noted,
+        events: &mut EventLog,
     ) {
         let container = &mut self.containers.arena[id];
         let before = container.live;
         container.live = before + came - went;
         let lives = container.live > 0;
         if lives != (before > 0) {
-            self.wake(id, lives, noted);
+            self.propagate_liveness(id, lives, events);
         }
     }
 
     /// Notes that something lives in a container now, or nothing any more.
     #[inline(never)]
-    fn wake(&mut self, id: ContainerId, lives: bool, noted: &mut Noted) {
+    fn propagate_liveness(&mut self, id: ContainerId, lives: bool, events: &mut EventLog) {
         if !lives {
-            self.containers.loose.push(id);
+            self.containers.gc_candidates.push(id);
         }
-        if self.containers.dozes(id, lives, noted) {
+        if self.containers.defer_liveness(id, lives, events) {
             return;
         }
         let Container {
-            parent, ref step, ..
+            parent,
+            ref segment,
+            ..
         } = *self.get(id);
-        let change = match step.as_ref().map(|step| (&step.key, step)) {
-            Some((&Key::Element(element), &Step { kind, .. })) => {
+        let change = match segment.as_ref().map(|segment| (&segment.key, segment)) {
+            Some((&Key::Element(element), &PathSegment { kind, .. })) => {
                 self.body_mut(parent).keep(element, kind, lives)
             }
             // Nothing else says that it is there: the key comes and goes with what lives in it.
-            Some((Key::Name(name), step))
-                if !noted.is_silent() && !self.containers.is_held(parent, step) =>
+            Some((Key::Name(name), segment))
+                if !events.is_silent() && !self.containers.is_linked(parent, segment) =>
             {
                 Some(ChangeKind::Map(Touched::one(String::from(&**name))))
             }
             _ => None,
         };
         if let Some(change) = change {
-            self.containers.note(parent, change, noted);
+            self.containers.note(parent, change, events);
         }
         if id != ROOT {
-            self.count(parent, (lives.into(), (!lives).into()), noted);
+            self.count(parent, (lives.into(), (!lives).into()), events);
         }
     }
 
     /// Lets go of the elements in which nothing lives after all.
-    fn settle_dozing(&mut self, noted: &mut Noted) {
-        for id in noted.dozing.take().into_iter().flatten() {
-            self.wake(id, false, noted);
+    fn flush_deferred(&mut self, events: &mut EventLog) {
+        for id in events.deferred_empty.take().into_iter().flatten() {
+            self.propagate_liveness(id, false, events);
         }
     }
 
     /// Forgets where removed dots are that name nothing any more, in one container or anywhere.
-    pub(crate) fn unsettle(
+    pub(crate) fn unindex(
         &mut self,
         removed: impl Iterator<Item = DotRun>,
         only: Option<ContainerId>,
     ) {
         for mut rest in removed {
-            while let Some((part, home)) = self.homes.seek(rest) {
+            while let Some((part, home)) = self.dot_index.seek(rest) {
                 rest.len = rest.end() - part.end();
                 rest.start = part.start.plus(part.len);
                 if only.is_some_and(|id| id != home) {
@@ -231,11 +236,11 @@ impl Tree {
                 }
                 let body = &self.containers.arena[home].body;
                 if body.is_sequence() {
-                    for gone in body.unnamed_in(part) {
-                        self.homes.cut_out(gone);
+                    for gone in body.forgotten_in(part) {
+                        self.dot_index.remove(gone);
                     }
                 } else {
-                    self.homes.cut_out(part);
+                    self.dot_index.remove(part);
                 }
             }
         }
@@ -255,7 +260,7 @@ impl Tree {
             let below = children.filter(|&child| self.get(child).live > 0);
             assert!(
                 !self.containers.arena.free.contains(&(id as ContainerId))
-                    || container.step.is_none()
+                    || container.segment.is_none()
             );
             assert_eq!(
                 container.live,
@@ -263,14 +268,19 @@ impl Tree {
                 "live count"
             );
             for run in container.body.live().runs() {
-                for (part, home) in self.homes.of(run) {
+                for (part, home) in self.dot_index.of(run) {
                     assert_eq!(home as usize, id, "{part:?} is where it is alive");
                 }
-                let known: u64 = self.homes.of(run).iter().map(|(part, _)| part.len).sum();
+                let known: u64 = self
+                    .dot_index
+                    .of(run)
+                    .iter()
+                    .map(|(part, _)| part.len)
+                    .sum();
                 assert_eq!(known, run.len, "every live dot of {run:?} has a home");
             }
             if !container.body.is_sequence() {
-                let known = self.homes.count(id as ContainerId);
+                let known = self.dot_index.count(id as ContainerId);
                 assert_eq!(
                     known,
                     container.body.live_len() as u64,

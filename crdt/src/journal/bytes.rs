@@ -3,7 +3,7 @@
 use crate::checksum::crc32;
 use crate::ordered::BTreeSet;
 
-use super::{erased_by, Entry, Journal, JournalError, NamedVersion};
+use super::{erased_by, Journal, JournalEntry, JournalError, NamedVersion};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::{limits, Delta, DotSet, Minute, VersionVector};
 
@@ -113,7 +113,7 @@ fn read_entry(
     input: &mut Reader<'_>,
     version: &mut VersionVector,
     erased: &mut DotSet,
-) -> Result<(Entry, bool), DecodeError> {
+) -> Result<(JournalEntry, bool), DecodeError> {
     let bytes = input.bytes()?;
     let delta = Delta::decode(bytes)?;
     if !version.includes(&delta.from) {
@@ -122,7 +122,7 @@ fn read_entry(
     let news = !version.includes(&delta.to);
     version.merge(&delta.to);
     erased.extend(&erased_by(&delta));
-    let entry = Entry {
+    let entry = JournalEntry {
         to: delta.to,
         bytes: bytes.to_vec(),
     };

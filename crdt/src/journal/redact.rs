@@ -2,8 +2,8 @@
 
 use crate::ordered::BTreeSet;
 
-use crate::container::BodyItems;
-use crate::document::{Items, Key, Path, Place};
+use crate::container::BodyPayload;
+use crate::document::{DeltaPayload, Key, Path, TableEntry};
 use crate::map::MapItem;
 use crate::sequence::content::Content;
 use crate::sequence::RunItems;
@@ -42,19 +42,23 @@ impl Redaction {
         for (number, body) in &delta.items.bodies {
             let path = &paths[*number as usize];
             match body {
-                BodyItems::Map { values, children } => {
+                BodyPayload::Map { values, children } => {
                     let values = values.iter().filter(|item| self.is_erased(item));
                     let values = values.map(|item| (path.clone(), String::from(&item.key), None));
                     let marks = children.iter().filter(|item| self.is_erased(item));
                     let marks = marks.map(|item| {
                         let (name, kind) = (String::from(&item.key.0), item.key.1);
                         // At the top, containers of one name have nothing to do with each other.
-                        (path.clone(), name, path.steps().is_empty().then_some(kind))
+                        (
+                            path.clone(),
+                            name,
+                            path.segments().is_empty().then_some(kind),
+                        )
                     });
                     let keys: Vec<_> = values.chain(marks).collect();
                     self.keys.extend(keys);
                 }
-                BodyItems::Set(items) => {
+                BodyPayload::Set(items) => {
                     let erased = items.iter().filter(|item| self.is_erased(item));
                     let values: Vec<_> = erased
                         .map(|item| (path.clone(), item.key.clone()))
@@ -69,19 +73,19 @@ impl Redaction {
     /// What is alive in a document stays, even if it is at an erased key.
     pub(super) fn spare(&mut self, now: &Doc) {
         let whole = now.whole();
-        self.alive = crate::document::Tree::dots_of(&whole.items);
+        self.alive = crate::document::DocState::dots_of(&whole.items);
         let paths = paths(&whole.items);
         let mut awake = DotSet::new();
         for (number, body) in &whole.items.bodies {
             let path = &paths[*number as usize];
             if !body.live().is_empty() {
-                for step in path.steps() {
-                    if let Key::Element(element) = step.key {
+                for segment in path.segments() {
+                    if let Key::Element(element) = segment.key {
                         awake.insert(element);
                     }
                 }
             }
-            if let BodyItems::Map { children, .. } = body {
+            if let BodyPayload::Map { children, .. } = body {
                 let marked = children.iter().map(|item| {
                     let (name, kind) = &item.key;
                     path.key(name, *kind)
@@ -102,12 +106,12 @@ impl Redaction {
             let (path, gone) = (&paths[*number as usize], gone[*number as usize]);
             if gone && !self.there.contains(path) {
                 // Nothing hangs on its skeleton: the name need not stay.
-                *body = BodyItems::none(body.kind());
+                *body = BodyPayload::none(body.kind());
                 continue;
             }
             let goes = |dot| self.dots.contains(dot) || gone && !self.alive.contains(dot);
             match body {
-                BodyItems::Map { values, children } => {
+                BodyPayload::Map { values, children } => {
                     values.retain(|MapItem { key, sibling }| {
                         !goes(sibling.dot) && !self.is_key_gone(path, key, None, sibling.dot)
                     });
@@ -121,14 +125,14 @@ impl Redaction {
                         },
                     );
                 }
-                BodyItems::Set(items) => items.retain(|MapItem { key, sibling }| {
+                BodyPayload::Set(items) => items.retain(|MapItem { key, sibling }| {
                     let former = self.values.contains(&(path.clone(), key.clone()));
                     !goes(sibling.dot) && (!former || self.alive.contains(sibling.dot))
                 }),
-                BodyItems::Counter(tallies) => tallies.retain(|tally| !goes(tally.dot)),
-                BodyItems::List(runs) | BodyItems::Tree(runs) => bury(runs, goes),
-                BodyItems::Text(text) => {
-                    bury(&mut text.runs, goes);
+                BodyPayload::Counter(tallies) => tallies.retain(|tally| !goes(tally.dot)),
+                BodyPayload::List(runs) | BodyPayload::Tree(runs) => tombstone(runs, goes),
+                BodyPayload::Text(text) => {
+                    tombstone(&mut text.runs, goes);
                     text.marks.retain(|MapItem { key, sibling }| {
                         // Former marks of what was erased are about it.
                         let former = key.anchors().any(|dot| self.dots.contains(dot));
@@ -142,12 +146,12 @@ impl Redaction {
     }
 
     /// The containers, by number, that lie in something erased.
-    fn gone(&self, items: &Items, paths: &[Path]) -> Vec<bool> {
+    fn gone(&self, items: &DeltaPayload, paths: &[Path]) -> Vec<bool> {
         let mut gone = vec![false];
-        for Place { parent, step } in &items.table {
+        for TableEntry { parent, segment } in &items.table {
             let parent = *parent as usize;
-            let is_gone = match &step.key {
-                Key::Name(name) => self.has_key(&paths[parent], name, Some(step.kind)),
+            let is_gone = match &segment.key {
+                Key::Name(name) => self.has_key(&paths[parent], name, Some(segment.kind)),
                 Key::Element(element) => {
                     self.dots.contains(*element) || self.earlier.contains(*element)
                 }
@@ -178,11 +182,12 @@ pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
     let paths = paths(&delta.items);
     for (number, body) in &delta.items.bodies {
         let path = &paths[*number as usize];
-        let step = path.steps().get(map.steps().len());
-        let inside = step.is_some_and(|step| step.key == Key::from(key)) && map.contains(path);
+        let segment = path.segments().get(map.segments().len());
+        let inside =
+            segment.is_some_and(|segment| segment.key == Key::from(key)) && map.contains(path);
         match body {
             _ if inside => body.for_each_run(&mut |run| dots.insert_run(run)),
-            BodyItems::Map { values, children } if path == map => {
+            BodyPayload::Map { values, children } if path == map => {
                 let values = values.iter().filter(|item| item.key == key);
                 values.for_each(|item| dots.insert(item.sibling.dot));
                 let marks = children.iter().filter(|item| item.key.0 == key);
@@ -194,16 +199,16 @@ pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
 }
 
 /// The paths of the containers, by number.
-fn paths(items: &Items) -> Vec<Path> {
-    let mut paths = vec![Path::from_steps(Vec::new())];
-    for Place { parent, step } in &items.table {
-        paths.push(paths[*parent as usize].child(step.clone()));
+fn paths(items: &DeltaPayload) -> Vec<Path> {
+    let mut paths = vec![Path::from_segments(Vec::new())];
+    for TableEntry { parent, segment } in &items.table {
+        paths.push(paths[*parent as usize].child(segment.clone()));
     }
     paths
 }
 
 /// Makes elements deleted ones.
-fn bury<C: Content>(runs: &mut RunItems<C>, goes: impl Fn(Dot) -> bool) {
+fn tombstone<C: Content>(runs: &mut RunItems<C>, goes: impl Fn(Dot) -> bool) {
     let is_hit = |live: DotRun| live.dots().any(&goes);
     if !runs.live().any(is_hit) {
         return;

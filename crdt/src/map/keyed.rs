@@ -8,12 +8,12 @@ use super::MapItem;
 use crate::dot_map::DotMap;
 use crate::ordered;
 use crate::plain::plain;
-use crate::slots::Slots;
-use crate::sorted::{Place, Sorted};
-use crate::{Dot, DotRun, MvRegister, Rank, Sibling};
+use crate::slots::Slab;
+use crate::sorted::{ChunkedVec, Position};
+use crate::{Dot, DotRun, KeyPrefix, MvRegister, Sibling};
 
 /// A key with what is at it.
-pub(super) type Keyed<K, V> = (K, MvRegister<V>);
+pub(super) type KeyEntry<K, V> = (K, MvRegister<V>);
 
 /// Keys of a map that is searched from end to end; few in debug builds, so that small tests have many.
 const FEW_MAX: usize = if cfg!(debug_assertions) { 3 } else { 8 };
@@ -25,19 +25,19 @@ const FEW_SIBLINGS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 4 };
 ///
 /// A *slot* is the number by which an entry is reached once it was found: good until a key is put in or taken out.
 #[derive(Clone)]
-pub(super) enum Entries<K, V> {
+pub(super) enum KeyTable<K, V> {
     /// In order of key.
-    Few(Vec<Keyed<K, V>>),
-    Many(Box<Many<K, V>>),
+    Few(Vec<KeyEntry<K, V>>),
+    Many(Box<LargeTable<K, V>>),
 }
 
 #[derive(Clone)]
-pub(super) struct Many<K, V> {
-    slots: Slots<Keyed<K, V>>,
+pub(super) struct LargeTable<K, V> {
+    slots: Slab<KeyEntry<K, V>>,
     /// The entries, in order of key.
-    order: Sorted<Listed>,
+    order: ChunkedVec<KeyIndexEntry>,
     /// Where a key was put in last: keys that are counted up, or come sorted, belong soon after it. Only a guess.
-    near: Place,
+    near: Position,
     /// The slot of each live dot, [`less`] its seq: so neighbours that lie in neighbouring slots are one entry. Made when it is
     /// first asked for: who only reads, or writes and merges a value at a time, finds all by key.
     dots: OnceLock<DotMap>,
@@ -47,16 +47,16 @@ pub(super) struct Many<K, V> {
 }
 
 /// The entries, in whichever form they are.
-type Both<'a, K, V> = (&'a [Keyed<K, V>], Option<&'a Many<K, V>>);
+type TableParts<'a, K, V> = (&'a [KeyEntry<K, V>], Option<&'a LargeTable<K, V>>);
 
 /// Where an entry is. Beside it the rank of its key in two halves, so that this takes 12 bytes.
 #[derive(Clone, Copy, Debug)]
-struct Listed {
+struct KeyIndexEntry {
     rank: [u32; 2],
     slot: u32,
 }
 
-impl Listed {
+impl KeyIndexEntry {
     fn new(rank: u64, slot: u32) -> Self {
         let rank = [(rank >> 32) as u32, rank as u32];
         Self { rank, slot }
@@ -76,12 +76,12 @@ fn back(number: u32, dot: Dot) -> u32 {
     number.wrapping_add(dot.seq as u32)
 }
 
-impl<K, V> Default for Many<K, V> {
+impl<K, V> Default for LargeTable<K, V> {
     fn default() -> Self {
         Self {
-            slots: Slots::default(),
-            order: Sorted::default(),
-            near: Place::default(),
+            slots: Slab::default(),
+            order: ChunkedVec::default(),
+            near: Position::default(),
             dots: OnceLock::new(),
             last: 0,
             live: 0,
@@ -89,12 +89,12 @@ impl<K, V> Default for Many<K, V> {
     }
 }
 
-impl<K, V> Many<K, V> {
+impl<K, V> LargeTable<K, V> {
     /// Where each dot is; O(n) the first time.
     fn dots(&self) -> &DotMap {
         self.dots.get_or_init(|| {
             let mut dots = Vec::with_capacity(self.live);
-            for &Listed { slot, .. } in self.order.iter() {
+            for &KeyIndexEntry { slot, .. } in self.order.iter() {
                 for &Sibling { dot, .. } in self.slots.get(slot).1.siblings() {
                     dots.push((dot, less(slot, dot)));
                 }
@@ -104,11 +104,11 @@ impl<K, V> Many<K, V> {
     }
 }
 
-impl<K: Rank, V> Many<K, V> {
-    /// As [`Entries::append`]: in no more room than they take.
+impl<K: KeyPrefix, V> LargeTable<K, V> {
+    /// As [`KeyTable::append`]: in no more room than they take.
     fn append(&mut self, items: impl ExactSizeIterator<Item = MapItem<K, V>>) {
         let count = items.len();
-        let mut order: Vec<Listed> = Vec::with_capacity(count);
+        let mut order: Vec<KeyIndexEntry> = Vec::with_capacity(count);
         self.slots.reserve(count);
         for MapItem { key, sibling } in items {
             let rank = key.rank();
@@ -117,7 +117,7 @@ impl<K: Rank, V> Many<K, V> {
                 Some((last, register)) if *last == key => register.insert(sibling),
                 _ => {
                     let slot = self.slots.insert((key, sibling.into()));
-                    order.push(Listed::new(rank, slot));
+                    order.push(KeyIndexEntry::new(rank, slot));
                 }
             }
         }
@@ -128,13 +128,13 @@ impl<K: Rank, V> Many<K, V> {
     }
 }
 
-impl<K, V> Default for Entries<K, V> {
+impl<K, V> Default for KeyTable<K, V> {
     fn default() -> Self {
         Self::Few(Vec::new())
     }
 }
 
-impl<K, V> Entries<K, V> {
+impl<K, V> KeyTable<K, V> {
     /// How many keys there are.
     pub(super) fn len(&self) -> usize {
         match self {
@@ -151,7 +151,7 @@ impl<K, V> Entries<K, V> {
         }
     }
 
-    pub(super) fn get(&self, slot: u32) -> &Keyed<K, V> {
+    pub(super) fn get(&self, slot: u32) -> &KeyEntry<K, V> {
         match self {
             Self::Few(few) => &few[slot as usize],
             Self::Many(many) => many.slots.get(slot),
@@ -167,7 +167,7 @@ impl<K, V> Entries<K, V> {
     }
 
     /// All of them as they lie, which is quicker than in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Keyed<K, V>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &KeyEntry<K, V>> {
         let (few, many) = self.both();
         plain(
             few.iter()
@@ -176,7 +176,7 @@ impl<K, V> Entries<K, V> {
     }
 
     /// From a place on, in order.
-    pub(super) fn iter_from(&self, place: Place) -> impl Iterator<Item = &Keyed<K, V>> {
+    pub(super) fn iter_from(&self, place: Position) -> impl Iterator<Item = &KeyEntry<K, V>> {
         let (few, many) = self.both();
         let listed = many.into_iter().flat_map(move |many| {
             let listed = many.order.iter_from(place);
@@ -185,7 +185,7 @@ impl<K, V> Entries<K, V> {
         plain(few.iter().skip(place.index()).chain(listed))
     }
 
-    fn both(&self) -> Both<'_, K, V> {
+    fn both(&self) -> TableParts<'_, K, V> {
         match self {
             Self::Few(few) => (few, None),
             Self::Many(many) => (&[], Some(many)),
@@ -193,15 +193,15 @@ impl<K, V> Entries<K, V> {
     }
 
     /// The place before which so many keys come.
-    pub(super) fn place_after(&self, keys: usize) -> Place {
+    pub(super) fn place_after(&self, keys: usize) -> Position {
         match self {
-            Self::Few(_) => Place::of(keys),
+            Self::Few(_) => Position::of(keys),
             Self::Many(many) => many.order.place_after(keys),
         }
     }
 
     /// How many keys come before a place.
-    pub(super) fn count_before(&self, place: Place) -> usize {
+    pub(super) fn count_before(&self, place: Position) -> usize {
         match self {
             Self::Few(_) => place.index(),
             Self::Many(many) => many.order.count_before(place),
@@ -211,7 +211,7 @@ impl<K, V> Entries<K, V> {
     /// Notes that a value was put in at a slot.
     pub(super) fn note(&mut self, dot: Dot, slot: u32)
     where
-        K: Rank,
+        K: KeyPrefix,
     {
         match self {
             Self::Few(few) if few[slot as usize].1.siblings().len() > FEW_SIBLINGS_MAX => {
@@ -254,7 +254,7 @@ impl<K, V> Entries<K, V> {
 
     /// The slot of a dot.
     pub(super) fn slot_of(&self, dot: Dot) -> Option<u32> {
-        let has = |(_, at): &Keyed<K, V>| at.has(dot);
+        let has = |(_, at): &KeyEntry<K, V>| at.has(dot);
         match self {
             Self::Few(few) => few.iter().position(has).map(|slot| slot as u32),
             Self::Many(many) if many.slots.find(many.last).is_some_and(has) => Some(many.last),
@@ -321,26 +321,26 @@ impl<K, V> Entries<K, V> {
     }
 }
 
-impl<K: Rank, V> Entries<K, V> {
+impl<K: KeyPrefix, V> KeyTable<K, V> {
     /// Where a key is, or would be.
-    pub(super) fn place<Q>(&self, key: &Q) -> Place
+    pub(super) fn place<Q>(&self, key: &Q) -> Position
     where
         K: Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         self.seek(key.rank(), |other| other.borrow() < key)
     }
 
     /// The place of the first key that is not before what is looked for, which has this rank.
-    pub(super) fn seek(&self, rank: u64, is_before: impl Fn(&K) -> bool) -> Place {
+    pub(super) fn seek(&self, rank: u64, is_before: impl Fn(&K) -> bool) -> Position {
         let many = match self {
             Self::Few(few) => {
                 let before = few.iter().take_while(|(key, _)| is_before(key));
-                return Place::of(before.count());
+                return Position::of(before.count());
             }
             Self::Many(many) => many,
         };
-        let is_before = |at: &Listed| match at.rank().cmp(&rank) {
+        let is_before = |at: &KeyIndexEntry| match at.rank().cmp(&rank) {
             Ordering::Equal => is_before(&many.slots.get(at.slot).0),
             order => order.is_lt(),
         };
@@ -362,10 +362,10 @@ impl<K: Rank, V> Entries<K, V> {
     }
 
     /// Where a key is, and its slot, or where it would be.
-    pub(super) fn find<Q>(&self, key: &Q) -> Result<(Place, u32), Place>
+    pub(super) fn find<Q>(&self, key: &Q) -> Result<(Position, u32), Position>
     where
         K: Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
     {
         let place = self.place(key);
         let slot = match self {
@@ -377,7 +377,7 @@ impl<K: Rank, V> Entries<K, V> {
     }
 
     /// Puts in a key that is not there, with nothing at it; gives its slot.
-    pub(super) fn put(&mut self, place: Place, key: K) -> u32 {
+    pub(super) fn put(&mut self, place: Position, key: K) -> u32 {
         match self {
             Self::Few(few) if few.len() < FEW_MAX => {
                 few.reserve_exact(1);
@@ -391,14 +391,14 @@ impl<K: Rank, V> Entries<K, V> {
             Self::Many(many) => {
                 let rank = key.rank();
                 let slot = many.slots.insert((key, MvRegister::default()));
-                many.near = many.order.insert(place, Listed::new(rank, slot));
+                many.near = many.order.insert(place, KeyIndexEntry::new(rank, slot));
                 slot
             }
         }
     }
 
     /// Takes out a key.
-    pub(super) fn remove(&mut self, place: Place, slot: u32) -> Keyed<K, V> {
+    pub(super) fn remove(&mut self, place: Position, slot: u32) -> KeyEntry<K, V> {
         match self {
             Self::Few(few) => few.remove(place.index()),
             Self::Many(many) => {
@@ -432,7 +432,7 @@ impl<K: Rank, V> Entries<K, V> {
                 _ => few.push((key, sibling.into())),
             }
         }
-        let is_crowded = |(_, at): &Keyed<K, V>| at.siblings().len() > FEW_SIBLINGS_MAX;
+        let is_crowded = |(_, at): &KeyEntry<K, V>| at.siblings().len() > FEW_SIBLINGS_MAX;
         if few.iter().any(is_crowded) {
             self.grow();
         }

@@ -7,12 +7,12 @@ use super::{LwwMap, MapItem};
 use crate::limits::Limit;
 use crate::limits::SIBLINGS_MAX;
 use crate::ordered::{self, BTreeSet};
-use crate::{Dot, DotRun, DotSet, DotStore, Interval, MergeError, Rank, ReplicaId, Sibling};
-use crate::{Stamp, VersionVector};
+use crate::{Dot, DotRun, DotSet, DotStore, Interval, KeyPrefix, MergeError, ReplicaId, Sibling};
+use crate::{Timestamp, VersionVector};
 
-impl<K: Rank + Clone, V> LwwMap<K, V> {
+impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
     /// As [`DotStore::join`], for whom knows the keys.
-    pub(crate) fn take_in(&mut self, items: Cow<'_, [MapItem<K, V>]>, seen: &VersionVector)
+    pub(crate) fn absorb(&mut self, items: Cow<'_, [MapItem<K, V>]>, seen: &VersionVector)
     where
         V: Clone,
     {
@@ -49,7 +49,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
 
     /// Takes in one value that is new, in place of the one that it removed at the same key; `None`, with
     /// nothing done, if that is not there or the siblings would be too many. `own` copies a key that is new.
-    pub(crate) fn strike<'k, Q>(
+    pub(crate) fn try_apply<'k, Q>(
         &mut self,
         removed: Option<Dot>,
         key: &'k Q,
@@ -58,7 +58,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     ) -> Option<()>
     where
         K: std::borrow::Borrow<Q>,
-        Q: Rank + ?Sized,
+        Q: KeyPrefix + ?Sized,
         V: Clone,
     {
         let slot = match (self.entries.find(key), removed) {
@@ -86,7 +86,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
     {
         // In a browser what is loaded counts more than what is computed.
         if cfg!(target_arch = "wasm32") {
-            return self.take_in(Cow::Owned(items), &VersionVector::new());
+            return self.absorb(Cow::Owned(items), &VersionVector::new());
         }
         self.entries.append(items.into_iter());
     }
@@ -94,7 +94,7 @@ impl<K: Rank + Clone, V> LwwMap<K, V> {
 
 impl<K, V> DotStore for LwwMap<K, V>
 where
-    K: Rank + Clone + Debug,
+    K: KeyPrefix + Clone + Debug,
     V: Clone + PartialEq + Debug,
 {
     /// In order of key and dot.
@@ -134,7 +134,7 @@ where
         items.iter().map(|item| item.sibling.dot).collect()
     }
 
-    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Stamp> {
+    fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Timestamp> {
         let siblings = items.iter().map(|item| &item.sibling);
         let siblings = siblings.filter(|s| of.is_none_or(|of| s.dot.replica == of));
         siblings.map(|s| s.stamp).max()
@@ -170,7 +170,7 @@ where
         seen: &VersionVector,
         changed: &mut BTreeSet<K>,
     ) {
-        self.take_in(Cow::Borrowed(items), seen);
+        self.absorb(Cow::Borrowed(items), seen);
         let new = items.iter().filter(|i| !seen.contains(i.sibling.dot));
         changed.extend(new.map(|item| item.key.clone()));
     }

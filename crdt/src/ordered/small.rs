@@ -26,7 +26,7 @@ pub struct Map<K, V> {
 
 /// Where an entry is: always a chunk and an entry in it, or the end.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Place {
+struct EntryPos {
     chunk: usize,
     index: usize,
 }
@@ -77,7 +77,7 @@ impl<K, V> Map<K, V> {
     pub fn iter(&self) -> Iter<'_, K, V> {
         Iter {
             chunks: &self.chunks,
-            from: Place { chunk: 0, index: 0 },
+            from: EntryPos { chunk: 0, index: 0 },
             to: self.end(),
         }
     }
@@ -119,14 +119,14 @@ impl<K, V> Map<K, V> {
 
     /// Takes the first entry.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
-        (self.len > 0).then(|| self.take(Place { chunk: 0, index: 0 }))
+        (self.len > 0).then(|| self.take(EntryPos { chunk: 0, index: 0 }))
     }
 
     /// Takes the last entry.
     pub fn pop_last(&mut self) -> Option<(K, V)> {
         let chunk = self.chunks.len().checked_sub(1)?;
         let index = self.chunks[chunk].len() - 1;
-        Some(self.take(Place { chunk, index }))
+        Some(self.take(EntryPos { chunk, index }))
     }
 
     /// Keeps what `keep` wants to.
@@ -138,41 +138,41 @@ impl<K, V> Map<K, V> {
         self.len = self.chunks.iter().map(Vec::len).sum();
     }
 
-    fn end(&self) -> Place {
-        Place {
+    fn end(&self) -> EntryPos {
+        EntryPos {
             chunk: self.chunks.len(),
             index: 0,
         }
     }
 
-    fn put(&mut self, Place { chunk, index }: Place, entry: (K, V)) -> Place {
+    fn put(&mut self, EntryPos { chunk, index }: EntryPos, entry: (K, V)) -> EntryPos {
         self.len += 1;
         let Some(entries) = self.chunks.get_mut(chunk) else {
             self.chunks.push(vec![entry]);
-            return Place { chunk, index };
+            return EntryPos { chunk, index };
         };
         if entries.len() < CHUNK {
             entries.insert(index, entry);
-            return Place { chunk, index };
+            return EntryPos { chunk, index };
         }
         // What comes in order leaves full chunks behind.
         let half = if index == CHUNK { CHUNK } else { CHUNK / 2 };
         let mut right = entries.split_off(half);
         let place = if let Some(index) = index.checked_sub(half) {
             right.insert(index, entry);
-            Place {
+            EntryPos {
                 chunk: chunk + 1,
                 index,
             }
         } else {
             entries.insert(index, entry);
-            Place { chunk, index }
+            EntryPos { chunk, index }
         };
         self.chunks.insert(chunk + 1, right);
         place
     }
 
-    fn take(&mut self, Place { chunk, index }: Place) -> (K, V) {
+    fn take(&mut self, EntryPos { chunk, index }: EntryPos) -> (K, V) {
         self.len -= 1;
         let entries = &mut self.chunks[chunk];
         let entry = entries.remove(index);
@@ -189,7 +189,7 @@ impl<K, V> Map<K, V> {
 
 impl<K: Ord, V> Map<K, V> {
     /// Where the entry of a key is, or would have to be put.
-    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Place, Place>
+    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<EntryPos, EntryPos>
     where
         K: Borrow<Q>,
     {
@@ -200,7 +200,7 @@ impl<K: Ord, V> Map<K, V> {
             return Err(self.end());
         };
         let index = count(entries.len(), &mut |at| entries[at].0.borrow() < key);
-        let place = Place { chunk, index };
+        let place = EntryPos { chunk, index };
         match entries.get(index) {
             Some((found, _)) if found.borrow() == key => Ok(place),
             _ => Err(place),
@@ -208,12 +208,12 @@ impl<K: Ord, V> Map<K, V> {
     }
 
     /// The place of the first entry that is not before a key or, where `past` is set, not at it either.
-    fn seek<Q: Ord + ?Sized>(&self, key: &Q, past: bool) -> Place
+    fn seek<Q: Ord + ?Sized>(&self, key: &Q, past: bool) -> EntryPos
     where
         K: Borrow<Q>,
     {
         let mut place = match self.find(key) {
-            Ok(place) => Place {
+            Ok(place) => EntryPos {
                 index: place.index + usize::from(past),
                 ..place
             },
@@ -224,7 +224,7 @@ impl<K: Ord, V> Map<K, V> {
             .get(place.chunk)
             .is_some_and(|chunk| place.index == chunk.len())
         {
-            place = Place {
+            place = EntryPos {
                 chunk: place.chunk + 1,
                 index: 0,
             };
@@ -237,7 +237,7 @@ impl<K: Ord, V> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        let Place { chunk, index } = self.find(key).ok()?;
+        let EntryPos { chunk, index } = self.find(key).ok()?;
         Some(&self.chunks[chunk][index].1)
     }
 
@@ -246,7 +246,7 @@ impl<K: Ord, V> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        let Place { chunk, index } = self.find(key).ok()?;
+        let EntryPos { chunk, index } = self.find(key).ok()?;
         Some(&mut self.chunks[chunk][index].1)
     }
 
@@ -261,7 +261,7 @@ impl<K: Ord, V> Map<K, V> {
     /// Gives a key a value; the one it had.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.find(&key) {
-            Ok(Place { chunk, index }) => {
+            Ok(EntryPos { chunk, index }) => {
                 let old = &mut self.chunks[chunk][index].1;
                 Some(std::mem::replace(old, value))
             }
@@ -292,7 +292,7 @@ impl<K: Ord, V> Map<K, V> {
         K: Borrow<Q>,
     {
         let from = match range.start_bound() {
-            Bound::Unbounded => Place { chunk: 0, index: 0 },
+            Bound::Unbounded => EntryPos { chunk: 0, index: 0 },
             Bound::Included(key) => self.seek(key, false),
             Bound::Excluded(key) => self.seek(key, true),
         };
@@ -315,7 +315,7 @@ impl<K: Ord, V> Map<K, V> {
     where
         K: Borrow<Q>,
     {
-        let Place { chunk, index } = self.seek(key, false);
+        let EntryPos { chunk, index } = self.seek(key, false);
         let mut rest = Self::new();
         if chunk < self.chunks.len() {
             rest.chunks = self.chunks.split_off(chunk);
@@ -479,8 +479,8 @@ impl<'a, K: Ord, V> Entry<'a, K, V> {
 /// Entries of a [`Map`], in order from both ends.
 pub struct Iter<'a, K, V> {
     chunks: &'a [Vec<(K, V)>],
-    from: Place,
-    to: Place,
+    from: EntryPos,
+    to: EntryPos,
 }
 
 impl<K, V> Clone for Iter<'_, K, V> {
@@ -500,7 +500,7 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
         let (key, value) = &chunk[self.from.index];
         self.from.index += 1;
         if self.from.index == chunk.len() {
-            self.from = Place {
+            self.from = EntryPos {
                 chunk: self.from.chunk + 1,
                 index: 0,
             };

@@ -1,7 +1,7 @@
 //! What a new element hangs on.
 
-use super::runs::Runs;
-use crate::id::Id;
+use super::runs::RunStore;
+use crate::id::LocalId;
 use crate::sequence::run::Side;
 
 /// How many runs are looked at on the way up from the very next element, at most: each is compared with those on the other way.
@@ -12,22 +12,22 @@ const NEAR: usize = if cfg!(debug_assertions) { 1 } else { 6 };
 
 /// A run that a way up the tree came through.
 #[derive(Clone, Copy)]
-struct Passed {
+struct VisitedRun {
     /// The first element of the run.
-    run: Id,
+    run: LocalId,
     /// Where the way came into it.
     at: u64,
 }
 
 /// The way up from the very next element after the left neighbour, which hangs on the right of that.
 struct Ascent {
-    at: Option<Id>,
+    at: Option<LocalId>,
     /// How many of those that it came through are under the left neighbour, once it came to that.
     under: Option<usize>,
-    passed: Vec<Passed>,
+    passed: Vec<VisitedRun>,
 }
 
-impl Runs {
+impl RunStore {
     /// What a new element between two needed neighbours hangs on: the left one if it has no needed right descendant yet, else,
     /// on the left, the first element after it that is needed or has needed descendants (Fugue, Algorithm 1, with the tree of
     /// the needed and their ancestors). `next` is the very next element after the left one, needed or not.
@@ -36,13 +36,14 @@ impl Runs {
     /// which is short however deep the tree is, but where many that were deleted lie between both.
     pub(super) fn anchor(
         &self,
-        left: Option<Id>,
-        next: Option<Id>,
-        right: Option<Id>,
-    ) -> (Option<Id>, Side) {
+        left: Option<LocalId>,
+        next: Option<LocalId>,
+        right: Option<LocalId>,
+    ) -> (Option<LocalId>, Side) {
         // A replica's elements hang on older ones of its own.
-        let is_older =
-            |right: Id| left.is_some_and(|left| left.agent == right.agent && right.seq < left.seq);
+        let is_older = |right: LocalId| {
+            left.is_some_and(|left| left.agent == right.agent && right.seq < left.seq)
+        };
         let Some(right) = right.filter(|&right| !is_older(right) && self.has_right(left)) else {
             return (left, Side::Right);
         };
@@ -58,18 +59,18 @@ impl Runs {
 
     fn climb(
         &self,
-        left: Option<Id>,
-        next: Option<Id>,
-        right: Id,
+        left: Option<LocalId>,
+        next: Option<LocalId>,
+        right: LocalId,
         steps: usize,
-    ) -> Option<(Option<Id>, Side)> {
+    ) -> Option<(Option<LocalId>, Side)> {
         let mut next = Ascent {
             at: next,
             under: None,
             passed: Vec::new(),
         };
         // Each with the first element in reading order up to there.
-        let mut passed: Vec<(Passed, Id)> = Vec::new();
+        let mut passed: Vec<(VisitedRun, LocalId)> = Vec::new();
         // If the way from the right neighbour meets the left one, it is among its right descendants, and of the path between
         // them the topmost element that is followed by a step to the right is the first in reading order.
         let (mut at, mut first) = (right, right);
@@ -86,8 +87,8 @@ impl Runs {
                 }
             }
             if next.at.is_some() {
-                let here = Passed {
-                    run: Id { seq: run.seq, ..at },
+                let here = VisitedRun {
+                    run: LocalId { seq: run.seq, ..at },
                     at: at.seq,
                 };
                 passed.push((here, first));
@@ -101,7 +102,7 @@ impl Runs {
                 }
             }
             if run.seq != at.seq {
-                first = Id { seq: run.seq, ..at };
+                first = LocalId { seq: run.seq, ..at };
             }
             if run.parent() == left && run.side == Side::Right {
                 return Some((Some(first), Side::Left));
@@ -118,15 +119,16 @@ impl Runs {
     }
 
     /// Goes through one more run; gives which, if it went on.
-    fn ascend(&self, next: &mut Ascent, left: Option<Id>) -> Option<Id> {
+    fn ascend(&self, next: &mut Ascent, left: Option<LocalId>) -> Option<LocalId> {
         let at = next.at.take().filter(|_| next.passed.len() < REACH)?;
         let run = self.run(at);
-        let is_in = |left: Id| left.agent == at.agent && run.seq <= left.seq && left.seq <= at.seq;
+        let is_in =
+            |left: LocalId| left.agent == at.agent && run.seq <= left.seq && left.seq <= at.seq;
         if next.under.is_none() && left.is_some_and(is_in) {
             next.under = Some(next.passed.len());
         }
-        let start = Id { seq: run.seq, ..at };
-        next.passed.push(Passed {
+        let start = LocalId { seq: run.seq, ..at };
+        next.passed.push(VisitedRun {
             run: start,
             at: at.seq,
         });
@@ -138,7 +140,11 @@ impl Runs {
 impl Ascent {
     /// What the new element hangs on, if this way came through a run of the one from the right neighbour, of which `first` is the
     /// first element in reading order up to there.
-    fn meets(&self, (here, first): (Passed, Id), left: Option<Id>) -> Option<(Option<Id>, Side)> {
+    fn meets(
+        &self,
+        (here, first): (VisitedRun, LocalId),
+        left: Option<LocalId>,
+    ) -> Option<(Option<LocalId>, Side)> {
         let at = self.passed.iter().position(|there| there.run == here.run)?;
         if self.under.is_some_and(|under| at >= under) {
             return Some((left, Side::Right));
@@ -146,7 +152,7 @@ impl Ascent {
         // Of the elements of one run each hangs on the right of the one before.
         let there = self.passed[at].at;
         let is_above = there < here.at;
-        let above = Id {
+        let above = LocalId {
             seq: there,
             ..here.run
         };

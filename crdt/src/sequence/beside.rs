@@ -1,11 +1,11 @@
 //! Where a new run belongs, seen from the spans beside what it hangs on: mostly that spares the list of what hangs on what.
 
 use super::content::{Content, Unit};
-use super::index::Place;
+use super::index::SpanPos;
 use super::run::Side;
 use super::span::Span;
 use super::Sequence;
-use crate::id::Id;
+use crate::id::LocalId;
 
 /// How many steps are taken to see where a new run belongs: over the spans beside what it hangs on, and up the tree from
 /// each. Few in debug builds, so that small tests go on from there.
@@ -31,11 +31,11 @@ impl<C: Content> Sequence<C> {
     /// belongs, if a look at the spans there tells.
     pub(super) fn gap(
         &mut self,
-        (place, within): (Place, u64),
-        left: Option<Id>,
+        (place, within): (SpanPos, u64),
+        left: Option<LocalId>,
         offset: usize,
-        start: Id,
-    ) -> (Option<Id>, Side, Option<(Place, u64)>) {
+        start: LocalId,
+    ) -> (Option<LocalId>, Side, Option<(SpanPos, u64)>) {
         let here = Some((place, within));
         let next = match left {
             Some(left) if within < self.index.span(place).len() => {
@@ -47,9 +47,9 @@ impl<C: Content> Sequence<C> {
         let next_span = self.index.span_from(next);
         // Right after the left neighbour is the place whenever nothing hangs on that or the right neighbour is the
         // very next element.
-        let goes_on =
+        let is_continuation =
             |span: Span| span.is_inner() && left.map(|id| id.plus(1)) == Some(span.start());
-        if !next_span.is_some_and(goes_on) {
+        if !next_span.is_some_and(is_continuation) {
             if let Some(left) = left {
                 self.runs.seek(left);
             }
@@ -58,7 +58,7 @@ impl<C: Content> Sequence<C> {
             }
         }
         let next_id = next_span.map(Span::start);
-        if next_span.is_some_and(|span| span.life().is_shown()) {
+        if next_span.is_some_and(|span| span.visibility().is_shown()) {
             return (next_id, Side::Left, here);
         }
         let right = self.index.find(Unit::Chars, offset);
@@ -77,7 +77,12 @@ impl<C: Content> Sequence<C> {
 
     /// Where a new run belongs, and after how many elements of the span there, if a look at a few spans beside what it
     /// hangs on tells. O(log n).
-    pub(super) fn beside(&mut self, parent: Id, side: Side, start: Id) -> Option<(Place, u64)> {
+    pub(super) fn beside(
+        &mut self,
+        parent: LocalId,
+        side: Side,
+        start: LocalId,
+    ) -> Option<(SpanPos, u64)> {
         let (place, within) = self.locate_near(parent)?;
         if side == Side::Left {
             let is_here = within > 0
@@ -97,12 +102,18 @@ impl<C: Content> Sequence<C> {
         self.after_tree(Some(parent), (place.next(), rest), start, &mut { OTHERS })
     }
 
-    fn is_before(&self, a: Id, b: Id) -> bool {
+    fn is_before(&self, a: LocalId, b: LocalId) -> bool {
         self.runs.agents.compare(a, b).is_lt()
     }
 
     /// Whether a new run that hangs on the left of `parent` belongs right before that, after this span, which is there.
-    fn comes_after(&self, before: Span, parent: Id, start: Id, steps: &mut usize) -> Option<bool> {
+    fn comes_after(
+        &self,
+        before: Span,
+        parent: LocalId,
+        start: LocalId,
+        steps: &mut usize,
+    ) -> Option<bool> {
         // If anything hangs on the left of `parent`, this ends the last of that: only right children lead to it, and it has none.
         let last = before.last();
         if self.runs.has_right(Some(last)) {
@@ -116,11 +127,11 @@ impl<C: Content> Sequence<C> {
     /// if a look at the spans there tells.
     fn before_tree(
         &self,
-        mut place: Place,
-        parent: Id,
-        start: Id,
+        mut place: SpanPos,
+        parent: LocalId,
+        start: LocalId,
         steps: &mut usize,
-    ) -> Option<(Place, u64)> {
+    ) -> Option<(SpanPos, u64)> {
         let mut before = None;
         loop {
             *steps = steps.checked_sub(1)?;
@@ -141,16 +152,18 @@ impl<C: Content> Sequence<C> {
     /// So nothing above `top` is looked at, however deep that lies.
     fn after_tree(
         &self,
-        top: Option<Id>,
-        (from, rest): (Place, Option<Span>),
-        start: Id,
+        top: Option<LocalId>,
+        (from, rest): (SpanPos, Option<Span>),
+        start: LocalId,
         steps: &mut usize,
-    ) -> Option<(Place, u64)> {
+    ) -> Option<(SpanPos, u64)> {
         let mut place = from;
         while let Some((at, _)) = self.index.span_at(place) {
             // As a rule it ends before the next that is shown.
             let spans = &self.index.leaf(at.leaf)[at.slot..];
-            let unseen = spans.iter().take_while(|span| !span.life().is_shown());
+            let unseen = spans
+                .iter()
+                .take_while(|span| !span.visibility().is_shown());
             let all = unseen.count().max(1);
             // It may pass so many; of the last of them holds what holds of the one that is asked.
             let (mut count, mut asked) = (all, all);
@@ -172,7 +185,7 @@ impl<C: Content> Sequence<C> {
                 asked -= 1;
                 count = asked;
             }
-            place = Place {
+            place = SpanPos {
                 slot: at.slot + count,
                 ..at
             };
@@ -186,8 +199,8 @@ impl<C: Content> Sequence<C> {
     /// Whether there is such a span from one place on and before another; each further leaf is a step.
     fn is_between(
         &self,
-        mut from: Place,
-        to: Place,
+        mut from: SpanPos,
+        to: SpanPos,
         is_it: impl Fn(&Span) -> bool,
         steps: &mut usize,
     ) -> Option<bool> {
@@ -198,12 +211,12 @@ impl<C: Content> Sequence<C> {
             } else {
                 spans.len()
             };
-            let is_there = spans[from.slot..slot].iter().any(&is_it);
-            if is_there || from.leaf == to.leaf {
-                return Some(is_there);
+            let is_present = spans[from.slot..slot].iter().any(&is_it);
+            if is_present || from.leaf == to.leaf {
+                return Some(is_present);
             }
             *steps = steps.checked_sub(1)?;
-            (from, _) = self.index.span_at(Place { slot, ..from })?;
+            (from, _) = self.index.span_at(SpanPos { slot, ..from })?;
         }
     }
 }

@@ -9,21 +9,21 @@ mod walk;
 use std::borrow::Cow;
 
 use super::content::Content;
-use super::link::{Bears, Run, Slot};
+use super::link::{ChildFlags, ChildSlot, Run};
 use super::run::Side;
-use super::runs::Runs;
-use super::table::{Columns, Head, Piece, RunItems};
+use super::runs::RunStore;
+use super::table::{Piece, RunHeader, RunItems, RunTableView};
 use super::Sequence;
-use crate::id::{Agent, Agents, Id};
+use crate::id::{Agent, Agents, LocalId};
 use crate::ordered;
 use walk::walk;
 
 /// A sequence that was built to be checked, and takes the place of an empty one.
-pub(crate) type Built<C> = Box<Sequence<C>>;
+pub(crate) type Prebuilt<C> = Box<Sequence<C>>;
 
 /// The sequence of these runs; `None` when something hangs on what is not among them, or on itself. O(n log n).
-pub(super) fn build<C: Content>(items: &Columns<'_, C>) -> Option<Sequence<C>> {
-    let plan = Plan::new(items)?;
+pub(super) fn build<C: Content>(items: &RunTableView<'_, C>) -> Option<Sequence<C>> {
+    let plan = BuildPlan::new(items)?;
     let index = walk(items, &plan, None)?.leaves.finish();
     Some(Sequence {
         runs: plan.into_runs(),
@@ -36,7 +36,7 @@ impl<C: Content> RunItems<C> {
     /// What their sequence shows, without making it; `None` as with [`build`].
     pub(crate) fn shown(&self) -> Option<C> {
         let items = self.columns();
-        let plan = Plan::new(&items)?;
+        let plan = BuildPlan::new(&items)?;
         let shown = walk(&items, &plan, Some(Vec::new()))?.shown?;
         Some(C::concat(&shown))
     }
@@ -44,8 +44,12 @@ impl<C: Content> RunItems<C> {
 
 impl<C: Content> Sequence<C> {
     /// That of runs in order of dot, whose content lies in reading order; `None` as with [`build`].
-    pub(crate) fn in_reading_order(heads: &[Head], pieces: &[Piece], content: &C) -> Option<Self> {
-        build(&Columns {
+    pub(crate) fn in_reading_order(
+        heads: &[RunHeader],
+        pieces: &[Piece],
+        content: &C,
+    ) -> Option<Self> {
+        build(&RunTableView {
             heads: Cow::Borrowed(heads),
             pieces: Cow::Borrowed(pieces),
             content: Cow::Borrowed(content),
@@ -55,43 +59,43 @@ impl<C: Content> Sequence<C> {
 }
 
 /// All runs of a sequence and what hangs on what, before its elements are in order.
-struct Plan<'a> {
+struct BuildPlan<'a> {
     agents: Agents,
     /// In order of dot. None is the rest of the one before.
-    heads: Cow<'a, [Head]>,
+    heads: Cow<'a, [RunHeader]>,
     /// What is looked at of each run on the way; and one after the last, which says where the kids of that end.
-    runs: Vec<Planned>,
+    runs: Vec<PlannedRun>,
     /// By slot, then by what they hang on: those that hang on the sequence itself come last.
-    kids: Vec<Kid>,
-    roots: Kids,
+    child_runs: Vec<ChildRun>,
+    roots: ChildRange,
 }
 
 /// What is looked at of a run on the way through the tree, in as few bytes as can be: it is not in the order of
 /// the way that runs lie in memory.
 #[derive(Clone, Copy)]
-struct Planned {
+struct PlannedRun {
     seq: u64,
     len: u32,
     /// The first of the kids of each slot; they end where those of the next run begin.
-    kids: [u32; 3],
+    child_runs: [u32; 3],
     /// Where the content begins of what is all alive.
     at: u32,
     agent: Agent,
-    shape: Shape,
-    bears: Bears,
+    shape: RunShape,
+    child_flags: ChildFlags,
 }
 
 /// What a run is made of.
 #[derive(Clone, Copy, PartialEq)]
-enum Shape {
+enum RunShape {
     Alive,
     Dead,
     Pieces,
 }
 
-impl Planned {
-    fn start(&self) -> Id {
-        Id {
+impl PlannedRun {
+    fn start(&self) -> LocalId {
+        LocalId {
             agent: self.agent,
             seq: self.seq,
         }
@@ -100,7 +104,7 @@ impl Planned {
 
 /// A run as a child.
 #[derive(Clone, Copy)]
-struct Kid {
+struct ChildRun {
     run: u32,
     /// On which element of a run it hangs.
     on: u32,
@@ -108,7 +112,7 @@ struct Kid {
 
 /// A run and what it hangs on, to be sorted by that.
 #[derive(Clone, Copy)]
-struct Hung {
+struct ParentEdge {
     parent_seq: u64,
     run: u32,
     parent_agent: Agent,
@@ -116,12 +120,12 @@ struct Hung {
 
 /// Some of the kids, by number.
 #[derive(Clone, Copy, Default, Debug)]
-struct Kids {
+struct ChildRange {
     start: u32,
     end: u32,
 }
 
-impl Kids {
+impl ChildRange {
     fn first(self) -> Option<u32> {
         (self.start < self.end).then_some(self.start)
     }
@@ -134,7 +138,7 @@ impl Kids {
 }
 
 /// Whether a run is the rest of the one before.
-fn goes_on(before: &Head, run: &Head) -> bool {
+fn is_continuation(before: &RunHeader, run: &RunHeader) -> bool {
     let last = before.start.plus(before.len - 1);
     run.parent() == Some(last)
         && run.side == Side::Right
@@ -142,9 +146,9 @@ fn goes_on(before: &Head, run: &Head) -> bool {
         && run.minute == before.minute
 }
 
-impl<'a> Plan<'a> {
+impl<'a> BuildPlan<'a> {
     /// `None` when something hangs on nothing, and of a run that is longer than what bytes can hold of its elements.
-    fn new<C: Content>(items: &'a Columns<'_, C>) -> Option<Self> {
+    fn new<C: Content>(items: &'a RunTableView<'_, C>) -> Option<Self> {
         let heads = joined(&items.heads);
         let mut agents = Agents::default();
         let mut runs = Vec::with_capacity(heads.len() + 1);
@@ -153,18 +157,18 @@ impl<'a> Plan<'a> {
             for head in of_one {
                 let piece = items.pieces[head.piece as usize];
                 let shape = match piece.is_alive() {
-                    _ if piece.len() < head.len => Shape::Pieces,
-                    true => Shape::Alive,
-                    false => Shape::Dead,
+                    _ if piece.len() < head.len => RunShape::Pieces,
+                    true => RunShape::Alive,
+                    false => RunShape::Dead,
                 };
-                runs.push(Planned {
+                runs.push(PlannedRun {
                     seq: head.start.seq,
                     len: u32::try_from(head.len).ok()?,
-                    kids: [0; 3],
+                    child_runs: [0; 3],
                     at: head.at,
                     agent,
                     shape,
-                    bears: Bears::default(),
+                    child_flags: ChildFlags::default(),
                 });
             }
         }
@@ -172,17 +176,17 @@ impl<'a> Plan<'a> {
             agents,
             heads,
             runs,
-            kids: Vec::new(),
-            roots: Kids::default(),
+            child_runs: Vec::new(),
+            roots: ChildRange::default(),
         };
-        plan.hang()?;
+        plan.attach()?;
         Some(plan)
     }
 
     /// Finds what hangs on each run, in one pass for each slot; `None` when something hangs on nothing.
-    fn hang(&mut self) -> Option<()> {
+    fn attach(&mut self) -> Option<()> {
         // Most hang on the left, where what is typed inside of a text does.
-        let mut hung = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
+        let mut edges = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
         let mut roots = Vec::new();
         for ((run, head), planned) in (0..).zip(&*self.heads).zip(&self.runs) {
             let Some(parent) = head.parent() else {
@@ -193,75 +197,76 @@ impl<'a> Plan<'a> {
             let slot = self
                 .agents
                 .slot_of(head.side, Some(parent), planned.start());
-            hung[slot as usize].push(Hung {
+            edges[slot as usize].push(ParentEdge {
                 parent_seq: parent.seq,
                 run,
                 parent_agent: parent.agent,
             });
         }
-        self.kids.reserve_exact(self.heads.len());
-        for slot in [Slot::Left, Slot::Before, Slot::After] {
-            self.hang_in(slot, std::mem::take(&mut hung[slot as usize]))?;
+        self.child_runs.reserve_exact(self.heads.len());
+        for slot in [ChildSlot::Left, ChildSlot::Before, ChildSlot::After] {
+            self.attach_in(slot, std::mem::take(&mut edges[slot as usize]))?;
         }
-        let start = self.kids.len() as u32;
-        let roots = roots.into_iter().map(|run| Kid { run, on: 0 });
-        self.kids.extend(roots);
-        let end = self.kids.len() as u32;
-        self.roots = Kids { start, end };
+        let start = self.child_runs.len() as u32;
+        let roots = roots.into_iter().map(|run| ChildRun { run, on: 0 });
+        self.child_runs.extend(roots);
+        let end = self.child_runs.len() as u32;
+        self.roots = ChildRange { start, end };
         // The kids of the last run end where the next slot begins.
-        let ends = [1, 2].map(|slot| self.runs.first().map_or(0, |run| run.kids[slot]));
-        self.runs.push(Planned {
+        let ends = [1, 2].map(|slot| self.runs.first().map_or(0, |run| run.child_runs[slot]));
+        self.runs.push(PlannedRun {
             seq: 0,
             len: 0,
-            kids: [ends[0], ends[1], start],
+            child_runs: [ends[0], ends[1], start],
             at: 0,
             agent: Agent::MAX,
-            shape: Shape::Dead,
-            bears: Bears::default(),
+            shape: RunShape::Dead,
+            child_flags: ChildFlags::default(),
         });
         Some(())
     }
 
     /// The same of one slot.
-    fn hang_in(&mut self, slot: Slot, mut hung: Vec<Hung>) -> Option<()> {
+    fn attach_in(&mut self, slot: ChildSlot, mut edges: Vec<ParentEdge>) -> Option<()> {
         // What is equal keeps its order, which is that of the dots: so are the children of one element.
-        ordered::sort_bits(&mut hung, |hung| hung.parent_seq);
-        ordered::sort_bits(&mut hung, |hung| hung.parent_agent.into());
-        let mut rest = &hung[..];
+        ordered::sort_bits(&mut edges, |edges| edges.parent_seq);
+        ordered::sort_bits(&mut edges, |edges| edges.parent_agent.into());
+        let mut rest = &edges[..];
         for run in &mut self.runs {
-            let &mut Planned {
+            let &mut PlannedRun {
                 seq, len, agent, ..
             } = run;
-            let is_here = |hung: &&Hung| {
-                hung.parent_seq.wrapping_sub(seq) < u64::from(len) && hung.parent_agent == agent
+            let is_here = |edges: &&ParentEdge| {
+                edges.parent_seq.wrapping_sub(seq) < u64::from(len) && edges.parent_agent == agent
             };
-            run.kids[slot as usize] = self.kids.len() as u32;
-            while let Some(hung) = rest.first().filter(is_here) {
+            run.child_runs[slot as usize] = self.child_runs.len() as u32;
+            while let Some(edges) = rest.first().filter(is_here) {
                 rest = &rest[1..];
-                let on = (hung.parent_seq - seq) as u32;
-                self.kids.push(Kid { run: hung.run, on });
-                run.bears.add(slot != Slot::Left && on + 1 == len);
+                let on = (edges.parent_seq - seq) as u32;
+                self.child_runs.push(ChildRun { run: edges.run, on });
+                run.child_flags
+                    .add(slot != ChildSlot::Left && on + 1 == len);
             }
         }
         // What is left hangs on what is between two runs, or before or after all.
         rest.is_empty().then_some(())
     }
 
-    fn kids_of(&self, run: u32, slot: Slot) -> Kids {
+    fn children_of(&self, run: u32, slot: ChildSlot) -> ChildRange {
         let (run, slot) = (run as usize, slot as usize);
-        Kids {
-            start: self.runs[run].kids[slot],
-            end: self.runs[run + 1].kids[slot],
+        ChildRange {
+            start: self.runs[run].child_runs[slot],
+            end: self.runs[run + 1].child_runs[slot],
         }
     }
 
     /// What hangs on what.
-    fn into_runs(self) -> Runs {
+    fn into_runs(self) -> RunStore {
         let agents = &self.agents;
         let mut all = self.heads.iter().zip(&self.runs).map(|(head, planned)| {
             let parent = head.parent().and_then(|parent| agents.id(parent));
             let mut run = Run::new(head.start.seq, head.len, parent, head.side, head.minute);
-            run.bears = planned.bears;
+            run.child_flags = planned.child_flags;
             run
         });
         let of_agents = self
@@ -274,24 +279,26 @@ impl<'a> Plan<'a> {
         let mut of: Vec<_> = of.collect();
         // Mostly there is one, and room for four was made.
         of.shrink_to_fit();
-        Runs::new(self.agents, of)
+        RunStore::new(self.agents, of)
     }
 }
 
 /// Whether runs are as long as they can be.
-pub(super) fn are_joined(heads: &[Head]) -> bool {
-    !heads.windows(2).any(|pair| goes_on(&pair[0], &pair[1]))
+pub(super) fn are_joined(heads: &[RunHeader]) -> bool {
+    !heads
+        .windows(2)
+        .any(|pair| is_continuation(&pair[0], &pair[1]))
 }
 
 /// Runs that are as long as they can be.
-fn joined(heads: &[Head]) -> Cow<'_, [Head]> {
+fn joined(heads: &[RunHeader]) -> Cow<'_, [RunHeader]> {
     if are_joined(heads) {
         return Cow::Borrowed(heads);
     }
-    let mut joined: Vec<Head> = Vec::with_capacity(heads.len());
+    let mut joined: Vec<RunHeader> = Vec::with_capacity(heads.len());
     for head in heads {
         match joined.last_mut() {
-            Some(last) if goes_on(last, head) => last.len += head.len,
+            Some(last) if is_continuation(last, head) => last.len += head.len,
             _ => joined.push(*head),
         }
     }

@@ -5,7 +5,7 @@ use crate::ordered::{self, BTreeMap};
 use super::content::Content;
 use super::link::RunLink;
 use super::run::{PieceItem, RunItem, Side};
-use super::runs::Runs;
+use super::runs::RunStore;
 use super::{RunItems, Sequence};
 use crate::{Dot, DotRun, DotSet, MergeError, VersionVector};
 
@@ -117,7 +117,7 @@ impl<C: Content> Sequence<C> {
 
     /// Everything that these elements hang on, themselves included, as far as its seqs are not after
     /// `from`: as deleted elements, in order of dot.
-    pub(crate) fn skeleton_of(&self, dots: &[Dot], from: &VersionVector) -> Vec<RunItem<C>> {
+    pub(crate) fn tombstones_of(&self, dots: &[Dot], from: &VersionVector) -> Vec<RunItem<C>> {
         let runs = self.runs.ancestry(dots).into_iter().filter_map(|run| {
             let last = run.dots.start.seq + run.dots.len - 1;
             let last = last.min(from.get(run.dots.start.replica));
@@ -135,7 +135,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-impl Runs {
+impl RunStore {
     /// The runs that these elements are in and hang on, each up to the last element that is needed,
     /// in order of dot.
     fn ancestry(&self, dots: &[Dot]) -> Vec<RunLink> {

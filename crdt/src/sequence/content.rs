@@ -118,7 +118,7 @@ pub trait Content: Clone + PartialEq + Debug + Default {
         None
     }
     /// Adds what a reader is told of a view.
-    fn tell(view: Self::View<'_>, told: &mut Self::Told);
+    fn tell(view: Self::View<'_>, event: &mut Self::Told);
     /// How many of these elements, from the first one on, have one fate when they come, and whether they are
     /// shown.
     fn fate(&self, elements: Range<usize>) -> (usize, bool) {
@@ -135,7 +135,7 @@ pub trait Content: Clone + PartialEq + Debug + Default {
 
 /// The room that is enough for what is left, if it has far more: what was written and deleted should not be paid
 /// for by what stays.
-fn lesser_room(len: usize, room: usize) -> Option<usize> {
+fn shrink_capacity(len: usize, room: usize) -> Option<usize> {
     const LITTLE: usize = 64;
     (room > LITTLE && len < room / 4).then_some(len * 2)
 }
@@ -189,7 +189,7 @@ impl<V: Clone + PartialEq + Debug> Content for Vec<V> {
 
     fn remove(&mut self, elements: Range<usize>) {
         self.drain(elements);
-        if let Some(room) = lesser_room(self.len(), self.capacity()) {
+        if let Some(room) = shrink_capacity(self.len(), self.capacity()) {
             self.shrink_to(room);
         }
     }
@@ -212,8 +212,8 @@ impl<V: Clone + PartialEq + Debug> Content for Vec<V> {
         views.concat()
     }
 
-    fn tell(view: &[V], told: &mut Self) {
-        told.extend_from_slice(view);
+    fn tell(view: &[V], event: &mut Self) {
+        event.extend_from_slice(view);
     }
 
     fn elements_in(&self, _: usize, _: Unit, offset: usize) -> Option<usize> {

@@ -1,9 +1,9 @@
 //! Elements deleted: their content goes at once, their dots stay.
 
 use super::content::{Content, Extent, Unit};
-use super::index::Place;
-use super::span::Life;
-use super::stretch::{shown_from, Doomed, Stretch};
+use super::index::SpanPos;
+use super::span::Visibility;
+use super::stretch::{shown_from, DeleteSet, LeafSlice};
 use super::{Patch, Sequence};
 use crate::{Change, Dot, DotRun};
 
@@ -33,7 +33,7 @@ impl<C: Content> Sequence<C> {
                     break;
                 }
             }
-            self.bury(place, within, len);
+            self.tombstone(place, within, len);
             left -= len;
         }
         change.removed(by, gone);
@@ -41,7 +41,7 @@ impl<C: Content> Sequence<C> {
 
     /// Where runs begin, if they are shown one after the other with nothing between them, as what was selected and deleted is
     /// unless somebody wrote there meanwhile. O(log n) for each leaf, and O(spans).
-    pub(super) fn selection(&self, runs: &[DotRun]) -> Option<(Place, u64)> {
+    pub(super) fn selection(&self, runs: &[DotRun]) -> Option<(SpanPos, u64)> {
         let first = self.locate_near(self.id(runs.first()?.start)?)?;
         let (mut place, mut within) = first;
         for run in runs {
@@ -51,7 +51,7 @@ impl<C: Content> Sequence<C> {
                     (place, within) = (self.index.shown_after(place)?, 0);
                 }
                 let rest = self.index.span(place).from(within);
-                if rest.start() != id || rest.life() != Life::Shown {
+                if rest.start() != id || rest.visibility() != Visibility::Shown {
                     return None;
                 }
                 let len = rest.len().min(left);
@@ -65,7 +65,7 @@ impl<C: Content> Sequence<C> {
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn take_out(
         &mut self,
-        (mut place, mut within): (Place, u64),
+        (mut place, mut within): (SpanPos, u64),
         mut left: u64,
     ) -> (Extent, Extent) {
         self.idle = 0;
@@ -80,7 +80,7 @@ impl<C: Content> Sequence<C> {
                     break;
                 }
             }
-            gone += self.bury(place, within, len);
+            gone += self.tombstone(place, within, len);
             left -= len;
             if left == 0 {
                 return (at, gone);
@@ -93,44 +93,44 @@ impl<C: Content> Sequence<C> {
     /// Removes what is alive of these runs, which are in order and do not overlap. O(log n) for each stretch of the text
     /// that goes, and O(spans): what is deleted together mostly was read together, whoever typed it.
     pub(crate) fn remove_runs(&mut self, runs: &[DotRun], patches: &mut Vec<Patch<C>>) {
-        let mut doomed = Doomed::new(runs);
+        let mut delete_set = DeleteSet::new(runs);
         for (at, &run) in runs.iter().enumerate() {
-            if doomed.is_gone(at) {
+            if delete_set.is_gone(at) {
                 continue;
             }
             if let Some(place) = self.whole(run) {
-                patches.push(self.remove_around(place, &mut doomed));
+                patches.push(self.remove_around(place, &mut delete_set));
                 continue;
             }
             for part in self.alive_in(run) {
                 let start = self.id(part.start).expect("what is alive is known");
                 let (place, within) = self.locate(start).expect("what is alive is known");
-                match self.index.span(place).life() {
-                    Life::Shown => {
-                        patches.push(self.remove_around((place, within), &mut doomed));
+                match self.index.span(place).visibility() {
+                    Visibility::Shown => {
+                        patches.push(self.remove_around((place, within), &mut delete_set));
                     }
-                    Life::Hidden => drop(self.bury(place, within, part.len)),
+                    Visibility::Hidden => drop(self.tombstone(place, within, part.len)),
                     // It went with an earlier part.
-                    Life::Kept | Life::Dead => {}
+                    Visibility::Kept | Visibility::Dead => {}
                 }
             }
         }
     }
 
     /// Removes an element that is shown, and what of the runs is shown right before and after it.
-    fn remove_around(&mut self, first: (Place, u64), doomed: &mut Doomed<'_>) -> Patch<C> {
+    fn remove_around(&mut self, first: (SpanPos, u64), delete_set: &mut DeleteSet<'_>) -> Patch<C> {
         let (mut next, mut gone) = (Some(first), Extent::default());
         let mut at = gone;
         while let Some((place, within)) = next {
             let (leaf, agents) = (self.index.leaf(place.leaf), &self.runs.agents);
-            let Stretch { slot, within, len } =
-                doomed.take_around(leaf, (place.slot, within), agents);
-            let (start, deleted) = self.take_out((Place { slot, ..place }, within), len);
+            let LeafSlice { slot, within, len } =
+                delete_set.take_around(leaf, (place.slot, within), agents);
+            let (start, deleted) = self.take_out((SpanPos { slot, ..place }, within), len);
             (at, gone) = (start, gone + deleted);
             // It may go on in the leaves beside.
             let beside = [Some(at.chars), at.chars.checked_sub(1)];
             let mut beside = beside.into_iter().flatten();
-            next = beside.find_map(|offset| self.doomed_at(offset, doomed));
+            next = beside.find_map(|offset| self.target_at(offset, delete_set));
         }
         Patch {
             at,
@@ -140,19 +140,19 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Where the element at an offset is, if it is alive and to be removed.
-    fn doomed_at(&self, offset: usize, doomed: &Doomed<'_>) -> Option<(Place, u64)> {
+    fn target_at(&self, offset: usize, delete_set: &DeleteSet<'_>) -> Option<(SpanPos, u64)> {
         let (place, before) = self.index.find(Unit::Chars, offset)?;
         let (within, span) = ((offset - before.chars) as u64, self.index.span(place));
-        let is_shown = span.life() == Life::Shown;
-        let run = doomed.find(span.start().plus(within), &self.runs.agents);
+        let is_shown = span.visibility() == Visibility::Shown;
+        let run = delete_set.find(span.start().plus(within), &self.runs.agents);
         run.filter(|_| is_shown).map(|_| (place, within))
     }
 
     /// Deletes `len` shown elements from one on, up to the end of its leaf at most, or some of one span: their content
     /// goes, their dots stay. Gives how much less is shown.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(super) fn bury(&mut self, place: Place, within: u64, len: u64) -> Extent {
-        let (gone, put) = self.index.bury(place, within, len, &mut self.runs);
+    pub(super) fn tombstone(&mut self, place: SpanPos, within: u64, len: u64) -> Extent {
+        let (gone, put) = self.index.tombstone(place, within, len, &mut self.runs);
         self.settle(put);
         gone
     }

@@ -5,14 +5,14 @@ use super::build::build;
 use super::content::Content;
 use super::link::RunLink;
 use super::run::Side;
-use super::table::{Frame, Piece, Sink, TableBuilder};
+use super::table::{Piece, RunSink, RunStructure, TableBuilder};
 use super::Sequence;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::{Dot, DotRun, Minute, ReplicaId};
 
-/// The runs of a [`Frame`]. How they stand here is nobody else's business: it is neither sent nor saved.
+/// The runs of a [`RunStructure`]. How they stand here is nobody else's business: it is neither sent nor saved.
 #[derive(Clone, Debug)]
-pub(crate) struct Dense(Box<[u8]>);
+pub(crate) struct PackedRuns(Box<[u8]>);
 
 /// In the first number of a run, below that of its pieces: whether the first of these is alive,
 const ALIVE: u64 = 1;
@@ -32,20 +32,20 @@ const EACH: usize = 6;
 
 /// What a run is written from.
 #[derive(Clone, Copy)]
-struct Before {
+struct PreviousRun {
     /// The last element of the run before.
     last: Dot,
     minute: Minute,
 }
 
-impl Before {
+impl PreviousRun {
     const NOTHING: Self = Self {
         last: Dot::new(ReplicaId::new(0), 0),
         minute: Minute::new(0),
     };
 }
 
-impl From<&RunLink> for Before {
+impl From<&RunLink> for PreviousRun {
     fn from(run: &RunLink) -> Self {
         Self {
             last: run.dots.start.plus(run.dots.len - 1),
@@ -54,20 +54,25 @@ impl From<&RunLink> for Before {
     }
 }
 
-impl From<&Frame> for Dense {
-    fn from(frame: &Frame) -> Self {
+impl From<&RunStructure> for PackedRuns {
+    fn from(frame: &RunStructure) -> Self {
         let mut out = Writer::after(Vec::with_capacity(FIRST + EACH * frame.heads().len()));
-        let mut before = Before::NOTHING;
+        let mut before = PreviousRun::NOTHING;
         for (number, head) in frame.heads().iter().enumerate() {
             let (run, pieces) = (head.link(), frame.pieces_of(number));
             write(&mut out, &run, pieces, before);
-            before = Before::from(&run);
+            before = PreviousRun::from(&run);
         }
         Self(out.into_vec().into())
     }
 }
 
-fn write(out: &mut Writer, run: &RunLink, pieces: &[Piece], Before { last, minute }: Before) {
+fn write(
+    out: &mut Writer,
+    run: &RunLink,
+    pieces: &[Piece],
+    PreviousRun { last, minute }: PreviousRun,
+) {
     let start = run.dots.start;
     let place = match (run.parent, run.side) {
         (None, _) => TOP,
@@ -107,7 +112,7 @@ fn write(out: &mut Writer, run: &RunLink, pieces: &[Piece], Before { last, minut
 fn read(
     input: &mut Reader<'_>,
     mut pieces: Option<&mut Vec<Piece>>,
-    Before { last, minute }: Before,
+    PreviousRun { last, minute }: PreviousRun,
 ) -> Result<RunLink, DecodeError> {
     let flags = input.varint()?;
     let start = if flags & SAME > 0 {
@@ -147,7 +152,7 @@ fn read(
     })
 }
 
-impl Dense {
+impl PackedRuns {
     /// Calls back with each run, in order of dot.
     pub(crate) fn each(&self, mut each: impl FnMut(&RunLink)) {
         self.each_with(None, &mut |run, _| each(run));
@@ -155,12 +160,12 @@ impl Dense {
 
     /// The same, and with what is alive and deleted of it if there is room for that.
     fn each_with(&self, mut room: Option<Vec<Piece>>, each: &mut dyn FnMut(&RunLink, &[Piece])) {
-        let (mut input, mut before) = (Reader::new(&self.0), Before::NOTHING);
+        let (mut input, mut before) = (Reader::new(&self.0), PreviousRun::NOTHING);
         while input.remaining() > 0 {
             let run = read(&mut input, room.as_mut(), before).expect("it is as it was written");
             each(&run, room.as_deref().unwrap_or_default());
             room.iter_mut().for_each(Vec::clear);
-            before = Before::from(&run);
+            before = PreviousRun::from(&run);
         }
     }
 
@@ -177,7 +182,7 @@ impl Dense {
     }
 
     /// Gives out all runs, and what is alive of them, which lies in their order.
-    pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn Sink<C>) {
+    pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn RunSink<C>) {
         let mut at = 0;
         self.each_with(Some(Vec::new()), &mut |run, pieces| {
             let living = pieces.iter().filter(|piece| piece.is_alive());
@@ -192,7 +197,7 @@ impl Dense {
 
 impl<C: Content> Sequence<C> {
     /// That of runs which are known to be one, and of what is alive of them.
-    pub(crate) fn of_dense(runs: &Dense, content: &C) -> Self {
+    pub(crate) fn from_packed(runs: &PackedRuns, content: &C) -> Self {
         let mut table = TableBuilder::with_capacity(runs.len());
         runs.give(content, &mut table);
         let table = table.finish();
@@ -233,7 +238,7 @@ mod tests {
             let Some(many) = items.many() else {
                 return Ok(());
             };
-            let dense = Dense::from(many.frame());
+            let dense = PackedRuns::from(many.frame());
             prop_assert_eq!(dense.len(), items.len());
             let mut table = TableBuilder::with_capacity(0);
             dense.give(many.content(), &mut table);

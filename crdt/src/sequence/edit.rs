@@ -1,22 +1,22 @@
 //! Local insertions and deletions.
 
 use super::content::{Content, Extent, Unit};
-use super::homes::Finder;
-use super::index::{Place, FANOUT};
-use super::link::{Run, RunLink, Slot};
+use super::homes::LazyIdIndex;
+use super::index::{SpanPos, FANOUT};
+use super::link::{ChildSlot, Run, RunLink};
 use super::run::{PieceItem, RunItem, Side};
-use super::span::{Life, Span};
+use super::span::{Span, Visibility};
 use super::{Sequence, SPAN_MAX};
-use crate::id::Id;
+use crate::id::LocalId;
 use crate::{Change, Dot, DotRun, Minute};
 
 /// Content that is new: one's own, or somebody else's, which is all shown and takes so much.
-pub(crate) enum New<'a, C: Content + 'a> {
+pub(crate) enum NewContent<'a, C: Content + 'a> {
     Own(C),
     Seen(C::View<'a>, Extent),
 }
 
-impl<C: Content> New<'_, C> {
+impl<C: Content> NewContent<'_, C> {
     #[inline]
     fn extent(&self) -> Extent {
         match self {
@@ -60,14 +60,14 @@ impl<C: Content> Sequence<C> {
     /// Inserts content before the element at `offset`, which [`Self::resolve`] has bounded; gives
     /// the dot of its first element. O(log n).
     pub(crate) fn insert_at(&mut self, offset: usize, content: C, change: &mut Change) -> Dot {
-        self.insert_new(offset, New::Own(content), change)
+        self.insert_new(offset, NewContent::Own(content), change)
     }
 
     /// As [`Self::insert_at`], also of content that somebody else has.
     pub(crate) fn insert_new(
         &mut self,
         offset: usize,
-        new: New<'_, C>,
+        new: NewContent<'_, C>,
         change: &mut Change,
     ) -> Dot {
         let start = change.dots(new.extent().chars as u64);
@@ -77,8 +77,8 @@ impl<C: Content> Sequence<C> {
             let found = self.index.seek(Unit::Chars, before);
             let (at, shown) = found.expect("the caller has bounded the offset");
             let (within, span) = ((before - shown.chars) as u64, self.index.span(at));
-            if within + 1 == span.len() && self.types_on(span, start, minute) {
-                self.type_on(at, start, minute, new);
+            if within + 1 == span.len() && self.extends_run(span, start, minute) {
+                self.extend_run(at, start, minute, new);
                 return start;
             }
             ((at, within + 1), Some(span.start().plus(within)))
@@ -87,18 +87,18 @@ impl<C: Content> Sequence<C> {
         };
         let len = new.extent().chars as u64;
         let (agent, seq) = (self.runs.agents.add(start.replica), start.seq);
-        let id = Id { agent, seq };
-        self.leave_put(left, id);
+        let id = LocalId { agent, seq };
+        self.age_last_insert(left, id);
         let (parent, side, place) = self.gap(place, left, offset, id);
         let place = match place {
             Some(place) => {
                 self.idle();
-                self.leave_list();
+                self.age_child_index();
                 self.runs
                     .insert(agent, Run::new(seq, len, parent, side, minute));
                 place
             }
-            None => self.hang(&RunLink {
+            None => self.attach(&RunLink {
                 dots: DotRun { start, len },
                 parent: parent.map(|parent| self.dot_of(parent)),
                 side,
@@ -113,17 +113,17 @@ impl<C: Content> Sequence<C> {
     fn idle(&mut self) {
         self.idle += 1;
         if self.idle > FANOUT * self.index.leaf_count() {
-            self.finder = Finder::default();
+            self.id_index = LazyIdIndex::default();
             self.idle = 0;
         }
     }
 
     /// The same of the list of what hangs on what.
-    pub(super) fn leave_list(&mut self) {
-        self.unasked += 1;
-        if self.unasked > LISTED * self.index.leaf_count() {
-            self.runs.unlist();
-            self.unasked = 0;
+    pub(super) fn age_child_index(&mut self) {
+        self.unused_for += 1;
+        if self.unused_for > LISTED * self.index.leaf_count() {
+            self.runs.drop_child_index();
+            self.unused_for = 0;
         }
     }
 
@@ -132,28 +132,28 @@ impl<C: Content> Sequence<C> {
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn put_run(
         &mut self,
-        (place, within): (Place, u64),
+        (place, within): (SpanPos, u64),
         start: Dot,
         minute: Minute,
-        new: New<'_, C>,
+        new: NewContent<'_, C>,
     ) {
         let (extent, agent) = (new.extent(), self.runs.agents.add(start.replica));
         let len = extent.chars as u64;
         if len > SPAN_MAX || !new.is_shown() {
             let place = self.cut_at(place, within);
             let place = self.put_content(place, start, new.into_own(), &mut |_, _| ());
-            return self.hold_pen(place, start.plus(len), minute);
+            return self.set_cursor(place, start.plus(len), minute);
         }
-        let id = Id {
+        let id = LocalId {
             agent,
             seq: start.seq,
         };
-        let span = Span::new(id, len, Life::Shown);
+        let span = Span::new(id, len, Visibility::Shown);
         let put = |all: &mut C, at| new.put(all, at);
         let put = self.index.insert_in(place, within, span, extent, put);
         let place = self.settle(put);
         self.assign(id, len, place.leaf);
-        self.index.hold_pen(place, start.plus(len), minute);
+        self.index.set_cursor(place, start.plus(len), minute);
     }
 
     /// Inserts where the last element was inserted, if `offset` is there and these are the next of its
@@ -169,18 +169,18 @@ impl<C: Content> Sequence<C> {
         change: &mut Change,
     ) -> Option<(Dot, Extent)> {
         let start = Dot::new(change.replica(), change.last() + 1);
-        let before = self.index.pen_before(start, change.stamp().into())?;
+        let before = self.index.cursor_before(start, change.stamp().into())?;
         if before.get(unit) != offset {
             return None;
         }
         let extent = measure();
-        self.go_on(new, extent)?;
+        self.append_at_cursor(new, extent)?;
         Some((change.dots(extent.chars as u64), before))
     }
 
     /// Puts the next elements of its run at the pen that is held, if there is room. O(height).
     #[inline(always)]
-    pub(super) fn go_on(&mut self, new: C::View<'_>, extent: Extent) -> Option<()> {
+    pub(super) fn append_at_cursor(&mut self, new: C::View<'_>, extent: Extent) -> Option<()> {
         let blank = self.index.write(extent)?;
         blank.content.insert_sized(blank.at, new, extent);
         let (start, leaf) = (blank.start, blank.leaf);
@@ -191,25 +191,25 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Remembers that the elements before this place were typed last.
-    fn hold_pen(&mut self, place: Place, next: Dot, minute: Minute) {
+    fn set_cursor(&mut self, place: SpanPos, next: Dot, minute: Minute) {
         if let Some(slot) = place.slot.checked_sub(1) {
-            let place = Place { slot, ..place };
-            if self.index.span(place).life() == Life::Shown {
-                self.index.hold_pen(place, next, minute);
+            let place = SpanPos { slot, ..place };
+            if self.index.span(place).visibility() == Visibility::Shown {
+                self.index.set_cursor(place, next, minute);
             }
         }
     }
 
     /// Remembers that the last element of a change, which was just inserted, was typed last.
-    pub(crate) fn hold_pen_after(&mut self, change: &Change) {
+    pub(crate) fn set_cursor_after(&mut self, change: &Change) {
         let last = Dot::new(change.replica(), change.last());
         if let Some((place, _)) = self.id(last).and_then(|id| self.locate(id)) {
-            self.hold_pen(place.next(), last.plus(1), change.stamp().into());
+            self.set_cursor(place.next(), last.plus(1), change.stamp().into());
         }
     }
 
     /// Whether elements from `start` on, right after those of `span`, are the rest of its run.
-    pub(super) fn types_on(&self, span: Span, start: Dot, minute: Minute) -> bool {
+    pub(super) fn extends_run(&self, span: Span, start: Dot, minute: Minute) -> bool {
         let end = span.end();
         end.seq == start.seq
             && self.runs.agents.replica(end.agent) == start.replica
@@ -217,27 +217,33 @@ impl<C: Content> Sequence<C> {
                 .runs
                 .last_of(end.agent)
                 .is_some_and(|run| run.end() == start.seq && run.minute == minute)
-            && !self.runs.has_right(Some(Id {
+            && !self.runs.has_right(Some(LocalId {
                 seq: end.seq - 1,
                 ..end
             }))
     }
 
     /// Adds to the run that ends with the span at this place.
-    pub(super) fn type_on(&mut self, place: Place, start: Dot, minute: Minute, new: New<'_, C>) {
+    pub(super) fn extend_run(
+        &mut self,
+        place: SpanPos,
+        start: Dot,
+        minute: Minute,
+        new: NewContent<'_, C>,
+    ) {
         let span = self.index.span(place);
         let extent = new.extent();
         let len = extent.chars as u64;
         self.runs.lengthen_last(span.agent(), len);
-        if span.life() == Life::Shown && new.is_shown() {
-            self.index.hold_pen(place, start, minute);
+        if span.visibility() == Visibility::Shown && new.is_shown() {
+            self.index.set_cursor(place, start, minute);
             if let Some(blank) = self.index.write(extent) {
                 new.put(blank.content, blank.at);
                 return self.assign(span.end(), len, place.leaf);
             }
         }
         let place = self.put_content(place.next(), start, new.into_own(), &mut |_, _| ());
-        self.hold_pen(place, start.plus(len), minute);
+        self.set_cursor(place, start.plus(len), minute);
     }
 
     /// Inserts content between two elements that are needed and between which none is; gives the
@@ -252,7 +258,7 @@ impl<C: Content> Sequence<C> {
         let known = |dot| self.id(dot).expect("the neighbours are in the sequence");
         let (left, right) = (left.map(known), right.map(known));
         let start = change.dots(content.extent().chars as u64);
-        let new = Id {
+        let new = LocalId {
             agent: self.runs.agents.add(start.replica),
             seq: start.seq,
         };
@@ -267,23 +273,23 @@ impl<C: Content> Sequence<C> {
         let left = next.and_then(|next| self.previous_to(next));
         // Nothing hangs on its left; mostly that is seen from the one before it.
         let is_bare =
-            self.runs.has_right(left) || self.runs.first_child(Slot::Left, next).is_none();
+            self.runs.has_right(left) || self.runs.first_child(ChildSlot::Left, next).is_none();
         let (parent, side) = if next.is_some() && is_bare {
             (next, Side::Left)
         } else {
             (left, Side::Right)
         };
-        self.last_put = None;
+        self.last_insert = None;
         let start = change.dots(content.extent().chars as u64);
         self.integrate_new(start, parent, side, change.stamp().into(), content);
         start
     }
 
     /// The very last element before one, needed or not; O(log n).
-    fn previous_to(&self, id: Id) -> Option<Id> {
+    fn previous_to(&self, id: LocalId) -> Option<LocalId> {
         let (place, within) = self.locate(id)?;
         if within > 0 {
-            return Some(Id {
+            return Some(LocalId {
                 seq: id.seq - 1,
                 ..id
             });
@@ -291,39 +297,40 @@ impl<C: Content> Sequence<C> {
         self.index.span_before(place).map(Span::last)
     }
 
-    /// What a new element hangs on between two needed neighbours, as [`Runs::anchor`](super::runs::Runs::anchor) says.
+    /// What a new element hangs on between two needed neighbours, as [`Runs::anchor`](super::runs::RunStore::anchor) says.
     pub(super) fn anchor(
         &mut self,
-        left: Option<Id>,
-        next: Option<Id>,
-        right: Option<Id>,
-        new: Id,
-    ) -> (Option<Id>, Side) {
-        self.leave_put(left, new);
-        let known = self.last_put.as_deref().zip(right);
+        left: Option<LocalId>,
+        next: Option<LocalId>,
+        right: Option<LocalId>,
+        new: LocalId,
+    ) -> (Option<LocalId>, Side) {
+        self.age_last_insert(left, new);
+        let known = self.last_insert.as_deref().zip(right);
         let found = match known {
             Some((&(_, first), last)) if self.is_run_from(first, last) => (right, Side::Left),
             _ => self.runs.anchor(left, next, right),
         };
         debug_assert_eq!(found, self.runs.anchor(left, next, right));
-        self.last_put.get_or_insert_with(|| (left, new).into());
+        self.last_insert.get_or_insert_with(|| (left, new).into());
         found
     }
 
     /// Forgets what was put last, unless that was after the same element.
-    fn leave_put(&mut self, left: Option<Id>, new: Id) {
-        let is_same = |put: &mut Box<(Option<Id>, Id)>| put.0 == left && put.1.agent == new.agent;
-        self.last_put = self.last_put.take_if(is_same);
+    fn age_last_insert(&mut self, left: Option<LocalId>, new: LocalId) {
+        let is_same =
+            |put: &mut Box<(Option<LocalId>, LocalId)>| put.0 == left && put.1.agent == new.agent;
+        self.last_insert = self.last_insert.take_if(is_same);
     }
 
     /// Whether an element begins a run, and is the first of these or was made after it.
-    fn is_run_from(&self, first: Id, element: Id) -> bool {
+    fn is_run_from(&self, first: LocalId, element: LocalId) -> bool {
         let is_later = element.agent == first.agent && element.seq >= first.seq;
         is_later && self.runs.run(element).seq == element.seq
     }
 
     /// The very next element after one, or the first, needed or not; O(log n).
-    pub(super) fn next_to(&self, left: Option<Id>) -> Option<Id> {
+    pub(super) fn next_to(&self, left: Option<LocalId>) -> Option<LocalId> {
         let Some(left) = left else {
             return self.index.span_from(self.index.first()).map(Span::start);
         };
@@ -337,7 +344,7 @@ impl<C: Content> Sequence<C> {
     fn integrate_new(
         &mut self,
         start: Dot,
-        parent: Option<Id>,
+        parent: Option<LocalId>,
         side: Side,
         minute: Minute,
         content: C,

@@ -1,9 +1,9 @@
 //! Where an element belongs: Fugue's order of the tree, and the ways through it.
 
-use super::link::{hook, Listed, Slot};
-use super::runs::Runs;
+use super::link::{parent_key, ChildEntry, ChildSlot};
+use super::runs::RunStore;
 use super::span::Span;
-use crate::id::Id;
+use crate::id::LocalId;
 use crate::sequence::run::Side;
 
 /// The element beside which another belongs.
@@ -12,9 +12,9 @@ pub(super) enum Neighbour {
     /// At the very start.
     Start,
     /// Right before this element.
-    Before(Id),
+    Before(LocalId),
     /// Right after this element.
-    After(Id),
+    After(LocalId),
     /// At the very end.
     End,
 }
@@ -23,57 +23,61 @@ pub(super) enum Neighbour {
 #[derive(Clone, Copy, Debug)]
 enum Walk {
     /// Down to the last element of the tree under this one.
-    Last(Id),
+    Last(LocalId),
     /// Down to the first.
-    First(Id),
+    First(LocalId),
     /// Up to what comes before the tree under this one.
-    Before(Id),
+    Before(LocalId),
     /// Up to what comes after it.
-    After(Id),
+    After(LocalId),
     Done(Neighbour),
 }
 
-impl Runs {
+impl RunStore {
     /// Whether an element has a right child, alive or not, or the sequence has any; O(log runs), mostly O(1).
-    pub(super) fn has_right(&self, left: Option<Id>) -> bool {
+    pub(super) fn has_right(&self, left: Option<LocalId>) -> bool {
         let Some(left) = left else {
             return !self.is_empty();
         };
         let run = self.run(left);
-        left.seq + 1 < run.end() || run.bears.at_end()
+        left.seq + 1 < run.end() || run.child_flags.at_end()
     }
 
     /// The first on the way up from an element, itself included, that hangs on this side of another or on nothing; and what it
     /// hangs on. `None` where that takes more than the steps that are left.
     pub(super) fn turn(
         &self,
-        mut at: Id,
+        mut at: LocalId,
         side: Side,
         steps: &mut usize,
-    ) -> Option<(Id, Option<Id>)> {
+    ) -> Option<(LocalId, Option<LocalId>)> {
         loop {
             *steps = steps.checked_sub(1)?;
             let run = self.run(at);
             if side == Side::Right && run.seq < at.seq {
                 let seq = at.seq - 1;
-                return Some((at, Some(Id { seq, ..at })));
+                return Some((at, Some(LocalId { seq, ..at })));
             }
             match run.parent() {
                 Some(parent) if run.side != side => at = parent,
-                parent => return Some((Id { seq: run.seq, ..at }, parent)),
+                parent => return Some((LocalId { seq: run.seq, ..at }, parent)),
             }
         }
     }
 
     /// As [`Self::turn`] to the right, from the first element of a span.
-    pub(super) fn turn_right(&self, span: Span, steps: &mut usize) -> Option<(Id, Option<Id>)> {
+    pub(super) fn turn_right(
+        &self,
+        span: Span,
+        steps: &mut usize,
+    ) -> Option<(LocalId, Option<LocalId>)> {
         let at = span.start();
         if !span.is_inner() {
             return self.turn(at, Side::Right, steps);
         }
         *steps = steps.checked_sub(1)?;
         let seq = at.seq - 1;
-        Some((at, Some(Id { seq, ..at })))
+        Some((at, Some(LocalId { seq, ..at })))
     }
 
     /// Where a run that is not here yet belongs; its parent is here.
@@ -81,14 +85,14 @@ impl Runs {
     /// Its neighbours on both sides are looked for in turns, and one is enough. A deep tree is so
     /// walked for one element that comes into its midst, and cut in two there: O(log runs) amortised
     /// over all insertions, whoever chooses them, times O(log runs) for a step.
-    pub(super) fn place(&self, start: Id, parent: Option<Id>, side: Side) -> Neighbour {
-        let mut left = self.way_before(start, parent, side);
+    pub(super) fn place(&self, start: LocalId, parent: Option<LocalId>, side: Side) -> Neighbour {
+        let mut left = self.walk_before(start, parent, side);
         // Mostly it stands at the end of a run that nothing hangs on.
         left = self.step(left);
         if let Walk::Done(found) = left {
             return found;
         }
-        let mut right = self.way_after(start, parent, side);
+        let mut right = self.walk_after(start, parent, side);
         loop {
             if let Walk::Done(found) = left {
                 return found;
@@ -103,66 +107,67 @@ impl Runs {
     fn step(&self, walk: Walk) -> Walk {
         match walk {
             Walk::Done(_) => walk,
-            Walk::First(id) => match self.first_child(Slot::Left, Some(id)) {
+            Walk::First(id) => match self.first_child(ChildSlot::Left, Some(id)) {
                 Some(first) => Walk::First(first),
                 None => Walk::Done(Neighbour::Before(id)),
             },
             Walk::Last(id) => self.step_to_last(id),
             Walk::Before(id) => {
                 let (parent, side) = self.parent(id);
-                self.way_before(id, parent, side)
+                self.walk_before(id, parent, side)
             }
             Walk::After(id) => self.step_after(id),
         }
     }
 
     /// Along the run to its end, unless one of its elements has a right child after the next in it.
-    fn step_to_last(&self, id: Id) -> Walk {
+    fn step_to_last(&self, id: LocalId) -> Walk {
         let run = self.run(id);
-        let end = Id {
+        let end = LocalId {
             seq: run.end() - 1,
             ..id
         };
-        if run.bears.is_nothing() {
+        if run.child_flags.is_nothing() {
             return Walk::Done(Neighbour::After(end));
         }
-        let from = hook(Slot::After, Some(id));
+        let from = parent_key(ChildSlot::After, Some(id));
         let children = self.listed();
         let at = children.seek(|listed| listed.place() < from);
         let along = children.iter_from(at).next().copied();
-        let along = along.filter(|listed| listed.place() <= hook(Slot::After, Some(end)));
+        let along =
+            along.filter(|listed| listed.place() <= parent_key(ChildSlot::After, Some(end)));
         let turn = match along {
-            Some(listed) => self.last_child(Slot::After, Some(listed.parent())),
-            None => self.last_child(Slot::Before, Some(end)),
+            Some(listed) => self.last_child(ChildSlot::After, Some(listed.parent())),
+            None => self.last_child(ChildSlot::Before, Some(end)),
         };
         turn.map_or(Walk::Done(Neighbour::After(end)), Walk::Last)
     }
 
     /// Back along the run to the first element that has a right child after the next in it, or out
     /// of the run.
-    fn step_after(&self, id: Id) -> Walk {
+    fn step_after(&self, id: LocalId) -> Walk {
         let run = self.run(id);
-        let start = Id { seq: run.seq, ..id };
-        if id != start && !run.bears.is_nothing() {
-            let before = Id {
+        let start = LocalId { seq: run.seq, ..id };
+        if id != start && !run.child_flags.is_nothing() {
+            let before = LocalId {
                 seq: id.seq - 1,
                 ..id
             };
-            let upto = hook(Slot::After, Some(before));
+            let upto = parent_key(ChildSlot::After, Some(before));
             let along = self.listed().last_before(|listed| listed.place() <= upto);
-            let along =
-                along.filter(|(_, listed)| listed.place() >= hook(Slot::After, Some(start)));
-            let turn =
-                along.and_then(|(_, listed)| self.first_child(Slot::After, Some(listed.parent())));
+            let along = along
+                .filter(|(_, listed)| listed.place() >= parent_key(ChildSlot::After, Some(start)));
+            let turn = along
+                .and_then(|(_, listed)| self.first_child(ChildSlot::After, Some(listed.parent())));
             if let Some(first) = turn {
                 return Walk::First(first);
             }
         }
-        self.way_after(start, run.parent(), run.side)
+        self.walk_after(start, run.parent(), run.side)
     }
 
     /// To what comes before the tree under an element, by what that hangs on.
-    fn way_before(&self, id: Id, parent: Option<Id>, side: Side) -> Walk {
+    fn walk_before(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Walk {
         match (self.sibling_before(id, parent, side), side, parent) {
             (Some(sibling), ..) => Walk::Last(sibling),
             (None, Side::Right, Some(parent)) => Walk::Done(Neighbour::After(parent)),
@@ -172,7 +177,7 @@ impl Runs {
     }
 
     /// To what comes after it.
-    fn way_after(&self, id: Id, parent: Option<Id>, side: Side) -> Walk {
+    fn walk_after(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Walk {
         match (self.sibling_after(id, parent, side), side, parent) {
             (Some(sibling), ..) => Walk::First(sibling),
             (None, Side::Left, Some(parent)) => Walk::Done(Neighbour::Before(parent)),
@@ -182,12 +187,12 @@ impl Runs {
     }
 
     /// What an element that is here hangs on.
-    fn parent(&self, id: Id) -> (Option<Id>, Side) {
+    fn parent(&self, id: LocalId) -> (Option<LocalId>, Side) {
         let run = self.run(id);
         if run.seq == id.seq {
             return (run.parent(), run.side);
         }
-        let before = Id {
+        let before = LocalId {
             seq: id.seq - 1,
             ..id
         };
@@ -195,15 +200,15 @@ impl Runs {
     }
 
     /// The greatest of the siblings that an element has or would have on this side with a lesser dot.
-    fn sibling_before(&self, id: Id, parent: Option<Id>, side: Side) -> Option<Id> {
+    fn sibling_before(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Option<LocalId> {
         let slot = self.slot_of(side, parent, id);
-        let new = Listed::new(slot, parent, id);
+        let new = ChildEntry::new(slot, parent, id);
         let children = self.listed();
         let before = self.listed_at(children, &new).before();
         let listed = before.and_then(|at| children.get(at));
         let listed = listed.filter(|listed| listed.place() == new.place());
-        let listed = listed.map(Listed::child);
-        if slot != Slot::After {
+        let listed = listed.map(ChildEntry::child);
+        if slot != ChildSlot::After {
             return listed;
         }
         let next = || {
@@ -212,23 +217,23 @@ impl Runs {
         };
         listed
             .or_else(next)
-            .or_else(|| self.last_child(Slot::Before, parent))
+            .or_else(|| self.last_child(ChildSlot::Before, parent))
     }
 
     /// The least of those with a greater dot.
-    fn sibling_after(&self, id: Id, parent: Option<Id>, side: Side) -> Option<Id> {
+    fn sibling_after(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Option<LocalId> {
         let slot = self.slot_of(side, parent, id);
-        let new = Listed::new(slot, parent, id);
+        let new = ChildEntry::new(slot, parent, id);
         let children = self.listed();
         let mut after = children.iter_from(self.listed_at(children, &new));
         let listed = after.find(|listed| listed.child() != id);
         let listed = listed.filter(|listed| listed.place() == new.place());
-        let listed = listed.map(Listed::child);
-        if slot != Slot::Before {
+        let listed = listed.map(ChildEntry::child);
+        if slot != ChildSlot::Before {
             return listed;
         }
         listed
             .or_else(|| self.continuation(parent?))
-            .or_else(|| self.first_child(Slot::After, parent))
+            .or_else(|| self.first_child(ChildSlot::After, parent))
     }
 }

@@ -1,18 +1,18 @@
-//! Runs put together out of their parts, on the way to a [`Sink`].
+//! Runs put together out of their parts, on the way to a [`RunSink`].
 
 use super::content::Content;
 use super::link::RunLink;
-use super::table::{Piece, Sink};
+use super::table::{Piece, RunSink};
 
 /// What is alive and deleted of the present run, and what all of them hold so far.
-pub(super) struct Gather<'a, C: Content + 'a> {
+pub(super) struct RunCollector<'a, C: Content + 'a> {
     pieces: Vec<Piece>,
     /// How much of the run is alive, as [`Content::view_from`] counts.
     living: usize,
     views: Vec<C::View<'a>>,
 }
 
-impl<'a, C: Content + 'a> Gather<'a, C> {
+impl<'a, C: Content + 'a> RunCollector<'a, C> {
     /// For so many parts with content.
     pub(super) fn with_capacity(parts: usize) -> Self {
         Self {
@@ -30,14 +30,14 @@ impl<'a, C: Content + 'a> Gather<'a, C> {
     }
 
     /// Gives out the run, of which all parts came.
-    pub(super) fn close(&mut self, run: &RunLink, sink: &mut dyn Sink<C>) {
+    pub(super) fn close(&mut self, run: &RunLink, sink: &mut dyn RunSink<C>) {
         sink.run(run, &self.pieces, self.living);
         self.pieces.clear();
         self.living = 0;
     }
 
     /// Gives out what the runs hold.
-    pub(super) fn finish(self, sink: &mut dyn Sink<C>) {
+    pub(super) fn finish(self, sink: &mut dyn RunSink<C>) {
         sink.content(&self.views);
     }
 }

@@ -5,7 +5,7 @@
 //! the content of all of them in one piece, so that text is read without a look at ids, and what is
 //! deleted is gone at once. Spans are only removed where a neighbour in the same leaf takes their
 //! elements, so leaves never become empty and need no rebalancing. The nodes above the leaf that is being written in hear of that
-//! only when another one is ([`lag`]).
+//! only when another one is ([`pending`]).
 
 mod builder;
 mod bury;
@@ -24,10 +24,10 @@ use std::ops::Range;
 
 use super::content::{Content, Extent, Unit};
 use super::span::Span;
-use super::spot::Spot;
-pub(super) use builder::Builder;
-use near::{Lead, Near};
-use pen::Pens;
+use super::spot::LocatedSpan;
+pub(super) use builder::SpanTreeBuilder;
+use near::{Finger, LeafPrefix};
+use pen::InsertCursors;
 
 /// Spans a leaf and children a node may have; few in debug builds, so that small tests split them.
 pub(super) const FANOUT: usize = if cfg!(debug_assertions) { 6 } else { 32 };
@@ -43,12 +43,12 @@ const NONE: u32 = u32::MAX;
 
 /// Where a span is. Good until the next insertion or removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Place {
+pub(super) struct SpanPos {
     pub(super) leaf: u32,
     pub(super) slot: usize,
 }
 
-impl Place {
+impl SpanPos {
     pub(super) fn next(self) -> Self {
         Self {
             slot: self.slot + 1,
@@ -59,22 +59,22 @@ impl Place {
 
 /// A span with the leaf that has its content.
 #[derive(Debug)]
-pub(super) struct Piece<'a, C> {
+pub(super) struct SpanRef<'a, C> {
     pub(super) span: Span,
     content: &'a C,
     /// How many elements of the leaf's content come before its own.
     at: usize,
 }
 
-impl<C> Clone for Piece<'_, C> {
+impl<C> Clone for SpanRef<'_, C> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<C> Copy for Piece<'_, C> {}
+impl<C> Copy for SpanRef<'_, C> {}
 
-impl<'a, C: Content> Piece<'a, C> {
+impl<'a, C: Content> SpanRef<'a, C> {
     /// The content of these of its elements; it has some.
     pub(super) fn view(self, within: Range<usize>) -> C::View<'a> {
         self.content
@@ -87,11 +87,11 @@ impl<'a, C: Content> Piece<'a, C> {
     }
 
     pub(super) fn shown(self) -> Option<C::View<'a>> {
-        self.content().filter(|_| self.span.life().is_shown())
+        self.content().filter(|_| self.span.visibility().is_shown())
     }
 
     pub(super) fn alive(self) -> Option<C::View<'a>> {
-        self.content().filter(|_| self.span.life().is_alive())
+        self.content().filter(|_| self.span.visibility().is_alive())
     }
 
     /// How much of it is shown.
@@ -137,21 +137,21 @@ struct Child {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Index<C> {
+pub(super) struct SpanTree<C> {
     leaves: Vec<Leaf<C>>,
     nodes: Vec<Node>,
     root: u32,
     /// How many layers of nodes lie above the leaves; with none the root is a leaf.
     height: u32,
     extent: Extent,
-    near: Near,
-    pens: Pens,
+    finger: Finger,
+    cursors: InsertCursors,
 }
 
 /// A place at which a span was put, and the new leaf if one had to be made: what is in it has moved there.
-pub(super) type Put = (Place, Option<u32>);
+pub(super) type Insertion = (SpanPos, Option<u32>);
 
-impl<C: Content> Index<C> {
+impl<C: Content> SpanTree<C> {
     pub(super) fn new() -> Self {
         Self {
             leaves: vec![Leaf::new()],
@@ -159,8 +159,8 @@ impl<C: Content> Index<C> {
             root: 0,
             height: 0,
             extent: Extent::default(),
-            near: Near::at_start(0, Extent::default()),
-            pens: Pens::default(),
+            finger: Finger::at_start(0, Extent::default()),
+            cursors: InsertCursors::default(),
         }
     }
 
@@ -169,14 +169,14 @@ impl<C: Content> Index<C> {
         self.extent
     }
 
-    pub(super) fn span(&self, place: Place) -> Span {
+    pub(super) fn span(&self, place: SpanPos) -> Span {
         self.leaves[place.leaf as usize].spans[place.slot]
     }
 
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(super) fn piece(&self, place: Place) -> Piece<'_, C> {
+    pub(super) fn piece(&self, place: SpanPos) -> SpanRef<'_, C> {
         let leaf = &self.leaves[place.leaf as usize];
-        Piece {
+        SpanRef {
             span: leaf.spans[place.slot],
             content: &leaf.content,
             at: self.lead(place).at,
@@ -189,19 +189,19 @@ impl<C: Content> Index<C> {
     }
 
     /// All spans, in order, with their content.
-    pub(super) fn pieces(&self) -> impl Iterator<Item = Piece<'_, C>> {
+    pub(super) fn pieces(&self) -> impl Iterator<Item = SpanRef<'_, C>> {
         self.pieces_from(self.first())
     }
 
     /// The spans from this place on, in order.
-    pub(super) fn pieces_from(&self, place: Place) -> impl Iterator<Item = Piece<'_, C>> {
+    pub(super) fn pieces_from(&self, place: SpanPos) -> impl Iterator<Item = SpanRef<'_, C>> {
         let mut next = place;
         let mut at = self.leaves[place.leaf as usize].content_before(place.slot);
         std::iter::from_fn(move || loop {
             let leaf = self.leaves.get(next.leaf as usize)?;
             let Some(&span) = leaf.spans.get(next.slot) else {
                 (next, at) = (
-                    Place {
+                    SpanPos {
                         leaf: leaf.next,
                         slot: 0,
                     },
@@ -210,7 +210,7 @@ impl<C: Content> Index<C> {
                 continue;
             };
             let content = &leaf.content;
-            let piece = Piece { span, content, at };
+            let piece = SpanRef { span, content, at };
             next.slot += 1;
             at += span.content_len();
             return Some(piece);
@@ -218,7 +218,11 @@ impl<C: Content> Index<C> {
     }
 
     /// The spans from one place on and before another, in order, but for those leaves in which all is dead.
-    pub(super) fn spans_between(&self, from: Place, to: Place) -> impl Iterator<Item = Span> + '_ {
+    pub(super) fn spans_between(
+        &self,
+        from: SpanPos,
+        to: SpanPos,
+    ) -> impl Iterator<Item = Span> + '_ {
         let (mut next, mut seen) = (from, NONE);
         plain(std::iter::from_fn(move || loop {
             let leaf = self.leaves.get(next.leaf as usize)?;
@@ -235,7 +239,7 @@ impl<C: Content> Index<C> {
             if is_last {
                 return None;
             }
-            next = Place {
+            next = SpanPos {
                 leaf: leaf.next,
                 slot: 0,
             };
@@ -256,7 +260,7 @@ impl<C: Content> Index<C> {
             // Without a branch: the living and the dead follow each other in no order that a processor could learn.
             for &span in &leaf.spans {
                 living[len] = span;
-                len += usize::from(span.life().is_alive());
+                len += usize::from(span.visibility().is_alive());
             }
             living.truncate(len);
         }
@@ -268,13 +272,13 @@ impl<C: Content> Index<C> {
     }
 
     /// Where all spans are, leaf by leaf, with their content in that of `all` leaves, or in that of their own.
-    pub(super) fn spots(&self, all: bool) -> Vec<Spot> {
+    pub(super) fn spots(&self, all: bool) -> Vec<LocatedSpan> {
         let mut spots = Vec::with_capacity(self.span_count());
         let mut start = 0;
         for (number, leaf) in (0..).zip(&self.leaves) {
             let mut at = 0;
             for &span in &leaf.spans {
-                spots.push(Spot {
+                spots.push(LocatedSpan {
                     span,
                     leaf: number,
                     at: (start + at) as u32,
@@ -315,15 +319,15 @@ impl<C: Content> Index<C> {
             // Where nothing is hidden the leaf is one part.
             let whole = (leaf.extent.chars == all).then(|| leaf.content.view(0..all));
             let parts = whole.is_none().then(|| {
-                let pieces = self.pieces_from(Place { leaf: id, slot: 0 });
-                pieces.take(leaf.spans.len()).filter_map(Piece::shown)
+                let pieces = self.pieces_from(SpanPos { leaf: id, slot: 0 });
+                pieces.take(leaf.spans.len()).filter_map(SpanRef::shown)
             });
             whole.into_iter().chain(parts.into_iter().flatten())
         }))
     }
 
     /// Which of two places comes first in reading order; O(log n).
-    pub(super) fn compare(&self, a: Place, b: Place) -> Ordering {
+    pub(super) fn compare(&self, a: SpanPos, b: SpanPos) -> Ordering {
         if a.leaf == b.leaf {
             return a.slot.cmp(&b.slot);
         }
@@ -344,19 +348,19 @@ impl<C: Content> Index<C> {
     }
 
     /// Where a span would be inserted to come first.
-    pub(super) fn first(&self) -> Place {
+    pub(super) fn first(&self) -> SpanPos {
         let mut leaf = self.root;
         for _ in 0..self.height {
             leaf = self.nodes[leaf as usize].children[0].id;
         }
-        Place { leaf, slot: 0 }
+        SpanPos { leaf, slot: 0 }
     }
 
     /// Where a span would be inserted to come last; O(log n).
-    pub(super) fn last(&self) -> Place {
+    pub(super) fn last(&self) -> SpanPos {
         let leaf = self.last_under(self.root, self.height);
         let slot = self.leaf(leaf).len();
-        Place { leaf, slot }
+        SpanPos { leaf, slot }
     }
 
     /// The last leaf under a node of this height.
@@ -368,17 +372,17 @@ impl<C: Content> Index<C> {
     }
 
     /// The span at a place or, where that is the end of a leaf, the next one.
-    pub(super) fn span_from(&self, place: Place) -> Option<Span> {
+    pub(super) fn span_from(&self, place: SpanPos) -> Option<Span> {
         Some(self.span_at(place)?.1)
     }
 
     /// The same, and where it is.
-    pub(super) fn span_at(&self, place: Place) -> Option<(Place, Span)> {
+    pub(super) fn span_at(&self, place: SpanPos) -> Option<(SpanPos, Span)> {
         let leaf = &self.leaves[place.leaf as usize];
         if let Some(&span) = leaf.spans.get(place.slot) {
             return Some((place, span));
         }
-        let next = Place {
+        let next = SpanPos {
             leaf: leaf.next,
             slot: 0,
         };
@@ -387,7 +391,7 @@ impl<C: Content> Index<C> {
     }
 
     /// The span before a place; O(log n).
-    pub(super) fn span_before(&self, place: Place) -> Option<Span> {
+    pub(super) fn span_before(&self, place: SpanPos) -> Option<Span> {
         let leaf = &self.leaves[place.leaf as usize];
         if let Some(slot) = place.slot.checked_sub(1) {
             return Some(leaf.spans[slot]);
@@ -404,42 +408,42 @@ impl<C: Content> Index<C> {
     }
 
     /// The next span that is shown; O(log n), however many are not.
-    pub(super) fn shown_after(&self, place: Place) -> Option<Place> {
+    pub(super) fn shown_after(&self, place: SpanPos) -> Option<SpanPos> {
         let spans = self.leaf(place.leaf);
-        match (place.slot + 1..spans.len()).find(|&slot| spans[slot].life().is_shown()) {
-            Some(slot) => Some(Place { slot, ..place }),
+        match (place.slot + 1..spans.len()).find(|&slot| spans[slot].visibility().is_shown()) {
+            Some(slot) => Some(SpanPos { slot, ..place }),
             None => Some(self.find(Unit::Chars, self.before(place.next()).chars)?.0),
         }
     }
 
     /// How much the first elements of the span at a place show.
-    pub(super) fn shown_in(&self, place: Place, within: u64) -> Extent {
-        if within == 0 || !self.span(place).life().is_shown() {
+    pub(super) fn shown_in(&self, place: SpanPos, within: u64) -> Extent {
+        if within == 0 || !self.span(place).visibility().is_shown() {
             return Extent::default();
         }
         self.piece(place).extent_to(within as usize)
     }
 
     /// How much is shown before this place; O(log n).
-    pub(super) fn before(&self, place: Place) -> Extent {
+    pub(super) fn before(&self, place: SpanPos) -> Extent {
         self.before_leaf(place.leaf) + self.lead(place).shown
     }
 
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn before_leaf(&self, leaf: u32) -> Extent {
-        if self.near.leaf == leaf {
-            return self.near.before;
+        if self.finger.leaf == leaf {
+            return self.finger.before;
         }
-        let sum = self.told_before(leaf);
-        let place = Place { leaf, slot: 0 };
-        match self.lag() {
-            Some(lag) if self.compare(self.near.place(), place).is_lt() => lag.ahead(sum),
+        let sum = self.cached_before(leaf);
+        let place = SpanPos { leaf, slot: 0 };
+        match self.pending() {
+            Some(pending) if self.compare(self.finger.place(), place).is_lt() => pending.ahead(sum),
             _ => sum,
         }
     }
 
     /// How much is shown before a leaf, as far as the nodes were told.
-    fn told_before(&self, leaf: u32) -> Extent {
+    fn cached_before(&self, leaf: u32) -> Extent {
         let leaf = &self.leaves[leaf as usize];
         let mut sum = Extent::default();
         let (mut rank, mut parent) = (leaf.rank, leaf.parent);

@@ -2,26 +2,26 @@
 
 use super::content::{even, Content, Extent};
 use super::fugue::Neighbour;
-use super::index::{Place, Put};
+use super::index::{Insertion, SpanPos};
 use super::link::{Run, RunLink};
 use super::run::{PieceItem, RunItem};
-use super::span::{Life, Span};
-use super::{told, Patch, Sequence, SPAN_MAX};
-use crate::id::Id;
+use super::span::{Span, Visibility};
+use super::{event, Patch, Sequence, SPAN_MAX};
+use crate::id::LocalId;
 use crate::Dot;
 
 impl<C: Content> Sequence<C> {
     /// Notes that these elements are in this leaf.
     #[inline]
-    pub(super) fn assign(&mut self, start: Id, len: u64, leaf: u32) {
-        if let Some(homes) = self.finder.homes.get_mut() {
-            homes.assign(start, len, leaf);
+    pub(super) fn assign(&mut self, start: LocalId, len: u64, leaf: u32) {
+        if let Some(dot_index) = self.id_index.dot_index.get_mut() {
+            dot_index.assign(start, len, leaf);
         }
     }
 
     /// Puts elements where the tree says they belong. Their parent is here.
     pub(super) fn integrate(&mut self, run: RunItem<C>, on_insert: &mut dyn FnMut(Extent, &C)) {
-        let (place, within) = self.hang(&run.link());
+        let (place, within) = self.attach(&run.link());
         let place = self.cut_at(place, within);
         self.put_pieces(place, run.start, run.pieces.into_iter(), on_insert);
     }
@@ -32,19 +32,19 @@ impl<C: Content> Sequence<C> {
         run: &RunItem<C>,
         on_insert: &mut dyn FnMut(Extent, &C),
     ) {
-        let (place, within) = self.hang(&run.link());
+        let (place, within) = self.attach(&run.link());
         let place = self.cut_at(place, within);
         self.put_pieces(place, run.start, run.pieces.iter().cloned(), on_insert);
     }
 
     /// Hangs a run into the tree; gives the place where its elements belong, and after how many elements of the span
     /// there.
-    pub(super) fn hang(&mut self, run: &RunLink) -> (Place, u64) {
+    pub(super) fn attach(&mut self, run: &RunLink) -> (SpanPos, u64) {
         self.idle = 0;
         let known = |dot| self.id(dot).expect("the parent is in the sequence");
         let parent = run.parent.map(known);
         let Dot { replica, seq } = run.dots.start;
-        let start = Id {
+        let start = LocalId {
             agent: self.runs.agents.add(replica),
             seq,
         };
@@ -53,8 +53,8 @@ impl<C: Content> Sequence<C> {
             None => self.runs.is_empty().then(|| (self.index.first(), 0)),
         };
         match beside {
-            Some(_) => self.leave_list(),
-            None => self.unasked = 0,
+            Some(_) => self.age_child_index(),
+            None => self.unused_for = 0,
         }
         let place = beside.unwrap_or_else(|| {
             let known = |id| self.locate(id).expect("the element is in the sequence");
@@ -75,7 +75,7 @@ impl<C: Content> Sequence<C> {
 
     pub(super) fn put_pieces(
         &mut self,
-        mut place: Place,
+        mut place: SpanPos,
         mut start: Dot,
         pieces: impl Iterator<Item = PieceItem<C>>,
         on_insert: &mut dyn FnMut(Extent, &C),
@@ -93,11 +93,11 @@ impl<C: Content> Sequence<C> {
     /// O(n + log n) for those of one fate.
     pub(super) fn put_content(
         &mut self,
-        mut place: Place,
+        mut place: SpanPos,
         mut start: Dot,
         content: C,
         on_insert: &mut dyn FnMut(Extent, &C),
-    ) -> Place {
+    ) -> SpanPos {
         let agent = self.runs.agents.add(start.replica);
         let all = content.extent().chars;
         let (mut from, mut content) = (0, content);
@@ -109,29 +109,39 @@ impl<C: Content> Sequence<C> {
                 C::owned(content.view(from..from + len))
             };
             from += len;
-            let life = if shown { Life::Shown } else { Life::Hidden };
+            let visibility = if shown {
+                Visibility::Shown
+            } else {
+                Visibility::Hidden
+            };
             if shown {
                 on_insert(self.index.before(place), &part);
             }
-            let id = Id {
+            let id = LocalId {
                 agent,
                 seq: start.seq,
             };
             start = start.plus(len as u64);
-            place = self.put_part(place, id, life, part);
+            place = self.put_part(place, id, visibility, part);
         }
         place
     }
 
     /// The same of living elements of one fate.
-    fn put_part(&mut self, place: Place, start: Id, life: Life, content: C) -> Place {
+    fn put_part(
+        &mut self,
+        place: SpanPos,
+        start: LocalId,
+        visibility: Visibility,
+        content: C,
+    ) -> SpanPos {
         let len = content.extent().chars as u64;
         if len <= SPAN_MAX {
-            return self.put(place, Span::new(start, len, life), Some(content));
+            return self.put(place, Span::new(start, len, visibility), Some(content));
         }
         let first = C::owned(content.view_from(0, SPAN_MAX as usize));
-        let place = self.put(place, Span::new(start, SPAN_MAX, life), Some(first));
-        let (place, new) = self.index.insert_rest(place, start, life, &content);
+        let place = self.put(place, Span::new(start, SPAN_MAX, visibility), Some(first));
+        let (place, new) = self.index.insert_rest(place, start, visibility, &content);
         for leaf in new {
             self.settle_leaf(leaf);
         }
@@ -139,15 +149,15 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Inserts deleted elements before this place; gives the place after them.
-    pub(super) fn put_dead(&mut self, mut place: Place, start: Dot, len: u64) -> Place {
-        let mut id = Id {
+    pub(super) fn put_dead(&mut self, mut place: SpanPos, start: Dot, len: u64) -> SpanPos {
+        let mut id = LocalId {
             agent: self.runs.agents.add(start.replica),
             seq: start.seq,
         };
         let mut left = len;
         while left > 0 {
             let len = left.min(Span::LEN_MAX);
-            place = self.put(place, Span::new(id, len, Life::Dead), None);
+            place = self.put(place, Span::new(id, len, Visibility::Dead), None);
             (id, left) = (id.plus(len), left - len);
         }
         place
@@ -155,9 +165,9 @@ impl<C: Content> Sequence<C> {
 
     /// Inserts a span before this place, or adds it to the one before if it goes on there; gives the
     /// place after it.
-    pub(super) fn put(&mut self, place: Place, span: Span, content: Option<C>) -> Place {
+    pub(super) fn put(&mut self, place: SpanPos, span: Span, content: Option<C>) -> SpanPos {
         if let Some(slot) = place.slot.checked_sub(1) {
-            let before = Place { slot, ..place };
+            let before = SpanPos { slot, ..place };
             if self.runs.continues(self.index.span(before), span) {
                 self.assign(span.start(), span.len(), place.leaf);
                 let put = if let Some(content) = content {
@@ -177,7 +187,7 @@ impl<C: Content> Sequence<C> {
 
     /// Notes what moved to a new leaf; gives where the span is that was put.
     #[inline]
-    pub(super) fn settle(&mut self, (place, new): Put) -> Place {
+    pub(super) fn settle(&mut self, (place, new): Insertion) -> SpanPos {
         if let Some(new) = new {
             self.settle_leaf(new);
         }
@@ -185,15 +195,15 @@ impl<C: Content> Sequence<C> {
     }
 
     fn settle_leaf(&mut self, new: u32) {
-        if let Some(homes) = self.finder.homes.get_mut() {
+        if let Some(dot_index) = self.id_index.dot_index.get_mut() {
             for &span in self.index.leaf(new) {
-                homes.assign(span.start(), span.len(), new);
+                dot_index.assign(span.start(), span.len(), new);
             }
         }
     }
 
     /// Cuts a span in two; gives the place of the second part.
-    pub(super) fn cut_at(&mut self, place: Place, within: u64) -> Place {
+    pub(super) fn cut_at(&mut self, place: SpanPos, within: u64) -> SpanPos {
         if within == 0 {
             return place;
         }
@@ -207,47 +217,47 @@ impl<C: Content> Sequence<C> {
         match new {
             // The leaf was cut between both.
             Some(leaf) if first.slot + 1 == self.index.leaf(first.leaf).len() => {
-                Place { leaf, slot: 0 }
+                SpanPos { leaf, slot: 0 }
             }
             _ => first.next(),
         }
     }
 
     /// The place of the span that starts with this element, cutting one in two if need be.
-    pub(super) fn cut(&mut self, id: Id) -> Place {
+    pub(super) fn cut(&mut self, id: LocalId) -> SpanPos {
         let (place, within) = self.locate(id).expect("the element is in the sequence");
         self.cut_at(place, within)
     }
 
     /// The place right after this element, cutting its span in two if need be.
-    pub(super) fn cut_after(&mut self, id: Id) -> Place {
+    pub(super) fn cut_after(&mut self, id: LocalId) -> SpanPos {
         let (place, within) = self.locate(id).expect("the element is in the sequence");
         self.cut_at(place, within + 1)
     }
 
     /// Shows or hides one element, or keeps a deleted one with this content or gives it up; what a
     /// reader sees of it. O(log n).
-    pub(crate) fn set_life(
+    pub(crate) fn set_visibility(
         &mut self,
         dot: Dot,
-        life: Life,
+        visibility: Visibility,
         content: Option<C>,
     ) -> Option<Patch<C>> {
         let id = self.id(dot)?;
         let (place, within) = self.locate(id)?;
         let old = self.index.span(place);
-        if old.life() == life {
+        if old.visibility() == visibility {
             return None;
         }
-        let (at, deleted) = if old.life().is_shown() {
+        let (at, deleted) = if old.visibility().is_shown() {
             let start =
                 self.index.before(place) + self.index.piece(place).extent_to(within as usize);
             (start, even(1))
         } else {
             (self.index.before(place), Extent::default())
         };
-        if life == Life::Dead {
-            self.bury(place, within, 1);
+        if visibility == Visibility::Dead {
+            self.tombstone(place, within, 1);
             return (deleted.chars > 0).then_some(Patch {
                 at,
                 deleted,
@@ -256,9 +266,10 @@ impl<C: Content> Sequence<C> {
         }
         self.cut_after(id);
         let place = self.cut(id);
-        let content = content.filter(|_| life == Life::Kept);
-        self.index.change(place, Span::new(id, 1, life), content);
-        let shown = self.index.piece(place).shown().map(told::<C>);
+        let content = content.filter(|_| visibility == Visibility::Kept);
+        self.index
+            .change(place, Span::new(id, 1, visibility), content);
+        let shown = self.index.piece(place).shown().map(event::<C>);
         (deleted.chars > 0 || shown.is_some()).then_some(Patch {
             at,
             deleted,

@@ -1,7 +1,7 @@
 //! What must hold between the parts of a sequence.
 
 use super::content::Content;
-use super::homes::Homes;
+use super::homes::IdIndex;
 use super::{build, Sequence};
 use crate::{Dot, DotStore, Interval, VersionVector};
 
@@ -10,13 +10,13 @@ impl<C: Content> Sequence<C> {
     pub fn assert_invariants(&self) {
         self.index.assert_invariants();
         self.runs.assert_invariants();
-        let anew = Homes::of(&self.index);
-        let homes = self.finder.homes.get().unwrap_or(&anew);
+        let fresh = IdIndex::of(&self.index);
+        let dot_index = self.id_index.dot_index.get().unwrap_or(&fresh);
         let mut count = 0;
         for piece in self.index.pieces() {
             let span = piece.span;
             for id in [span.start(), span.start().plus(span.len() - 1)] {
-                let leaf = homes.leaf_of(id).expect("every element is at home");
+                let leaf = dot_index.leaf_of(id).expect("every element is at home");
                 assert!(self.index.leaf(leaf).contains(&span));
             }
             let (_, run) = self

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::id::{Agent, Agents, Id};
+use crate::id::{Agent, Agents, LocalId};
 use crate::sequence::run::Side;
 use crate::{Dot, DotRun, Minute};
 
@@ -37,14 +37,14 @@ impl RunLink {
 /// No replica: that of the parent of what hangs on the sequence itself.
 const NOBODY: Agent = Agent::MAX;
 
-pub(super) fn packed(parent: Option<Id>) -> Id {
-    parent.unwrap_or(Id {
+pub(super) fn packed(parent: Option<LocalId>) -> LocalId {
+    parent.unwrap_or(LocalId {
         agent: NOBODY,
         seq: 0,
     })
 }
 
-pub(super) fn unpacked(parent: Id) -> Option<Id> {
+pub(super) fn unpacked(parent: LocalId) -> Option<LocalId> {
     (parent.agent != NOBODY).then_some(parent)
 }
 
@@ -57,15 +57,15 @@ pub(super) struct Run {
     pub(super) minute: Minute,
     parent_agent: Agent,
     pub(super) side: Side,
-    pub(super) bears: Bears,
+    pub(super) child_flags: ChildFlags,
 }
 
 /// What other runs hang on a run, or once did. Those on the left are noted only while a sequence is built at once: later
 /// nobody asks, and so most of what is typed need not look up the run that it hangs on.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) struct Bears(u8);
+pub(super) struct ChildFlags(u8);
 
-impl Bears {
+impl ChildFlags {
     const SOME: u8 = 1;
     const AT_END: u8 = 2;
 
@@ -90,16 +90,22 @@ impl Bears {
 
     /// Says whether one does.
     #[inline]
-    pub(super) fn set_at_end(&mut self, is_there: bool) {
+    pub(super) fn set_at_end(&mut self, is_present: bool) {
         self.0 &= !Self::AT_END;
-        if is_there {
+        if is_present {
             self.0 |= Self::AT_END;
         }
     }
 }
 
 impl Run {
-    pub(super) fn new(seq: u64, len: u64, parent: Option<Id>, side: Side, minute: Minute) -> Self {
+    pub(super) fn new(
+        seq: u64,
+        len: u64,
+        parent: Option<LocalId>,
+        side: Side,
+        minute: Minute,
+    ) -> Self {
         let parent = packed(parent);
         Self {
             seq,
@@ -108,12 +114,12 @@ impl Run {
             minute,
             parent_agent: parent.agent,
             side,
-            bears: Bears::default(),
+            child_flags: ChildFlags::default(),
         }
     }
 
-    pub(super) fn parent(&self) -> Option<Id> {
-        unpacked(Id {
+    pub(super) fn parent(&self) -> Option<LocalId> {
+        unpacked(LocalId {
             agent: self.parent_agent,
             seq: self.parent_seq,
         })
@@ -127,16 +133,16 @@ impl Run {
 /// A run among those that hang on an element. Within a run each element's next one is a right child
 /// too, and is not listed.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Listed {
+pub(super) struct ChildEntry {
     parent_seq: u64,
     child_seq: u64,
-    pub(super) slot: Slot,
+    pub(super) slot: ChildSlot,
     parent_agent: Agent,
     child_agent: Agent,
 }
 
-impl Listed {
-    pub(super) fn new(slot: Slot, parent: Option<Id>, child: Id) -> Self {
+impl ChildEntry {
+    pub(super) fn new(slot: ChildSlot, parent: Option<LocalId>, child: LocalId) -> Self {
         let parent = packed(parent);
         Self {
             parent_seq: parent.seq,
@@ -147,34 +153,34 @@ impl Listed {
         }
     }
 
-    pub(super) fn child(&self) -> Id {
-        Id {
+    pub(super) fn child(&self) -> LocalId {
+        LocalId {
             agent: self.child_agent,
             seq: self.child_seq,
         }
     }
 
-    pub(super) fn parent(&self) -> Id {
-        Id {
+    pub(super) fn parent(&self) -> LocalId {
+        LocalId {
             agent: self.parent_agent,
             seq: self.parent_seq,
         }
     }
 
-    pub(super) fn place(&self) -> Hook {
-        packed_hook(self.slot, self.parent())
+    pub(super) fn place(&self) -> ParentKey {
+        packed_parent_key(self.slot, self.parent())
     }
 }
 
-/// Where under which element children hang: a [`Slot`], an agent and a seq in one number, as it is compared
+/// Where under which element children hang: a [`ChildSlot`], an agent and a seq in one number, as it is compared
 /// most of all.
-pub(super) type Hook = u128;
+pub(super) type ParentKey = u128;
 
-pub(super) fn hook(slot: Slot, parent: Option<Id>) -> Hook {
-    packed_hook(slot, packed(parent))
+pub(super) fn parent_key(slot: ChildSlot, parent: Option<LocalId>) -> ParentKey {
+    packed_parent_key(slot, packed(parent))
 }
 
-fn packed_hook(slot: Slot, parent: Id) -> Hook {
+fn packed_parent_key(slot: ChildSlot, parent: LocalId) -> ParentKey {
     u128::from((slot as u64) << 16 | u64::from(parent.agent)) << 64 | u128::from(parent.seq)
 }
 
@@ -182,7 +188,7 @@ fn packed_hook(slot: Slot, parent: Id) -> Hook {
 /// parent's next dot. Those after it are kept apart, so that the way to the last element of a run's
 /// tree is found without looking at all that hangs on the run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Slot {
+pub(super) enum ChildSlot {
     Left,
     Before,
     After,
@@ -190,20 +196,20 @@ pub(super) enum Slot {
 
 impl Agents {
     /// The order of dots.
-    pub(super) fn compare(&self, a: Id, b: Id) -> Ordering {
+    pub(super) fn compare(&self, a: LocalId, b: LocalId) -> Ordering {
         if a.agent == b.agent {
             return a.seq.cmp(&b.seq);
         }
         self.replica(a.agent).cmp(&self.replica(b.agent))
     }
 
-    pub(super) fn slot_of(&self, side: Side, parent: Option<Id>, start: Id) -> Slot {
+    pub(super) fn slot_of(&self, side: Side, parent: Option<LocalId>, start: LocalId) -> ChildSlot {
         match (side, parent) {
-            (Side::Left, _) => Slot::Left,
+            (Side::Left, _) => ChildSlot::Left,
             (Side::Right, Some(parent)) if self.compare(start, parent.plus(1)).is_lt() => {
-                Slot::Before
+                ChildSlot::Before
             }
-            (Side::Right, _) => Slot::After,
+            (Side::Right, _) => ChildSlot::After,
         }
     }
 }

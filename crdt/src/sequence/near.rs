@@ -6,28 +6,30 @@ use crate::{Change, Dot, DotRun};
 
 /// Where an element was: its own dot, and the needed ones beside it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spot {
+pub(crate) struct RestorePoint {
     pub(crate) dot: Dot,
     pub(crate) left: Option<Dot>,
     pub(crate) right: Option<Dot>,
 }
 
 /// What came again last: what its last element had been, and is now.
-pub(crate) type Returned = Option<(Dot, Dot)>;
+pub(crate) type LastRestored = Option<(Dot, Dot)>;
 
 impl<C: Content> Sequence<C> {
     /// The last needed element before a known one; O(log n) and what is not shown between.
     pub(crate) fn needed_before(&self, dot: Dot) -> Option<Dot> {
         let (place, within) = self.locate(self.id(dot)?)?;
         let own = self.index.span(place);
-        if within > 0 && own.life().has_content() {
+        if within > 0 && own.visibility().has_content() {
             return Some(self.dot_of(own.start().plus(within - 1)));
         }
         let shown = self.index.before(place).chars.checked_sub(1);
         let shown = shown.and_then(|offset| self.index.find(Unit::Chars, offset));
         let from = shown.map_or(self.index.first(), |(place, _)| place);
         let before = self.index.spans_between(from, place);
-        let span = before.filter(|span| span.life().has_content()).last()?;
+        let span = before
+            .filter(|span| span.visibility().has_content())
+            .last()?;
         Some(self.dot_of(span.start().plus(span.len() - 1)))
     }
 
@@ -36,13 +38,13 @@ impl<C: Content> Sequence<C> {
         let mut from = self.index.first();
         if let Some((place, within)) = left.and_then(|left| self.locate(self.id(left)?)) {
             let span = self.index.span(place);
-            if span.life().has_content() && within + 1 < span.len() {
+            if span.visibility().has_content() && within + 1 < span.len() {
                 return Some(self.dot_of(span.start().plus(within + 1)));
             }
             from = place.next();
         }
         let mut after = self.index.spans_between(from, self.index.last());
-        let span = after.find(|span| span.life().has_content())?;
+        let span = after.find(|span| span.visibility().has_content())?;
         Some(self.dot_of(span.start()))
     }
 
@@ -69,19 +71,19 @@ impl<C: Content> Sequence<C> {
     /// has the order that it had, whoever brings it back. Where they are not known, as all of this came anew or they were
     /// dropped, beside what they were beside. What came right before goes on, if it stood there as well. Gives the first one's
     /// dot.
-    pub(crate) fn put_again(
+    pub(crate) fn restore_element(
         &mut self,
-        spot: Spot,
+        spot: RestorePoint,
         content: C,
-        before: &mut Returned,
+        before: &mut LastRestored,
         change: &mut Change,
     ) -> Dot {
         let len = content.extent().chars as u64;
         let is_known = self.knows(spot.dot);
-        let goes_on = before.filter(|&(old, _)| {
+        let is_continuation = before.filter(|&(old, _)| {
             is_known && self.knows(old) && self.next_to(self.id(old)) == self.id(spot.dot)
         });
-        let new = if let Some((_, last)) = goes_on {
+        let new = if let Some((_, last)) = is_continuation {
             self.insert_between(Some(last), None, content, change)
         } else if is_known {
             self.insert_before(spot.dot, content, change)

@@ -1,9 +1,9 @@
 //! What of runs of dots is alive, deleted, unknown; and letting go of what is of no use.
 
 use super::content::Content;
-use super::homes::Finder;
-use super::index::Index;
-use super::span::{Life, Span};
+use super::homes::LazyIdIndex;
+use super::index::SpanTree;
+use super::span::{Span, Visibility};
 use super::Sequence;
 use crate::plain::plain;
 use crate::{Dot, DotRun, DotSet};
@@ -12,7 +12,7 @@ impl<C: Content> Sequence<C> {
     /// The dots of all living elements.
     pub(crate) fn live_runs(&self) -> impl Iterator<Item = DotRun> + '_ {
         let spans = self.index.pieces().map(|piece| piece.span);
-        let alive = spans.filter(|span| span.life().is_alive());
+        let alive = spans.filter(|span| span.visibility().is_alive());
         plain(alive.map(|span| self.run_of_span(span)))
     }
 
@@ -27,8 +27,8 @@ impl<C: Content> Sequence<C> {
         for run in dots.runs() {
             self.runs.drop_run(run);
         }
-        let old = std::mem::replace(&mut self.index, Index::new());
-        self.finder = Finder::default();
+        let old = std::mem::replace(&mut self.index, SpanTree::new());
+        self.id_index = LazyIdIndex::default();
         let mut end = self.index.first();
         for piece in old.pieces() {
             let span = piece.span;
@@ -39,7 +39,7 @@ impl<C: Content> Sequence<C> {
             let (first, run) = (span.start(), self.run_of_span(span));
             for rest in DotSet::from_iter([run]).difference(dots).runs() {
                 let start = first.plus(rest.start.seq - run.start.seq);
-                end = self.put(end, Span::new(start, rest.len, Life::Dead), None);
+                end = self.put(end, Span::new(start, rest.len, Visibility::Dead), None);
             }
         }
     }
@@ -74,18 +74,18 @@ impl<C: Content> Sequence<C> {
 
     /// The living parts of a run.
     pub(crate) fn alive_in(&self, run: DotRun) -> Vec<DotRun> {
-        self.parts_in(run, Life::is_alive)
+        self.parts_in(run, Visibility::is_alive)
     }
 
     /// The deleted parts of a run that have a place here.
     pub(crate) fn dead_in(&self, run: DotRun) -> Vec<DotRun> {
-        self.parts_in(run, |life| !life.is_alive())
+        self.parts_in(run, |visibility| !visibility.is_alive())
     }
 
-    fn parts_in(&self, run: DotRun, is_wanted: impl Fn(Life) -> bool) -> Vec<DotRun> {
+    fn parts_in(&self, run: DotRun, is_wanted: impl Fn(Visibility) -> bool) -> Vec<DotRun> {
         let (replica, first) = (run.start.replica, run.start.seq);
         let spans = self.spans_between(replica, first, first + run.len - 1);
-        let wanted = spans.filter(|(_, piece, _)| is_wanted(piece.span.life()));
+        let wanted = spans.filter(|(_, piece, _)| is_wanted(piece.span.visibility()));
         wanted.map(|(part, _, _)| part).collect()
     }
 
@@ -93,7 +93,7 @@ impl<C: Content> Sequence<C> {
     pub(crate) fn shown_in(&self, run: DotRun) -> Vec<(Dot, C::View<'_>)> {
         let (replica, first) = (run.start.replica, run.start.seq);
         let spans = self.spans_between(replica, first, first + run.len - 1);
-        let alive = spans.filter(|(_, piece, _)| piece.span.life().is_alive());
+        let alive = spans.filter(|(_, piece, _)| piece.span.visibility().is_alive());
         alive
             .map(|(part, piece, skip)| (part.start, piece.view(skip..skip + part.len as usize)))
             .collect()
@@ -104,13 +104,13 @@ impl<C: Content> Sequence<C> {
         let mut from = self.index.first();
         if let Some((place, within)) = left.and_then(|left| self.locate(self.id(left)?)) {
             let span = self.index.span(place);
-            if within + 1 < span.len() && span.life().is_alive() {
+            if within + 1 < span.len() && span.visibility().is_alive() {
                 return left.map(|left| left.plus(1));
             }
             from = place.next();
         }
         let mut spans = (self.index).spans_between(from, self.index.last());
-        let next = spans.find(|span| span.life().is_alive())?;
+        let next = spans.find(|span| span.visibility().is_alive())?;
         Some(self.dot_of(next.start()))
     }
 

@@ -4,33 +4,33 @@ use crate::plain::plain;
 use std::cmp::Ordering;
 use std::sync::OnceLock;
 
-use super::link::{hook, Listed, Run, RunLink, Slot};
+use super::link::{parent_key, ChildEntry, ChildSlot, Run, RunLink};
 use super::Chunks;
-use crate::id::{Agent, Agents, Id};
+use crate::id::{Agent, Agents, LocalId};
 use crate::ordered;
 use crate::sequence::run::Side;
-use crate::sorted::Place;
+use crate::sorted::Position;
 use crate::{Dot, DotRun, Minute, ReplicaId};
 
 /// All runs, by replica and by what they hang on.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Runs {
+pub(super) struct RunStore {
     pub(super) agents: Agents,
     /// By number of replica, in order of seq.
     of: Vec<Chunks<Run>>,
     /// In order of hook, then of child. Made when it is first asked for, and let go when nobody asks: of most of what is typed
     /// the place is known without.
-    children: OnceLock<Chunks<Listed>>,
+    children: OnceLock<Chunks<ChildEntry>>,
     /// Where a run was sought last: a guess, as an edit asks for the same one several times.
-    near: Place,
+    near: Position,
 }
 
-impl Runs {
-    pub(super) fn compare(&self, a: Id, b: Id) -> Ordering {
+impl RunStore {
+    pub(super) fn compare(&self, a: LocalId, b: LocalId) -> Ordering {
         self.agents.compare(a, b)
     }
 
-    pub(super) fn slot_of(&self, side: Side, parent: Option<Id>, start: Id) -> Slot {
+    pub(super) fn slot_of(&self, side: Side, parent: Option<LocalId>, start: LocalId) -> ChildSlot {
         self.agents.slot_of(side, parent, start)
     }
 
@@ -43,13 +43,13 @@ impl Runs {
     }
 
     /// All runs as children.
-    pub(super) fn listed(&self) -> &Chunks<Listed> {
+    pub(super) fn listed(&self) -> &Chunks<ChildEntry> {
         self.children.get_or_init(|| {
             let runs = self.agents.in_order().flat_map(|agent| {
                 let runs = self.runs(agent).into_iter().flat_map(Chunks::iter);
                 runs.map(move |run| self.listing(agent, run))
             });
-            let mut listed: Vec<Listed> = runs.collect();
+            let mut listed: Vec<ChildEntry> = runs.collect();
             // What is equal keeps its order, which is that of the dots.
             ordered::sort_bits(&mut listed, |listed| listed.place() as u64);
             ordered::sort_bits(&mut listed, |listed| (listed.place() >> 64) as u64);
@@ -58,20 +58,20 @@ impl Runs {
     }
 
     /// Forgets what can be made again.
-    pub(super) fn unlist(&mut self) {
+    pub(super) fn drop_child_index(&mut self) {
         self.children = OnceLock::new();
     }
 
     /// A run as a child.
-    fn listing(&self, agent: Agent, run: &Run) -> Listed {
+    fn listing(&self, agent: Agent, run: &Run) -> ChildEntry {
         let (start, parent) = (
-            Id {
+            LocalId {
                 agent,
                 seq: run.seq,
             },
             run.parent(),
         );
-        Listed::new(self.slot_of(run.side, parent, start), parent, start)
+        ChildEntry::new(self.slot_of(run.side, parent, start), parent, start)
     }
 
     /// When the element was inserted.
@@ -81,14 +81,14 @@ impl Runs {
 
     /// As [`Self::find`], and remembers where that was.
     #[inline]
-    pub(super) fn seek(&mut self, id: Id) -> Option<Run> {
+    pub(super) fn seek(&mut self, id: LocalId) -> Option<Run> {
         let (at, &run) = self.find(id)?;
         self.near = at;
         Some(run)
     }
 
     /// The run that has this element; O(log runs).
-    pub(super) fn find(&self, id: Id) -> Option<(Place, &Run)> {
+    pub(super) fn find(&self, id: LocalId) -> Option<(Position, &Run)> {
         let runs = self.runs(id.agent)?;
         let has_it = |run: &&Run| id.seq.wrapping_sub(run.seq) < run.len;
         if let Some(run) = runs.get_exact(self.near).filter(has_it) {
@@ -98,7 +98,7 @@ impl Runs {
             .filter(|(_, run)| has_it(run))
     }
 
-    pub(super) fn run(&self, id: Id) -> &Run {
+    pub(super) fn run(&self, id: LocalId) -> &Run {
         self.find(id).expect("the element is in the sequence").1
     }
 
@@ -180,10 +180,10 @@ impl Runs {
             let is_next = parent.agent == agent && parent.seq + 1 == new.seq;
             if is_at_end && is_next && before.minute == new.minute {
                 before.len += new.len;
-                before.bears.set_at_end(false);
+                before.child_flags.set_at_end(false);
                 return;
             }
-            before.bears.add(is_at_end);
+            before.child_flags.add(is_at_end);
         }
         let runs = &mut self.of[usize::from(agent)];
         if runs.last().is_none_or(|last| last.seq < new.seq) {
@@ -209,7 +209,7 @@ impl Runs {
     }
 
     /// Where a child is listed, or would be.
-    pub(super) fn listed_at(&self, children: &Chunks<Listed>, new: &Listed) -> Place {
+    pub(super) fn listed_at(&self, children: &Chunks<ChildEntry>, new: &ChildEntry) -> Position {
         let place = new.place();
         children.seek(|listed| {
             let other = listed.place();
@@ -231,7 +231,7 @@ impl Runs {
             };
             if whole.seq < seq {
                 runs.get_mut(at).expect("just found").len = seq - whole.seq;
-                self.look_at_end(Id {
+                self.refresh_end_flag(LocalId {
                     agent,
                     seq: seq - 1,
                 });
@@ -245,27 +245,27 @@ impl Runs {
                 self.children.get_mut().expect("it was there").remove(at);
             }
             if let Some(parent) = whole.parent() {
-                self.look_at_end(parent);
+                self.refresh_end_flag(parent);
             }
         }
     }
 
     /// Sees whether something hangs on the right of an element still, if that is the last of a run.
-    fn look_at_end(&mut self, id: Id) {
+    fn refresh_end_flag(&mut self, id: LocalId) {
         let found = self
             .find(id)
-            .filter(|(_, run)| run.end() == id.seq + 1 && !run.bears.is_nothing());
+            .filter(|(_, run)| run.end() == id.seq + 1 && !run.child_flags.is_nothing());
         let Some((at, _)) = found else { return };
-        let is_there = self.has_child(id);
+        let is_present = self.has_child(id);
         let run = self.of[usize::from(id.agent)]
             .get_mut(at)
             .expect("just found");
-        run.bears.set_at_end(is_there);
+        run.child_flags.set_at_end(is_present);
     }
 
     /// Whether another run hangs on the right of an element.
-    fn has_child(&self, id: Id) -> bool {
-        let slots = [Slot::Before, Slot::After];
+    fn has_child(&self, id: LocalId) -> bool {
+        let slots = [ChildSlot::Before, ChildSlot::After];
         slots
             .iter()
             .any(|&slot| self.first_child(slot, Some(id)).is_some())
@@ -281,7 +281,7 @@ impl Runs {
         let runs = self.agents.find(replica).and_then(|agent| self.runs(agent));
         let runs = runs.into_iter().flat_map(move |runs| {
             let before = runs.last_before(|run| run.seq <= first);
-            let at = before.map_or_else(Place::default, |(at, run)| {
+            let at = before.map_or_else(Position::default, |(at, run)| {
                 if run.end() > first {
                     at
                 } else {
@@ -321,40 +321,46 @@ impl Runs {
     }
 
     /// The next element of the same run, which is this one's right child.
-    pub(super) fn continuation(&self, id: Id) -> Option<Id> {
+    pub(super) fn continuation(&self, id: LocalId) -> Option<LocalId> {
         let (_, run) = self.find(id)?;
         (id.seq + 1 < run.end()).then(|| id.plus(1))
     }
 
     /// The children that hang on one hook, in order.
-    fn children(&self, slot: Slot, parent: Option<Id>) -> impl Iterator<Item = Id> + '_ {
-        let hook = hook(slot, parent);
+    fn children(
+        &self,
+        slot: ChildSlot,
+        parent: Option<LocalId>,
+    ) -> impl Iterator<Item = LocalId> + '_ {
+        let parent_key = parent_key(slot, parent);
         let children = self.listed();
-        let at = children.seek(|listed| listed.place() < hook);
+        let at = children.seek(|listed| listed.place() < parent_key);
         let listed = children.iter_from(at);
         plain(
             listed
-                .take_while(move |listed| listed.place() == hook)
-                .map(Listed::child),
+                .take_while(move |listed| listed.place() == parent_key)
+                .map(ChildEntry::child),
         )
     }
 
-    pub(super) fn first_child(&self, slot: Slot, parent: Option<Id>) -> Option<Id> {
+    pub(super) fn first_child(&self, slot: ChildSlot, parent: Option<LocalId>) -> Option<LocalId> {
         self.children(slot, parent).next()
     }
 
-    pub(super) fn last_child(&self, slot: Slot, parent: Option<Id>) -> Option<Id> {
-        let hook = hook(slot, parent);
-        let (_, listed) = self.listed().last_before(|listed| listed.place() <= hook)?;
-        (listed.place() == hook).then(|| listed.child())
+    pub(super) fn last_child(&self, slot: ChildSlot, parent: Option<LocalId>) -> Option<LocalId> {
+        let parent_key = parent_key(slot, parent);
+        let (_, listed) = self
+            .listed()
+            .last_before(|listed| listed.place() <= parent_key)?;
+        (listed.place() == parent_key).then(|| listed.child())
     }
 
     /// Checks that runs and children say the same.
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_invariants(&self) {
-        let mut anew = self.clone();
-        anew.children = OnceLock::new();
-        let children = anew.listed();
+        let mut fresh = self.clone();
+        fresh.children = OnceLock::new();
+        let children = fresh.listed();
         if let Some(kept) = self.children.get() {
             assert!(kept.iter().eq(children.iter()), "all runs are listed");
         }
@@ -364,11 +370,12 @@ impl Runs {
             assert_eq!(run.seq, child.seq);
             assert_eq!(run.parent(), parent);
             assert_eq!(self.slot_of(run.side, parent, child), listed.slot);
-            let bears = |parent| self.run(parent).bears;
+            let child_flags = |parent| self.run(parent).child_flags;
             assert!(
-                run.side == Side::Left || parent.is_none_or(|parent| !bears(parent).is_nothing())
+                run.side == Side::Left
+                    || parent.is_none_or(|parent| !child_flags(parent).is_nothing())
             );
-            let before = parent.filter(|p| listed.slot != Slot::Left && p.plus(1) == child);
+            let before = parent.filter(|p| listed.slot != ChildSlot::Left && p.plus(1) == child);
             assert!(
                 before.is_none_or(|before| self.continuation(before).is_some()
                     || self.run(before).minute != run.minute),
@@ -377,12 +384,12 @@ impl Runs {
         }
         for agent in self.agents.in_order() {
             for run in self.runs(agent).into_iter().flat_map(Chunks::iter) {
-                let last = Id {
+                let last = LocalId {
                     agent,
                     seq: run.end() - 1,
                 };
-                let is_at_end = run.bears.at_end();
-                assert_eq!(is_at_end, anew.has_child(last), "what hangs on the end");
+                let is_at_end = run.child_flags.at_end();
+                assert_eq!(is_at_end, fresh.has_child(last), "what hangs on the end");
             }
         }
         let all = children.iter().zip(children.iter().skip(1));

@@ -1,10 +1,10 @@
 //! Neighbouring elements with neighbouring dots and one fate, in 16 bytes.
 
-use crate::id::{Agent, Id};
+use crate::id::{Agent, LocalId};
 
 /// What became of an element.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Life {
+pub(crate) enum Visibility {
     /// Alive, and read.
     Shown,
     /// Alive, and skipped by readers: its list shows it elsewhere.
@@ -15,7 +15,7 @@ pub(crate) enum Life {
     Dead,
 }
 
-impl Life {
+impl Visibility {
     pub(crate) fn is_alive(self) -> bool {
         matches!(self, Self::Shown | Self::Hidden)
     }
@@ -47,10 +47,10 @@ impl Span {
     pub(super) const LEN_MAX: u64 = (1 << 48) - 1;
 
     /// Of `len` elements, at most [`Self::LEN_MAX`].
-    pub(super) fn new(start: Id, len: u64, life: Life) -> Self {
+    pub(super) fn new(start: LocalId, len: u64, visibility: Visibility) -> Self {
         debug_assert!(len > 0 && len <= Self::LEN_MAX);
         Self {
-            head: start.seq << 3 | life as u64,
+            head: start.seq << 3 | visibility as u64,
             tail: len << 16 | u64::from(start.agent),
         }
     }
@@ -63,8 +63,8 @@ impl Span {
         self.head >> 3
     }
 
-    pub(super) fn start(self) -> Id {
-        Id {
+    pub(super) fn start(self) -> LocalId {
+        LocalId {
             agent: self.agent(),
             seq: self.seq(),
         }
@@ -74,21 +74,21 @@ impl Span {
         self.tail >> 16
     }
 
-    pub(super) fn last(self) -> Id {
+    pub(super) fn last(self) -> LocalId {
         self.start().plus(self.len() - 1)
     }
 
     /// One past the last element.
-    pub(super) fn end(self) -> Id {
+    pub(super) fn end(self) -> LocalId {
         self.start().plus(self.len())
     }
 
-    pub(super) fn life(self) -> Life {
+    pub(super) fn visibility(self) -> Visibility {
         match self.head & LIFE {
-            0 => Life::Shown,
-            1 => Life::Hidden,
-            2 => Life::Kept,
-            _ => Life::Dead,
+            0 => Visibility::Shown,
+            1 => Visibility::Hidden,
+            2 => Visibility::Kept,
+            _ => Visibility::Dead,
         }
     }
 
@@ -99,12 +99,12 @@ impl Span {
 
     /// The same elements, deleted.
     pub(super) fn dead(self) -> Self {
-        let head = self.head | Life::Dead as u64;
+        let head = self.head | Visibility::Dead as u64;
         Self { head, ..self }
     }
 
     /// The number of the element in the span.
-    pub(super) fn find(self, id: Id) -> Option<u64> {
+    pub(super) fn find(self, id: LocalId) -> Option<u64> {
         let within = id.seq.wrapping_sub(self.seq());
         // Most spans are of one replica, so the seq is what tells.
         (within < self.len() && self.agent() == id.agent).then_some(within)
@@ -112,7 +112,7 @@ impl Span {
 
     /// How many elements of content it has.
     pub(super) fn content_len(self) -> usize {
-        self.len_if(self.head & LIFE < Life::Dead as u64)
+        self.len_if(self.head & LIFE < Visibility::Dead as u64)
     }
 
     /// How many elements of it are shown.
@@ -155,7 +155,7 @@ impl Span {
 
 impl std::fmt::Debug for Span {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Id { agent, seq } = self.start();
-        write!(f, "{agent}:{seq}+{} {:?}", self.len(), self.life())
+        let LocalId { agent, seq } = self.start();
+        write!(f, "{agent}:{seq}+{} {:?}", self.len(), self.visibility())
     }
 }

@@ -9,20 +9,20 @@ use crate::{ordered, ReplicaId};
 
 /// A span, and where its content is: in which leaf, and from where on, as [`Content::view_from`] counts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Spot {
+pub(super) struct LocatedSpan {
     pub(super) span: Span,
     pub(super) leaf: u32,
     pub(super) at: u32,
 }
 
 /// All spans of a sequence, sorted, on the way through them.
-pub(super) struct InOrder<'a, C> {
+pub(super) struct SpansByDot<'a, C> {
     sequence: &'a Sequence<C>,
     /// What all leaves hold, if that was copied into one piece: it is looked at here and there.
     copied: Option<&'a C>,
-    spots: std::vec::IntoIter<Spot>,
+    spots: std::vec::IntoIter<LocatedSpan>,
     /// The one that was reached.
-    spot: Option<Spot>,
+    spot: Option<LocatedSpan>,
 }
 
 impl<C: Content> Sequence<C> {
@@ -67,10 +67,10 @@ impl<C: Content> Sequence<C> {
         self.runs.counts()
     }
 
-    pub(super) fn in_order<'a>(&'a self, copied: Option<&'a C>) -> InOrder<'a, C> {
+    pub(super) fn in_order<'a>(&'a self, copied: Option<&'a C>) -> SpansByDot<'a, C> {
         let mut spots = self.index.spots(copied.is_some());
         self.sort(&mut spots, |spot| spot.span);
-        InOrder {
+        SpansByDot {
             sequence: self,
             copied,
             spots: spots.into_iter(),
@@ -79,7 +79,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-impl<'a, C: Content> InOrder<'a, C> {
+impl<'a, C: Content> SpansByDot<'a, C> {
     /// Tells what became of a run, part by part, with what is alive. Runs come in order.
     pub(super) fn each_part(
         &mut self,
@@ -99,14 +99,14 @@ impl<'a, C: Content> InOrder<'a, C> {
                 continue;
             };
             let len = spot.span.end().seq.min(end) - next.seq;
-            let is_alive = spot.span.life().is_alive();
+            let is_alive = spot.span.visibility().is_alive();
             let content = || self.view(spot, within as usize, len as usize);
             part(len, is_alive, is_alive.then(content));
             next.seq += len;
         }
     }
 
-    fn view(&self, spot: Spot, skip: usize, len: usize) -> C::View<'a> {
+    fn view(&self, spot: LocatedSpan, skip: usize, len: usize) -> C::View<'a> {
         let own = || self.sequence.index.content(spot.leaf);
         let content = self.copied.unwrap_or_else(own);
         let mut at = spot.at as usize;

@@ -2,16 +2,18 @@
 
 use std::borrow::Cow;
 
-use super::build::{build, Built};
+use super::build::{build, Prebuilt};
 use super::causal::Incoming;
 use super::content::{Content, Extent};
-use super::gather::Gather;
+use super::gather::RunCollector;
 use super::link::RunLink;
 use super::run::RunItem;
-use super::table::{Sink, TableBuilder};
-use super::telling::Telling;
+use super::table::{RunSink, TableBuilder};
+use super::telling::PatchBuilder;
 use super::{Patch, RunItems, Sequence};
-use crate::{Dot, DotSet, DotStore, Interval, MergeError, Minute, ReplicaId, Stamp, VersionVector};
+use crate::{
+    Dot, DotSet, DotStore, Interval, MergeError, Minute, ReplicaId, Timestamp, VersionVector,
+};
 
 /// Where there are more runs than so many for each leaf, it is quicker to sort all spans than to find those
 /// of each run.
@@ -21,7 +23,7 @@ impl<C: Content> DotStore for Sequence<C> {
     type Items = RunItems<C>;
     type Effects = Vec<Patch<C>>;
     /// All of it, built at once, if nothing is here yet.
-    type Plan = Option<Built<C>>;
+    type Plan = Option<Prebuilt<C>>;
 
     fn collect(&self, interval: Interval<'_>) -> Self::Items {
         let mut table = TableBuilder::with_capacity(self.count_in(interval));
@@ -33,7 +35,7 @@ impl<C: Content> DotStore for Sequence<C> {
         let mut live = DotSet::new();
         for (replica, first, last) in interval.spans() {
             for (part, piece, _) in self.spans_between(replica, first, last) {
-                if piece.span.life().is_alive() {
+                if piece.span.visibility().is_alive() {
                     live.insert_run(part);
                 }
             }
@@ -47,7 +49,7 @@ impl<C: Content> DotStore for Sequence<C> {
         live
     }
 
-    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Stamp> {
+    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Timestamp> {
         None
     }
 
@@ -80,13 +82,13 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Gives out all runs with dots in an interval, and what is alive of them.
-    pub(crate) fn give(&self, interval: Interval<'_>, sink: &mut dyn Sink<C>) {
+    pub(crate) fn give(&self, interval: Interval<'_>, sink: &mut dyn RunSink<C>) {
         let count = self.count_in(interval);
         // Of many runs the spans are found all at once, of few for each by itself.
         let many = count / RUNS_A_LEAF >= self.index.leaf_count();
         let copied = if many { self.index.copied() } else { None };
         let mut all = many.then(|| self.in_order(copied.as_ref()));
-        let mut parts = Gather::with_capacity(count);
+        let mut parts = RunCollector::with_capacity(count);
         let spans = interval.spans();
         let links =
             spans.flat_map(|(replica, first, last)| self.runs.between(replica, first, last));
@@ -98,7 +100,7 @@ impl<C: Content> Sequence<C> {
                 None => {
                     for (part, piece, skip) in self.spans_of(link.dots) {
                         let content = || piece.view(skip..skip + part.len as usize);
-                        let is_alive = piece.span.life().is_alive();
+                        let is_alive = piece.span.visibility().is_alive();
                         parts.push(part.len, is_alive, is_alive.then(content));
                     }
                 }
@@ -142,7 +144,7 @@ impl<C: Content> Sequence<C> {
         items: &RunItems<C>,
         wanted: impl IntoIterator<Item = Dot>,
         seen: &VersionVector,
-    ) -> Result<Option<Built<C>>, MergeError> {
+    ) -> Result<Option<Prebuilt<C>>, MergeError> {
         let wanted: Vec<Dot> = wanted.into_iter().collect();
         let built = self.built(items, &wanted, seen);
         if built.is_none() {
@@ -157,7 +159,7 @@ impl<C: Content> Sequence<C> {
         items: &RunItems<C>,
         wanted: &[Dot],
         seen: &VersionVector,
-    ) -> Option<Built<C>> {
+    ) -> Option<Prebuilt<C>> {
         let is_new = |run: RunLink| seen.get(run.dots.start.replica) < run.dots.start.seq;
         if !self.runs.is_empty() || !items.links().all(is_new) {
             return None;
@@ -172,7 +174,7 @@ impl<C: Content> Sequence<C> {
     pub(crate) fn join_with(
         &mut self,
         items: &RunItems<C>,
-        built: Option<Built<C>>,
+        built: Option<Prebuilt<C>>,
         wanted: impl IntoIterator<Item = Dot>,
         seen: &VersionVector,
         patches: Option<&mut Vec<Patch<C>>>,
@@ -192,11 +194,11 @@ impl<C: Content> Sequence<C> {
             }
             return;
         }
-        let union = items.many().and_then(|items| self.united(items, seen));
+        let union = items.many().and_then(|items| self.bulk_merged(items, seen));
         if let Some(union) = union.filter(|union| wanted.iter().all(|&dot| union.knows(dot))) {
             *self = *union;
             if let Some(patches) = patches {
-                self.tell_after(seen, patches);
+                self.patches_after(seen, patches);
             }
             return;
         }
@@ -208,7 +210,7 @@ impl<C: Content> Sequence<C> {
         };
         self.restored = restored.iter().map(RunItem::dots).collect();
         for run in &restored {
-            self.take_in(run, patches);
+            self.absorb(run, patches);
         }
         for run in new {
             // Of the only one, which may be what was typed, no copy is made.
@@ -216,16 +218,16 @@ impl<C: Content> Sequence<C> {
             let whole = lone.unwrap_or_else(|| Cow::Owned(items.item(run as usize)));
             let run = whole.after(seen.get(whole.start.replica));
             let run = run.expect("the items in order are those with something new");
-            self.take_in(&run, patches);
+            self.absorb(&run, patches);
         }
     }
 
     /// Takes in a run of which all is new.
-    fn take_in(&mut self, run: &RunItem<C>, patches: &mut Vec<Patch<C>>) {
-        let mut telling = Telling::new(patches);
+    fn absorb(&mut self, run: &RunItem<C>, patches: &mut Vec<Patch<C>>) {
+        let mut builder = PatchBuilder::new(patches);
         self.integrate_copy(run, &mut |at, content| {
             let all = content.extent();
-            telling.came(at, all, content.view(0..all.chars));
+            builder.came(at, all, content.view(0..all.chars));
         });
     }
 }

@@ -2,26 +2,26 @@
 
 use super::build::are_joined;
 use super::run::Side;
-use super::table::{Frame, Head};
+use super::table::{RunHeader, RunStructure};
 use crate::DotRun;
 
-impl Frame {
+impl RunStructure {
     /// Whether each is as long as it can be, as those of a sequence are.
     pub(crate) fn is_joined(&self) -> bool {
         are_joined(self.heads())
     }
 
     /// Whether its elements are read in the order of their dots, as is what was typed from the start to the end. O(n).
-    pub(crate) fn is_straight(&self) -> bool {
+    pub(crate) fn is_linear(&self) -> bool {
         // Mostly each goes on where the one before ended.
         let mut end = None;
-        let mut goes_on = |head: &Head| {
+        let mut is_continuation = |head: &RunHeader| {
             let DotRun { start, len } = head.dots();
             let is_next = head.side == Side::Right && head.parent() == end;
             end = Some(start.plus(len - 1));
             is_next
         };
-        if self.heads().iter().all(&mut goes_on) {
+        if self.heads().iter().all(&mut is_continuation) {
             return true;
         }
         // What lies on the right edge of the tree, from the top: each of these hangs on the last element of the one before.
@@ -97,7 +97,7 @@ pub(super) mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn straight_is_what_is_read_in_order_of_dot(of in made()) {
+        fn linear_is_what_is_read_in_order_of_dot(of in made()) {
             let mut items = runs(&of);
             if let [one] = &items[..] {
                 // Of one there is no table.
@@ -108,7 +108,7 @@ pub(super) mod tests {
             let table = items.many().expect("there are several");
             let text = build(&table.frame().columns(table.content())).expect("all hang on something");
             let read = text.shown().flat_map(|(dot, part)| (0..part.len() as u64).map(move |i| dot.plus(i)));
-            prop_assert_eq!(table.frame().is_straight(), read.is_sorted());
+            prop_assert_eq!(table.frame().is_linear(), read.is_sorted());
         }
     }
 }

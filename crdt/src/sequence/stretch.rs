@@ -1,14 +1,14 @@
 //! Stretches of a leaf that go together.
 
-use super::runs::Runs;
-use super::span::{Life, Span};
+use super::runs::RunStore;
+use super::span::{Span, Visibility};
 use super::SPAN_MAX;
-use crate::id::{Agents, Id};
+use crate::id::{Agents, LocalId};
 use crate::DotRun;
 
 /// Shown elements of one leaf, beside each other but for deleted ones: from one of a span on, so many.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stretch {
+pub(super) struct LeafSlice {
     pub(super) slot: usize,
     pub(super) within: u64,
     pub(super) len: u64,
@@ -21,21 +21,21 @@ pub(super) fn shown_from(
     within: u64,
 ) -> impl Iterator<Item = Span> + '_ {
     let first = leaf[slot].from(within);
-    let is_plain = |span: Span| matches!(span.life(), Life::Shown | Life::Dead);
+    let is_plain = |span: Span| matches!(span.visibility(), Visibility::Shown | Visibility::Dead);
     let after = leaf[slot + 1..].iter().copied();
     let after = after.take_while(move |&span| is_plain(first) && is_plain(span));
-    std::iter::once(first).chain(after.filter(|span| span.life() == Life::Shown))
+    std::iter::once(first).chain(after.filter(|span| span.visibility() == Visibility::Shown))
 }
 
 /// Runs that are to be removed, in order and apart from each other.
 #[derive(Debug)]
-pub(super) struct Doomed<'a> {
+pub(super) struct DeleteSet<'a> {
     runs: &'a [DotRun],
     /// How much of each is gone.
     gone: Vec<u64>,
 }
 
-impl<'a> Doomed<'a> {
+impl<'a> DeleteSet<'a> {
     pub(super) fn new(runs: &'a [DotRun]) -> Self {
         let gone = vec![0; runs.len()];
         Self { runs, gone }
@@ -47,7 +47,7 @@ impl<'a> Doomed<'a> {
     }
 
     /// Which of the runs has an element.
-    pub(super) fn find(&self, id: Id, agents: &Agents) -> Option<usize> {
+    pub(super) fn find(&self, id: LocalId, agents: &Agents) -> Option<usize> {
         let dot = agents.dot(id);
         let after = self.runs.partition_point(|run| run.start <= dot);
         let at = after.checked_sub(1)?;
@@ -60,11 +60,11 @@ impl<'a> Doomed<'a> {
         leaf: &[Span],
         (mut slot, mut within): (usize, u64),
         agents: &Agents,
-    ) -> Stretch {
+    ) -> LeafSlice {
         for (before, span) in leaf[..slot].iter().enumerate().rev() {
-            match span.life() {
-                Life::Dead => continue,
-                Life::Shown if within == 0 => {}
+            match span.visibility() {
+                Visibility::Dead => continue,
+                Visibility::Shown if within == 0 => {}
                 _ => break,
             }
             let Some(at) = self.find(span.last(), agents) else {
@@ -85,28 +85,28 @@ impl<'a> Doomed<'a> {
                 break;
             }
         }
-        Stretch { slot, within, len }
+        LeafSlice { slot, within, len }
     }
 }
 
-impl Runs {
+impl RunStore {
     /// Whether one span could be the rest of the other, and both together are not too long.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn continues(&mut self, before: Span, span: Span) -> bool {
-        let max = if span.life() == Life::Dead {
+        let max = if span.visibility() == Visibility::Dead {
             Span::LEN_MAX
         } else {
             SPAN_MAX
         };
         before.end() == span.start()
-            && before.life() == span.life()
+            && before.visibility() == span.visibility()
             && before.len() + span.len() <= max
             && (span.is_inner() || !self.begins(span.start()))
     }
 
     /// Whether a run begins with an element.
     #[inline(never)]
-    fn begins(&mut self, id: Id) -> bool {
+    fn begins(&mut self, id: LocalId) -> bool {
         self.seek(id).is_some_and(|run| run.seq == id.seq)
     }
 }

@@ -13,33 +13,33 @@ use crate::{Dot, DotRun, Minute};
 /// A keystroke is one run of one piece, kept as it is. All else lies in columns: a run takes no memory of its own
 /// then, and the content of all is in one piece.
 #[derive(Clone, PartialEq, Debug)]
-pub struct RunItems<C>(Kept<C>);
+pub struct RunItems<C>(RunLayout<C>);
 
 #[derive(Clone, PartialEq, Debug)]
-enum Kept<C> {
+enum RunLayout<C> {
     /// At most one, of one piece.
     Lone(Vec<RunItem<C>>),
     /// All else.
-    Many(Box<Table<C>>),
+    Many(Box<RunTable<C>>),
 }
 
 /// Runs in order of dot, with what is alive of all in one piece.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(crate) struct Table<C> {
-    frame: Frame,
+pub(crate) struct RunTable<C> {
+    frame: RunStructure,
     content: C,
 }
 
 /// Runs in order of dot, and what is alive and deleted of them.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(crate) struct Frame {
-    heads: Vec<Head>,
+pub(crate) struct RunStructure {
+    heads: Vec<RunHeader>,
     pieces: Vec<Piece>,
 }
 
 /// A run without its pieces.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Head {
+pub(crate) struct RunHeader {
     pub(crate) start: Dot,
     pub(crate) len: u64,
     /// Its seq is 0 where there is none.
@@ -81,7 +81,7 @@ impl Piece {
     }
 }
 
-impl Head {
+impl RunHeader {
     pub(crate) fn new(link: &RunLink, piece: usize, at: usize) -> Self {
         Self {
             start: link.dots.start,
@@ -121,8 +121,8 @@ impl Head {
     }
 }
 
-impl Frame {
-    pub(crate) fn heads(&self) -> &[Head] {
+impl RunStructure {
+    pub(crate) fn heads(&self) -> &[RunHeader] {
         &self.heads
     }
 
@@ -134,8 +134,8 @@ impl Frame {
     }
 
     /// It with what is alive of it, without a copy.
-    pub(super) fn columns<'a, C: Content>(&'a self, content: &'a C) -> Columns<'a, C> {
-        Columns {
+    pub(super) fn columns<'a, C: Content>(&'a self, content: &'a C) -> RunTableView<'a, C> {
+        RunTableView {
             heads: Cow::Borrowed(&self.heads),
             pieces: Cow::Borrowed(&self.pieces),
             content: Cow::Borrowed(content),
@@ -144,7 +144,7 @@ impl Frame {
     }
 
     /// Gives out all runs, and what is alive of them.
-    pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn Sink<C>) {
+    pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn RunSink<C>) {
         let all = content.view(0..content.extent().chars);
         for (run, head) in self.heads.iter().enumerate() {
             let end = self.heads.get(run + 1);
@@ -155,15 +155,15 @@ impl Frame {
     }
 }
 
-impl<C: Content> Table<C> {
+impl<C: Content> RunTable<C> {
     /// Of runs with their pieces, and the content of those that are alive. There are fewer than four billion of
     /// each, as of the bytes that they were written in.
-    pub(crate) fn new(heads: Vec<Head>, pieces: Vec<Piece>, content: C) -> Self {
-        let frame = Frame { heads, pieces };
+    pub(crate) fn new(heads: Vec<RunHeader>, pieces: Vec<Piece>, content: C) -> Self {
+        let frame = RunStructure { heads, pieces };
         Self { frame, content }
     }
 
-    pub(crate) fn frame(&self) -> &Frame {
+    pub(crate) fn frame(&self) -> &RunStructure {
         &self.frame
     }
 
@@ -217,9 +217,9 @@ impl<C: Content> Table<C> {
     }
 }
 
-/// As a [`Table`], of what lies elsewhere.
-pub(super) struct Columns<'a, C: Clone> {
-    pub(super) heads: Cow<'a, [Head]>,
+/// As a [`RunTable`], of what lies elsewhere.
+pub(super) struct RunTableView<'a, C: Clone> {
+    pub(super) heads: Cow<'a, [RunHeader]>,
     /// The pieces of all runs, one after the other.
     pub(super) pieces: Cow<'a, [Piece]>,
     /// All that is alive.
@@ -229,7 +229,7 @@ pub(super) struct Columns<'a, C: Clone> {
 }
 
 /// What takes in all runs of a sequence, in order of dot.
-pub(crate) trait Sink<C: Content> {
+pub(crate) trait RunSink<C: Content> {
     /// The next run, and how much of it is alive, as [`Content::view_from`] counts.
     fn run(&mut self, run: &RunLink, pieces: &[Piece], living: usize);
     /// What is alive of all of them, after the last.
@@ -238,7 +238,7 @@ pub(crate) trait Sink<C: Content> {
 
 /// Puts runs into a table.
 pub(crate) struct TableBuilder<C> {
-    table: Table<C>,
+    table: RunTable<C>,
     /// How much is alive of the runs so far.
     at: usize,
 }
@@ -248,22 +248,22 @@ impl<C: Content> TableBuilder<C> {
     pub(crate) fn with_capacity(runs: usize) -> Self {
         let (heads, pieces) = (Vec::with_capacity(runs), Vec::with_capacity(runs));
         Self {
-            table: Table::new(heads, pieces, C::default()),
+            table: RunTable::new(heads, pieces, C::default()),
             at: 0,
         }
     }
 
-    pub(crate) fn finish(self) -> Table<C> {
+    pub(crate) fn finish(self) -> RunTable<C> {
         self.table
     }
 }
 
-impl<C: Content> Sink<C> for TableBuilder<C> {
+impl<C: Content> RunSink<C> for TableBuilder<C> {
     fn run(&mut self, run: &RunLink, pieces: &[Piece], living: usize) {
         let frame = &mut self.table.frame;
         frame
             .heads
-            .push(Head::new(run, frame.pieces.len(), self.at));
+            .push(RunHeader::new(run, frame.pieces.len(), self.at));
         frame.pieces.extend_from_slice(pieces);
         self.at += living;
     }
@@ -275,7 +275,7 @@ impl<C: Content> Sink<C> for TableBuilder<C> {
 
 impl<C> Default for RunItems<C> {
     fn default() -> Self {
-        Self(Kept::Lone(Vec::new()))
+        Self(RunLayout::Lone(Vec::new()))
     }
 }
 
@@ -285,8 +285,8 @@ impl<C: Content> From<RunItem<C>> for RunItems<C> {
     }
 }
 
-impl<C: Content> From<Table<C>> for RunItems<C> {
-    fn from(mut table: Table<C>) -> Self {
+impl<C: Content> From<RunTable<C>> for RunItems<C> {
+    fn from(mut table: RunTable<C>) -> Self {
         match (&table.frame.heads[..], &table.frame.pieces[..]) {
             ([], _) => Self::default(),
             ([head], [piece]) => {
@@ -294,7 +294,7 @@ impl<C: Content> From<Table<C>> for RunItems<C> {
                 let content = std::mem::take(&mut table.content);
                 let content = piece.is_alive().then_some(content);
                 let len = piece.len();
-                Self(Kept::Lone(vec![RunItem {
+                Self(RunLayout::Lone(vec![RunItem {
                     start: head.start,
                     parent: head.parent(),
                     side: head.side,
@@ -302,7 +302,7 @@ impl<C: Content> From<Table<C>> for RunItems<C> {
                     pieces: PieceItem { len, content }.into(),
                 }]))
             }
-            _ => Self(Kept::Many(Box::new(table))),
+            _ => Self(RunLayout::Many(Box::new(table))),
         }
     }
 }
@@ -311,18 +311,18 @@ impl<C: Content> From<Vec<RunItem<C>>> for RunItems<C> {
     fn from(runs: Vec<RunItem<C>>) -> Self {
         match &runs[..] {
             [] => Self::default(),
-            [run] if run.pieces.len() == 1 => Self(Kept::Lone(runs)),
+            [run] if run.pieces.len() == 1 => Self(RunLayout::Lone(runs)),
             _ => Self::from(table_of(&runs)),
         }
     }
 }
 
-fn table_of<C: Content>(runs: &[RunItem<C>]) -> Table<C> {
-    let mut frame = Frame::default();
+fn table_of<C: Content>(runs: &[RunItem<C>]) -> RunTable<C> {
+    let mut frame = RunStructure::default();
     let mut at = 0;
     let mut views = Vec::with_capacity(runs.len());
     for run in runs {
-        let head = Head::new(&run.link(), frame.pieces.len(), at);
+        let head = RunHeader::new(&run.link(), frame.pieces.len(), at);
         frame.heads.push(head);
         for piece in run.pieces.iter() {
             let is_alive = piece.content.is_some();
@@ -334,7 +334,7 @@ fn table_of<C: Content>(runs: &[RunItem<C>]) -> Table<C> {
             }
         }
     }
-    Table {
+    RunTable {
         frame,
         content: C::concat(&views),
     }
@@ -344,8 +344,8 @@ impl<C: Content> RunItems<C> {
     /// How many runs there are.
     pub fn len(&self) -> usize {
         match &self.0 {
-            Kept::Lone(runs) => runs.len(),
-            Kept::Many(table) => table.frame.heads.len(),
+            RunLayout::Lone(runs) => runs.len(),
+            RunLayout::Many(table) => table.frame.heads.len(),
         }
     }
 
@@ -357,30 +357,30 @@ impl<C: Content> RunItems<C> {
     /// The run, if it is the only one, and of one piece.
     pub(crate) fn lone(&self) -> &[RunItem<C>] {
         match &self.0 {
-            Kept::Lone(runs) => runs,
-            Kept::Many(_) => &[],
+            RunLayout::Lone(runs) => runs,
+            RunLayout::Many(_) => &[],
         }
     }
 
     /// Its table, if it is one.
-    pub(crate) fn many(&self) -> Option<&Table<C>> {
+    pub(crate) fn many(&self) -> Option<&RunTable<C>> {
         match &self.0 {
-            Kept::Lone(_) => None,
-            Kept::Many(table) => Some(table),
+            RunLayout::Lone(_) => None,
+            RunLayout::Many(table) => Some(table),
         }
     }
 
     /// All of them in columns, without a copy of what they hold.
-    pub(super) fn columns(&self) -> Columns<'_, C> {
+    pub(super) fn columns(&self) -> RunTableView<'_, C> {
         let runs = match &self.0 {
-            Kept::Many(table) => return table.frame.columns(&table.content),
-            Kept::Lone(runs) => runs,
+            RunLayout::Many(table) => return table.frame.columns(&table.content),
+            RunLayout::Lone(runs) => runs,
         };
         let pieces = || runs.iter().flat_map(|run| run.pieces.iter());
-        let heads = runs.iter().map(|run| Head::new(&run.link(), 0, 0));
+        let heads = runs.iter().map(|run| RunHeader::new(&run.link(), 0, 0));
         let lens = pieces().map(|piece| Piece::new(piece.len, piece.content.is_some()));
         let mut contents = pieces().filter_map(|piece| piece.content.as_ref());
-        Columns {
+        RunTableView {
             heads: heads.collect(),
             pieces: lens.collect(),
             content: contents
@@ -393,8 +393,8 @@ impl<C: Content> RunItems<C> {
     /// A run with a copy of what it holds.
     pub(crate) fn item(&self, run: usize) -> RunItem<C> {
         match &self.0 {
-            Kept::Lone(runs) => runs[run].clone(),
-            Kept::Many(table) => table.item(run),
+            RunLayout::Lone(runs) => runs[run].clone(),
+            RunLayout::Many(table) => table.item(run),
         }
     }
 
@@ -413,8 +413,8 @@ impl<C: Content> RunItems<C> {
     /// A run without its pieces.
     pub(crate) fn link(&self, run: usize) -> RunLink {
         match &self.0 {
-            Kept::Lone(runs) => runs[run].link(),
-            Kept::Many(table) => table.frame.heads[run].link(),
+            RunLayout::Lone(runs) => runs[run].link(),
+            RunLayout::Many(table) => table.frame.heads[run].link(),
         }
     }
 
@@ -422,14 +422,14 @@ impl<C: Content> RunItems<C> {
     pub(crate) fn links(&self) -> impl Iterator<Item = RunLink> + '_ {
         let lone = self.lone().iter().map(RunItem::link);
         let many = self.many().map_or(&[][..], |table| &table.frame.heads);
-        plain(lone.chain(many.iter().map(Head::link)))
+        plain(lone.chain(many.iter().map(RunHeader::link)))
     }
 
     /// Calls back with the dots of each.
     pub(crate) fn for_each_dots(&self, mut each: impl FnMut(DotRun)) {
         match &self.0 {
-            Kept::Lone(runs) => runs.iter().for_each(|run| each(run.dots())),
-            Kept::Many(table) => {
+            RunLayout::Lone(runs) => runs.iter().for_each(|run| each(run.dots())),
+            RunLayout::Many(table) => {
                 let heads = table.frame.heads.iter();
                 heads.for_each(|head| each(head.dots()));
             }
@@ -469,8 +469,8 @@ impl<C: Content> RunItems<C> {
     /// Whether any element is alive.
     pub(crate) fn has_live(&self) -> bool {
         match &self.0 {
-            Kept::Lone(runs) => runs.iter().any(RunItem::has_live),
-            Kept::Many(table) => {
+            RunLayout::Lone(runs) => runs.iter().any(RunItem::has_live),
+            RunLayout::Many(table) => {
                 let mut pieces = table.frame.pieces.iter();
                 pieces.any(|piece| piece.is_alive())
             }

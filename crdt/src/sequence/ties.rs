@@ -4,14 +4,14 @@ use super::link::RunLink;
 use crate::{Dot, DotRun, ReplicaId};
 
 /// The elements of runs that come in order of dot.
-pub(crate) struct Known {
+pub(crate) struct KnownElements {
     /// The last ones, as far as they are neighbours; none before the first run.
     open: DotRun,
     /// All before these, neighbours as one run.
     closed: Vec<DotRun>,
 }
 
-impl Known {
+impl KnownElements {
     /// With room for so many runs.
     pub(crate) fn of(runs: usize) -> Self {
         let start = Dot::new(ReplicaId::new(0), 0);
@@ -44,7 +44,7 @@ impl Known {
 ///
 /// A run hangs on what its replica had seen. So there is an order in which each comes after what it hangs on:
 /// each replica's own, as far as that waits for no other. Where there is one, nothing hangs on itself.
-pub(crate) struct Ties {
+pub(crate) struct ParentGraph {
     /// All elements, neighbours as one run.
     known: Vec<DotRun>,
     /// The same as a bit for each seq; none where that takes much more than the runs.
@@ -54,7 +54,7 @@ pub(crate) struct Ties {
     /// That of the run which was added last.
     own: Owner,
     /// What hangs on elements of others.
-    across: Vec<Tie>,
+    across: Vec<CrossEdge>,
 }
 
 /// A replica, its number, and where its bits are.
@@ -76,9 +76,9 @@ const WAITS: usize = 8;
 /// So few runs are searched in any case; fewer in debug builds, so that small tests have both.
 const FEW: usize = if cfg!(debug_assertions) { 3 } else { 32 };
 
-impl Ties {
+impl ParentGraph {
     /// Among these elements. O(runs).
-    pub(crate) fn of(mut known: Known) -> Self {
+    pub(crate) fn of(mut known: KnownElements) -> Self {
         let most = WORDS_FREE + WORDS * known.closed.capacity() as u64;
         known.close();
         let known = known.closed;
@@ -122,14 +122,14 @@ impl Ties {
         runs: usize,
         links: impl Fn() -> I,
     ) -> Option<Self> {
-        let mut known = Known::of(runs);
+        let mut known = KnownElements::of(runs);
         links().for_each(|run| known.add(run.dots));
-        let mut ties = Self::of(known);
+        let mut parent_graph = Self::of(known);
         let hangs = |run: RunLink| {
             run.parent
-                .is_none_or(|parent| ties.add(run.dots.start, parent))
+                .is_none_or(|parent| parent_graph.add(run.dots.start, parent))
         };
-        links().all(hangs).then_some(ties)
+        links().all(hangs).then_some(parent_graph)
     }
 
     /// Notes that the run from `start` on hangs on an element; whether that may be. In its replica it is an older one. Runs
@@ -153,7 +153,7 @@ impl Ties {
         let (own, other) = (owner(start.replica)?, owner(parent.replica)?);
         self.own = own;
         if own.number != other.number {
-            self.across.push(Tie {
+            self.across.push(CrossEdge {
                 replica: own.number,
                 seq: start.seq,
                 other: other.number,
@@ -187,7 +187,7 @@ impl Ties {
 
     /// All elements, neighbours as one run; and whether it is known that nothing hangs on itself.
     pub(crate) fn finish(self) -> (Vec<DotRun>, bool) {
-        let holds = have_an_order(&self.across, self.owners.len());
+        let holds = is_acyclic(&self.across, self.owners.len());
         (self.known, holds)
     }
 }
@@ -216,7 +216,7 @@ fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
 }
 
 /// That a run of a replica hangs on an element of another.
-struct Tie {
+struct CrossEdge {
     replica: usize,
     seq: u64,
     other: usize,
@@ -224,32 +224,35 @@ struct Tie {
 }
 
 /// Whether an order was found in which each run comes after what it hangs on. They are in order of dot.
-fn have_an_order(ties: &[Tie], replicas: usize) -> bool {
-    if ties.is_empty() {
+fn is_acyclic(parent_graph: &[CrossEdge], replicas: usize) -> bool {
+    if parent_graph.is_empty() {
         return true;
     }
     // The next of the ties of each replica, and where they end.
     let mut next: Vec<(usize, usize)> = vec![(0, 0); replicas];
     let mut from = 0;
-    for of_one in ties.chunk_by(|a, b| a.replica == b.replica) {
+    for of_one in parent_graph.chunk_by(|a, b| a.replica == b.replica) {
         next[of_one[0].replica] = (from, from + of_one.len());
         from += of_one.len();
     }
     // Who waits for whom, and who may go on.
     let mut waiting: Vec<Vec<usize>> = vec![Vec::new(); replicas];
     let mut open: Vec<usize> = (0..replicas).collect();
-    let mut left = ties.len();
-    let mut waits = replicas + WAITS * ties.len();
+    let mut left = parent_graph.len();
+    let mut waits = replicas + WAITS * parent_graph.len();
     while let Some(replica) = open.pop() {
         let (first, end) = next[replica];
-        let is_there = |tie: &&Tie| {
+        let is_present = |tie: &&CrossEdge| {
             let (at, end) = next[tie.other];
-            at == end || tie.on < ties[at].seq
+            at == end || tie.on < parent_graph[at].seq
         };
-        let count = ties[first..end].iter().take_while(is_there).count();
+        let count = parent_graph[first..end]
+            .iter()
+            .take_while(is_present)
+            .count();
         next[replica].0 += count;
         left -= count;
-        if let Some(tie) = ties[first + count..end].first() {
+        if let Some(tie) = parent_graph[first + count..end].first() {
             waiting[tie.other].push(replica);
         }
         if count > 0 {
@@ -268,7 +271,7 @@ mod tests {
     use super::*;
     use crate::sequence::content::Chars;
     use crate::sequence::run::Side;
-    use crate::sequence::table::{Head, Piece};
+    use crate::sequence::table::{Piece, RunHeader};
     use crate::testing::test;
     use crate::{Minute, Text};
     use proptest::prelude::*;
@@ -327,8 +330,8 @@ mod tests {
             ),
         ) {
             let runs = runs(&of);
-            let found = Ties::among(runs.len(), || runs.iter().copied()).map(Ties::finish);
-            let heads: Vec<Head> = (0..).zip(&runs).map(|(at, run)| Head::new(run, at, 0)).collect();
+            let found = ParentGraph::among(runs.len(), || runs.iter().copied()).map(ParentGraph::finish);
+            let heads: Vec<RunHeader> = (0..).zip(&runs).map(|(at, run)| RunHeader::new(run, at, 0)).collect();
             let pieces: Vec<Piece> = runs.iter().map(|run| Piece::new(run.dots.len, false)).collect();
             let built = Text::in_reading_order(&heads, &pieces, &Chars::default());
             match found {
@@ -340,11 +343,11 @@ mod tests {
                     let count = |runs: &[DotRun]| runs.iter().map(|run| run.len).sum::<u64>();
                     let all: Vec<DotRun> = runs.iter().map(|run| run.dots).collect();
                     prop_assert_eq!(count(&known), count(&all));
-                    let apart = known.windows(2).all(|pair| {
+                    let chunked = known.windows(2).all(|pair| {
                         pair[0].start.replica != pair[1].start.replica
                             || pair[0].end() < pair[1].start.seq
                     });
-                    prop_assert!(apart);
+                    prop_assert!(chunked);
                 }
             }
         }

@@ -1,12 +1,12 @@
 //! A sequence and many new runs: all of it built anew, instead of a place looked for each.
 
-use super::build::{build, Built};
+use super::build::{build, Prebuilt};
 use super::content::{Content, Extent};
-use super::gather::Gather;
+use super::gather::RunCollector;
 use super::link::RunLink;
-use super::span::Life;
-use super::table::{Table, TableBuilder};
-use super::telling::Telling;
+use super::span::Visibility;
+use super::table::{RunTable, TableBuilder};
+use super::telling::PatchBuilder;
 use super::{Patch, Sequence};
 use crate::VersionVector;
 
@@ -19,19 +19,23 @@ const BESIDE: usize = 4;
 impl<C: Content> Sequence<C> {
     /// The sequence with all that is new in the items, where that is quicker than [`Sequence::integrate`] for each; `None`
     /// as well where something hangs on what was dropped here, or is shown elsewhere. O(n log n).
-    pub(super) fn united(&self, items: &Table<C>, seen: &VersionVector) -> Option<Built<C>> {
+    pub(super) fn bulk_merged(
+        &self,
+        items: &RunTable<C>,
+        seen: &VersionVector,
+    ) -> Option<Prebuilt<C>> {
         // In a browser it is not worth what its code takes to load.
         if cfg!(target_arch = "wasm32") {
             return None;
         }
         let count = items.frame().heads().len();
         let is_quicker = count >= FEW && !self.has_runs(count * BESIDE);
-        if !is_quicker || !self.is_as_it_came() {
+        if !is_quicker || !self.is_rebuildable() {
             return None;
         }
         let copied = self.index.copied();
         let mut spans = self.in_order(copied.as_ref());
-        let mut parts = Gather::with_capacity(2 * count);
+        let mut parts = RunCollector::with_capacity(2 * count);
         let mut table = TableBuilder::with_capacity(2 * count);
         let mut own = self.runs.all().peekable();
         let new = items.frame().heads().iter().zip(0..);
@@ -65,28 +69,28 @@ impl<C: Content> Sequence<C> {
 
     /// Whether all that is alive is shown just as if it had come now: what is elsewhere is not said by what an element holds,
     /// nor which place is that of an element that was moved.
-    fn is_as_it_came(&self) -> bool {
-        let is_plain = |life| matches!(life, Life::Shown | Life::Dead);
+    fn is_rebuildable(&self) -> bool {
+        let is_plain = |visibility| matches!(visibility, Visibility::Shown | Visibility::Dead);
         let is_shown = |content: &C| {
             let len = content.extent().chars;
             content.fate(0..len) == (len, true)
         };
         let mut pieces = self.index.pieces();
-        pieces.all(|piece| is_plain(piece.span.life())) && self.all_contents().all(is_shown)
+        pieces.all(|piece| is_plain(piece.span.visibility())) && self.all_contents().all(is_shown)
     }
 
     /// Tells of all that is shown and not `seen`, in reading order.
-    pub(super) fn tell_after(&self, seen: &VersionVector, patches: &mut Vec<Patch<C>>) {
-        let mut telling = Telling::new(patches);
+    pub(super) fn patches_after(&self, seen: &VersionVector, patches: &mut Vec<Patch<C>>) {
+        let mut builder = PatchBuilder::new(patches);
         let mut at = Extent::default();
         for piece in self.index.pieces() {
             let start = self.dot_of(piece.span.start());
             let old = (seen.get(start.replica) + 1).saturating_sub(start.seq);
             let old = old.min(piece.span.len()) as usize;
             let (all, before) = (piece.extent(), piece.extent_to(old));
-            if piece.span.life().is_shown() && before < all {
+            if piece.span.visibility().is_shown() && before < all {
                 let new = piece.view(old..piece.span.len() as usize);
-                telling.came(at + before, all - before, new);
+                builder.came(at + before, all - before, new);
             }
             at += all;
         }

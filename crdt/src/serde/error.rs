@@ -17,8 +17,8 @@ impl ReadError {
         &self.path
     }
 
-    pub(super) fn within(mut self, step: impl Display) -> Self {
-        prepend(&mut self.path, step);
+    pub(super) fn within(mut self, segment: impl Display) -> Self {
+        prepend(&mut self.path, segment);
         self
     }
 }
@@ -72,9 +72,9 @@ impl AssignError {
         }
     }
 
-    pub(crate) fn within(mut self, step: impl Display) -> Self {
+    pub(crate) fn within(mut self, segment: impl Display) -> Self {
         match &mut self {
-            Self::Refused { path, .. } | Self::Unsupported { path, .. } => prepend(path, step),
+            Self::Refused { path, .. } | Self::Unsupported { path, .. } => prepend(path, segment),
         }
         self
     }
@@ -106,10 +106,10 @@ fn place(path: &str) -> String {
     }
 }
 
-fn prepend(path: &mut String, step: impl Display) {
+fn prepend(path: &mut String, segment: impl Display) {
     *path = if path.is_empty() {
-        step.to_string()
+        segment.to_string()
     } else {
-        format!("{step}/{path}")
+        format!("{segment}/{path}")
     };
 }

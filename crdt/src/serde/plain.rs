@@ -7,7 +7,7 @@ use std::fmt;
 use ::serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use ::serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{limits, Dot, ReplicaId, Stamp, Value, VersionVector};
+use crate::{limits, Dot, ReplicaId, Timestamp, Value, VersionVector};
 
 /// As self-describing data, JSON and bytes.
 impl Serialize for Value {
@@ -182,13 +182,13 @@ impl<'de> Deserialize<'de> for Dot {
 }
 
 /// As (milliseconds, counter).
-impl Serialize for Stamp {
+impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.millis(), self.counter()).serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Stamp {
+impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (millis, counter) = Deserialize::deserialize(deserializer)?;
         if millis > Self::MILLIS_MAX {
@@ -208,13 +208,13 @@ impl Serialize for VersionVector {
 
 impl<'de> Deserialize<'de> for VersionVector {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Entries)
+        deserializer.deserialize_map(EntriesSerializer)
     }
 }
 
-struct Entries;
+struct EntriesSerializer;
 
-impl<'de> Visitor<'de> for Entries {
+impl<'de> Visitor<'de> for EntriesSerializer {
     type Value = VersionVector;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -14,7 +14,7 @@ use crate::{Kind, MapRef, NodeRef, Value, ValueMap};
 /// What is read: a container or a plain value. The recursion of reading is as deep as they are, and
 /// for both that is bounded.
 #[derive(Clone, Copy)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct DocDeserializer<'a> {
     at: At<'a>,
     /// Whether there is nothing, for an option; else it reads as empty.
     none: bool,
@@ -26,7 +26,7 @@ enum At<'a> {
     Nothing,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> DocDeserializer<'a> {
     pub(crate) fn value(value: &'a Value) -> Self {
         ItemRef::Value(value).into()
     }
@@ -48,7 +48,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl<'a> From<ItemRef<'a>> for Reader<'a> {
+impl<'a> From<ItemRef<'a>> for DocDeserializer<'a> {
     fn from(found: ItemRef<'a>) -> Self {
         Self {
             at: At::Found(found),
@@ -57,7 +57,7 @@ impl<'a> From<ItemRef<'a>> for Reader<'a> {
     }
 }
 
-impl<'de> Deserializer<'de> for Reader<'de> {
+impl<'de> Deserializer<'de> for DocDeserializer<'de> {
     type Error = ReadError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
@@ -160,7 +160,7 @@ fn visit_value<'de, V: Visitor<'de>>(value: &'de Value, visitor: V) -> Result<V:
         Value::Float(value) => visitor.visit_f64(*value),
         Value::String(value) => visitor.visit_borrowed_str(value),
         Value::Bytes(value) => visitor.visit_borrowed_bytes(value),
-        Value::List(values) => visit_elements(values.iter().map(Reader::value), visitor),
+        Value::List(values) => visit_elements(values.iter().map(DocDeserializer::value), visitor),
         Value::Map(values) => visitor.visit_map(Entries::new(entries(values))),
     }
 }
@@ -172,9 +172,9 @@ fn visit_node<'de, V: Visitor<'de>>(
 ) -> Result<V::Value, ReadError> {
     match kind {
         Kind::Map => visitor.visit_map(Entries::new(nodes(node.as_map()))),
-        Kind::List => visit_elements(node.as_list().items().map(Reader::from), visitor),
+        Kind::List => visit_elements(node.as_list().items().map(DocDeserializer::from), visitor),
         Kind::Text => visitor.visit_string(node.as_text().to_string()),
-        Kind::Set => visit_elements(node.as_set().iter().map(Reader::value), visitor),
+        Kind::Set => visit_elements(node.as_set().iter().map(DocDeserializer::value), visitor),
         Kind::Counter => {
             let sum = node.as_counter().value();
             match i64::try_from(sum) {
@@ -186,20 +186,20 @@ fn visit_node<'de, V: Visitor<'de>>(
     }
 }
 
-type Entry<'de> = (&'de str, Reader<'de>);
+type MapEntry<'de> = (&'de str, DocDeserializer<'de>);
 
-fn entries(values: &ValueMap) -> impl ExactSizeIterator<Item = Entry<'_>> {
+fn entries(values: &ValueMap) -> impl ExactSizeIterator<Item = MapEntry<'_>> {
     let entries = values.iter();
-    entries.map(|(key, value)| (key.as_str(), Reader::value(value)))
+    entries.map(|(key, value)| (key.as_str(), DocDeserializer::value(value)))
 }
 
-fn nodes(map: MapRef<'_>) -> impl ExactSizeIterator<Item = Entry<'_>> {
+fn nodes(map: MapRef<'_>) -> impl ExactSizeIterator<Item = MapEntry<'_>> {
     let entries = map.items().into_iter();
     entries.map(|(key, found)| (key, found.into()))
 }
 
 fn visit_elements<'de, V: Visitor<'de>>(
-    elements: impl Iterator<Item = Reader<'de>>,
+    elements: impl Iterator<Item = DocDeserializer<'de>>,
     visitor: V,
 ) -> Result<V::Value, ReadError> {
     let mut elements = Elements { elements, index: 0 };
@@ -222,7 +222,7 @@ struct Elements<I> {
     index: usize,
 }
 
-impl<'de, I: Iterator<Item = Reader<'de>>> SeqAccess<'de> for Elements<I> {
+impl<'de, I: Iterator<Item = DocDeserializer<'de>>> SeqAccess<'de> for Elements<I> {
     type Error = ReadError;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
@@ -244,7 +244,7 @@ impl<'de, I: Iterator<Item = Reader<'de>>> SeqAccess<'de> for Elements<I> {
 struct Entries<'de, I> {
     entries: I,
     /// The entry whose key was read.
-    open: Option<Entry<'de>>,
+    open: Option<MapEntry<'de>>,
 }
 
 impl<I> Entries<'_, I> {
@@ -256,7 +256,7 @@ impl<I> Entries<'_, I> {
     }
 }
 
-impl<'de, I: Iterator<Item = Entry<'de>>> MapAccess<'de> for Entries<'de, I> {
+impl<'de, I: Iterator<Item = MapEntry<'de>>> MapAccess<'de> for Entries<'de, I> {
     type Error = ReadError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
@@ -342,7 +342,7 @@ impl<'de> Deserializer<'de> for KeyReader<'de> {
 
 /// A variant with content: a map of one key.
 fn visit_variant<'de, V: Visitor<'de>>(
-    mut entries: impl ExactSizeIterator<Item = Entry<'de>>,
+    mut entries: impl ExactSizeIterator<Item = MapEntry<'de>>,
     visitor: V,
 ) -> Result<V::Value, ReadError> {
     let only = if entries.len() == 1 {
@@ -360,7 +360,7 @@ fn not_a_variant() -> ReadError {
 
 struct Variant<'de> {
     name: &'de str,
-    content: Reader<'de>,
+    content: DocDeserializer<'de>,
 }
 
 impl<'de> EnumAccess<'de> for Variant<'de> {

@@ -25,7 +25,7 @@ pub(crate) enum Shape {
 
 impl Shape {
     pub(crate) fn of<T: ::serde::Serialize + ?Sized>(value: &T) -> Result<Self, AssignError> {
-        value.serialize(build::Builder::default())
+        value.serialize(build::ShapeSerializer::default())
     }
 
     /// What is in a document, for [`Self::is`]. A tree is its plain value, and a counter beyond `i64` like nothing.

@@ -2,15 +2,15 @@
 
 use crate::ordered::{BTreeMap, BTreeSet};
 
-use crate::{Doc, Dot, DotRun, DotSet, Key, Path, Step, VersionVector};
+use crate::{Doc, Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
 
 /// So many names are never looked through for those of no use.
 const NAMES_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
 /// For each dot that came again: the dot that brought it back, which may be gone again too.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Names {
-    runs: BTreeMap<Dot, Run>,
+pub(crate) struct Aliases {
+    runs: BTreeMap<Dot, AliasRun>,
     /// The elements of lists that came again as others: as a rule they keep their names, but only one that is known here can.
     elements: BTreeMap<Dot, Dot>,
     /// What has come again and was not told yet: the first of each run, and what it was.
@@ -23,12 +23,12 @@ pub(crate) struct Names {
 
 /// So many neighbours that came again as neighbours.
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct AliasRun {
     len: u64,
     now: Dot,
 }
 
-impl Names {
+impl Aliases {
     /// Notes that `old` came again as `new`.
     pub(crate) fn add(&mut self, old: Dot, new: Dot) {
         match self.news.last_mut() {
@@ -43,7 +43,7 @@ impl Names {
     /// Learns what came again since this was last asked, as far as the document remembers it.
     pub(crate) fn learn_from(&mut self, doc: &Doc) {
         let seen = std::mem::replace(&mut self.seen, doc.version().clone());
-        doc.each_returned(&seen, |old, new| self.learn(old, new));
+        doc.for_each_restored(&seen, |old, new| self.learn(old, new));
         if seen.is_empty() {
             self.then = self.len();
         }
@@ -82,17 +82,17 @@ impl Names {
         if let Some((&start, &run)) = before {
             if [start, run.now].map(|dot| dot.plus(run.len)) == [old, now] {
                 let len = run.len + 1;
-                self.runs.insert(start, Run { len, ..run });
+                self.runs.insert(start, AliasRun { len, ..run });
                 return;
             }
         }
         let len = 1;
-        self.runs.insert(old, Run { len, now });
+        self.runs.insert(old, AliasRun { len, now });
     }
 
     /// What the dot was called next, as far as is remembered.
     fn next(&self, dot: Dot) -> Option<Dot> {
-        let (&start, &Run { len, now }) = self.runs.range(..=dot).next_back()?;
+        let (&start, &AliasRun { len, now }) = self.runs.range(..=dot).next_back()?;
         let within = dot.seq.wrapping_sub(start.seq);
         let run = DotRun { start, len };
         run.contains(dot).then(|| now.plus(within))
@@ -117,14 +117,14 @@ impl Names {
     }
 
     pub(crate) fn path(&self, path: &Path) -> Path {
-        let steps = path.steps().iter().map(|step| match step.key {
-            Key::Element(dot) => Step {
+        let steps = path.segments().iter().map(|step| match step.key {
+            Key::Element(dot) => PathSegment {
                 key: Key::Element(self.element(dot)),
                 kind: step.kind,
             },
             Key::Name(_) => step.clone(),
         });
-        Path::from_steps(steps.collect())
+        Path::from_segments(steps.collect())
     }
 
     pub(crate) fn take_news(&mut self) -> Vec<(Dot, DotRun)> {
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn nothing_comes_again_as_itself_in_the_end() {
         let dot = |replica| Dot::new(ReplicaId::new(replica), 5);
-        let mut names = Names::default();
+        let mut names = Aliases::default();
         for (old, new) in [(1, 2), (2, 3), (3, 1), (4, 4)] {
             let start = dot(old);
             names.learn(DotRun { start, len: 2 }, dot(new));

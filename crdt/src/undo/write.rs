@@ -1,30 +1,30 @@
 //! What one write did, so that it can be taken back.
 
 use crate::container::cell::{Cell, Cells};
-use crate::container::text::{Anchor, Span, TextBody};
+use crate::container::text::{Anchor, MarkSpan, TextBody};
 use crate::container::Body;
 use crate::map::MapItem;
 use crate::ordered;
 use crate::plain::plain;
 use crate::sequence::content::{Chars, Content};
-use crate::sequence::near::Spot;
-use crate::sequence::{Life, Sequence};
-use crate::{Dot, DotRun, DotSet, Kind, Path, Side, Stamp, Tally, Value};
+use crate::sequence::near::RestorePoint;
+use crate::sequence::{Sequence, Visibility};
+use crate::{Dot, DotRun, DotSet, Kind, Path, Side, Tally, Timestamp, Value};
 
 /// One write: to a container, and then to those in what it removed.
 #[derive(Clone, Debug)]
-pub(crate) struct Write {
-    pub(crate) parts: Vec<Part>,
+pub(crate) struct RecordedWrite {
+    pub(crate) parts: Vec<ContainerWrite>,
 }
 
 /// What a write did to one container.
 #[derive(Clone, Debug)]
-pub(crate) struct Part {
+pub(crate) struct ContainerWrite {
     pub(crate) at: Path,
     /// The dots that it made.
     pub(crate) made: DotSet,
     /// What it removed.
-    pub(crate) lost: Lost,
+    pub(crate) lost: RemovedContent,
     /// Whether a reader did not find the container any more then, as this had been all that was in it. What others deleted is left
     /// alone, but this may be filled again.
     pub(crate) vanished: bool,
@@ -33,7 +33,7 @@ pub(crate) struct Part {
     pub(crate) kept: u8,
 }
 
-impl Write {
+impl RecordedWrite {
     /// All dots that it speaks of.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         let parts = self.parts.iter();
@@ -47,7 +47,7 @@ impl Write {
 
     /// The dot of what it put at a key of a map, if it did nothing elsewhere.
     pub(crate) fn set(&self) -> Option<Dot> {
-        let [Part { at, made, .. }] = &self.parts[..] else {
+        let [ContainerWrite { at, made, .. }] = &self.parts[..] else {
             return None;
         };
         let is_set = at.kind() == Kind::Map && made.len() == 1;
@@ -56,13 +56,13 @@ impl Write {
 
     /// The dot of the value at a key that it removed, if that is all.
     pub(crate) fn replaced(&self) -> Option<Dot> {
-        let Lost::Map(entries) = &self.parts.first()?.lost else {
+        let RemovedContent::Map(entries) = &self.parts.first()?.lost else {
             return None;
         };
         match entries[..] {
-            [LostEntry {
+            [RemovedEntry {
                 dot,
-                what: Slot::Value(_),
+                what: EntryContent::Value(_),
                 ..
             }] => Some(dot),
             _ => None,
@@ -77,14 +77,14 @@ impl Write {
     }
 }
 
-impl From<Part> for Write {
-    fn from(part: Part) -> Self {
+impl From<ContainerWrite> for RecordedWrite {
+    fn from(part: ContainerWrite) -> Self {
         Self { parts: vec![part] }
     }
 }
 
-impl Part {
-    pub(crate) fn new(at: Path, made: DotSet, lost: Lost) -> Self {
+impl ContainerWrite {
+    pub(crate) fn new(at: Path, made: DotSet, lost: RemovedContent) -> Self {
         Self {
             at,
             made,
@@ -101,19 +101,19 @@ impl Part {
 
 /// What was removed from a container.
 #[derive(Clone, Default, Debug)]
-pub(crate) enum Lost {
+pub(crate) enum RemovedContent {
     #[default]
     Nothing,
     /// The least in rank first.
-    Map(Vec<LostEntry>),
+    Map(Vec<RemovedEntry>),
     Cells {
-        cells: Vec<(Spot, Cell)>,
+        cells: Vec<(RestorePoint, Cell)>,
         /// The places that stayed, of what lost one.
         beside: Vec<Dot>,
     },
     Text {
-        pieces: Vec<(Spot, Chars)>,
-        marks: Vec<MapItem<Span, Value>>,
+        pieces: Vec<(RestorePoint, Chars)>,
+        marks: Vec<MapItem<MarkSpan, Value>>,
         /// For ends of these beside characters that had been deleted before: the same beside the next one inside that was there.
         /// A text that is made anew does not know the others. In order.
         inner: Vec<(Anchor, Anchor)>,
@@ -128,22 +128,22 @@ pub(crate) enum Lost {
 
 /// Something that was at a key of a map.
 #[derive(Clone, Debug)]
-pub(crate) struct LostEntry {
+pub(crate) struct RemovedEntry {
     pub(crate) dot: Dot,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: Timestamp,
     pub(crate) key: String,
-    pub(crate) what: Slot,
+    pub(crate) what: EntryContent,
     /// What stayed at the key.
     pub(crate) beside: Vec<Dot>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Slot {
+pub(crate) enum EntryContent {
     Value(Value),
     Child(Kind),
 }
 
-impl Lost {
+impl RemovedContent {
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Self::Nothing => true,
@@ -216,18 +216,18 @@ impl Lost {
                 let values = map.values.items_of(dots).into_iter();
                 let values = values.map(|MapItem { key, sibling }| {
                     let rank = sibling.rank();
-                    (rank, key, Slot::Value(sibling.value))
+                    (rank, key, EntryContent::Value(sibling.value))
                 });
                 let children = map.children.items_of(dots).into_iter();
                 let children = children.map(|item| {
                     let (key, kind) = item.key;
-                    (item.sibling.rank(), key, Slot::Child(kind))
+                    (item.sibling.rank(), key, EntryContent::Child(kind))
                 });
                 let mut all: Vec<_> = values.chain(children).collect();
                 ordered::sort_by_key(&mut all, |&(rank, ..)| rank);
                 let entries = all.into_iter().map(|((stamp, dot), key, what)| {
                     let beside = map.dots_at(&key).filter(|&dot| !dots.contains(dot));
-                    LostEntry {
+                    RemovedEntry {
                         dot,
                         stamp,
                         beside: beside.collect(),
@@ -259,7 +259,7 @@ impl Lost {
     }
 }
 
-impl Spot {
+impl RestorePoint {
     /// All dots that it speaks of, when it is that of `len` elements.
     fn dots(self, len: u64) -> impl Iterator<Item = Dot> {
         let own = (0..len).map(move |i| self.dot.plus(i));
@@ -299,8 +299,8 @@ fn in_order<C: Content>(sequence: &Sequence<C>, dots: &DotSet) -> Vec<DotRun> {
 }
 
 /// What is left of a piece without what was erased.
-fn without((spot, chars): (Spot, Chars), erased: &DotSet) -> Vec<(Spot, Chars)> {
-    let mut left: Vec<(Spot, String)> = Vec::new();
+fn without((spot, chars): (RestorePoint, Chars), erased: &DotSet) -> Vec<(RestorePoint, Chars)> {
+    let mut left: Vec<(RestorePoint, String)> = Vec::new();
     let (mut before, mut joins) = (spot.left, false);
     for (i, char) in (0..).zip(chars.as_str().chars()) {
         let dot = spot.dot.plus(i);
@@ -311,7 +311,7 @@ fn without((spot, chars): (Spot, Chars), erased: &DotSet) -> Vec<(Spot, Chars)> 
         match left.last_mut().filter(|_| joins) {
             Some((_, text)) => text.push(char),
             None => left.push((
-                Spot {
+                RestorePoint {
                     dot,
                     left: before,
                     ..spot
@@ -325,13 +325,13 @@ fn without((spot, chars): (Spot, Chars), erased: &DotSet) -> Vec<(Spot, Chars)> 
     left.map(|(spot, text)| (spot, Chars::from(text))).collect()
 }
 
-fn inner_ends(text: &TextBody, marks: &[MapItem<Span, Value>]) -> Vec<(Anchor, Anchor)> {
+fn inner_ends(text: &TextBody, marks: &[MapItem<MarkSpan, Value>]) -> Vec<(Anchor, Anchor)> {
     let ends = marks
         .iter()
         .flat_map(|mark| [(mark.key.start, Side::Right), (mark.key.end, Side::Left)]);
     let gone = ends.filter(|(end, _)| {
-        let life = end.at.and_then(|dot| text.chars.life_of(dot));
-        !life.is_none_or(Life::is_alive)
+        let visibility = end.at.and_then(|dot| text.chars.visibility_of(dot));
+        !visibility.is_none_or(Visibility::is_alive)
     });
     let inner = gone.filter_map(|(end, side)| {
         let at = text.resolve(end)?.chars;
@@ -342,9 +342,9 @@ fn inner_ends(text: &TextBody, marks: &[MapItem<Span, Value>]) -> Vec<(Anchor, A
     inner
 }
 
-fn capture_text(text: &TextBody, dots: &DotSet) -> Vec<(Spot, Chars)> {
+fn capture_text(text: &TextBody, dots: &DotSet) -> Vec<(RestorePoint, Chars)> {
     let runs = in_order(&text.chars, dots);
-    let spots = Spot::all(&text.chars, &runs);
+    let spots = RestorePoint::all(&text.chars, &runs);
     let chars = runs.iter().map(|run| {
         let chars = text.chars.content_of(run.start, run.len as usize);
         Chars::from(chars.expect("the run is alive"))
@@ -356,10 +356,10 @@ fn capture_cells(
     cells: &Sequence<Cells>,
     dots: &DotSet,
     places_of: &dyn Fn(Dot) -> DotSet,
-) -> Lost {
+) -> RemovedContent {
     let ordered = in_order(cells, dots).into_iter().flat_map(DotRun::dots);
     let runs: Vec<DotRun> = ordered.map(|start| DotRun { start, len: 1 }).collect();
-    let spots = Spot::all(cells, &runs).into_iter();
+    let spots = RestorePoint::all(cells, &runs).into_iter();
     let mut beside = Vec::new();
     let lost = spots.map(|spot| {
         let cell = cells.cell(spot.dot).expect("the cell is alive");
@@ -369,42 +369,42 @@ fn capture_cells(
         (spot, cell.to_cell())
     });
     let cells = lost.collect();
-    Lost::Cells { cells, beside }
+    RemovedContent::Cells { cells, beside }
 }
 
 /// What an edit has recorded so far.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Record {
-    pub(crate) writes: Vec<Write>,
+pub(crate) struct UndoRecord {
+    pub(crate) writes: Vec<RecordedWrite>,
     /// What the write at hand is about to remove, or has removed, from its container.
-    pub(crate) lost: Lost,
+    pub(crate) lost: RemovedContent,
     /// The marks that it has removed.
-    pub(crate) marks: Vec<MapItem<Span, Value>>,
+    pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
     /// What it has removed from other containers.
-    pub(crate) inside: Vec<Part>,
+    pub(crate) inside: Vec<ContainerWrite>,
 }
 
-impl Record {
+impl UndoRecord {
     /// What the write at hand did to its container.
-    pub(crate) fn take_part(&mut self, at: Path, made: DotSet) -> Part {
+    pub(crate) fn take_part(&mut self, at: Path, made: DotSet) -> ContainerWrite {
         let mut lost = std::mem::take(&mut self.lost);
         if !self.marks.is_empty() {
             let dropped = std::mem::take(&mut self.marks);
             let (pieces, inner) = match lost {
-                Lost::Text { pieces, inner, .. } => (pieces, inner),
+                RemovedContent::Text { pieces, inner, .. } => (pieces, inner),
                 _ => Default::default(),
             };
-            lost = Lost::Text {
+            lost = RemovedContent::Text {
                 pieces,
                 marks: dropped,
                 inner,
             };
         }
-        Part::new(at, made, lost)
+        ContainerWrite::new(at, made, lost)
     }
 
     /// The write at hand was refused.
-    pub(crate) fn give_up(&mut self) {
+    pub(crate) fn abort_write(&mut self) {
         let writes = std::mem::take(&mut self.writes);
         *self = Self {
             writes,

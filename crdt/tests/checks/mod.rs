@@ -142,8 +142,8 @@ fn fill() -> Doc {
     let [mut doc, ..] = docs;
     let seeded = doc.seed("seed", |edit| edit.text("seeded").insert(0, "Hello"));
     seeded.map_err(|_: SeedError| ()).expect("a seed");
-    doc.reclaim(400_000, 0, &[]);
-    doc.reclaim(500_000, 0, &[]);
+    doc.collect_garbage(400_000, 0, &[]);
+    doc.collect_garbage(500_000, 0, &[]);
     doc
 }
 
@@ -195,8 +195,8 @@ pub(crate) fn answer() -> Delta {
     let mut edit = one.edit(1);
     edit.text("t").delete(1..3).expect("three characters");
     let _ = edit.commit();
-    one.reclaim(2, 0, &[]);
-    one.reclaim(3, 0, &[]);
+    one.collect_garbage(2, 0, &[]);
+    one.collect_garbage(3, 0, &[]);
     let mut edit = other.edit(2);
     edit.text("t").insert(2, "d").expect("three characters");
     let refused = one.merge(&edit.commit());
@@ -243,7 +243,7 @@ pub(crate) fn write(
 pub(crate) fn merge(bytes: &[u8]) {
     let filled = filled();
     let Some(delta) = decode(bytes) else {
-        let merged = filled.clone().merge_quietly(bytes);
+        let merged = filled.clone().merge_without_events(bytes);
         assert!(merged.is_err(), "no delta, and merged");
         return;
     };
@@ -275,7 +275,7 @@ fn merge_bytes(doc: &Doc, delta: &Delta, bytes: &[u8]) {
     let [one, told, quiet] = &mut copies;
     let changes = one.merge(delta).map_err(ImportError::Merge);
     assert!(told.merge_encoded(bytes) == changes);
-    assert!(quiet.merge_quietly(bytes) == changes.map(drop));
+    assert!(quiet.merge_without_events(bytes) == changes.map(drop));
     check_invariants(&copies[1]);
     let whole = copies.each_ref().map(Doc::canonical);
     assert!(
@@ -385,7 +385,7 @@ pub(crate) fn cursor(bytes: &[u8]) {
         let (text, list) = (doc.text("t"), doc.list("l"));
         assert!(text.resolve(&cursor).chars <= text.len());
         assert!(list.resolve(&cursor) <= list.len());
-        doc.reclaim(u64::MAX, 0, &[cursor]);
+        doc.collect_garbage(u64::MAX, 0, &[cursor]);
     }
 }
 

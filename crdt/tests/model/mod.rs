@@ -39,12 +39,12 @@ pub(crate) struct Dot {
 
 /// Milliseconds and a counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(crate) struct Stamp {
+pub(crate) struct Timestamp {
     pub millis: u64,
     pub counter: u16,
 }
 
-impl Stamp {
+impl Timestamp {
     /// A stamp later than this one, and that of the clock if that is later.
     pub(crate) fn next(self, now: u64) -> Self {
         if now > self.millis {
@@ -139,7 +139,7 @@ pub(crate) enum What {
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub dot: Dot,
-    pub stamp: Stamp,
+    pub stamp: Timestamp,
     pub what: What,
     /// The living operations that it took away.
     pub removes: Vec<OpId>,
@@ -197,7 +197,7 @@ impl History {
     }
 
     /// The greatest stamp of a replica on some operations; characters, elements and tallies bear none.
-    pub(crate) fn last_stamp(&self, ops: impl Iterator<Item = OpId>, replica: u64) -> Stamp {
+    pub(crate) fn last_stamp(&self, ops: impl Iterator<Item = OpId>, replica: u64) -> Timestamp {
         let own = ops.map(|op| &self.ops[op]).filter(|op| {
             let bears = match &op.what {
                 What::Value(..) | What::Mark(_) | What::Member(..) | What::Format(..) => true,
@@ -259,7 +259,7 @@ pub(crate) struct Replica {
     pub known: OpSet,
     /// What something known took away.
     gone: OpSet,
-    pub stamp: Stamp,
+    pub stamp: Timestamp,
 }
 
 impl Replica {
@@ -268,7 +268,7 @@ impl Replica {
             id,
             known: OpSet::default(),
             gone: OpSet::default(),
-            stamp: Stamp::default(),
+            stamp: Timestamp::default(),
         }
     }
 

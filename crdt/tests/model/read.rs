@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_crdt::{Kind, Value};
 
-use super::{Dot, History, Holds, Key, Op, OpId, OpSet, Place, Replica, Stamp, What};
+use super::{Dot, History, Holds, Key, Op, OpId, OpSet, Place, Replica, Timestamp, What};
 
 /// All that can be read from a set of operations.
 pub(crate) struct View<'h> {
@@ -77,7 +77,7 @@ impl<'h> View<'h> {
     }
 
     /// What decides between things of one name.
-    pub(super) fn rank(&self, op: OpId) -> (Stamp, Dot) {
+    pub(super) fn rank(&self, op: OpId) -> (Timestamp, Dot) {
         (self.op(op).stamp, self.op(op).dot)
     }
 

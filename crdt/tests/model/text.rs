@@ -7,13 +7,13 @@ use driftwood_crdt::{limits, Expand, Value};
 
 use super::edit::{depth, Done, Edit, Refused};
 use super::read::View;
-use super::{Anchor, Dot, Holds, Mark, OpId, Place, Stamp, What};
+use super::{Anchor, Dot, Holds, Mark, OpId, Place, Timestamp, What};
 
 /// A part of a text with the same marks all through: its characters, what it embeds, its marks.
 pub(crate) type Segment = (String, Option<Value>, BTreeMap<String, Value>);
 
 /// What decides which of several marks counts.
-type Rank = (u32, (Stamp, Dot));
+type KeyPrefix = (u32, (Timestamp, Dot));
 
 /// All of a text, and what marks it.
 pub(super) struct Marked<'h> {
@@ -62,7 +62,7 @@ impl<'h> View<'h> {
             let Holds::Char(c) = *self.holds(op) else {
                 unreachable!("a text holds characters")
             };
-            let mut winners: BTreeMap<&str, (Rank, &Value)> = BTreeMap::new();
+            let mut winners: BTreeMap<&str, (KeyPrefix, &Value)> = BTreeMap::new();
             for (_, op, mark) in spans.iter().filter(|(span, ..)| span.contains(&at)) {
                 let rank = (mark.level, self.rank(*op));
                 let winner = winners.entry(&mark.name).or_insert((rank, &mark.value));

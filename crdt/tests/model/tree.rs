@@ -105,7 +105,7 @@ impl View<'_> {
             .map(|cell| match self.holds(cell) {
                 Holds::Place { of, under } => ((1, self.rank(cell)), cell, *of, *under),
                 Holds::Node { under } => {
-                    let never = super::Stamp::default();
+                    let never = super::Timestamp::default();
                     ((0, (never, self.op(cell).dot)), cell, cell, *under)
                 }
                 _ => unreachable!("a tree holds nodes"),

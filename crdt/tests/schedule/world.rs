@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::rc::Rc;
 
-use driftwood_crdt::{Delta, Doc, ReplicaId, Stamp, VersionVector};
+use driftwood_crdt::{Delta, Doc, ReplicaId, Timestamp, VersionVector};
 
 use super::calls::{choose, on_doc, on_model, path_of};
 use super::fork::Undo;
@@ -166,7 +166,7 @@ impl World {
                 None
             }
             Step::Reclaim { who, now, grace } => {
-                self.reclaim(who % count, now, grace);
+                self.collect_garbage(who % count, now, grace);
                 Some(who % count)
             }
             Step::Seed { who, which } => {
@@ -296,10 +296,10 @@ impl World {
     fn reclaim(&mut self, who: usize, now: u64, grace: u64) {
         let replica = self.name(who);
         let Peer { doc, undo, .. } = &mut self.peers[who];
-        let held = undo.as_ref().map(|undo| undo.manager.held());
+        let held = undo.as_ref().map(|undo| undo.manager.gc_roots());
         let held = held.unwrap_or_default();
         let before = doc.canonical();
-        let dropped = doc.reclaim(now, grace, &held);
+        let dropped = doc.collect_garbage(now, grace, &held);
         assert!(doc.canonical() == before, "reclaiming is no change");
         let all = doc.delta_since(&VersionVector::new()).encode();
         assert!(
@@ -317,7 +317,7 @@ impl World {
             assert!(loaded.canonical() == before, "dropped, saved, and changed");
         }
         if self.care == Care::Full && grace == 0 {
-            assert_eq!(doc.reclaim(now, 0, &held), 0, "all is dropped at once");
+            assert_eq!(doc.collect_garbage(now, 0, &held), 0, "all is dropped at once");
         }
         self.tell(|| format!("{replica:?} drops {dropped} deleted elements"));
     }
@@ -376,7 +376,7 @@ impl World {
         }
         let peer = &mut self.peers[who];
         peer.model.id = id;
-        peer.model.stamp = model::Stamp::default();
+        peer.model.stamp = model::Timestamp::default();
         peer.committed = 0;
     }
 
@@ -405,9 +405,9 @@ pub(super) fn decode(bytes: &[u8]) -> Delta {
     Delta::decode(bytes).expect("an own delta can be read")
 }
 
-pub(super) fn stamp_of(stamp: Option<Stamp>) -> model::Stamp {
+pub(super) fn stamp_of(stamp: Option<Timestamp>) -> model::Timestamp {
     let stamp = stamp.unwrap_or_default();
-    model::Stamp {
+    model::Timestamp {
         millis: stamp.millis(),
         counter: stamp.counter(),
     }

@@ -362,9 +362,9 @@ fn two_moves_that_would_close_a_cycle() {
             );
             let refused = a.edit(4).tree("t").move_to(x, Some(y), 0);
             assert_eq!(refused, Err(EditError::Cycle));
-            assert!(!a.tree("t").is_settled(), "x is not where it was put");
+            assert!(!a.tree("t").has_no_overridden_moves(), "x is not where it was put");
             write(a, 5, |e| e.tree("t").move_to(x, None, 0).unwrap());
-            assert!(a.tree("t").is_settled());
+            assert!(a.tree("t").has_no_overridden_moves());
         },
     );
 }
@@ -380,13 +380,13 @@ fn what_two_did_to_some_nodes_does_not_reshuffle_the_others() {
             write(b, 3, |e| e.tree("t").move_to(y, Some(x), 0).unwrap());
             write(b, 3, |e| _ = e.tree("t").create(Some(gone), 0).unwrap());
             exchange(a, b);
-            let before = a.tree("t").reshuffles();
+            let before = a.tree("t").rebuild_count();
             write(a, 4, |e| _ = e.tree("t").create(Some(other), 0).unwrap());
             write(a, 4, |e| e.tree("t").move_to(other, Some(y), 0).unwrap());
-            assert_eq!(a.tree("t").reshuffles(), before);
+            assert_eq!(a.tree("t").rebuild_count(), before);
             write(a, 5, |e| e.tree("t").move_to(y, None, 0).unwrap());
             assert_eq!(a.tree("t").parent(x), Some(y), "now that one counts");
-            assert_ne!(a.tree("t").reshuffles(), before);
+            assert_ne!(a.tree("t").rebuild_count(), before);
         },
     );
 }
@@ -426,9 +426,9 @@ fn what_is_made_under_a_deleted_node_is_not_lost() {
             exchange(a, b);
             let made = made.unwrap();
             assert_eq!(a.tree("t").children(None), [made]);
-            assert!(!a.tree("t").is_settled(), "it is not where it was put");
+            assert!(!a.tree("t").has_no_overridden_moves(), "it is not where it was put");
             write(a, 4, |e| e.tree("t").move_to(made, None, 0).unwrap());
-            assert!(a.tree("t").is_settled());
+            assert!(a.tree("t").has_no_overridden_moves());
         },
     );
 }

@@ -624,7 +624,7 @@ fn written_on() -> (Doc, Doc) {
 fn so_it_does_with_what_hangs_on_what_was_reclaimed() {
     let (mut doc, other) = written_on();
     doc.edit(3).text("a").delete(0..5).unwrap();
-    assert_eq!(doc.reclaim(4, 0, &[]), 5);
+    assert_eq!(doc.collect_garbage(4, 0, &[]), 5);
     let mut journal = Journal::new(&doc);
     doc.merge(&other.delta_since(&VersionVector::new()))
         .unwrap();

@@ -9,7 +9,7 @@ fn churn_leaves_nothing() {
     let mut doc = doc(1);
     let report = |what: &str, doc: &mut Doc| {
         let before = doc.save().len();
-        doc.reclaim(0, 0, &[]);
+        doc.collect_garbage(0, 0, &[]);
         let after = doc.save().len();
         println!(
             "5,000 x create and delete a {what}: saved in {before} bytes, {after} after reclaiming"
@@ -72,7 +72,7 @@ fn a_million_characters_typed_and_deleted() {
         e.text("t").delete(0..len).unwrap();
     });
     let before = doc.save().len();
-    let dropped = doc.reclaim(0, 0, &[]);
+    let dropped = doc.collect_garbage(0, 0, &[]);
     let after = doc.save().len();
     println!(
         "1,000,000 characters typed and deleted: saved in {before} bytes, {after} after reclaiming"
@@ -89,20 +89,20 @@ fn a_grace_is_waited_for() {
     });
     write(&mut doc, 1, |e| e.text("t").delete(3..7).unwrap());
     assert_eq!(
-        doc.reclaim(1_000, 500, &[]),
+        doc.collect_garbage(1_000, 500, &[]),
         0,
         "found unneeded for the first time"
     );
-    assert_eq!(doc.reclaim(1_499, 500, &[]), 0);
+    assert_eq!(doc.collect_garbage(1_499, 500, &[]), 0);
     write(&mut doc, 2, |e| e.text("t").delete(0..3).unwrap());
     assert_eq!(
-        doc.reclaim(1_500, 500, &[]),
+        doc.collect_garbage(1_500, 500, &[]),
         0,
         "the letters before hang on nothing, those after on them"
     );
     write(&mut doc, 3, |e| e.text("t").delete(0..4).unwrap());
-    assert_eq!(doc.reclaim(1_600, 500, &[]), 0);
-    assert_eq!(doc.reclaim(2_100, 500, &[]), 11);
+    assert_eq!(doc.collect_garbage(1_600, 500, &[]), 0);
+    assert_eq!(doc.collect_garbage(2_100, 500, &[]), 11);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn cursors_and_marks_hold_their_places() {
             .unwrap();
         text.delete(8..18).unwrap();
     });
-    let dropped = doc.reclaim(0, 0, &[cursor]);
+    let dropped = doc.collect_garbage(0, 0, &[cursor]);
     assert_eq!(dropped, 2, "what comes after the cursor's letter");
     assert_eq!(doc.text("t").resolve(&cursor).chars, 8);
     write(&mut doc, 2, |e| e.text("t").insert(8, "!").unwrap());
@@ -134,7 +134,7 @@ fn cursors_and_marks_hold_their_places() {
         marked,
         [("one ".into(), 0), ("two ".into(), 1), ("!".into(), 0)]
     );
-    doc.reclaim(0, 0, &[]);
+    doc.collect_garbage(0, 0, &[]);
     assert_eq!(
         doc.text("t").resolve(&cursor).chars,
         9,
@@ -181,7 +181,7 @@ fn who_was_away_for_a_hundred_rounds_merges_back() {
             }
             e.tree("tree").create(None, 0).unwrap();
         });
-        home.reclaim(round, 0, &[]);
+        home.collect_garbage(round, 0, &[]);
     }
     assert!(
         sync(&away, &mut home),
@@ -223,7 +223,7 @@ fn who_was_away_for_a_hundred_rounds_merges_back() {
     );
     assert_eq!(tree.parent(tree.children(Some(node))[0]), Some(node));
     assert_eq!(
-        home.top().get("t"),
+        home.root().get("t"),
         Some(driftwood_crdt::Item::Container(Kind::Text))
     );
 }

@@ -56,10 +56,10 @@ fn what_came_back_before_its_neighbour_is_dropped_with_it() {
     sync(&a, &mut b);
     write(&mut a, 0, |e| e.text("t").insert(3, "d").unwrap());
     write(&mut b, 0, |e| e.text("t").delete(0..3).unwrap());
-    assert_eq!(b.reclaim(0, 0, &[]), 3);
+    assert_eq!(b.collect_garbage(0, 0, &[]), 3);
     sync(&a, &mut b);
     write(&mut b, 0, |e| e.text("t").delete(0..1).unwrap());
-    assert_eq!(b.reclaim(0, 0, &[]), 4, "c came back after d was there");
+    assert_eq!(b.collect_garbage(0, 0, &[]), 4, "c came back after d was there");
     write(&mut b, 0, |e| {
         assert!(e.erase(&Path::root("t", Kind::Text)).unwrap());
     });

@@ -7,7 +7,7 @@ use driftwood_crdt::serde::{
     from_value, to_value, AssignError, CounterField, PlainField, SetField, TextField,
 };
 use driftwood_crdt::{
-    limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Stamp, Unit, Value,
+    limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Timestamp, Unit, Value,
     VersionVector,
 };
 use proptest::prelude::*;
@@ -675,11 +675,11 @@ fn values_and_names_in_json() {
             "{wrong}"
         );
     }
-    let names = (Dot::new(a, 7), Stamp::new(5, 1));
+    let names = (Dot::new(a, 7), Timestamp::new(5, 1));
     let json = serde_json::to_string(&names).unwrap();
     assert_eq!(json, r#"[["000000000000beef",7],[5,1]]"#);
-    assert_eq!(serde_json::from_str::<(Dot, Stamp)>(&json).unwrap(), names);
-    assert!(serde_json::from_str::<Stamp>("[281474976710656,0]").is_err());
+    assert_eq!(serde_json::from_str::<(Dot, Timestamp)>(&json).unwrap(), names);
+    assert!(serde_json::from_str::<Timestamp>("[281474976710656,0]").is_err());
 }
 
 #[test]

@@ -105,11 +105,11 @@ proptest! {
         prop_assert_eq!(doc(3).merge_encoded(&sent), Ok(changes));
         let mut there = doc(4);
         strike(&mut there, 1, &(0, 0, "there".to_owned()));
-        there.merge_quietly(&sent).expect("from nothing");
+        there.merge_without_events(&sent).expect("from nothing");
         prop_assert!(there.text("t").len() == kept.text("t").len() + 5);
 
         let mut empty = doc(1);
-        empty.merge_quietly(&sent).expect("from nothing");
+        empty.merge_without_events(&sent).expect("from nothing");
         prop_assert_eq!(empty.version(), kept.version());
         assert_goes_on(&mut empty, &mut kept, &mut other, &after, strike);
     }
@@ -323,7 +323,7 @@ fn try_it(saved: &[u8]) -> bool {
     // As a delta it is no better and no worse.
     let sent = &saved[START..];
     let mut merged = Doc::new(ReplicaId::new(9));
-    assert_eq!(merged.merge_quietly(sent).is_ok(), loaded.is_ok());
+    assert_eq!(merged.merge_without_events(sent).is_ok(), loaded.is_ok());
     assert_eq!(Delta::decode(sent).is_ok(), loaded.is_ok());
     let Ok(mut loaded) = loaded else {
         assert!(merged.version().is_empty());

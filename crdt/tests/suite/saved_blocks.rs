@@ -97,7 +97,7 @@ impl Page {
             What::Exchange => {
                 exchange(&mut self.docs);
             }
-            What::Reclaim => drop(doc.reclaim(self.now, 0, &undo.held())),
+            What::Reclaim => drop(doc.collect_garbage(self.now, 0, &undo.gc_roots())),
             What::Save => check(doc),
             What::Send => {
                 let mut empty = Doc::new(ReplicaId::new(9));

@@ -20,13 +20,13 @@ proptest! {
             }
         }
         let writer = &mut world.docs[0];
-        prop_assert_eq!(writer.reclaim(0, 10, &[]), 0);
+        prop_assert_eq!(writer.collect_garbage(0, 10, &[]), 0);
         let load = |doc: &Doc| Doc::load(ReplicaId::new(9), &doc.save()).unwrap();
         let mut collected = load(writer);
         collected.set_tombstone_ages(&writer.tombstone_ages()).unwrap();
-        prop_assert_eq!(collected.reclaim(9, 10, &[]), 0);
-        let count = collected.reclaim(10, 10, &[]);
-        prop_assert_eq!(count, load(writer).reclaim(0, 0, &[]));
+        prop_assert_eq!(collected.collect_garbage(9, 10, &[]), 0);
+        let count = collected.collect_garbage(10, 10, &[]);
+        prop_assert_eq!(count, load(writer).collect_garbage(0, 0, &[]));
 
         for copy in [&mut load(&collected), &mut collected] {
             prop_assert_eq!(copy.restore_tombstones(&writer.whole()), Ok(count > 0));
@@ -47,6 +47,6 @@ proptest! {
         let mut doc = Doc::new(ReplicaId::new(0));
         doc.edit(0).text("t").insert(0, "alive").unwrap();
         let _ = doc.set_tombstone_ages(&ages);
-        prop_assert_eq!(doc.reclaim(100, 1, &[]), 0);
+        prop_assert_eq!(doc.collect_garbage(100, 1, &[]), 0);
     }
 }

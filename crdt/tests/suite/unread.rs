@@ -245,7 +245,7 @@ fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &St
             let redone = twice.both(|doc, undo, now| undo.redo(doc, now));
             deltas.extend(redone.map(|Undone { delta, .. }| delta));
         }
-        _ => _ = twice.both(|doc, _, now| doc.reclaim(now, 0, &[])),
+        _ => _ = twice.both(|doc, _, now| doc.collect_garbage(now, 0, &[])),
     }
 }
 

@@ -346,7 +346,7 @@ fn skeletons() -> Case {
             e.text("t").insert(2, "X")?;
             e.list("l").insert(1, "between")
         });
-    assert!(case.ada.reclaim(case.now_ms, 0, &[]) > 0);
+    assert!(case.ada.collect_garbage(case.now_ms, 0, &[]) > 0);
     let news = case.ben.delta_since(case.ada.version());
     let Err(MergeError::MissingAnchors { anchors }) = case.ada.merge(&news) else {
         panic!("it hangs on what is gone");
@@ -390,7 +390,7 @@ fn plain(value: &Value) -> Json {
 
 /// The text `t` as Quill has it; null where there is none.
 fn rich(doc: &Doc) -> Json {
-    if doc.top().get("t") != Some(Item::Container(Kind::Text)) {
+    if doc.root().get("t") != Some(Item::Container(Kind::Text)) {
         return Json::Null;
     }
     let attributes = |marks: &Marks| -> Json {

@@ -58,7 +58,7 @@ pub(super) fn read(
 }
 
 /// Something for each kind and byte, to be looked up by a *place*: the kind, above the bits of the byte.
-type Table<T> = [T; KINDS_END * 256];
+type SymbolTable<T> = [T; KINDS_END * 256];
 
 /// Where the places of the next byte begin, after the one that has this.
 #[inline]
@@ -128,7 +128,7 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Counts how often each byte comes; `row_after` as the function of that name.
-fn count(lane: &[u8], counts: &mut Table<u32>, row_after: impl Fn(usize) -> usize) {
+fn count(lane: &[u8], counts: &mut SymbolTable<u32>, row_after: impl Fn(usize) -> usize) {
     let mut row = 0;
     for &byte in lane {
         let place = row | usize::from(byte);
@@ -140,7 +140,7 @@ fn count(lane: &[u8], counts: &mut Table<u32>, row_after: impl Fn(usize) -> usiz
 /// Writes the codes of a lane; gives how many bytes they take.
 fn write_lane(
     lane: &[u8],
-    codes: &Table<(u16, u16)>,
+    codes: &SymbolTable<(u16, u16)>,
     out: &mut [u8],
     row_after: impl Fn(usize) -> usize,
 ) -> usize {

@@ -10,10 +10,10 @@ const COPIED_MIN: usize = 4;
 const AT_ONCE: usize = 16;
 
 /// Tokens, what goes on of lengths, literals, and the low and the high bytes of how far before a copy begins.
-pub(super) type Parts = [Vec<u8>; 5];
+pub(super) type Lz4Streams = [Vec<u8>; 5];
 
 /// The parts of a block; `None` if it is none.
-pub(super) fn split(mut block: &[u8]) -> Option<Parts> {
+pub(super) fn split(mut block: &[u8]) -> Option<Lz4Streams> {
     // A token and an offset are three bytes.
     let most = block.len() / 3 + 1;
     let [mut tokens, mut low, mut high] = [(); 3].map(|()| vec![0; most]);
@@ -56,7 +56,7 @@ fn take_len(first: u8, rest: &mut &[u8], lens: &mut Vec<u8>) -> Option<usize> {
 }
 
 /// The `len` bytes that a block of these parts comes to; `None` if it comes to others.
-pub(super) fn join(parts: &Parts, len: usize) -> Option<Vec<u8>> {
+pub(super) fn join(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
     let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
     let mut all = vec![0; len + AT_ONCE];
     let (out, mut at) = (&mut all[..], 0);
@@ -120,12 +120,12 @@ fn repeat(out: &mut [u8], step: usize, count: usize) -> Option<()> {
 #[inline(always)]
 fn read_len(first: u8, rest: &mut &[u8]) -> Option<usize> {
     let mut len = usize::from(first);
-    let mut goes_on = len == LONG;
-    while goes_on {
+    let mut is_continuation = len == LONG;
+    while is_continuation {
         let (&more, after) = rest.split_first()?;
         *rest = after;
         len += usize::from(more);
-        goes_on = more == u8::MAX;
+        is_continuation = more == u8::MAX;
     }
     Some(len)
 }

@@ -3,34 +3,34 @@
 
 use std::ops::Range;
 
-use super::{PAGE, PIECE_BYTES, RUN_BYTES};
-use crate::codec::input::Input;
+use super::{CHUNK, PIECE_BYTES, RUN_BYTES};
+use crate::codec::input::RawReader;
 use crate::codec::runs::{side, LEFT, NEXT, RIGHT, TOP};
 use crate::codec::varint::{DecodeError, Reader};
 use crate::sequence::link::RunLink;
 use crate::sequence::run::Side;
-use crate::sequence::table::{Head, Piece};
-use crate::sequence::ties::{Known, Ties};
+use crate::sequence::table::{Piece, RunHeader};
+use crate::sequence::ties::{KnownElements, ParentGraph};
 use crate::{limits, Dot, DotRun, Minute, ReplicaId};
 
 /// The columns of a page.
-pub(super) struct Columns<'a> {
+pub(super) struct ChunkColumns<'a> {
     /// Whose runs there are, and the numbers of those of each.
     owners: Vec<(ReplicaId, Range<usize>)>,
     /// The minute that the first is counted from.
     base: u64,
     runs: usize,
     pieces: usize,
-    shapes: Input<'a>,
-    lens: Input<'a>,
-    gaps: Input<'a>,
+    shapes: RawReader<'a>,
+    lens: RawReader<'a>,
+    gaps: RawReader<'a>,
     places: &'a [u8],
-    minutes: Input<'a>,
-    parents: Input<'a>,
+    minutes: RawReader<'a>,
+    parents: RawReader<'a>,
 }
 
 /// What is found out about a page without making a sequence.
-pub(super) struct Checked {
+pub(super) struct ChunkSummary {
     /// How many elements are alive.
     pub(super) living: u64,
     /// All elements, neighbours as one run.
@@ -39,13 +39,13 @@ pub(super) struct Checked {
     pub(super) holds: bool,
 }
 
-impl<'a> Columns<'a> {
+impl<'a> ChunkColumns<'a> {
     /// Reads up to what the page shows.
     pub(super) fn read(
         input: &mut Reader<'a>,
         replicas: &[ReplicaId],
     ) -> Result<Self, DecodeError> {
-        if input.byte()? != PAGE {
+        if input.byte()? != CHUNK {
             return Err(input.error("unknown format"));
         }
         let (base, max) = (input.varint()?, u32::MAX as usize);
@@ -67,12 +67,12 @@ impl<'a> Columns<'a> {
             base,
             runs,
             pieces,
-            shapes: Input(input.bytes()?),
-            lens: Input(input.bytes()?),
-            gaps: Input(input.bytes()?),
+            shapes: RawReader(input.bytes()?),
+            lens: RawReader(input.bytes()?),
+            gaps: RawReader(input.bytes()?),
             places: input.bytes()?,
-            minutes: Input(input.bytes()?),
-            parents: Input(input.bytes()?),
+            minutes: RawReader(input.bytes()?),
+            parents: RawReader(input.bytes()?),
         };
         if left > 0 || all.places.len() != runs {
             return Err(input.error("run count mismatch"));
@@ -81,17 +81,17 @@ impl<'a> Columns<'a> {
     }
 
     /// Makes sure that they are runs which hang together; else says what is wrong. O(runs).
-    pub(super) fn check(&self) -> Result<Checked, &'static str> {
-        let mut known = Known::of(self.runs);
+    pub(super) fn check(&self) -> Result<ChunkSummary, &'static str> {
+        let mut known = KnownElements::of(self.runs);
         let runs = self.each_run(|_| (), |run, _| known.add(run));
         let (starts, living) = runs.ok_or("invalid run")?;
         self.each_minute(|_, _| ()).ok_or("invalid timestamp")?;
-        let mut ties = Ties::of(known);
-        let tie = |_, start, parent, _| ties.add(start, parent).then_some(());
-        let hang = self.each_parent(&starts, tie);
-        hang.ok_or("missing parent element")?;
-        let (known, holds) = ties.finish();
-        Ok(Checked {
+        let mut parent_graph = ParentGraph::of(known);
+        let tie = |_, start, parent, _| parent_graph.add(start, parent).then_some(());
+        let attach = self.each_parent(&starts, tie);
+        attach.ok_or("missing parent element")?;
+        let (known, holds) = parent_graph.finish();
+        Ok(ChunkSummary {
             living,
             known,
             holds,
@@ -99,7 +99,7 @@ impl<'a> Columns<'a> {
     }
 
     /// All runs, and their pieces. O(runs).
-    pub(super) fn all(&self) -> Option<(Vec<Head>, Vec<Piece>)> {
+    pub(super) fn all(&self) -> Option<(Vec<RunHeader>, Vec<Piece>)> {
         let mut heads = Vec::with_capacity(self.runs);
         let mut pieces = Vec::with_capacity(self.pieces);
         let run = |dots, first| {
@@ -109,7 +109,7 @@ impl<'a> Columns<'a> {
                 side: side(TOP),
                 minute: Minute::default(),
             };
-            heads.push(Head::new(&link, first, 0));
+            heads.push(RunHeader::new(&link, first, 0));
         };
         let (starts, _) = self.each_run(|piece| pieces.push(piece), run)?;
         self.each_minute(|numbers, minute| {

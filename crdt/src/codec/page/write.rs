@@ -1,14 +1,14 @@
 //! A page, written.
 
-use super::{Shown, PAGE, PIECE_BYTES, RUN_BYTES};
-use crate::codec::names::Steps;
+use super::{ChunkContent, CHUNK, PIECE_BYTES, RUN_BYTES};
+use crate::codec::names::DeltaCoder;
 use crate::codec::runs::{place, LEFT};
 use crate::codec::varint::Writer;
-use crate::container::Page;
+use crate::container::Chunk;
 use crate::{Dot, DotRun, ReplicaId, Sequence};
 
 /// The page of a sequence; `None` if it has a run too long for one.
-pub(crate) fn write<C: Shown>(sequence: &Sequence<C>) -> Option<Page> {
+pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chunk> {
     let owners: Vec<(ReplicaId, usize)> = sequence.run_counts().collect();
     let replicas: Vec<ReplicaId> = owners.iter().map(|&(replica, _)| replica).collect();
     let runs = owners.iter().map(|&(_, count)| count).sum();
@@ -24,7 +24,7 @@ pub(crate) fn write<C: Shown>(sequence: &Sequence<C>) -> Option<Page> {
     let (mut pieces, mut is_too_long) = (0, false);
     // Where the last run ends.
     let mut free = Dot::new(ReplicaId::new(0), 1);
-    let mut minute = Steps::from(base);
+    let mut minute = DeltaCoder::from(base);
     sequence.each_run(|run, its| {
         let DotRun { start, len } = run.dots;
         is_too_long |= u32::try_from(len).is_err();
@@ -63,7 +63,7 @@ pub(crate) fn write<C: Shown>(sequence: &Sequence<C>) -> Option<Page> {
     // Most characters are one byte, and the counts are a few.
     let size = columns.iter().map(Writer::len).sum::<usize>() + sequence.extent().chars;
     let mut out = Writer::after(Vec::with_capacity(size + size / 16 + 64));
-    out.byte(PAGE);
+    out.byte(CHUNK);
     out.varint(base);
     out.count(runs, RUN_BYTES);
     out.count(pieces, 1);
@@ -74,5 +74,5 @@ pub(crate) fn write<C: Shown>(sequence: &Sequence<C>) -> Option<Page> {
     C::write(&mut out, sequence);
     out.weigh(replicas.len());
     let weight = out.weight();
-    (!is_too_long).then(|| Page::of(replicas, out.into_vec(), weight))
+    (!is_too_long).then(|| Chunk::of(replicas, out.into_vec(), weight))
 }

@@ -1,11 +1,11 @@
 //! A step as it was read: enough to merge it, and to make a delta of it.
 
-use super::{Made, Thing, Who};
+use super::{CreatedContainers, OpContent, OpContext};
 use crate::container::cell::Cells;
-use crate::container::text::TextItems;
-use crate::container::BodyItems;
+use crate::container::text::TextPayload;
+use crate::container::BodyPayload;
 use crate::counter::Tally;
-use crate::document::{Items, Key, Place};
+use crate::document::{DeltaPayload, Key, TableEntry};
 use crate::map::MapItem;
 use crate::sequence::content::Content;
 use crate::sequence::link::RunLink;
@@ -16,20 +16,20 @@ use crate::{Sibling, Value, VersionVector};
 use smallvec::SmallVec;
 
 /// A step that was read and checked; its texts lie in the bytes.
-pub(crate) struct Decoded<'a> {
-    pub(super) who: Who,
+pub(crate) struct DecodedOp<'a> {
+    pub(super) context: OpContext,
     /// Its last change.
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
     /// What the last change removes.
     pub(crate) removed: SmallVec<[DotRun; 1]>,
-    pub(super) path: Vec<Place>,
-    pub(crate) made: Made,
-    pub(super) written: Written<'a>,
+    pub(super) path: Vec<TableEntry>,
+    pub(crate) made: CreatedContainers,
+    pub(super) written: DecodedContent<'a>,
 }
 
-/// A [`Thing`] with what it consists of.
-pub(super) enum Written<'a> {
+/// A [`OpContent`] with what it consists of.
+pub(super) enum DecodedContent<'a> {
     Nothing,
     Text(RunLink, &'a str),
     List(RunLink, Cells),
@@ -38,22 +38,22 @@ pub(super) enum Written<'a> {
     Tally(Tally),
 }
 
-impl Decoded<'_> {
+impl DecodedOp<'_> {
     /// What it writes.
-    pub(crate) fn thing(&self) -> Thing<'_> {
+    pub(crate) fn op_content(&self) -> OpContent<'_> {
         match &self.written {
-            Written::Nothing => Thing::Nothing,
-            Written::Text(link, text) => Thing::Text(*link, text),
-            Written::List(link, cells) => Thing::List(*link, cells.all()),
-            Written::Value(key, sibling) => Thing::Value(key, sibling),
-            Written::Element(element, sibling) => Thing::Element(element, sibling),
-            Written::Tally(tally) => Thing::Tally(tally),
+            DecodedContent::Nothing => OpContent::Nothing,
+            DecodedContent::Text(link, text) => OpContent::Text(*link, text),
+            DecodedContent::List(link, cells) => OpContent::List(*link, cells.all()),
+            DecodedContent::Value(key, sibling) => OpContent::Value(key, sibling),
+            DecodedContent::Element(element, sibling) => OpContent::Element(element, sibling),
+            DecodedContent::Tally(tally) => OpContent::Tally(tally),
         }
     }
 
     /// The way to its container; none where that is plain from what it hangs on, even if one was written.
-    pub(crate) fn path(&self) -> &[Place] {
-        if self.thing().is_beside(self.made) {
+    pub(crate) fn path(&self) -> &[TableEntry] {
+        if self.op_content().has_implicit_path(self.made) {
             return &[];
         }
         &self.path
@@ -61,14 +61,14 @@ impl Decoded<'_> {
 
     /// Whether it has the very next changes of its replica, for a copy that has seen all else that it builds on.
     pub(crate) fn follows(&self, version: &VersionVector) -> bool {
-        let Who { own, seen, others } = &self.who;
+        let OpContext { own, seen, others } = &self.context;
         let is_seen = |&(other, seen): &(ReplicaId, u64)| seen <= version.get(other);
         version.get(*own) == *seen && others.iter().all(is_seen)
     }
 
     /// Whether each of the other replicas that it lists is of use: something was seen of it, or one of its dots is named.
     pub(super) fn uses_others(&self) -> bool {
-        let others = &self.who.others;
+        let others = &self.context.others;
         if others.iter().all(|&(_, seen)| seen > 0) {
             return true;
         }
@@ -80,11 +80,11 @@ impl Decoded<'_> {
         };
         self.removed.iter().for_each(|run| name(run.start));
         for place in &self.path {
-            if let Key::Element(dot) = place.step.key {
+            if let Key::Element(dot) = place.segment.key {
                 name(dot);
             }
         }
-        self.thing().parent().map(name);
+        self.op_content().parent().map(name);
         !unused.contains(&true)
     }
 
@@ -94,12 +94,12 @@ impl Decoded<'_> {
         let mut delta = Delta {
             from: VersionVector::new(),
             to: VersionVector::new(),
-            items: Items::default(),
+            items: DeltaPayload::default(),
             removals: Removals::new(),
             complete: true,
         };
-        delta.from.advance(self.who.own, self.who.seen);
-        for &(other, seen) in &*self.who.others {
+        delta.from.advance(self.context.own, self.context.seen);
+        for &(other, seen) in &*self.context.others {
             delta.from.advance(other, seen);
         }
         delta.to.advance(last.replica, last.seq);
@@ -116,7 +116,7 @@ impl Decoded<'_> {
     }
 }
 
-impl Written<'_> {
+impl DecodedContent<'_> {
     /// How many dots it takes.
     pub(super) fn len(&self) -> u64 {
         match self {
@@ -125,23 +125,23 @@ impl Written<'_> {
         }
     }
 
-    fn into_items(self) -> Option<BodyItems> {
+    fn into_items(self) -> Option<BodyPayload> {
         Some(match self {
             Self::Nothing => return None,
-            Self::Text(link, text) => BodyItems::Text(TextItems {
+            Self::Text(link, text) => BodyPayload::Text(TextPayload {
                 runs: lone(link, text.into()),
                 marks: Vec::new(),
             }),
-            Self::List(link, cells) => BodyItems::List(lone(link, cells)),
-            Self::Value(key, sibling) => BodyItems::Map {
+            Self::List(link, cells) => BodyPayload::List(lone(link, cells)),
+            Self::Value(key, sibling) => BodyPayload::Map {
                 values: vec![MapItem {
                     key: key.into(),
                     sibling,
                 }],
                 children: Vec::new(),
             },
-            Self::Element(key, sibling) => BodyItems::Set(vec![MapItem { key, sibling }]),
-            Self::Tally(tally) => BodyItems::Counter(vec![tally]),
+            Self::Element(key, sibling) => BodyPayload::Set(vec![MapItem { key, sibling }]),
+            Self::Tally(tally) => BodyPayload::Counter(vec![tally]),
         })
     }
 }

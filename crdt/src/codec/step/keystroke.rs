@@ -1,16 +1,18 @@
 //! A keystroke in a text, read and written without a delta in between, and without saying what is wrong with anything else.
 
-use super::{flags_of, is_step, SEQUENCE, STEP, TEXT, THING};
-use super::{place, BESIDE, CHARACTER, EPOCH, FIRST, MINUTES, NOTHING, OTHERS, PLACE, REMOVED};
-use crate::codec::input::Input;
+use super::{flags_of, is_compact, COMPACT, CONTENT, SEQUENCE, TEXT};
+use super::{
+    place, CHARACTER, EPOCH, FIRST, IMPLICIT_PATH, MINUTES, NOTHING, OTHERS, PLACE, REMOVED,
+};
+use crate::codec::input::RawReader;
 use crate::codec::packed::PLAIN_MAX;
 use crate::codec::removals::DOT_RUN_BYTES;
 use crate::codec::runs::{self, LEFT, NEXT, TOP};
 use crate::codec::varint::varint_word;
-use crate::codec::STROKE;
+use crate::codec::KEYSTROKE_BYTES;
 use crate::sequence::content::{self, Chars};
 use crate::sequence::link::RunLink;
-use crate::sequence::stroke::Typed;
+use crate::sequence::stroke::NewRun;
 use crate::{limits, Dot, DotRun, Minute, ReplicaId, VersionVector};
 
 /// The greatest number that is written here; a keystroke with a greater one goes the way of any other step.
@@ -22,12 +24,12 @@ pub(crate) struct Keystroke<'a, 'r> {
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
     pub(crate) removed: &'r [DotRun],
-    pub(crate) new: Option<Typed<'a, Chars>>,
+    pub(crate) new: Option<NewRun<'a, Chars>>,
 }
 
 /// Room for the runs that a keystroke removes: one takes no memory.
 #[derive(Default)]
-pub(crate) struct Removed {
+pub(crate) struct RemovalBuffer {
     one: Option<DotRun>,
     several: Vec<DotRun>,
 }
@@ -39,12 +41,12 @@ impl<'a, 'r> Keystroke<'a, 'r> {
     pub(crate) fn read(
         bytes: &'a [u8],
         version: &VersionVector,
-        room: &'r mut Removed,
+        room: &'r mut RemovalBuffer,
     ) -> Option<Self> {
-        let mut input = Input(bytes);
+        let mut input = RawReader(bytes);
         let [first] = input.raw()?;
-        let (flags, is_several) = flags_of(Some(first).filter(|&first| is_step(first))?);
-        let is_deletion = flags & (REMOVED | THING) == REMOVED | NOTHING;
+        let (flags, is_several) = flags_of(Some(first).filter(|&first| is_compact(first))?);
+        let is_deletion = flags & (REMOVED | CONTENT) == REMOVED | NOTHING;
         if flags & FIRST != 0 || flags & TEXT == 0 && !is_deletion {
             return None;
         }
@@ -52,13 +54,13 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         if seen.seq == 0 || version.get(seen.replica) != seen.seq {
             return None;
         }
-        let mut names = Names {
+        let mut names = KeystrokeContext {
             seen,
             others: &[],
             unused: 0,
         };
         if flags & OTHERS != 0 {
-            (names, input) = Names::read(seen, input, version)?;
+            (names, input) = KeystrokeContext::read(seen, input, version)?;
         }
         let [a, b, c] = input.raw()?;
         let minute = Minute::new(EPOCH + u32::from_le_bytes([a, b, c, 0]));
@@ -83,7 +85,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         }
         if !is_deletion {
             let place = flags & PLACE;
-            if input.raw()? != [BESIDE as u8] || place == TOP {
+            if input.raw()? != [IMPLICIT_PATH as u8] || place == TOP {
                 return None;
             }
             let parent = if place == NEXT {
@@ -109,7 +111,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
                 side: runs::side(place),
                 minute,
             };
-            new = Some(Typed {
+            new = Some(NewRun {
                 link,
                 content,
                 extent,
@@ -153,11 +155,11 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         out: &mut Vec<u8>,
     ) -> Option<()> {
         let start = out.len();
-        let Some(mut head) = Head::signed(room(out), seen, minute) else {
+        let Some(mut head) = HeaderWriter::signed(room(out), seen, minute) else {
             out.truncate(start);
             return None;
         };
-        head.put(u32::from(letter) << 8 | BESIDE as u32, 2);
+        head.put(u32::from(letter) << 8 | IMPLICIT_PATH as u32, 2);
         let len = head.finish(NEXT | CHARACTER);
         out.truncate(start + len);
         Some(())
@@ -165,11 +167,11 @@ impl<'a, 'r> Keystroke<'a, 'r> {
 
     /// Writes all but its text; gives how many bytes that is.
     #[inline(always)]
-    fn write_head(&self, seen: u64, room: &mut [u8; STROKE]) -> Option<usize> {
+    fn write_head(&self, seen: u64, room: &mut [u8; KEYSTROKE_BYTES]) -> Option<usize> {
         let own = self.last.replica;
         // How far back a dot of its own is.
         let back = |dot: Dot| seen.checked_sub(dot.seq).filter(|_| dot.replica == own);
-        let mut head = Head::signed(room, Dot::new(own, seen), self.minute)?;
+        let mut head = HeaderWriter::signed(room, Dot::new(own, seen), self.minute)?;
         let mut flags = 0;
         if !self.removed.is_empty() {
             let [run] = self.removed else { return None };
@@ -179,9 +181,9 @@ impl<'a, 'r> Keystroke<'a, 'r> {
                 head.varint(run.len - 2)?;
             }
         }
-        if let Some(Typed { link, content, .. }) = &self.new {
+        if let Some(NewRun { link, content, .. }) = &self.new {
             let place = place(link);
-            head.put(BESIDE as u32, 1);
+            head.put(IMPLICIT_PATH as u32, 1);
             if place != NEXT {
                 head.varint(back(link.parent?)?)?;
             }
@@ -213,7 +215,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
 }
 
 /// The replicas that a keystroke names.
-struct Names<'a> {
+struct KeystrokeContext<'a> {
     /// The change of its own before it.
     seen: Dot,
     /// The list of the others, as it was written.
@@ -222,9 +224,13 @@ struct Names<'a> {
     unused: u64,
 }
 
-impl<'a> Names<'a> {
+impl<'a> KeystrokeContext<'a> {
     /// Reads the list of others, if all that it says of them is in `version`; gives what follows it too.
-    fn read(seen: Dot, mut input: Input<'a>, version: &VersionVector) -> Option<(Self, Input<'a>)> {
+    fn read(
+        seen: Dot,
+        mut input: RawReader<'a>,
+        version: &VersionVector,
+    ) -> Option<(Self, RawReader<'a>)> {
         let count = input
             .varint()
             .filter(|count| (1..=u64::BITS.into()).contains(count))?;
@@ -253,9 +259,9 @@ impl<'a> Names<'a> {
     fn read_several(
         mut self,
         first: DotRun,
-        mut input: Input<'a>,
+        mut input: RawReader<'a>,
         version: &VersionVector,
-    ) -> Option<(Vec<DotRun>, Self, Input<'a>)> {
+    ) -> Option<(Vec<DotRun>, Self, RawReader<'a>)> {
         let more = usize::try_from(input.varint()?).ok()?;
         if more == 0 || more > input.0.len() / DOT_RUN_BYTES {
             return None;
@@ -275,8 +281,8 @@ impl<'a> Names<'a> {
 
     /// Reads whose the next dot is.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    fn replica(&mut self, input: &mut Input<'_>) -> Option<ReplicaId> {
-        let (mut named, mut others) = (self.seen, Input(self.others));
+    fn replica(&mut self, input: &mut RawReader<'_>) -> Option<ReplicaId> {
+        let (mut named, mut others) = (self.seen, RawReader(self.others));
         if !self.others.is_empty() {
             let [number] = input.raw()?;
             for _ in 0..number {
@@ -303,28 +309,28 @@ impl<'a> Names<'a> {
 
 /// Reads a replica, and how far it was seen.
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-fn read_seen(input: &mut Input<'_>) -> Option<Dot> {
+fn read_seen(input: &mut RawReader<'_>) -> Option<Dot> {
     let replica = ReplicaId::new(u64::from_le_bytes(input.raw()?));
     Some(Dot::new(replica, input.varint()?))
 }
 
-/// Appends room for a [`Head`].
+/// Appends room for a [`HeaderWriter`].
 #[inline(always)]
-fn room(out: &mut Vec<u8>) -> &mut [u8; STROKE] {
-    out.extend_from_slice(&[0; STROKE]);
+fn room(out: &mut Vec<u8>) -> &mut [u8; KEYSTROKE_BYTES] {
+    out.extend_from_slice(&[0; KEYSTROKE_BYTES]);
     out.last_chunk_mut().expect("so many were added")
 }
 
 /// A keystroke up to its text, written where it stays: flags, a replica, a minute, a path and five numbers, 33 bytes at most.
-struct Head<'a> {
-    bytes: &'a mut [u8; STROKE],
+struct HeaderWriter<'a> {
+    bytes: &'a mut [u8; KEYSTROKE_BYTES],
     len: usize,
 }
 
-impl<'a> Head<'a> {
+impl<'a> HeaderWriter<'a> {
     /// Begins with whose it is, after which change, and when.
     #[inline(always)]
-    fn signed(bytes: &'a mut [u8; STROKE], seen: Dot, minute: Minute) -> Option<Self> {
+    fn signed(bytes: &'a mut [u8; KEYSTROKE_BYTES], seen: Dot, minute: Minute) -> Option<Self> {
         let minute = minute.get().checked_sub(EPOCH)?;
         // The first of a replica is written otherwise.
         if minute >= MINUTES || seen.seq == 0 {
@@ -359,7 +365,7 @@ impl<'a> Head<'a> {
     /// Says what it is; gives how many bytes it has.
     #[inline(always)]
     fn finish(self, flags: u8) -> usize {
-        self.bytes[0] = STEP | flags;
+        self.bytes[0] = COMPACT | flags;
         self.len
     }
 }

@@ -1,26 +1,26 @@
 //! The containers that a step makes on its way: whoever writes into one first says in the map around it that it
 //! is there.
 
-use crate::container::BodyItems;
-use crate::document::{Key, Place};
+use crate::container::BodyPayload;
+use crate::document::{Key, TableEntry};
 use crate::map::MapItem;
 use crate::plain::plain;
-use crate::{limits, Dot, Sibling, Stamp};
+use crate::{limits, Dot, Sibling, Timestamp};
 
 /// Which containers of a step's path it makes. Their marks take the dots after what the step writes, the innermost
 /// first, all with the stamp of the edit.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Made {
+pub(crate) struct CreatedContainers {
     /// A bit for each container of the path, from the top.
     places: u64,
-    stamp: Stamp,
+    stamp: Timestamp,
 }
 
 const _: () = assert!(limits::DEPTH_MAX <= u64::BITS as usize);
 
-impl Made {
+impl CreatedContainers {
     /// Those whose bits are set.
-    pub(super) fn new(places: u64, stamp: Stamp) -> Self {
+    pub(super) fn new(places: u64, stamp: Timestamp) -> Self {
         Self { places, stamp }
     }
 
@@ -35,12 +35,12 @@ impl Made {
     }
 
     /// The stamp of the marks, if there are any.
-    pub(crate) fn stamp(self) -> Option<Stamp> {
+    pub(crate) fn stamp(self) -> Option<Timestamp> {
         (self.places != 0).then_some(self.stamp)
     }
 
     /// Notes one; `None` if it is not made along with the others, or cannot be written as one that is made.
-    pub(crate) fn add(&mut self, at: usize, key: &Key, stamp: Stamp) -> Option<()> {
+    pub(crate) fn add(&mut self, at: usize, key: &Key, stamp: Timestamp) -> Option<()> {
         let Key::Name(name) = key else { return None };
         let fits = at < limits::DEPTH_MAX && !name.is_empty() && !self.has(at);
         let fits = fits && self.stamp().is_none_or(|other| other == stamp);
@@ -52,12 +52,16 @@ impl Made {
 
     /// Those of a path of which the items of other containers than its last one tell, `first` being the dot of
     /// the innermost; `None` if they tell anything else.
-    pub(crate) fn of(items: &[(u32, BodyItems)], path: &[Place], first: Dot) -> Option<Self> {
+    pub(crate) fn of(
+        items: &[(u32, BodyPayload)],
+        path: &[TableEntry],
+        first: Dot,
+    ) -> Option<Self> {
         let mut made = Self::default();
         for (number, items) in items.iter().rev() {
             let at = *number as usize;
-            let step = &path.get(at)?.step;
-            let BodyItems::Map { values, children } = items else {
+            let step = &path.get(at)?.segment;
+            let BodyPayload::Map { values, children } = items else {
                 return None;
             };
             let ([], [MapItem { key, sibling }]) = (&values[..], &children[..]) else {
@@ -78,13 +82,13 @@ impl Made {
     /// What the maps on the way say, in their order; `after` is the last dot of all.
     pub(super) fn items(
         self,
-        path: &[Place],
+        path: &[TableEntry],
         after: Dot,
-    ) -> impl Iterator<Item = (u32, BodyItems)> + '_ {
+    ) -> impl Iterator<Item = (u32, BodyPayload)> + '_ {
         let made = plain(path.iter().enumerate().filter(move |&(at, _)| self.has(at)));
         // The outermost comes last.
         made.enumerate().map(move |(outer, (at, place))| {
-            let Key::Name(name) = &place.step.key else {
+            let Key::Name(name) = &place.segment.key else {
                 unreachable!("only names are made")
             };
             let sibling = Sibling {
@@ -92,8 +96,8 @@ impl Made {
                 stamp: self.stamp,
                 value: (),
             };
-            let key = ((**name).into(), place.step.kind);
-            let items = BodyItems::Map {
+            let key = ((**name).into(), place.segment.kind);
+            let items = BodyPayload::Map {
                 values: Vec::new(),
                 children: vec![MapItem { key, sibling }],
             };

@@ -1,12 +1,12 @@
 //! Steps read from bytes.
 
-use super::decoded::{Decoded, Written};
-use super::{flags_of, is_step, MANY, PLACE, REMOVED, SEQUENCE, TALLY, TEXT, THING, VALUE};
+use super::decoded::{DecodedContent, DecodedOp};
+use super::{flags_of, is_compact, CONTENT, MANY, PLACE, REMOVED, SEQUENCE, TALLY, TEXT, VALUE};
 use super::{
-    Made, Seen, Who, BESIDE, CHARACTER, ELEMENT, EPOCH, FIRST, LIST, MINUTE, NOTHING, OTHERS,
-    OTHER_BYTES,
+    CreatedContainers, Dependency, OpContext, CHARACTER, ELEMENT, EPOCH, FIRST, IMPLICIT_PATH,
+    LIST, MINUTE, NOTHING, OTHERS, OTHER_BYTES,
 };
-use crate::codec::containers::Order;
+use crate::codec::containers::OrderCheck;
 use crate::codec::items::{kind_of, read_key};
 use crate::codec::names::read_counter;
 use crate::codec::removals::DOT_RUN_BYTES;
@@ -15,14 +15,14 @@ use crate::codec::value;
 use crate::codec::varint::{DecodeError, Reader};
 use crate::container::cell::Cell;
 use crate::counter::Tally;
-use crate::document::{self, Key, Place};
+use crate::document::{self, Key, TableEntry};
 use crate::limits::Limit;
 use crate::sequence::content;
 use crate::sequence::link::RunLink;
-use crate::{limits, Dot, DotRun, Kind, Minute, ReplicaId, Sibling, Stamp};
+use crate::{limits, Dot, DotRun, Kind, Minute, ReplicaId, Sibling, Timestamp};
 use smallvec::SmallVec;
 
-impl Who {
+impl OpContext {
     fn read_replica(&self, input: &mut Reader<'_>) -> Result<ReplicaId, DecodeError> {
         if self.others.is_empty() {
             return Ok(self.own);
@@ -94,7 +94,7 @@ impl Who {
     }
 }
 
-fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Stamp, DecodeError> {
+fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Timestamp, DecodeError> {
     let read = |input: &mut Reader<'_>| Ok(u16::from_le_bytes([input.byte()?, input.byte()?]));
     let (mut within, mut counter) = (read(input)?, 0);
     if within == MINUTE {
@@ -107,11 +107,11 @@ fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Stamp, DecodeErr
     if within >= MINUTE {
         return Err(input.error("timestamp outside the header's minute"));
     }
-    Ok(Stamp::new(minute.millis() + u64::from(within), counter))
+    Ok(Timestamp::new(minute.millis() + u64::from(within), counter))
 }
 
 /// Reads what follows the first byte, up to the first run that is removed: a step that writes nothing.
-fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<Decoded<'a>, DecodeError> {
+fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<DecodedOp<'a>, DecodeError> {
     let own = ReplicaId::new(input.u64_le()?);
     let is_first = flags & FIRST != 0;
     let seen = if is_first { 0 } else { input.varint()? };
@@ -123,30 +123,30 @@ fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<Decoded<'a>, Decod
     } else {
         read_others(input, own, seen)?
     };
-    let who = Who { own, seen, others };
+    let context = OpContext { own, seen, others };
     let minute = input.raw(3)?.iter().rev();
     let minute = minute.fold(0, |minute, &byte| minute << 8 | u32::from(byte));
     let minute = Minute::new(EPOCH + minute);
     let mut removed = SmallVec::new();
     if flags & REMOVED != 0 {
-        removed.push(who.read_removed(input)?);
+        removed.push(context.read_removed(input)?);
     }
-    Ok(Decoded {
+    Ok(DecodedOp {
         last: Dot::new(own, seen + 1),
-        who,
+        context,
         minute,
         removed,
         path: Vec::new(),
-        made: Made::default(),
-        written: Written::Nothing,
+        made: CreatedContainers::default(),
+        written: DecodedContent::Nothing,
     })
 }
 
-impl<'a> Decoded<'a> {
+impl<'a> DecodedOp<'a> {
     /// The step that these bytes are, if they are one that is not compressed.
     pub(crate) fn of(bytes: &'a [u8]) -> Option<Self> {
         let mut input = Reader::new(bytes);
-        let first = input.byte().ok().filter(|&first| is_step(first))?;
+        let first = input.byte().ok().filter(|&first| is_compact(first))?;
         let step = read(&mut input, first).ok()?;
         (input.remaining() == 0).then_some(step)
     }
@@ -156,16 +156,16 @@ impl<'a> Decoded<'a> {
 pub(in crate::codec) fn read<'a>(
     input: &mut Reader<'a>,
     first: u8,
-) -> Result<Decoded<'a>, DecodeError> {
+) -> Result<DecodedOp<'a>, DecodeError> {
     let (flags, is_several) = flags_of(first);
     let mut step = read_head(input, flags)?;
     if is_several {
-        for run in step.who.read_more_removed(input)? {
+        for run in step.context.read_more_removed(input)? {
             step.removed.push(run);
         }
     }
     let removes = !step.removed.is_empty();
-    let kind = match (flags & SEQUENCE, flags & THING) {
+    let kind = match (flags & SEQUENCE, flags & CONTENT) {
         (TEXT | CHARACTER, _) => Some(Kind::Text),
         (LIST, _) => Some(Kind::List),
         (_, VALUE) => Some(Kind::Map),
@@ -175,23 +175,23 @@ pub(in crate::codec) fn read<'a>(
         _ => return Err(input.error("invalid compact delta")),
     };
     if let Some(kind) = kind {
-        let (path, made) = read_path(input, &step.who, kind)?;
+        let (path, made) = read_path(input, &step.context, kind)?;
         if made != 0 && removes {
             return Err(input.error("invalid compact delta"));
         }
         let stamp = if made != 0 || matches!(kind, Kind::Map | Kind::Set) {
             read_stamp(input, step.minute)?
         } else {
-            Stamp::new(step.minute.millis(), 0)
+            Timestamp::new(step.minute.millis(), 0)
         };
-        (step.path, step.made) = (path, Made::new(made, stamp));
-        step.written = read_thing(input, &step, (kind, flags), stamp)?;
-        if step.path.is_empty() && !step.thing().is_beside(step.made) {
+        (step.path, step.made) = (path, CreatedContainers::new(made, stamp));
+        step.written = read_op_content(input, &step, (kind, flags), stamp)?;
+        if step.path.is_empty() && !step.op_content().has_implicit_path(step.made) {
             return Err(input.error("invalid compact delta"));
         }
         // Of a sequence the removal takes a dot of its own.
         let removal = u64::from(removes && matches!(kind, Kind::Text | Kind::List));
-        step.last.seq = step.who.seen + step.written.len() + step.made.len() + removal;
+        step.last.seq = step.context.seen + step.written.len() + step.made.len() + removal;
         if step.last.seq > limits::SEQ_MAX {
             return Err(input.error("seq out of range"));
         }
@@ -206,10 +206,10 @@ fn read_others(
     input: &mut Reader<'_>,
     own: ReplicaId,
     seen: u64,
-) -> Result<SmallVec<[Seen; 1]>, DecodeError> {
+) -> Result<SmallVec<[Dependency; 1]>, DecodeError> {
     let count = input.count_within(2 * limits::REPLICAS_MAX, Limit::Replicas, OTHER_BYTES)?;
     let mut known = usize::from(seen > 0);
-    let mut others: SmallVec<[Seen; 1]> = SmallVec::new();
+    let mut others: SmallVec<[Dependency; 1]> = SmallVec::new();
     for _ in 0..count {
         let other = ReplicaId::new(input.u64_le()?);
         let is_next = others.last().is_none_or(|&(last, _)| last < other);
@@ -236,14 +236,14 @@ fn read_others(
 /// each that is made.
 fn read_path(
     input: &mut Reader<'_>,
-    who: &Who,
+    context: &OpContext,
     last: Kind,
-) -> Result<(Vec<Place>, u64), DecodeError> {
-    let mut order = Order::default();
+) -> Result<(Vec<TableEntry>, u64), DecodeError> {
+    let mut order = OrderCheck::default();
     let (mut table, mut made) = (Vec::new(), 0u64);
     loop {
         let code = input.varint()?;
-        if code == BESIDE && table.is_empty() {
+        if code == IMPLICIT_PATH && table.is_empty() {
             return Ok((table, 0));
         }
         let is_last = code & 1 == 0;
@@ -258,7 +258,7 @@ fn read_path(
             }
             Key::from(name)
         } else {
-            Key::Element(who.read_dot(input)?)
+            Key::Element(context.read_dot(input)?)
         };
         let kind = if is_last {
             last
@@ -266,12 +266,12 @@ fn read_path(
             let code = input.byte()?;
             kind_of(code, input)?
         };
-        let place = Place {
+        let place = TableEntry {
             parent: table.len() as u32,
-            step: document::Step { key, kind },
+            segment: document::PathSegment { key, kind },
         };
         // A root container is in order wherever it stands alone.
-        if is_last && table.is_empty() && matches!(place.step.key, Key::Name(_)) {
+        if is_last && table.is_empty() && matches!(place.segment.key, Key::Name(_)) {
             return Ok((vec![place], made));
         }
         order.add(input, &table, &place, is_last)?;
@@ -299,18 +299,18 @@ fn read_typed<'a>(input: &mut Reader<'a>, flags: u8) -> Result<(&'a str, usize),
 }
 
 /// What a step writes, of which all before that was read.
-fn read_thing<'a>(
+fn read_op_content<'a>(
     input: &mut Reader<'a>,
-    step: &Decoded<'_>,
+    step: &DecodedOp<'_>,
     (kind, flags): (Kind, u8),
-    stamp: Stamp,
-) -> Result<Written<'a>, DecodeError> {
-    let (who, minute) = (&step.who, step.minute);
-    let dot = Dot::new(who.own, who.seen + 1);
+    stamp: Timestamp,
+) -> Result<DecodedContent<'a>, DecodeError> {
+    let (context, minute) = (&step.context, step.minute);
+    let dot = Dot::new(context.own, context.seen + 1);
     Ok(match kind {
         Kind::Text | Kind::List => {
             let place = flags & PLACE;
-            let parent = read_parent(input, who, dot, place)?;
+            let parent = read_parent(input, context, dot, place)?;
             let link = |len: usize| RunLink {
                 dots: DotRun {
                     start: dot,
@@ -322,10 +322,10 @@ fn read_thing<'a>(
             };
             let run = if kind == Kind::Text {
                 let (text, len) = read_typed(input, flags)?;
-                Written::Text(link(len), text)
+                DecodedContent::Text(link(len), text)
             } else {
                 let cells = read_cells(input)?;
-                Written::List(link(cells.len()), cells.into())
+                DecodedContent::List(link(cells.len()), cells.into())
             };
             if run.len() == 0 {
                 return Err(input.error("empty run"));
@@ -334,18 +334,18 @@ fn read_thing<'a>(
         }
         Kind::Map => {
             let (key, value) = (read_key(input)?, value::read(input)?);
-            Written::Value(key, Sibling { dot, stamp, value })
+            DecodedContent::Value(key, Sibling { dot, stamp, value })
         }
         Kind::Set => {
             let value = ();
-            Written::Element(value::read(input)?, Sibling { dot, stamp, value })
+            DecodedContent::Element(value::read(input)?, Sibling { dot, stamp, value })
         }
         Kind::Counter => {
             let (up, down) = (input.varint()?, input.varint()?);
             if up.max(down) > limits::COUNTER_MAX {
                 return Err(input.exceeds(Limit::Counter));
             }
-            Written::Tally(Tally {
+            DecodedContent::Tally(Tally {
                 dot,
                 minute,
                 up,
@@ -374,15 +374,15 @@ fn read_cells(input: &mut Reader<'_>) -> Result<Vec<Cell>, DecodeError> {
 
 fn read_parent(
     input: &mut Reader<'_>,
-    who: &Who,
+    context: &OpContext,
     start: Dot,
     place: u8,
 ) -> Result<Option<Dot>, DecodeError> {
-    let before = Dot::new(who.own, start.seq - 1);
+    let before = Dot::new(context.own, start.seq - 1);
     let parent = match place {
         TOP => return Ok(None),
         NEXT => Some(before).filter(|before| before.seq > 0),
-        _ => Some(who.read_dot(input)?).filter(|&parent| place == LEFT || parent != before),
+        _ => Some(context.read_dot(input)?).filter(|&parent| place == LEFT || parent != before),
     };
     parent
         .map(Some)

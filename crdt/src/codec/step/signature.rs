@@ -1,7 +1,7 @@
-//! [`Signature`]: what steps of one writer have in common, and need not say again to who has heard the last one.
+//! [`OpHeader`]: what steps of one writer have in common, and need not say again to who has heard the last one.
 
-use super::{flags_of, is_step, FIRST, OTHERS};
-use crate::codec::input::Input;
+use super::{flags_of, is_compact, FIRST, OTHERS};
+use crate::codec::input::RawReader;
 use crate::ReplicaId;
 
 /// Bytes of a replica's id, and how many of them stay in a step that is not signed.
@@ -17,7 +17,7 @@ const MINUTE: usize = 3;
 /// and the seq at which it ended.
 ///
 /// ```
-/// use driftwood_crdt::{codec::Signature, Doc, ReplicaId};
+/// use driftwood_crdt::{codec::OpHeader, Doc, ReplicaId};
 /// let mut doc = Doc::new(ReplicaId::new(7));
 /// let mut typed = |at, letter| {
 ///     let mut edit = doc.edit(1_700_000_000_000);
@@ -25,20 +25,20 @@ const MINUTE: usize = 3;
 ///     edit.commit_encoded()
 /// };
 /// let (first, next) = (typed(0, "h"), typed(1, "i"));
-/// let (signature, _) = Signature::of(&first).expect("a step");
-/// let (same, seen) = Signature::of(&next).expect("a step");
+/// let (signature, _) = OpHeader::of(&first).expect("a step");
+/// let (same, seen) = OpHeader::of(&next).expect("a step");
 /// assert_eq!(same, signature);
-/// let unsigned = Signature::leave_out(&next).expect("a step");
+/// let unsigned = OpHeader::strip(&next).expect("a step");
 /// assert_eq!(unsigned.len(), next.len() - 10);
-/// assert_eq!(signature.sign(&unsigned, seen), Some(next));
+/// assert_eq!(signature.restore(&unsigned, seen), Some(next));
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Signature {
+pub struct OpHeader {
     id: [u8; ID],
     minute: [u8; MINUTE],
 }
 
-impl Signature {
+impl OpHeader {
     /// That of a delta's bytes, and the seq of its replica's change before, which may be 0; `None` if they are no step. What
     /// follows the minute is not looked at.
     pub fn of(delta: &[u8]) -> Option<(Self, u64)> {
@@ -54,19 +54,19 @@ impl Signature {
     }
 
     /// Whether steps of both begin alike once they are not signed.
-    pub fn has_initial_of(self, other: Self) -> bool {
+    pub fn has_same_prefix(self, other: Self) -> bool {
         self.id[..INITIAL] == other.id[..INITIAL]
     }
 
     /// A step without its signature; `None` as of [`Self::of`].
-    pub fn leave_out(step: &[u8]) -> Option<Vec<u8>> {
+    pub fn strip(step: &[u8]) -> Option<Vec<u8>> {
         let (_, at) = read_head(step, ID)?;
         let rest = step.get(at + MINUTE..)?;
         Some(joined(&[&step[..=INITIAL], &step[1 + ID..at], rest]))
     }
 
     /// The step of which this was left out; `None` if it has another initial, or does not follow the change with seq `seen`.
-    pub fn sign(self, unsigned: &[u8], seen: u64) -> Option<Vec<u8>> {
+    pub fn restore(self, unsigned: &[u8], seen: u64) -> Option<Vec<u8>> {
         let (_, at) = read_head(unsigned, INITIAL).filter(|&(its, _)| its == seen)?;
         let (head, rest) = unsigned.split_at(at);
         let (start, between) = head.split_at(1 + INITIAL);
@@ -77,9 +77,9 @@ impl Signature {
 
 /// The seq before a step that has so many bytes of an id, and where its minute is, or would be.
 fn read_head(step: &[u8], id: usize) -> Option<(u64, usize)> {
-    let (flags, _) = flags_of(*step.first().filter(|&&first| is_step(first))?);
-    let mut input = Input(step.get(1 + id..)?);
-    let mut number_if = |is_there| if is_there { input.varint() } else { Some(0) };
+    let (flags, _) = flags_of(*step.first().filter(|&&first| is_compact(first))?);
+    let mut input = RawReader(step.get(1 + id..)?);
+    let mut number_if = |is_present| if is_present { input.varint() } else { Some(0) };
     let seen = number_if(flags & FIRST == 0)?;
     for _ in 0..number_if(flags & OTHERS != 0)? {
         input.raw::<ID>()?;
@@ -105,7 +105,7 @@ mod tests {
     type Write = fn(&mut Edit<'_>) -> Result<(), EditError>;
 
     /// Steps of every kind, of two who write in turn and so name each other.
-    fn steps() -> Vec<Vec<u8>> {
+    fn compact_deltas() -> Vec<Vec<u8>> {
         let writes: [Write; 9] = [
             |edit| edit.text("t").insert(0, "a bright cold day"),
             |edit| edit.text("t").insert(3, "é"),
@@ -122,7 +122,7 @@ mod tests {
             let mut edit = docs[0].edit(1_700_000_000_000 + turn * 40_000);
             write(&mut edit).expect("it fits");
             let step = edit.commit_encoded();
-            docs[1].merge_quietly(&step).expect("the next one");
+            docs[1].merge_without_events(&step).expect("the next one");
             docs.swap(0, 1);
             step
         });
@@ -131,32 +131,32 @@ mod tests {
 
     #[test]
     fn what_is_left_out_and_put_back_is_the_step() {
-        for step in steps() {
-            let (signature, seen) = Signature::of(&step).expect("a step");
+        for step in compact_deltas() {
+            let (signature, seen) = OpHeader::of(&step).expect("a step");
             let (from, to) = Delta::span(&step).expect("a delta");
             assert_eq!(from.get(signature.replica()), seen);
             assert!(to.get(signature.replica()) > seen);
-            let unsigned = Signature::leave_out(&step).expect("a step");
+            let unsigned = OpHeader::strip(&step).expect("a step");
             assert_eq!(unsigned.len() + 10, step.len());
-            assert_eq!(signature.sign(&unsigned, seen + 1), None);
+            assert_eq!(signature.restore(&unsigned, seen + 1), None);
             let mut other = signature;
             other.id[0] ^= 1;
-            assert_eq!(other.sign(&unsigned, seen), None);
-            assert_eq!(signature.sign(&unsigned, seen), Some(step));
+            assert_eq!(other.restore(&unsigned, seen), None);
+            assert_eq!(signature.restore(&unsigned, seen), Some(step));
         }
     }
 
     #[test]
     fn whatever_has_a_signature_comes_back_as_it_was() {
-        for step in steps() {
+        for step in compact_deltas() {
             for (at, bit) in (0..step.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
                 let mut bytes = step.clone();
                 bytes[at] ^= 1 << bit;
                 for bytes in [&bytes[..], &bytes[..at]] {
-                    let both = Signature::of(bytes).zip(Signature::leave_out(bytes));
-                    assert_eq!(both.is_some(), Signature::of(bytes).is_some());
+                    let both = OpHeader::of(bytes).zip(OpHeader::strip(bytes));
+                    assert_eq!(both.is_some(), OpHeader::of(bytes).is_some());
                     if let Some(((signature, seen), unsigned)) = both {
-                        assert_eq!(signature.sign(&unsigned, seen).as_deref(), Some(bytes));
+                        assert_eq!(signature.restore(&unsigned, seen).as_deref(), Some(bytes));
                     }
                 }
             }
@@ -169,6 +169,6 @@ mod tests {
         let mut edit = doc.edit(1_700_000_000_000);
         edit.map("m").set("a", 1).expect("a value");
         edit.map("m").set("b", 2).expect("a value");
-        assert_eq!(Signature::of(&edit.commit_encoded()), None);
+        assert_eq!(OpHeader::of(&edit.commit_encoded()), None);
     }
 }

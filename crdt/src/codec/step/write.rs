@@ -1,8 +1,8 @@
 //! Steps as bytes.
 
 use super::{
-    is_one, Step, Thing, Who, BESIDE, EPOCH, FIRST, MANY, MINUTE, OTHERS, OTHER_BYTES, REMOVED,
-    SEVERAL, STEP,
+    is_one, CompactOp, OpContent, OpContext, COMPACT, EPOCH, FIRST, IMPLICIT_PATH, MANY, MINUTE,
+    OTHERS, OTHER_BYTES, REMOVED, SEVERAL,
 };
 use crate::codec::items::kind_code;
 use crate::codec::removals::DOT_RUN_BYTES;
@@ -10,72 +10,76 @@ use crate::codec::value;
 use crate::codec::varint::Writer;
 use crate::container::cell::{Cell, CellRef};
 use crate::document::{self, Key};
-use crate::{Delta, Dot, DotRun, Stamp, Value};
+use crate::{Delta, Dot, DotRun, Timestamp, Value};
 
-impl Step<'_> {
+impl CompactOp<'_> {
     /// Writes the step that the delta is.
     pub(in crate::codec) fn write(&self, delta: &Delta, out: &mut Writer) {
         let table = &delta.items.table;
         self.write_head(out);
-        if table.is_empty() && self.is_beside() {
-            Self::write_beside(out);
+        if table.is_empty() && self.has_implicit_path() {
+            Self::write_implicit_path(out);
         }
         for (at, place) in table.iter().enumerate() {
-            self.write_place(&place.step, at, at + 1 == table.len(), out);
+            self.write_place(&place.segment, at, at + 1 == table.len(), out);
         }
-        self.write_thing(out);
+        self.write_op_content(out);
     }
 
     /// Writes all up to the path.
     pub(crate) fn write_head(&self, out: &mut Writer) {
-        let Self { who, thing, .. } = self;
+        let Self {
+            context,
+            op_content,
+            ..
+        } = self;
         let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
-        let (names_others, first) = (!who.others.is_empty(), flag(FIRST, who.seen == 0));
+        let (names_others, first) = (!context.others.is_empty(), flag(FIRST, context.seen == 0));
         out.byte(match self.more {
             [] => {
                 let removed = flag(REMOVED, self.removed.is_some());
-                STEP | flag(OTHERS, names_others) | removed | first | thing.code()
+                COMPACT | flag(OTHERS, names_others) | removed | first | op_content.code()
             }
-            _ => SEVERAL | flag(OTHERS >> 1, names_others) | first | thing.code(),
+            _ => SEVERAL | flag(OTHERS >> 1, names_others) | first | op_content.code(),
         });
-        out.u64_le(who.own.get());
-        if who.seen > 0 {
-            out.varint(who.seen);
+        out.u64_le(context.own.get());
+        if context.seen > 0 {
+            out.varint(context.seen);
         }
-        if !who.others.is_empty() {
-            out.count(who.others.len(), OTHER_BYTES);
-            for &(other, seen) in &*who.others {
+        if !context.others.is_empty() {
+            out.count(context.others.len(), OTHER_BYTES);
+            for &(other, seen) in &*context.others {
                 out.u64_le(other.get());
                 out.varint(seen);
             }
         }
         out.raw(&(self.minute.get() - EPOCH).to_le_bytes()[..3]);
         if let Some(run) = self.removed {
-            who.write_removed(out, run);
+            context.write_removed(out, run);
         }
         if !self.more.is_empty() {
             out.count(self.more.len(), DOT_RUN_BYTES);
             for run in self.more {
-                who.write_dot(out, run.start);
+                context.write_dot(out, run.start);
                 out.varint(run.len);
             }
         }
     }
 
     /// Whether the container is that of what the thing hangs on, so that it need not be named.
-    pub(crate) fn is_beside(&self) -> bool {
-        self.thing.is_beside(self.made)
+    pub(crate) fn has_implicit_path(&self) -> bool {
+        self.op_content.has_implicit_path(self.made)
     }
 
     /// Writes what says so, in the place of the path.
-    pub(crate) fn write_beside(out: &mut Writer) {
-        out.varint(BESIDE);
+    pub(crate) fn write_implicit_path(out: &mut Writer) {
+        out.varint(IMPLICIT_PATH);
     }
 
     /// Writes the container at a place of the path, from 0.
     pub(crate) fn write_place(
         &self,
-        step: &document::Step,
+        step: &document::PathSegment,
         at: usize,
         is_last: bool,
         out: &mut Writer,
@@ -89,7 +93,7 @@ impl Step<'_> {
             }
             Key::Element(dot) => {
                 out.varint(2 | more);
-                self.who.write_dot(out, *dot);
+                self.context.write_dot(out, *dot);
             }
         }
         if !is_last {
@@ -98,18 +102,18 @@ impl Step<'_> {
     }
 
     /// Writes what follows the path.
-    pub(crate) fn write_thing(&self, out: &mut Writer) {
-        if let (Some(stamp), None) = (self.made.stamp(), self.thing.stamp()) {
+    pub(crate) fn write_op_content(&self, out: &mut Writer) {
+        if let (Some(stamp), None) = (self.made.stamp(), self.op_content.stamp()) {
             write_stamp(out, stamp);
         }
-        if let Some(dot) = self.thing.parent() {
-            self.who.write_dot(out, dot);
+        if let Some(dot) = self.op_content.parent() {
+            self.context.write_dot(out, dot);
         }
-        match self.thing {
-            Thing::Nothing => {}
-            Thing::Text(_, text) if is_one(text) => out.raw(text.as_bytes()),
-            Thing::Text(_, text) => out.str(text),
-            Thing::List(_, cells) => {
+        match self.op_content {
+            OpContent::Nothing => {}
+            OpContent::Text(_, text) if is_one(text) => out.raw(text.as_bytes()),
+            OpContent::Text(_, text) => out.str(text),
+            OpContent::List(_, cells) => {
                 if cells.len() > 1 {
                     out.byte(MANY);
                     out.count(cells.len(), value::VALUE_BYTES);
@@ -122,23 +126,23 @@ impl Step<'_> {
                     }
                 }
             }
-            Thing::Value(key, sibling) => {
+            OpContent::Value(key, sibling) => {
                 write_stamp(out, sibling.stamp);
                 out.str(key);
                 value::write(out, &sibling.value);
             }
-            Thing::Element(element, sibling) => {
+            OpContent::Element(element, sibling) => {
                 write_stamp(out, sibling.stamp);
                 value::write(out, element);
             }
-            Thing::Tally(tally) => {
+            OpContent::Tally(tally) => {
                 out.varint(tally.up);
                 out.varint(tally.down);
             }
         }
     }
 }
-impl Who {
+impl OpContext {
     /// The number of the replica, and the seq, which is counted back from the step if the dot is the own one's.
     fn short(&self, dot: Dot) -> (u64, u64) {
         if dot.replica == self.own {
@@ -172,7 +176,7 @@ impl Who {
     }
 }
 /// The part of a stamp after its minute. What stands for no millisecond says that a counter comes, which is rare.
-fn write_stamp(out: &mut Writer, stamp: Stamp) {
+fn write_stamp(out: &mut Writer, stamp: Timestamp) {
     let within = (stamp.millis() % u64::from(MINUTE)) as u16;
     if stamp.counter() > 0 {
         out.raw(&MINUTE.to_le_bytes());

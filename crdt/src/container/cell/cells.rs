@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{Cell, Moved};
+use super::{Cell, MoveOp};
 use crate::plain::plain;
 use crate::sequence::content::{even, Content, Extent, Unit};
 use crate::{Dot, Value};
@@ -44,7 +44,7 @@ impl<'a> CellRef<'a> {
     }
 
     /// Where it moves an element or a node to, if it is a place.
-    pub(crate) fn place(self) -> Option<&'a Moved> {
+    pub(crate) fn place(self) -> Option<&'a MoveOp> {
         match self {
             Self::Any(Cell::Place(moved)) => Some(moved),
             _ => None,
@@ -263,8 +263,8 @@ impl Content for Cells {
         Self::Any(cells)
     }
 
-    fn tell(view: CellsView<'_>, told: &mut usize) {
-        *told += view.len();
+    fn tell(view: CellsView<'_>, event: &mut usize) {
+        *event += view.len();
     }
 
     fn elements_in(&self, _: usize, _: Unit, offset: usize) -> Option<usize> {

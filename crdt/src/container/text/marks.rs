@@ -1,19 +1,19 @@
 //! The marks of a text by name: setting them, and what they make of the text.
 
-use super::{Anchor, Expand, Places, Segment, Span, TextBody, EMBED, EMBED_CHAR};
+use super::{Anchor, Expand, MarkPositions, MarkSpan, Segment, TextBody, EMBED, EMBED_CHAR};
 use crate::limits::MARKS_SHOWN_MAX;
 use crate::ordered::{BTreeMap, BTreeSet};
 use crate::plain::plain;
 use crate::sequence::content::Extent;
 use crate::sequence::run::Side;
-use crate::{Change, Dot, MvRegister, Stamp, Value};
+use crate::{Change, Dot, MvRegister, Timestamp, Value};
 
 impl TextBody {
     /// Marks a range; [`Value::Null`] takes the mark away. Nothing is written where nothing would
     /// change by it. `places` has at least those of the name, and is kept up to date.
     pub(crate) fn mark(
         &mut self,
-        places: &mut Places,
+        places: &mut MarkPositions,
         range: (Extent, Extent),
         name: &str,
         (value, expand): (Value, Expand),
@@ -51,7 +51,7 @@ impl TextBody {
             is_covered
         });
         if value != Value::Null || beyond || name == EMBED {
-            let span = Span {
+            let span = MarkSpan {
                 name: name.to_owned(),
                 start,
                 end,
@@ -75,12 +75,12 @@ impl TextBody {
     }
 
     /// The spans of a name, in order.
-    pub(super) fn spans_named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Span> {
+    pub(super) fn spans_named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a MarkSpan> {
         let nowhere = Anchor {
             at: None,
             side: Side::Left,
         };
-        let first = Span {
+        let first = MarkSpan {
             name: name.to_owned(),
             start: nowhere,
             end: nowhere,
@@ -106,14 +106,14 @@ impl TextBody {
     /// of one name. Only those that cover something.
     pub(crate) fn placed_marks<'a>(
         &self,
-        marks: &mut dyn Iterator<Item = (&'a Span, &'a MvRegister<Value>)>,
-    ) -> Vec<PlacedMark<'a>> {
+        marks: &mut dyn Iterator<Item = (&'a MarkSpan, &'a MvRegister<Value>)>,
+    ) -> Vec<ResolvedMark<'a>> {
         let spans = marks.filter_map(|(span, register)| {
             let (start, end) = (self.resolve(span.start)?, self.resolve(span.end)?);
             (start.chars < end.chars).then_some((span, register, start, end))
         });
         let marks = spans.flat_map(|(span, register, start, end)| {
-            register.siblings().iter().map(move |sibling| PlacedMark {
+            register.siblings().iter().map(move |sibling| ResolvedMark {
                 name: &span.name,
                 start,
                 end,
@@ -133,7 +133,7 @@ impl TextBody {
     /// As [`Self::segments`], from a place up to another one.
     pub(crate) fn segments_in(
         &self,
-        places: &Places,
+        places: &MarkPositions,
         (from, to): (Extent, Extent),
     ) -> Vec<Segment> {
         let spans = places.covering((from.chars, to.chars));
@@ -144,7 +144,11 @@ impl TextBody {
 }
 
 /// The text of a range as pieces, with the marks that cover something of it.
-fn segments_of(text: &str, (from, to): (Extent, Extent), marks: &[PlacedMark<'_>]) -> Vec<Segment> {
+fn segments_of(
+    text: &str,
+    (from, to): (Extent, Extent),
+    marks: &[ResolvedMark<'_>],
+) -> Vec<Segment> {
     let mut cuts: BTreeMap<usize, Vec<(bool, usize)>> = BTreeMap::new();
     for (number, mark) in marks.iter().enumerate() {
         for (opens, at) in [(true, mark.start), (false, mark.end)] {
@@ -153,7 +157,7 @@ fn segments_of(text: &str, (from, to): (Extent, Extent), marks: &[PlacedMark<'_>
         }
     }
     cuts.entry(to.chars).or_default();
-    let mut open: BTreeMap<&str, BTreeSet<(Rank, usize)>> = BTreeMap::new();
+    let mut open: BTreeMap<&str, BTreeSet<(MarkPriority, usize)>> = BTreeMap::new();
     let mut shown: BTreeMap<&str, &Value> = BTreeMap::new();
     let mut segments = Vec::new();
     let mut rest = text.chars();
@@ -186,15 +190,15 @@ fn segments_of(text: &str, (from, to): (Extent, Extent), marks: &[PlacedMark<'_>
 }
 
 /// What decides which of several marks of one name counts.
-pub(super) type Rank = (u32, Stamp, Dot);
+pub(super) type MarkPriority = (u32, Timestamp, Dot);
 
 /// A mark and where it is.
 #[derive(Clone, Debug)]
-pub(crate) struct PlacedMark<'a> {
+pub(crate) struct ResolvedMark<'a> {
     pub(crate) name: &'a str,
     pub(crate) start: Extent,
     pub(crate) end: Extent,
-    pub(crate) rank: Rank,
+    pub(crate) rank: MarkPriority,
     pub(crate) value: &'a Value,
 }
 

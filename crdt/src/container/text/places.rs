@@ -1,36 +1,36 @@
 //! Where the marks of a text are: what takes long to look up, and little to keep.
 
-use super::marks::Rank;
-use super::{Anchor, Span, TextBody, EMBED};
+use super::marks::MarkPriority;
+use super::{Anchor, MarkSpan, TextBody, EMBED};
 use crate::ordered::{BTreeMap, BTreeSet};
 use crate::{Marks, MvRegister, Value};
 
 /// A mark, and from which to which character it is.
-type Placed = ((usize, usize), Span);
+type MarkRange = ((usize, usize), MarkSpan);
 
 /// The spans of marks, and from which to which character each is: neighbours together, so that most are passed over.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Places {
-    parts: Vec<Part>,
+pub(crate) struct MarkPositions {
+    parts: Vec<MarkGroup>,
     /// How many merges they were shifted for since somebody asked for them.
-    pub(crate) unasked: u32,
+    pub(crate) unused_for: u32,
 }
 
 /// Marks that begin near each other.
 #[derive(Clone, Debug)]
-struct Part {
+struct MarkGroup {
     /// They are not outside of this.
     bounds: (usize, usize),
     /// How much further each is than it says, wrapping: text in front of all moves them at once.
     further: usize,
-    marks: Vec<Placed>,
+    marks: Vec<MarkRange>,
 }
 
 /// So many may be taken apart; fewer in debug builds, so that small tests have several parts.
 const PART_MIN: usize = if cfg!(debug_assertions) { 4 } else { 64 };
 
-impl Part {
-    fn new(marks: Vec<Placed>) -> Self {
+impl MarkGroup {
+    fn new(marks: Vec<MarkRange>) -> Self {
         let mut bounds = (usize::MAX, 0);
         for &((start, end), _) in &marks {
             // What covers nothing may end before it begins.
@@ -44,7 +44,7 @@ impl Part {
     }
 
     /// The marks, each where it says.
-    fn marks_mut(&mut self) -> &mut Vec<Placed> {
+    fn marks_mut(&mut self) -> &mut Vec<MarkRange> {
         let further = std::mem::take(&mut self.further);
         if further != 0 {
             for ((start, end), _) in &mut self.marks {
@@ -56,7 +56,7 @@ impl Part {
     }
 
     /// Each mark and where it is.
-    fn marks(&self) -> impl Iterator<Item = ((usize, usize), &Span)> {
+    fn marks(&self) -> impl Iterator<Item = ((usize, usize), &MarkSpan)> {
         let place = |place: usize| place.wrapping_add(self.further);
         let marks = self.marks.iter();
         marks.map(move |((start, end), span)| ((place(*start), place(*end)), span))
@@ -82,25 +82,25 @@ impl Part {
     }
 }
 
-impl Places {
+impl MarkPositions {
     pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
     /// The spans that cover something of a range.
-    pub(super) fn covering(&self, (start, end): (usize, usize)) -> impl Iterator<Item = &Span> {
+    pub(super) fn covering(&self, (start, end): (usize, usize)) -> impl Iterator<Item = &MarkSpan> {
         let parts = self.parts.iter();
         let near = parts.filter(move |part| part.is_near((start, end)));
-        let marks = near.flat_map(Part::marks);
+        let marks = near.flat_map(MarkGroup::marks);
         marks.filter_map(move |((from, to), span)| (from < end && start < to).then_some(span))
     }
 
-    pub(super) fn add(&mut self, range: (usize, usize), span: Span) {
+    pub(super) fn add(&mut self, range: (usize, usize), span: MarkSpan) {
         // Where that is does not matter but for how many are passed over.
         let after = self.parts.iter().rposition(|part| part.bounds.0 <= range.0);
         let at = after.unwrap_or_default();
         let Some(part) = self.parts.get_mut(at) else {
-            return self.parts.push(Part::new(vec![(range, span)]));
+            return self.parts.push(MarkGroup::new(vec![(range, span)]));
         };
         let (start, end) = range;
         part.bounds.0 = start.min(end).min(part.bounds.0);
@@ -119,7 +119,7 @@ impl Places {
     pub(super) fn take_near(
         &mut self,
         (start, end): (usize, usize),
-        mut is_taken: impl FnMut((usize, usize), &Span) -> bool,
+        mut is_taken: impl FnMut((usize, usize), &MarkSpan) -> bool,
     ) {
         for part in &mut self.parts {
             if !part.is_near((start, end)) {
@@ -138,17 +138,17 @@ impl Places {
 
 impl TextBody {
     /// Where the marks of a name are.
-    pub(crate) fn places_of(&self, name: &str) -> Places {
+    pub(crate) fn places_of(&self, name: &str) -> MarkPositions {
         self.places_among(&mut self.spans_named(name))
     }
 
     /// Where all marks are; O(marks · log n).
-    pub(crate) fn places(&self) -> Places {
+    pub(crate) fn places(&self) -> MarkPositions {
         self.places_among(&mut self.marks.iter().map(|(span, _)| span))
     }
 
-    fn places_among(&self, spans: &mut dyn Iterator<Item = &Span>) -> Places {
-        let mut places = Places::default();
+    fn places_among(&self, spans: &mut dyn Iterator<Item = &MarkSpan>) -> MarkPositions {
+        let mut places = MarkPositions::default();
         for span in spans {
             if let Some(range) = self.range_of(span) {
                 places.add(range, span.clone());
@@ -158,16 +158,16 @@ impl TextBody {
     }
 
     /// From which to which character a span is; O(log n).
-    pub(super) fn range_of(&self, span: &Span) -> Option<(usize, usize)> {
+    pub(super) fn range_of(&self, span: &MarkSpan) -> Option<(usize, usize)> {
         let (start, end) = (self.resolve(span.start)?, self.resolve(span.end)?);
         Some((start.chars, end.chars))
     }
 
     /// Whether that is where they are.
     #[cfg(debug_assertions)]
-    pub(crate) fn has_places(&self, places: &Places) -> bool {
-        fn sorted(places: &Places) -> Vec<((usize, usize), &Span)> {
-            let marks = places.parts.iter().flat_map(Part::marks);
+    pub(crate) fn has_places(&self, places: &MarkPositions) -> bool {
+        fn sorted(places: &MarkPositions) -> Vec<((usize, usize), &MarkSpan)> {
+            let marks = places.parts.iter().flat_map(MarkGroup::marks);
             let mut all: Vec<_> = marks.collect();
             all.sort();
             all
@@ -178,7 +178,7 @@ impl TextBody {
     /// Brings the places up to date after text was [put in the place](Self::replace) of a range that was so long.
     pub(crate) fn shift(
         &self,
-        places: &mut Places,
+        places: &mut MarkPositions,
         (at, deleted): (usize, usize),
         inserted: usize,
     ) {
@@ -211,7 +211,7 @@ impl TextBody {
                 place(start, span.start);
                 place(end, span.end);
             }
-            *part = Part::new(std::mem::take(&mut part.marks));
+            *part = MarkGroup::new(std::mem::take(&mut part.marks));
         }
         // Of what covers nothing the marks may have gone, there and at the ends of the text.
         let ends = [at, at + inserted, 0, len];
@@ -234,9 +234,9 @@ impl TextBody {
     /// Brings the places up to date after marks came and went in a range. `new` are those that came.
     pub(crate) fn renew(
         &self,
-        places: &mut Places,
+        places: &mut MarkPositions,
         range: (usize, usize),
-        mut new: BTreeSet<Span>,
+        mut new: BTreeSet<MarkSpan>,
     ) {
         places.take_near(range, |_, span| {
             new.remove(span);
@@ -251,7 +251,7 @@ impl TextBody {
     }
 
     /// The marks that the character at an offset has, but for what makes it an embed.
-    pub(crate) fn marks_at(&self, places: &Places, at: usize) -> Marks {
+    pub(crate) fn marks_at(&self, places: &MarkPositions, at: usize) -> Marks {
         // What was written last has the highest level, however much there is below.
         let mut levels: BTreeMap<&str, u32> = BTreeMap::new();
         let covering = || places.covering((at, at + 1));
@@ -259,7 +259,7 @@ impl TextBody {
             let highest = levels.entry(&span.name).or_default();
             *highest = span.level.max(*highest);
         }
-        let mut shown: BTreeMap<&str, (Rank, &Value)> = BTreeMap::new();
+        let mut shown: BTreeMap<&str, (MarkPriority, &Value)> = BTreeMap::new();
         for span in covering().filter(|span| levels.get(&*span.name) == Some(&span.level)) {
             let register = self.marks.register(span);
             for sibling in register.into_iter().flat_map(MvRegister::siblings) {

@@ -1,11 +1,11 @@
 //! Which node of a tree is where: made out of its cells, and kept right when a few of them change.
 
-use super::siblings::Siblings;
+use super::siblings::ChildList;
 use super::TreeBody;
 use crate::container::cell::Cell;
 use crate::container::Touched;
 use crate::ordered::{self, BTreeMap, BTreeSet};
-use crate::{guess, Dot, Stamp};
+use crate::{guess, Dot, Timestamp};
 use std::cmp::Ordering;
 
 /// Of more nodes than these, and than that part of all, it is quicker to make out all; fewer in debug builds, so that small tests
@@ -18,9 +18,9 @@ const NEAR: usize = if cfg!(debug_assertions) { 2 } else { 32 };
 
 /// Which node is where.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Shape {
-    spots: BTreeMap<Dot, Spot>,
-    children: BTreeMap<Option<Dot>, Siblings>,
+pub(crate) struct Hierarchy {
+    spots: BTreeMap<Dot, NodePosition>,
+    children: BTreeMap<Option<Dot>, ChildList>,
     /// The nodes of cycles that a place would have closed, and those above them: a move of one may change what gives way. That of
     /// another cannot, as each such cycle is still there.
     contested: BTreeSet<Dot>,
@@ -29,15 +29,15 @@ pub(crate) struct Shape {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Spot {
+struct NodePosition {
     under: Option<Dot>,
     /// The cell that says so, and in which order; a node that was kept has none.
     cell: Option<Dot>,
 }
 
-impl Shape {
+impl Hierarchy {
     /// Whether each node is where it was put last.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn has_no_overridden_moves(&self) -> bool {
         self.contested.is_empty() && self.waiting.is_empty()
     }
 
@@ -63,7 +63,7 @@ impl Shape {
 
     /// The nodes under one, or at the top, in order.
     pub(crate) fn children(&self, under: Option<Dot>) -> &[Dot] {
-        self.children.get(&under).map_or(&[], Siblings::as_slice)
+        self.children.get(&under).map_or(&[], ChildList::as_slice)
     }
 
     /// A node and all under it, parents first.
@@ -102,7 +102,7 @@ impl Shape {
         there
     }
 
-    fn insert(&mut self, node: Dot, spot: Spot, index: usize) {
+    fn insert(&mut self, node: Dot, spot: NodePosition, index: usize) {
         self.spots.insert(node, spot);
         self.children
             .entry(spot.under)
@@ -142,11 +142,11 @@ impl Roots {
 
 impl TreeBody {
     /// O(n log n).
-    pub(super) fn make_out(&self) -> Shape {
-        let mut shape = Shape::default();
+    pub(super) fn compute(&self) -> Hierarchy {
+        let mut shape = Hierarchy::default();
         // Moves count before what made a node once more, and that before what made it first.
-        let mut edges: Vec<(u8, Stamp, Dot, Dot, Option<Dot>)> = Vec::new();
-        let nowhere = Spot {
+        let mut edges: Vec<(u8, Timestamp, Dot, Dot, Option<Dot>)> = Vec::new();
+        let nowhere = NodePosition {
             under: None,
             cell: None,
         };
@@ -154,7 +154,7 @@ impl TreeBody {
             let node = cell.about().unwrap_or(dot);
             let (rank, stamp) = match cell {
                 Cell::Place(moved) => (2, moved.stamp),
-                _ => (u8::from(node != dot), Stamp::default()),
+                _ => (u8::from(node != dot), Timestamp::default()),
             };
             if cell.made().is_some() {
                 shape.spots.insert(node, nowhere);
@@ -182,7 +182,7 @@ impl TreeBody {
                 roots.0.insert(node, under);
             }
             let cell = Some(cell);
-            shape.spots.insert(node, Spot { under, cell });
+            shape.spots.insert(node, NodePosition { under, cell });
         }
         for mut at in refused {
             while let Some(node) = at.filter(|&node| shape.contested.insert(node)) {
@@ -192,7 +192,7 @@ impl TreeBody {
         for (dot, cell) in self.living() {
             let node = cell.about().unwrap_or(dot);
             let spot = shape.spots.get(&node).filter(|spot| spot.cell == Some(dot));
-            if let Some(&Spot { under, .. }) = spot {
+            if let Some(&NodePosition { under, .. }) = spot {
                 shape.children.entry(under).or_default().push(node);
             }
         }
@@ -214,13 +214,13 @@ impl TreeBody {
                 return;
             }
         }
-        self.reshuffles = self.reshuffles.wrapping_add(1);
+        self.rebuild_count = self.rebuild_count.wrapping_add(1);
     }
 
     /// `false` if it is not sure that all is right then.
-    fn settle_in(&self, shape: &mut Shape, nodes: &Touched<Dot>, index: Option<usize>) -> bool {
-        let is_there = |node: &&Dot| self.inside.contains(node) || self.is_alive(**node);
-        for &node in nodes.iter().filter(|node| !is_there(node)) {
+    fn settle_in(&self, shape: &mut Hierarchy, nodes: &Touched<Dot>, index: Option<usize>) -> bool {
+        let is_present = |node: &&Dot| self.inside.contains(node) || self.is_alive(**node);
+        for &node in nodes.iter().filter(|node| !is_present(node)) {
             // What was under it and stays would be at the top.
             let inside = shape.children(Some(node));
             if !inside.iter().all(|child| nodes.contains(child)) {
@@ -229,18 +229,18 @@ impl TreeBody {
             self.take_out(shape, node);
             shape.waiting.remove(&node);
         }
-        let mut there = nodes.iter().filter(is_there);
+        let mut there = nodes.iter().filter(is_present);
         if !there.all(|&node| self.put(shape, node, index)) {
             return false;
         }
-        for &node in nodes.iter().filter(|node| !is_there(node)) {
+        for &node in nodes.iter().filter(|node| !is_present(node)) {
             shape.children.remove(&Some(node));
         }
         true
     }
 
     /// Puts a node where its cells say. `false` if others may have to be put elsewhere then.
-    fn put(&self, shape: &mut Shape, node: Dot, index: Option<usize>) -> bool {
+    fn put(&self, shape: &mut Hierarchy, node: Dot, index: Option<usize>) -> bool {
         if !shape.has(node) && shape.waiting.values().any(|&gone| gone == node) {
             return false;
         }
@@ -263,14 +263,14 @@ impl TreeBody {
             }
             _ => self.index_of(shape, siblings, (node, cell), siblings.len()),
         };
-        shape.insert(node, Spot { under, cell }, index);
+        shape.insert(node, NodePosition { under, cell }, index);
         true
     }
 
     /// Where a node belongs that this cell speaks of, and where it is if it is there; it is looked for at `guess` first. O(log² n).
     fn index_of(
         &self,
-        shape: &Shape,
+        shape: &Hierarchy,
         siblings: &[Dot],
         (node, cell): (Dot, Option<Dot>),
         guess: usize,
@@ -286,8 +286,8 @@ impl TreeBody {
         })
     }
 
-    fn take_out(&self, shape: &mut Shape, node: Dot) {
-        let Some(&Spot { under, cell }) = shape.spots.get(&node) else {
+    fn take_out(&self, shape: &mut Hierarchy, node: Dot) {
+        let Some(&NodePosition { under, cell }) = shape.spots.get(&node) else {
             return;
         };
         let siblings = shape.children(under);
@@ -301,7 +301,7 @@ impl TreeBody {
     /// Checks that the shape was kept as it would be made out.
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_shape(&self) {
-        let (kept, fresh) = (self.shape(), self.make_out());
+        let (kept, fresh) = (self.shape(), self.compute());
         assert_eq!(
             kept.children
                 .iter()

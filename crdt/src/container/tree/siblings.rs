@@ -5,13 +5,13 @@ use crate::Dot;
 /// Inserting and removing moves what is before the place or what is after it, whichever is less: many put what is new first. In a
 /// browser, where what is loaded counts more than what is computed, always the latter.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Siblings {
+pub(super) struct ChildList {
     /// Behind some room.
     nodes: Vec<Dot>,
     room: usize,
 }
 
-impl Siblings {
+impl ChildList {
     pub(super) fn as_slice(&self) -> &[Dot] {
         &self.nodes[self.room..]
     }
@@ -56,7 +56,7 @@ impl Siblings {
 /// Room that is never given back.
 const ROOM: usize = if cfg!(debug_assertions) { 4 } else { 64 };
 
-impl Extend<Dot> for Siblings {
+impl Extend<Dot> for ChildList {
     fn extend<I: IntoIterator<Item = Dot>>(&mut self, nodes: I) {
         self.nodes.extend(nodes);
     }
@@ -74,7 +74,7 @@ mod tests {
 
         #[test]
         fn are_a_vector(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
-            let (mut siblings, mut model) = (Siblings::default(), Vec::new());
+            let (mut siblings, mut model) = (ChildList::default(), Vec::new());
             for (seq, (at, what)) in (1..).zip(steps) {
                 let node = Dot::new(ReplicaId::new(1), seq);
                 // Mostly at one of the ends.

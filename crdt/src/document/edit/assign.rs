@@ -33,17 +33,17 @@ impl NodeEdit<'_> {
             shape = Shape::empty(self.kind());
         }
         self.check_writable()?;
-        shape.check(self.tree.containers.path(self.at).steps().len())?;
+        shape.check(self.state.containers.path(self.at).segments().len())?;
         assign(self.again(), shape)
     }
 
     fn kind(&self) -> Kind {
-        let step = &self.tree.get(self.at).step;
-        step.as_ref().map_or(Kind::Map, |step| step.kind)
+        let segment = &self.state.get(self.at).segment;
+        segment.as_ref().map_or(Kind::Map, |segment| segment.kind)
     }
 
     fn found(&self) -> NodeRef<'_> {
-        NodeRef::at_id(self.tree, Some(self.at))
+        NodeRef::at_id(self.state, Some(self.at))
     }
 }
 

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use super::{Edit, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
 use crate::container::Body;
-use crate::document::path::{Key, Kind, Path, Step};
+use crate::document::path::{Key, Kind, Path, PathSegment};
 use crate::document::tree::ContainerId;
 use crate::sequence::content::{Content, Unit};
 use crate::{Dot, DotRun, DotSet, EditError, Sequence, Value};
@@ -37,10 +37,10 @@ impl Edit<'_> {
     /// # Errors
     /// As [`MapEdit::set`].
     pub fn erase(&mut self, path: &Path) -> Result<bool, EditError> {
-        let Some((Step { key, kind }, above)) = path.steps().split_last() else {
+        let Some((PathSegment { key, kind }, above)) = path.segments().split_last() else {
             return Ok(false);
         };
-        let parent = Path::from_steps(above.to_vec());
+        let parent = Path::from_segments(above.to_vec());
         let mut node = self.at(&parent);
         match (key, parent.kind()) {
             (Key::Name(name), Kind::Map) => node.erase_slot(name, *kind),
@@ -82,7 +82,7 @@ impl NodeEdit<'_> {
             return false;
         }
         let by = self.change.dot();
-        self.tree.erase(by, dots.runs().collect());
+        self.state.erase(by, dots.runs().collect());
         true
     }
 
@@ -90,24 +90,24 @@ impl NodeEdit<'_> {
     fn known_at(&self, keys: impl IntoIterator<Item = Key>) -> DotSet {
         let inside = keys
             .into_iter()
-            .flat_map(|key| self.tree.containers.all_at(self.at, &key));
+            .flat_map(|key| self.state.containers.all_at(self.at, &key));
         let inside: Vec<ContainerId> = inside.collect();
-        self.tree.containers.known_in(&inside)
+        self.state.containers.known_in(&inside)
     }
 
     fn erase_slot(&mut self, name: &str, kind: Kind) -> Result<bool, EditError> {
-        let step = Step {
+        let segment = PathSegment {
             key: name.into(),
             kind,
         };
-        let Some(id) = self.tree.containers.child(self.at, &step) else {
+        let Some(id) = self.state.containers.child(self.at, &segment) else {
             return Ok(false);
         };
         let (first, known) = (
             self.change.last(),
-            self.tree
+            self.state
                 .containers
-                .known_in(&self.tree.containers.subtree(id)),
+                .known_in(&self.state.containers.subtree(id)),
         );
         self.delete_slot(name, kind)?;
         Ok(self.erased(first, known))
@@ -116,19 +116,19 @@ impl NodeEdit<'_> {
     /// Removes a container of this map, and nothing else that is at its key.
     pub(super) fn delete_slot(&mut self, name: &str, kind: Kind) -> Result<(), EditError> {
         let slot = (name.into(), kind);
-        let step = Step {
+        let segment = PathSegment {
             key: name.into(),
             kind,
         };
-        let inside = self.tree.containers.child(self.at, &step);
-        let mut inside = inside.map_or(Vec::new(), |id| self.tree.containers.subtree(id));
-        inside.retain(|&id| self.tree.get(id).body.live_len() > 0);
-        let map = self.tree.containers.map_body(self.at);
+        let inside = self.state.containers.child(self.at, &segment);
+        let mut inside = inside.map_or(Vec::new(), |id| self.state.containers.subtree(id));
+        inside.retain(|&id| self.state.get(id).body.live_len() > 0);
+        let map = self.state.containers.map_body(self.at);
         let marked = map.is_some_and(|map| map.children.register(&slot).is_some());
         if !marked && inside.is_empty() {
             return Ok(());
         }
-        self.losing(|body| match body {
+        self.record_removal(|body| match body {
             Body::Map(map) => map.children.dots_at(&slot).collect(),
             _ => DotSet::new(),
         });
@@ -185,7 +185,7 @@ impl ListEdit<'_> {
         let gap: DotSet = gone.collect();
         known.extend(&self.0.known_at(gap.dots().map(Key::from)));
         known.extend(&gap);
-        let mut known = known.difference(self.0.tree.erased_dots());
+        let mut known = known.difference(self.0.state.erased_dots());
         // One that had come back may have been erased before.
         known.extend(&elements.into_iter().collect());
         self.0.erased(first, known);
@@ -193,7 +193,7 @@ impl ListEdit<'_> {
     }
 
     fn erase_element(&mut self, element: Dot) -> Result<bool, EditError> {
-        let Body::List(list) = &self.0.tree.get(self.0.at).body else {
+        let Body::List(list) = &self.0.state.get(self.0.at).body else {
             return Ok(false);
         };
         if let Some(index) = list.index_of(element) {
@@ -231,7 +231,7 @@ impl TextEdit<'_> {
         let before = start.chars.checked_sub(1);
         let gap = dead_after(&super::text::text(&self.0).chars, before);
         self.0
-            .erased(first, gap.difference(self.0.tree.erased_dots()));
+            .erased(first, gap.difference(self.0.state.erased_dots()));
         Ok(())
     }
 }

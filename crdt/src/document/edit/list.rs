@@ -113,7 +113,7 @@ impl ListEdit<'_> {
         if from == to {
             return self.0.check_writable();
         }
-        self.0.losing(|body| match body {
+        self.0.record_removal(|body| match body {
             Body::List(list) => list.places_of(list.get(from).map(|(element, _)| element)),
             _ => DotSet::new(),
         });
@@ -200,7 +200,7 @@ impl ListEdit<'_> {
 }
 
 pub(super) fn list<'a>(node: &'a NodeEdit<'_>) -> &'a ListBody {
-    match &node.tree.get(node.at).body {
+    match &node.state.get(node.at).body {
         Body::List(list) => list,
         _ => unreachable!("this is a list"),
     }

@@ -19,7 +19,7 @@ impl MapEdit<'_> {
         let value = value.into();
         value.check()?;
         check_key(key)?;
-        self.0.losing(|body| dots_at(body, key));
+        self.0.record_removal(|body| dots_at(body, key));
         let changes = self.0.changes_at(self.0.at, key);
         let by = self.0.write_made(
             |body, change| {
@@ -33,8 +33,8 @@ impl MapEdit<'_> {
             },
             |_| changes,
         )?;
-        if self.0.tree.containers.has_children(self.0.at) {
-            let inside = self.0.tree.containers.subtrees_at(self.0.at, key);
+        if self.0.state.containers.has_children(self.0.at) {
+            let inside = self.0.state.containers.subtrees_at(self.0.at, key);
             self.0.clear_after(inside, by);
         }
         Ok(())
@@ -46,12 +46,12 @@ impl MapEdit<'_> {
     /// As [`Self::set`].
     pub fn delete(&mut self, key: &str) -> Result<bool, EditError> {
         self.0.check_writable()?;
-        if self.0.tree.containers.seen_at(self.0.at, key).is_none() {
+        if self.0.state.containers.visible_at(self.0.at, key).is_none() {
             return Ok(false);
         }
-        let dots = dots_at(&self.0.tree.get(self.0.at).body, key);
-        self.0.tree.note_departing(self.0.at, &dots);
-        self.0.losing(|_| dots);
+        let dots = dots_at(&self.0.state.get(self.0.at).body, key);
+        self.0.state.record_deletes(self.0.at, &dots);
+        self.0.record_removal(|_| dots);
         let changes = self.0.changes_at(self.0.at, key);
         let by = self.0.write(|body, change| {
             let by = change.dot();
@@ -59,7 +59,7 @@ impl MapEdit<'_> {
             change.removed(by, map(body).take_marks(key));
             Ok((by, changes))
         })?;
-        let inside = self.0.tree.containers.subtrees_at(self.0.at, key);
+        let inside = self.0.state.containers.subtrees_at(self.0.at, key);
         self.0.clear_after(inside, by);
         Ok(true)
     }

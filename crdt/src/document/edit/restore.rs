@@ -9,13 +9,13 @@ mod tree;
 
 use crate::limits::Limit;
 use crate::ordered::BTreeSet;
-use crate::undo::write::Write;
+use crate::undo::write::RecordedWrite;
 
 use super::{CounterEdit, Edit, MapEdit, NodeEdit, SetEdit};
 use crate::container::Body;
-use crate::document::path::{Kind, Path, Step};
+use crate::document::path::{Kind, Path, PathSegment};
 use crate::document::read::NodeRef;
-use crate::document::tree::{ContainerId, Seen, Tree, ROOT};
+use crate::document::tree::{ContainerId, DocState, Visible, ROOT};
 use crate::{Delta, Doc, DotSet, EditError, Value};
 
 impl Doc {
@@ -40,8 +40,8 @@ impl Edit<'_> {
     /// # Errors
     /// As [`Doc::revert_to`].
     pub fn restore(&mut self, old: &Doc) -> Result<(), EditError> {
-        let then = Then {
-            tree: old.inner.store(),
+        let then = PastContainer {
+            state: old.inner.store(),
             at: Some(ROOT),
         };
         self.at(&Path::top()).restore(then)
@@ -53,39 +53,41 @@ const LOOK_AHEAD: usize = 16;
 
 /// A container as it was; one that was not there was empty.
 #[derive(Clone, Copy)]
-struct Then<'a> {
-    tree: &'a Tree,
+struct PastContainer<'a> {
+    state: &'a DocState,
     at: Option<ContainerId>,
 }
 
-impl<'a> Then<'a> {
+impl<'a> PastContainer<'a> {
     fn body(self) -> Option<&'a Body> {
-        Some(&self.tree.get(self.at?).body)
+        Some(&self.state.get(self.at?).body)
     }
 
-    fn child(self, step: &Step) -> Self {
-        let at = self.at.and_then(|at| self.tree.containers.child(at, step));
+    fn child(self, segment: &PathSegment) -> Self {
+        let at = self
+            .at
+            .and_then(|at| self.state.containers.child(at, segment));
         Self { at, ..self }
     }
 
-    fn seen_at(self, key: &str) -> Option<Seen<'a>> {
-        self.tree.containers.seen_at(self.at?, key)
+    fn visible_at(self, key: &str) -> Option<Visible<'a>> {
+        self.state.containers.visible_at(self.at?, key)
     }
 
-    fn has(self, step: &Step) -> bool {
+    fn has(self, segment: &PathSegment) -> bool {
         self.at
-            .is_some_and(|at| self.tree.containers.has_slot(at, step))
+            .is_some_and(|at| self.state.containers.has_slot(at, segment))
     }
 
     fn to_value(self) -> Value {
-        NodeRef::at_id(self.tree, self.at).to_value()
+        NodeRef::at_id(self.state, self.at).to_value()
     }
 }
 
 impl NodeEdit<'_> {
     /// As deep as containers may be.
-    fn restore(&mut self, then: Then<'_>) -> Result<(), EditError> {
-        match self.tree.get(self.at).body.kind() {
+    fn restore(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        match self.state.get(self.at).body.kind() {
             Kind::Map => self.restore_map(then),
             Kind::List => self.restore_list(then),
             Kind::Text => self.restore_text(then),
@@ -104,55 +106,55 @@ impl NodeEdit<'_> {
         self.delete_cells(places, Vec::new(), Vec::new(), |body| body.remove(places))
     }
 
-    fn now(&self) -> Then<'_> {
-        Then {
-            tree: self.tree,
+    fn now(&self) -> PastContainer<'_> {
+        PastContainer {
+            state: self.state,
             at: Some(self.at),
         }
     }
 
-    fn restore_map(&mut self, then: Then<'_>) -> Result<(), EditError> {
+    fn restore_map(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         let seen = then
             .at
-            .map(|at| then.tree.containers.seen(at))
+            .map(|at| then.state.containers.seen(at))
             .unwrap_or_default();
-        let seen = seen.into_iter().chain(self.tree.containers.seen(self.at));
+        let seen = seen.into_iter().chain(self.state.containers.seen(self.at));
         let keys: BTreeSet<String> = seen.map(|(key, _)| key.to_owned()).collect();
         keys.iter().try_for_each(|key| self.restore_key(key, then))
     }
 
-    fn restore_key(&mut self, key: &str, then: Then<'_>) -> Result<(), EditError> {
-        let wanted = match then.seen_at(key) {
+    fn restore_key(&mut self, key: &str, then: PastContainer<'_>) -> Result<(), EditError> {
+        let wanted = match then.visible_at(key) {
             None => {
-                let there = self.now().seen_at(key).is_some();
+                let there = self.now().visible_at(key).is_some();
                 return if there {
                     MapEdit(self.again()).delete(key).map(drop)
                 } else {
                     Ok(())
                 };
             }
-            Some(Seen::Value(value)) => {
+            Some(Visible::Value(value)) => {
                 let same =
-                    matches!(self.now().seen_at(key), Some(Seen::Value(now)) if now == value);
+                    matches!(self.now().visible_at(key), Some(Visible::Value(now)) if now == value);
                 return if same {
                     Ok(())
                 } else {
                     MapEdit(self.again()).set(key, value.clone())
                 };
             }
-            Some(Seen::Container(id)) => then.tree.get(id).body.kind(),
+            Some(Visible::Container(id)) => then.state.get(id).body.kind(),
         };
         for kind in Kind::ALL {
-            let step = Step {
+            let segment = PathSegment {
                 key: key.into(),
                 kind,
             };
-            if then.has(&step) {
-                self.child(key.into(), kind).restore(then.child(&step))?;
-                if !self.now().has(&step) {
+            if then.has(&segment) {
+                self.child(key.into(), kind).restore(then.child(&segment))?;
+                if !self.now().has(&segment) {
                     MapEdit(self.again()).create(key, kind)?;
                 }
-            } else if self.now().has(&step) {
+            } else if self.now().has(&segment) {
                 self.delete_slot(key, kind)?;
             }
         }
@@ -162,40 +164,41 @@ impl NodeEdit<'_> {
 
     /// Makes sure that of all that is at a key the container of this kind is seen.
     fn show(&mut self, key: &str, wanted: Kind) {
-        let steps = Kind::ALL.map(|kind| Step {
+        let steps = Kind::ALL.map(|kind| PathSegment {
             key: key.into(),
             kind,
         });
-        let (wanted, others): (Vec<Step>, _) =
-            steps.into_iter().partition(|step| step.kind == wanted);
-        let is_seen = |node: &Self| match node.now().seen_at(key) {
-            Some(Seen::Container(id)) => node.tree.get(id).step.as_ref() == wanted.first(),
+        let (wanted, others): (Vec<PathSegment>, _) = steps
+            .into_iter()
+            .partition(|segment| segment.kind == wanted);
+        let is_seen = |node: &Self| match node.now().visible_at(key) {
+            Some(Visible::Container(id)) => node.state.get(id).segment.as_ref() == wanted.first(),
             _ => false,
         };
         if is_seen(self) {
             return;
         }
-        for step in &wanted {
-            self.mark_again(step.clone());
+        for segment in &wanted {
+            self.relink(segment.clone());
         }
         if is_seen(self) {
             return;
         }
         // Another one has a stamp from a clock that is ahead: all get new ones, this one the last.
-        let marked = others.into_iter().filter(|step| self.now().has(step));
-        let marked: Vec<Step> = marked.collect();
-        for step in marked.into_iter().chain(wanted) {
-            self.mark_again(step);
+        let marked = others.into_iter().filter(|segment| self.now().has(segment));
+        let marked: Vec<PathSegment> = marked.collect();
+        for segment in marked.into_iter().chain(wanted) {
+            self.relink(segment);
         }
     }
 
-    fn mark_again(&mut self, step: Step) {
-        let marked = self.mark(self.at, step);
-        self.with_record(|record, _| record.writes.extend(marked.map(Write::from)));
+    fn relink(&mut self, segment: PathSegment) {
+        let marked = self.mark(self.at, segment);
+        self.with_record(|record, _| record.writes.extend(marked.map(RecordedWrite::from)));
     }
 
-    fn restore_set(&mut self, then: Then<'_>) -> Result<(), EditError> {
-        fn values(of: Then<'_>) -> BTreeSet<Value> {
+    fn restore_set(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        fn values(of: PastContainer<'_>) -> BTreeSet<Value> {
             match of.body() {
                 Some(Body::Set(set)) => set.iter().cloned().collect(),
                 _ => BTreeSet::new(),
@@ -212,8 +215,8 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    fn restore_counter(&mut self, then: Then<'_>) -> Result<(), EditError> {
-        let sum = |of: Then<'_>| match of.body() {
+    fn restore_counter(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let sum = |of: PastContainer<'_>| match of.body() {
             Some(Body::Counter(counter)) => counter.value(),
             _ => 0,
         };
@@ -227,7 +230,7 @@ impl NodeEdit<'_> {
 
 /// Which of the numbers to leave where they are, so that the fewest are to be moved to bring them in
 /// rising order; O(n log n).
-fn rising(numbers: &[usize]) -> Vec<bool> {
+fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
     // The last of the best chain of each length, and what comes before each number in its chain.
     let mut ends: Vec<usize> = Vec::new();
     let mut before: Vec<Option<usize>> = Vec::with_capacity(numbers.len());

@@ -10,11 +10,13 @@ mod put;
 
 use super::{Edit, NodeEdit};
 use crate::container::{Body, ChangeKind, TextPatch};
-use crate::document::tree::Seen;
+use crate::document::tree::Visible;
 use crate::sequence::content::{Chars, Content};
-use crate::sequence::near::Spot;
-use crate::undo::names::Names;
-use crate::undo::write::{Lost, LostEntry, Part, Slot, Write};
+use crate::sequence::near::RestorePoint;
+use crate::undo::names::Aliases;
+use crate::undo::write::{
+    ContainerWrite, EntryContent, RecordedWrite, RemovedContent, RemovedEntry,
+};
 use crate::{Dot, DotRun, DotSet};
 
 /// What came of bringing back what a write removed.
@@ -24,24 +26,28 @@ struct Restored {
     /// The dots of the write that are to go now.
     gone: DotSet,
     /// Of a counter: what this replaced.
-    replaced: Lost,
+    replaced: RemovedContent,
 }
 
 impl Edit<'_> {
     /// Takes a write back and gives the write that this was; `None` if there is nothing left of it.
-    pub(crate) fn reverse(&mut self, write: &Write, names: &mut Names) -> Option<Write> {
+    pub(crate) fn reverse(
+        &mut self,
+        write: &RecordedWrite,
+        names: &mut Aliases,
+    ) -> Option<RecordedWrite> {
         // What things are in comes before them, and goes after them.
         let mut done: Vec<Option<Restored>> = Vec::new();
         let with_contents = write.parts.len() > 1;
         for part in &write.parts {
             let mut node = self.at(&names.path(&part.at));
-            let restored = node.put_back(part, with_contents, names);
+            let restored = node.reinsert(part, with_contents, names);
             if restored.is_none() && done.is_empty() {
                 return None;
             }
             done.push(restored);
         }
-        let mut parts: Vec<Part> = Vec::new();
+        let mut parts: Vec<ContainerWrite> = Vec::new();
         for (part, restored) in write.parts.iter().zip(done).rev() {
             let at = names.path(&part.at);
             let Some(Restored {
@@ -52,10 +58,10 @@ impl Edit<'_> {
             else {
                 continue;
             };
-            let taken = self.at(&at).take_away(&gone);
+            let taken = self.at(&at).remove_created(&gone);
             let lost = if replaced.is_empty() { taken } else { replaced };
             let made = new;
-            parts.push(Part::new(at, made, lost));
+            parts.push(ContainerWrite::new(at, made, lost));
         }
         parts.reverse();
         for part in &mut parts {
@@ -63,32 +69,33 @@ impl Edit<'_> {
             part.vanished = !node.is_found();
         }
         let done = parts.iter().any(|part| !part.is_empty());
-        done.then_some(Write { parts })
+        done.then_some(RecordedWrite { parts })
     }
 
     /// Whether a write removed nothing but what said that containers are there, and they are seen.
-    pub(crate) fn has_marked(&self, write: &Write, names: &Names) -> bool {
-        let [Part { at, lost, .. }] = &write.parts[..] else {
+    pub(crate) fn has_marked(&self, write: &RecordedWrite, names: &Aliases) -> bool {
+        let [ContainerWrite { at, lost, .. }] = &write.parts[..] else {
             return false;
         };
-        let tree = self.inner.store();
-        let (Lost::Map(entries), Some(map)) = (lost, tree.containers.find(names.path(at).steps()))
+        let state = self.inner.store();
+        let (RemovedContent::Map(entries), Some(map)) =
+            (lost, state.containers.find(names.path(at).segments()))
         else {
             return false;
         };
         entries
             .iter()
-            .all(|entry| match tree.containers.seen_at(map, &entry.key) {
-                Some(Seen::Container(id)) => {
-                    matches!(entry.what, Slot::Child(kind) if kind == tree.get(id).body.kind())
+            .all(|entry| match state.containers.visible_at(map, &entry.key) {
+                Some(Visible::Container(id)) => {
+                    matches!(entry.what, EntryContent::Child(kind) if kind == state.get(id).body.kind())
                 }
                 _ => false,
             })
     }
 
     /// Says of what came again that it replaced what it was, so that who erases it erases that too, and nobody else brings that
-    /// back: see [`RemovalLog::with_former`](crate::removal_log::RemovalLog::with_former).
-    pub(crate) fn came_again(&mut self, news: Vec<(Dot, DotRun)>) {
+    /// back: see [`RemovalLog::with_aliases`](crate::removal_log::RemovalLog::with_aliases).
+    pub(crate) fn record_restored(&mut self, news: Vec<(Dot, DotRun)>) {
         for (new, old) in news {
             if self.inner.store().is_element(new) {
                 self.inner.change().removed(new, [old]);
@@ -106,28 +113,28 @@ impl Edit<'_> {
 impl NodeEdit<'_> {
     /// Brings back what a write removed. `None` if somebody else has written over what was written
     /// then, or the container is gone.
-    fn put_back(
+    fn reinsert(
         &mut self,
-        part: &Part,
+        part: &ContainerWrite,
         with_contents: bool,
-        names: &mut Names,
+        names: &mut Aliases,
     ) -> Option<Restored> {
         self.change.check_room().ok()?;
         let may_be_filled = part.vanished || part.kept > 0 && self.above(part.kept).is_found();
-        if !(may_be_filled && self.tree.containers.is_known(self.at) || self.is_found()) {
+        if !(may_be_filled && self.state.containers.is_known(self.at) || self.is_found()) {
             return None;
         }
         let replica = self.change.replica();
-        let body = &self.tree.get(self.at).body;
+        let body = &self.state.get(self.at).body;
         if let Body::Counter(counter) = body {
-            let plan = counter::Plan::new(counter, part, replica, names)?;
-            return Some(self.put_back_in_counter(plan, names));
+            let plan = counter::CounterUndo::new(counter, part, replica, names)?;
+            return Some(self.reinsert_in_counter(plan, names));
         }
         let mut gone = body.alive_of(&names.dots(&part.made));
         let overwritten = gone.is_empty() && !part.made.is_empty();
         match (body, &part.lost) {
             (Body::Map(_) | Body::Set(_), _) if overwritten => return None,
-            (Body::Text(_), Lost::Text { pieces, marks, .. })
+            (Body::Text(_), RemovedContent::Text { pieces, marks, .. })
                 if overwritten && pieces.is_empty() && !marks.is_empty() =>
             {
                 return None;
@@ -142,26 +149,26 @@ impl NodeEdit<'_> {
         let Ok((seen, new)) = written else {
             unreachable!("what was there once can be there again")
         };
-        self.tree.containers.note(self.at, seen, self.noted);
+        self.state.containers.note(self.at, seen, self.events);
         match &part.lost {
-            Lost::Text { pieces, .. } => self.move_marks(pieces, names),
-            Lost::Map(entries) => self.name_children(entries),
+            RemovedContent::Text { pieces, .. } => self.move_marks(pieces, names),
+            RemovedContent::Map(entries) => self.ensure_children(entries),
             _ => {}
         }
         Some(Restored {
             new: new.into(),
             gone,
-            replaced: Lost::Nothing,
+            replaced: RemovedContent::Nothing,
         })
     }
 
     /// The container so many levels further up.
     fn above(&mut self, levels: u8) -> NodeEdit<'_> {
-        let at = (0..levels).fold(self.at, |id, _| self.tree.get(id).parent);
+        let at = (0..levels).fold(self.at, |id, _| self.state.get(id).parent);
         NodeEdit { at, ..self.again() }
     }
 
-    fn put_back_in_counter(&mut self, plan: counter::Plan, names: &mut Names) -> Restored {
+    fn reinsert_in_counter(&mut self, plan: counter::CounterUndo, names: &mut Aliases) -> Restored {
         let written = self.write_at(self.at, |body, change| {
             let Body::Counter(counter) = body else {
                 unreachable!("this is a counter")
@@ -172,7 +179,7 @@ impl NodeEdit<'_> {
         let Ok((seen, new)) = written else {
             unreachable!("a tally can be written anew")
         };
-        self.tree.containers.note(self.at, seen, self.noted);
+        self.state.containers.note(self.at, seen, self.events);
         Restored {
             new: new.into(),
             gone: plan.gone,
@@ -181,19 +188,19 @@ impl NodeEdit<'_> {
     }
 
     /// Names the containers that are there again, even those that stay empty.
-    fn name_children(&mut self, entries: &[LostEntry]) {
+    fn ensure_children(&mut self, entries: &[RemovedEntry]) {
         for entry in entries {
-            if let Slot::Child(kind) = entry.what {
-                self.tree
+            if let EntryContent::Child(kind) = entry.what {
+                self.state
                     .containers
-                    .child_named_at(self.at, entry.key.as_str().into(), kind);
+                    .ensure_child_at(self.at, entry.key.as_str().into(), kind);
             }
         }
     }
 
     /// Moves the ends of marks from characters that came back to where these are now.
-    fn move_marks(&mut self, pieces: &[(Spot, Chars)], names: &mut Names) {
-        let Body::Text(text) = &self.tree.get(self.at).body else {
+    fn move_marks(&mut self, pieces: &[(RestorePoint, Chars)], names: &mut Aliases) {
+        let Body::Text(text) = &self.state.get(self.at).body else {
             return;
         };
         let chars = pieces
@@ -217,23 +224,23 @@ impl NodeEdit<'_> {
         let Ok((seen, _)) = moved else {
             unreachable!("marks can be moved")
         };
-        self.tree.containers.note(self.at, seen, self.noted);
+        self.state.containers.note(self.at, seen, self.events);
     }
 
     /// Removes what a write made and gives it.
-    fn take_away(&mut self, made: &DotSet) -> Lost {
-        let body = &self.tree.get(self.at).body;
+    fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
+        let body = &self.state.get(self.at).body;
         let mut dots = body.alive_of(made);
         match body {
             Body::List(list) => dots.extend(&list.places_with(&dots)),
             Body::Tree(tree) => dots.extend(&tree.places_with(&dots)),
             _ => {}
         }
-        let lost = Lost::capture(body, &dots);
+        let lost = RemovedContent::capture(body, &dots);
         if dots.is_empty() {
             return lost;
         }
-        self.tree.note_departing(self.at, &dots);
+        self.state.record_deletes(self.at, &dots);
         let written = self.write_at(self.at, |body, change| {
             let by = change.dot();
             change.removed(by, dots.runs());
@@ -242,7 +249,7 @@ impl NodeEdit<'_> {
         let Ok((seen, _)) = written else {
             unreachable!("what is there can be removed")
         };
-        self.tree.containers.note(self.at, seen, self.noted);
+        self.state.containers.note(self.at, seen, self.events);
         lost
     }
 }

@@ -2,7 +2,7 @@
 
 use super::NodeEdit;
 use crate::container::{Body, ChangeKind};
-use crate::undo::write::Lost;
+use crate::undo::write::RemovedContent;
 use crate::{DotRun, DotSet, EditError, Tally, Value};
 
 /// A set that is being edited.
@@ -17,7 +17,7 @@ impl SetEdit<'_> {
     pub fn add(&mut self, value: impl Into<Value>) -> Result<(), EditError> {
         let value = value.into();
         value.check()?;
-        self.0.losing(|body| dots_of(body, &value));
+        self.0.record_removal(|body| dots_of(body, &value));
         self.0.write(|body, change| {
             let Body::Set(set) = body else {
                 unreachable!("this is a set")
@@ -33,16 +33,16 @@ impl SetEdit<'_> {
     /// # Errors
     /// As [`MapEdit::set`](super::MapEdit::set).
     pub fn delete(&mut self, value: &Value) -> Result<bool, EditError> {
-        let Body::Set(set) = &self.0.tree.get(self.0.at).body else {
+        let Body::Set(set) = &self.0.state.get(self.0.at).body else {
             return Ok(false);
         };
         if !set.has(value) {
             return Ok(false);
         }
         self.0.check_writable()?;
-        let dots = dots_of(&self.0.tree.get(self.0.at).body, value);
-        self.0.tree.note_departing(self.0.at, &dots);
-        self.0.losing(|_| dots);
+        let dots = dots_of(&self.0.state.get(self.0.at).body, value);
+        self.0.state.record_deletes(self.0.at, &dots);
+        self.0.record_removal(|_| dots);
         self.0.write(|body, change| {
             let Body::Set(set) = body else {
                 unreachable!("this is a set")
@@ -65,11 +65,11 @@ pub struct CounterEdit<'e>(pub(super) NodeEdit<'e>);
 
 impl NodeEdit<'_> {
     /// Before adding to a counter: says what this replica had added until then.
-    fn adding(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
-        if let Some(record) = &mut self.tree.record {
-            let own = own(&self.tree.containers.get(self.at).body);
+    fn record_addition(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
+        if let Some(record) = &mut self.state.record {
+            let own = own(&self.state.containers.get(self.at).body);
             let tallies = own.into_iter().collect();
-            record.lost = Lost::Counter { tallies, added };
+            record.lost = RemovedContent::Counter { tallies, added };
         }
     }
 }
@@ -86,7 +86,7 @@ impl CounterEdit<'_> {
             Body::Counter(counter) => counter.tally_of(replica),
             _ => None,
         };
-        self.0.adding(by, own);
+        self.0.record_addition(by, own);
         self.0.write_made(
             |body, change| {
                 let Body::Counter(counter) = body else {

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use super::NodeEdit;
-use crate::container::text::{Expand, Places, TextBody, EMBED, EMBED_CHAR};
-use crate::container::{Body, ChangeKind, TextPart, TextPatch};
-use crate::document::stroke::Replaced;
+use crate::container::text::{Expand, MarkPositions, TextBody, EMBED, EMBED_CHAR};
+use crate::container::{Body, ChangeKind, LazyText, TextPatch};
+use crate::document::stroke::LastTextEdit;
 use crate::document::tree::check_key;
 use crate::sequence::content::{Extent, Unit};
 use crate::{DotSet, EditError, Marks, Value};
@@ -103,14 +103,14 @@ impl TextEdit<'_> {
             text_mut(body).mark(&mut places, range, name, says, change);
             Ok(((), ChangeKind::Text(TextPatch::of_marks(range).into())))
         })?;
-        self.0.tree.mark_cache.put(self.0.at, places);
+        self.0.state.mark_cache.put(self.0.at, places);
         Ok(())
     }
 
     /// Where all marks of the text are, to be remembered again.
-    fn places(&self) -> Places {
+    fn places(&self) -> MarkPositions {
         self.0
-            .tree
+            .state
             .mark_cache
             .take_or_compute(self.0.at, self.body())
     }
@@ -120,7 +120,7 @@ impl TextEdit<'_> {
         let places = self.places();
         let at = self.body().chars.resolve(unit, offset)?;
         let marks = self.body().marks_at(&places, at.chars);
-        self.0.tree.mark_cache.put(self.0.at, places);
+        self.0.state.mark_cache.put(self.0.at, places);
         Ok(marks)
     }
 
@@ -168,25 +168,25 @@ impl TextEdit<'_> {
         if range.start == range.end && new.is_empty() {
             return text(&self.0).chars.resolve(unit, range.start).map(drop);
         }
-        if self.0.is_plain() && !self.0.tree.mark_cache.contains(self.0.at) {
-            if let Some(replaced) = self.0.replace_plain(unit, &range, new) {
+        if self.0.is_plain() && !self.0.state.mark_cache.contains(self.0.at) {
+            if let Some(replaced) = self.0.replace_fast(unit, &range, new) {
                 return replaced;
             }
         }
-        self.replace_noted(unit, range, new)
+        self.replace_general(unit, range, new)
     }
 
     /// As [`Self::replace_in`], where there are marks, or somebody wants to know.
     #[inline(never)]
-    fn replace_noted(
+    fn replace_general(
         &mut self,
         unit: Unit,
         range: Range<usize>,
         new: &str,
     ) -> Result<(), EditError> {
-        let places = self.0.tree.mark_cache.take(self.0.at);
+        let places = self.0.state.mark_cache.take(self.0.at);
         let mut replaced = None;
-        self.0.losing(|body| match body {
+        self.0.record_removal(|body| match body {
             Body::Text(text) => text.dots_in(unit, range.clone()),
             _ => DotSet::new(),
         });
@@ -196,7 +196,7 @@ impl TextEdit<'_> {
                 let (at, deleted) = part_mut(body).replace(unit, range, new, change)?;
                 change.made = Some(
                     replaced
-                        .insert(Replaced::since(before, change, deleted))
+                        .insert(LastTextEdit::since(before, change, deleted))
                         .made,
                 );
                 Ok((at, deleted))
@@ -209,12 +209,12 @@ impl TextEdit<'_> {
                 }])
             },
         )?;
-        self.0.tree.replaced = replaced;
+        self.0.state.replaced = replaced;
         if let Some(mut places) = places {
             let inserted = new.chars().count();
             self.body()
                 .shift(&mut places, (at.chars, deleted.chars), inserted);
-            self.0.tree.mark_cache.put(self.0.at, places);
+            self.0.state.mark_cache.put(self.0.at, places);
         }
         Ok(())
     }
@@ -234,36 +234,39 @@ impl NodeEdit<'_> {
     /// Puts text in the place of a range of a text [without marks](TextBody::unmarked), where
     /// [nothing else is to be done](NodeEdit::is_plain); `None` if it has some.
     #[inline(always)]
-    fn replace_plain(
+    fn replace_fast(
         &mut self,
         unit: Unit,
         range: &Range<usize>,
         new: &str,
     ) -> Option<Result<(), EditError>> {
-        let chars = text_mut(self.tree.body_mut(self.at)).unmarked()?;
+        let chars = text_mut(self.state.body_mut(self.at)).unmarked()?;
         let before = self.change.last();
-        let is_typed_on = range.start == range.end
+        let is_appended = range.start == range.end
             && chars
                 .type_text(unit, range.start, new, self.change)
                 .is_some();
-        let (replaced, deleted) = if is_typed_on {
-            (Replaced::typed_on(before, self.change, new), 0)
+        let (replaced, deleted) = if is_appended {
+            (LastTextEdit::appended(before, self.change, new), 0)
         } else {
             match chars.replace_found(unit, range.clone(), new, self.change) {
-                Ok((_, deleted)) => (Replaced::since(before, self.change, deleted), deleted.chars),
+                Ok((_, deleted)) => (
+                    LastTextEdit::since(before, self.change, deleted),
+                    deleted.chars,
+                ),
                 Err(refused) => return Some(Err(refused)),
             }
         };
-        self.tree.replaced = Some(replaced);
-        self.tree.homes.settle(self.at, Some(replaced.made));
-        self.tree
-            .count(self.at, (replaced.made.len as usize, deleted), self.noted);
+        self.state.replaced = Some(replaced);
+        self.state.dot_index.insert(self.at, Some(replaced.made));
+        self.state
+            .count(self.at, (replaced.made.len as usize, deleted), self.events);
         Some(Ok(()))
     }
 }
 
-pub(super) fn text<'a>(node: &'a NodeEdit<'_>) -> &'a TextPart {
-    match &node.tree.get(node.at).body {
+pub(super) fn text<'a>(node: &'a NodeEdit<'_>) -> &'a LazyText {
+    match &node.state.get(node.at).body {
         Body::Text(text) => text,
         _ => unreachable!("this is a text"),
     }
@@ -275,7 +278,7 @@ fn text_mut(body: &mut Body) -> &mut TextBody {
 }
 
 #[inline(always)]
-fn part_mut(body: &mut Body) -> &mut TextPart {
+fn part_mut(body: &mut Body) -> &mut LazyText {
     match body {
         Body::Text(text) => text,
         _ => unreachable!("this is a text"),

@@ -43,7 +43,7 @@ impl TreeEdit<'_> {
         under: Option<Dot>,
         index: usize,
     ) -> Result<(), EditError> {
-        self.0.losing(|body| match body {
+        self.0.record_removal(|body| match body {
             Body::Tree(tree) => tree.places_of(node),
             _ => DotSet::new(),
         });
@@ -86,7 +86,7 @@ impl TreeEdit<'_> {
 }
 
 pub(super) fn tree<'a>(node: &'a NodeEdit<'_>) -> &'a TreeBody {
-    match &node.tree.get(node.at).body {
+    match &node.state.get(node.at).body {
         Body::Tree(tree) => tree,
         _ => unreachable!("this is a tree"),
     }

@@ -2,8 +2,8 @@
 
 use super::{Item, ListRef, MapRef, NodeRef, SetRef};
 use crate::container::list::Element;
-use crate::container::ListPart;
-use crate::document::tree::{Listed, Seen};
+use crate::container::LazyList;
+use crate::document::tree::{ChildCursor, Visible};
 use crate::plain::plain;
 use crate::{Dot, Kind, OrSet, Value, ValueMap};
 
@@ -79,7 +79,7 @@ impl<'a> MapRef<'a> {
     /// # Ok::<(), driftwood_crdt::EditError>(())
     /// ```
     pub fn items(&self) -> Vec<(&'a str, ItemRef<'a>)> {
-        let seen = self.seen_all().into_iter();
+        let seen = self.visible_entries().into_iter();
         seen.map(|(key, seen)| (key, self.item_of(seen))).collect()
     }
 
@@ -88,12 +88,12 @@ impl<'a> MapRef<'a> {
         self.seen(key).map(|seen| self.item_of(seen))
     }
 
-    fn item_of(&self, seen: Seen<'a>) -> ItemRef<'a> {
+    fn item_of(&self, seen: Visible<'a>) -> ItemRef<'a> {
         match seen {
-            Seen::Value(value) => ItemRef::Value(value),
-            Seen::Container(id) => {
-                let kind = self.0.tree.get(id).body.kind();
-                ItemRef::Container(NodeRef::at_id(self.0.tree, Some(id)), kind)
+            Visible::Value(value) => ItemRef::Value(value),
+            Visible::Container(id) => {
+                let kind = self.0.state.get(id).body.kind();
+                ItemRef::Container(NodeRef::at_id(self.0.state, Some(id)), kind)
             }
         }
     }
@@ -102,27 +102,32 @@ impl<'a> MapRef<'a> {
 impl<'a> ListRef<'a> {
     /// As [`Self::iter`], without a copy.
     pub fn items(&self) -> impl Iterator<Item = ItemRef<'a>> {
-        let (list, mut next) = (*self, Listed::default());
+        let (list, mut next) = (*self, ChildCursor::default());
         let item = move |dot, element| list.item_of(dot, element, &mut next);
-        ListPart::shown(self.list(), ItemRef::Int, item)
+        LazyList::shown(self.list(), ItemRef::Int, item)
     }
 
     /// As [`Self::get`], without a copy; O(log n).
     pub fn item(&self, index: usize) -> Option<ItemRef<'a>> {
         let (dot, element) = self.list()?.get(index)?;
-        Some(self.item_of(Some(dot), element, &mut Listed::default()))
+        Some(self.item_of(Some(dot), element, &mut ChildCursor::default()))
     }
 
     /// What an element is; `next` is where its container may be listed.
-    fn item_of(&self, dot: Option<Dot>, element: Element<'a>, next: &mut Listed) -> ItemRef<'a> {
+    fn item_of(
+        &self,
+        dot: Option<Dot>,
+        element: Element<'a>,
+        next: &mut ChildCursor,
+    ) -> ItemRef<'a> {
         match element {
             Element::Int(int) => ItemRef::Int(int),
             Element::Value(value) => ItemRef::Value(value),
             Element::Child(kind) => {
                 let dot = dot.expect("what has a container in it has a name");
-                let tree = self.0.tree;
-                let find = |list| tree.containers.child_along(next, list, dot.into(), kind);
-                ItemRef::Container(NodeRef::at_id(tree, self.0.at.and_then(find)), kind)
+                let state = self.0.state;
+                let find = |list| state.containers.child_along(next, list, dot.into(), kind);
+                ItemRef::Container(NodeRef::at_id(state, self.0.at.and_then(find)), kind)
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Reading a list.
 
 use super::{Item, MapRef, NodeRef, TextRef};
-use crate::container::{Body, ListPart};
+use crate::container::{Body, LazyList};
 use crate::document::path::Kind;
 use crate::{Cursor, Dot, EditError, Side, Value};
 
@@ -10,7 +10,7 @@ use crate::{Cursor, Dot, EditError, Side, Value};
 pub struct ListRef<'a>(pub(super) NodeRef<'a>);
 
 impl<'a> ListRef<'a> {
-    pub(super) fn list(&self) -> Option<&'a ListPart> {
+    pub(super) fn list(&self) -> Option<&'a LazyList> {
         match self.0.body()? {
             Body::List(list) => Some(list),
             _ => None,
@@ -19,7 +19,7 @@ impl<'a> ListRef<'a> {
 
     /// How many elements there are.
     pub fn len(&self) -> usize {
-        self.list().map_or(0, ListPart::len)
+        self.list().map_or(0, LazyList::len)
     }
 
     /// Whether there are none.
@@ -37,7 +37,7 @@ impl<'a> ListRef<'a> {
         match self.id(index) {
             Some(dot) => self.0.child(dot.into(), kind),
             None => NodeRef {
-                tree: self.0.tree,
+                state: self.0.state,
                 at: None,
             },
         }
@@ -104,7 +104,7 @@ impl<'a> ListRef<'a> {
     /// What is in it, in order, one after the other.
     pub fn iter(&self) -> impl Iterator<Item = Item> + 'a {
         let int = |int| Item::Value(Value::Int(int));
-        ListPart::shown(self.list(), int, |_, element| element.into())
+        LazyList::shown(self.list(), int, |_, element| element.into())
     }
 
     /// The elements as plain values.

@@ -3,8 +3,8 @@
 use super::{CounterRef, Item, ListRef, NodeRef, SetRef, TextRef, TreeRef};
 use crate::container::MapBody;
 use crate::document::path::Kind;
-use crate::document::tree::Seen;
-use crate::name::Name;
+use crate::document::tree::Visible;
+use crate::name::KeyString;
 use crate::{LwwMap, Sibling, Value, ValueMap};
 
 /// A map, for reading.
@@ -13,11 +13,11 @@ pub struct MapRef<'a>(pub(super) NodeRef<'a>);
 
 impl<'a> MapRef<'a> {
     fn map(&self) -> Option<&'a MapBody> {
-        self.0.tree.containers.map_body(self.0.at?)
+        self.0.state.containers.map_body(self.0.at?)
     }
 
-    pub(super) fn seen(&self, key: &str) -> Option<Seen<'a>> {
-        self.0.tree.containers.seen_at(self.0.at?, key)
+    pub(super) fn seen(&self, key: &str) -> Option<Visible<'a>> {
+        self.0.state.containers.visible_at(self.0.at?, key)
     }
 
     /// What is at a key: of several, what was written last.
@@ -28,11 +28,11 @@ impl<'a> MapRef<'a> {
     /// The values, where there is nothing else; in a browser, where what is loaded counts more than what is computed, they
     /// are looked up one by one.
     #[inline]
-    pub(super) fn plain_values(&self) -> Option<&'a LwwMap<Name, Value>> {
+    pub(super) fn plain_values(&self) -> Option<&'a LwwMap<KeyString, Value>> {
         if cfg!(target_arch = "wasm32") {
             return None;
         }
-        self.0.tree.containers.plain_values(self.0.at?)
+        self.0.state.containers.plain_values(self.0.at?)
     }
 
     /// Whether something is at a key.
@@ -41,21 +41,22 @@ impl<'a> MapRef<'a> {
     }
 
     /// All that is seen, in order of keys.
-    pub(super) fn seen_all(&self) -> Vec<(&'a str, Seen<'a>)> {
-        let seen = self.0.at.map(|at| self.0.tree.containers.seen(at));
+    pub(super) fn visible_entries(&self) -> Vec<(&'a str, Visible<'a>)> {
+        let seen = self.0.at.map(|at| self.0.state.containers.seen(at));
         seen.unwrap_or_default()
     }
 
     /// The keys, in order.
     pub fn keys(&self) -> Vec<String> {
-        let seen = self.seen_all().into_iter();
+        let seen = self.visible_entries().into_iter();
         seen.map(|(key, _)| key.to_owned()).collect()
     }
 
     /// The keys and what is there, in order.
     pub fn entries(&self) -> Vec<(String, Item)> {
         if let Some(values) = self.plain_values() {
-            let shown = |(key, value): (&Name, &Value)| (key.into(), Item::Value(value.clone()));
+            let shown =
+                |(key, value): (&KeyString, &Value)| (key.into(), Item::Value(value.clone()));
             return values.shown().map(shown).collect();
         }
         let items = self.items().into_iter();
@@ -69,8 +70,8 @@ impl<'a> MapRef<'a> {
         let plain = self
             .0
             .at
-            .and_then(|at| self.0.tree.containers.plain_values(at));
-        plain.map_or_else(|| self.seen_all().len(), LwwMap::len)
+            .and_then(|at| self.0.state.containers.plain_values(at));
+        plain.map_or_else(|| self.visible_entries().len(), LwwMap::len)
     }
 
     /// Whether there are none; O(1).
@@ -80,7 +81,7 @@ impl<'a> MapRef<'a> {
             && self
                 .0
                 .at
-                .is_some_and(|at| self.0.tree.containers.is_awake(at)))
+                .is_some_and(|at| self.0.state.containers.has_live_dots(at)))
     }
 
     /// The plain values that were written to a key concurrently, in order of dot: more than one is

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::NodeRef;
 use crate::container::text::{Anchor, Segment};
-use crate::container::{Body, TextPart};
+use crate::container::{Body, LazyText};
 use crate::sequence::blame::Blame;
 use crate::sequence::content::{Extent, Unit};
 use crate::{Cursor, EditError, Side};
@@ -14,7 +14,7 @@ use crate::{Cursor, EditError, Side};
 pub struct TextRef<'a>(pub(super) NodeRef<'a>);
 
 impl<'a> TextRef<'a> {
-    fn text(&self) -> Option<&'a TextPart> {
+    fn text(&self) -> Option<&'a LazyText> {
         match self.0.body()? {
             Body::Text(text) => Some(text),
             _ => None,
@@ -23,7 +23,7 @@ impl<'a> TextRef<'a> {
 
     /// How long it is, in both units.
     pub fn extent(&self) -> Extent {
-        self.text().map(TextPart::extent).unwrap_or_default()
+        self.text().map(LazyText::extent).unwrap_or_default()
     }
 
     /// How many Unicode scalar values it has.
@@ -46,7 +46,7 @@ impl<'a> TextRef<'a> {
     /// # Errors
     /// Past the end, inside of a character, and where the range ends before it starts.
     pub fn slice(&self, unit: Unit, range: Range<usize>) -> Result<String, EditError> {
-        let empty = TextPart::default();
+        let empty = LazyText::default();
         let chars = &self.text().unwrap_or(&empty).chars;
         let (start, end) = chars.resolve_range(unit, range)?;
         Ok(chars.slice(start, end))
@@ -58,7 +58,7 @@ impl<'a> TextRef<'a> {
     /// # Errors
     /// Past the end, and inside of a character.
     pub fn cursor(&self, unit: Unit, offset: usize, side: Side) -> Result<Cursor, EditError> {
-        let empty = TextPart::default();
+        let empty = LazyText::default();
         let text = self.text().unwrap_or(&empty);
         let offset = text.chars.resolve(unit, offset)?.chars;
         let Anchor { at, side } = text.anchor_at(offset, side);
@@ -87,7 +87,7 @@ impl<'a> TextRef<'a> {
     /// # Errors
     /// Past the end, inside of a character, and where the range ends before it starts.
     pub fn blame(&self, unit: Unit, range: Range<usize>) -> Result<Vec<Blame>, EditError> {
-        let empty = TextPart::default();
+        let empty = LazyText::default();
         let chars = &self.text().unwrap_or(&empty).chars;
         let (start, end) = chars.resolve_range(unit, range)?;
         Ok(chars.blame(start, end))
@@ -96,7 +96,7 @@ impl<'a> TextRef<'a> {
     /// The text with its marks and embeds, in parts with the same marks all through;
     /// O(text + marks · log marks).
     pub fn segments(&self) -> Vec<Segment> {
-        self.text().map(TextPart::segments).unwrap_or_default()
+        self.text().map(LazyText::segments).unwrap_or_default()
     }
 
     /// As [`Self::segments`], of a range alone. It looks up all marks the first time, and after an undo or many merges; else
@@ -105,10 +105,10 @@ impl<'a> TextRef<'a> {
     /// # Errors
     /// Past the end, inside of a character, and where the range ends before it starts.
     pub fn segments_in(&self, unit: Unit, range: Range<usize>) -> Result<Vec<Segment>, EditError> {
-        let empty = TextPart::default();
+        let empty = LazyText::default();
         let text = self.text().unwrap_or(&empty);
         let range = text.chars.resolve_range(unit, range)?;
-        let (tree, Some(id)) = (self.0.tree, self.0.at) else {
+        let (tree, Some(id)) = (self.0.state, self.0.at) else {
             return Ok(Vec::new());
         };
         let places = tree.mark_cache.take_or_compute(id, text);

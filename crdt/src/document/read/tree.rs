@@ -35,14 +35,15 @@ impl<'a> TreeRef<'a> {
 
     /// Whether each node is where it was put last. It is not if somebody else deleted what it was put under, or if concurrent
     /// moves would have closed a cycle. Then a change may also move nodes that [`ChangeKind::Tree`](crate::ChangeKind) does not name.
-    pub fn is_settled(&self) -> bool {
-        self.tree().is_none_or(|tree| tree.shape().is_settled())
+    pub fn has_no_overridden_moves(&self) -> bool {
+        self.tree()
+            .is_none_or(|tree| tree.shape().has_no_overridden_moves())
     }
 
     /// A number that is another one after each change that may have moved nodes which it does not name. It means nothing to
     /// another copy.
-    pub fn reshuffles(&self) -> u32 {
-        self.tree().map_or(0, |tree| tree.reshuffles)
+    pub fn rebuild_count(&self) -> u32 {
+        self.tree().map_or(0, |tree| tree.rebuild_count)
     }
 
     /// The data of a node.

@@ -3,7 +3,7 @@
 use ::serde::Deserialize;
 
 use super::{ListRef, MapRef, NodeRef};
-use crate::serde::{ReadError, Reader};
+use crate::serde::{DocDeserializer, ReadError};
 use crate::Kind;
 
 impl<'a> NodeRef<'a> {
@@ -16,17 +16,17 @@ impl<'a> NodeRef<'a> {
     pub fn read<T: Deserialize<'a>>(&self) -> Result<T, ReadError> {
         match self.kind() {
             Some(kind) => self.read_as(kind),
-            None => T::deserialize(Reader::nothing()),
+            None => T::deserialize(DocDeserializer::nothing()),
         }
     }
 
     fn read_as<T: Deserialize<'a>>(self, kind: Kind) -> Result<T, ReadError> {
-        T::deserialize(Reader::top(self, kind, self.is_empty()))
+        T::deserialize(DocDeserializer::top(self, kind, self.is_empty()))
     }
 
     fn kind(&self) -> Option<Kind> {
-        let step = &self.tree.get(self.at?).step;
-        Some(step.as_ref().map_or(Kind::Map, |step| step.kind))
+        let segment = &self.state.get(self.at?).segment;
+        Some(segment.as_ref().map_or(Kind::Map, |segment| segment.kind))
     }
 
     fn is_empty(&self) -> bool {

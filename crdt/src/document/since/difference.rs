@@ -2,7 +2,7 @@
 
 use crate::document::read::Item;
 use crate::sequence::content::Extent;
-use crate::{Dot, Minute, ReplicaId, Stamp, Value};
+use crate::{Dot, Minute, ReplicaId, Timestamp, Value};
 
 /// One thing that happened in a container. Offsets and indexes are those of now.
 #[derive(Clone, PartialEq, Debug)]
@@ -19,7 +19,7 @@ pub enum Difference {
         /// Who.
         by: ReplicaId,
         /// When.
-        stamp: Stamp,
+        stamp: Timestamp,
     },
     /// Map: a key was deleted, and nothing is there now.
     Deleted {
@@ -65,7 +65,7 @@ pub enum Difference {
         /// Who.
         by: ReplicaId,
         /// When.
-        stamp: Stamp,
+        stamp: Timestamp,
     },
     /// List: an element was inserted and is still there.
     Inserted {
@@ -85,7 +85,7 @@ pub enum Difference {
         /// Who.
         by: ReplicaId,
         /// When.
-        stamp: Stamp,
+        stamp: Timestamp,
     },
     /// Set: an element was added, or added again.
     Added {
@@ -94,7 +94,7 @@ pub enum Difference {
         /// Who.
         by: ReplicaId,
         /// When.
-        stamp: Stamp,
+        stamp: Timestamp,
     },
     /// Set: an element was taken out, and is not in it now.
     TakenOut {
@@ -128,7 +128,7 @@ pub enum Difference {
         /// Who.
         by: ReplicaId,
         /// When.
-        stamp: Stamp,
+        stamp: Timestamp,
     },
     /// Tree: a node was deleted.
     NodeDeleted {

@@ -2,7 +2,7 @@
 
 use super::ContainerId;
 use crate::plain::plain;
-use crate::sorted::{Place, Sorted};
+use crate::sorted::{ChunkedVec, Position};
 
 /// So many take no memory of their own.
 const FEW: usize = 3;
@@ -12,14 +12,14 @@ const FEW: usize = 3;
 #[derive(Clone, Debug)]
 pub(super) enum Children {
     Few { len: u8, ids: [ContainerId; FEW] },
-    Many(Box<Many>),
+    Many(Box<ManyChildren>),
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Many {
-    ids: Sorted<ContainerId>,
+pub(super) struct ManyChildren {
+    ids: ChunkedVec<ContainerId>,
     /// Where one was named last: mostly it is the next one too. Only a guess.
-    last: Place,
+    last: Position,
 }
 
 impl Default for Children {
@@ -31,12 +31,12 @@ impl Default for Children {
 
 impl Children {
     pub(super) fn is_empty(&self) -> bool {
-        self.get(Place::default()).is_none()
+        self.get(Position::default()).is_none()
     }
 
     /// The one at a place.
     #[inline]
-    pub(super) fn get(&self, place: Place) -> Option<ContainerId> {
+    pub(super) fn get(&self, place: Position) -> Option<ContainerId> {
         match self {
             Self::Few { len, ids } => ids[..usize::from(*len)].get(place.index()).copied(),
             Self::Many(many) => many.ids.get(place).copied(),
@@ -44,7 +44,7 @@ impl Children {
     }
 
     /// Those from a place on.
-    pub(super) fn iter_from(&self, mut place: Place) -> impl Iterator<Item = ContainerId> + '_ {
+    pub(super) fn iter_from(&self, mut place: Position) -> impl Iterator<Item = ContainerId> + '_ {
         plain(std::iter::from_fn(move || {
             let id = self.get(place)?;
             place = self.after(place);
@@ -53,7 +53,7 @@ impl Children {
     }
 
     /// The place after that of one of them.
-    pub(super) fn after(&self, place: Place) -> Place {
+    pub(super) fn after(&self, place: Position) -> Position {
         match self {
             Self::Few { .. } => place.after(),
             Self::Many(many) => many.ids.at(place).after(),
@@ -61,33 +61,33 @@ impl Children {
     }
 
     /// The place of the first that is not before what is looked for; O(log n).
-    pub(super) fn seek(&self, is_before: impl Fn(ContainerId) -> bool) -> Place {
+    pub(super) fn seek(&self, is_before: impl Fn(ContainerId) -> bool) -> Position {
         match self {
             Self::Few { len, ids } => {
                 let ids = ids[..usize::from(*len)].iter();
-                Place::of(ids.take_while(|&&id| is_before(id)).count())
+                Position::of(ids.take_while(|&&id| is_before(id)).count())
             }
             Self::Many(many) => many.ids.seek(|&id| is_before(id)),
         }
     }
 
     /// Where to look first.
-    pub(super) fn likely(&self) -> Place {
+    pub(super) fn likely(&self) -> Position {
         match self {
-            Self::Few { .. } => Place::default(),
+            Self::Few { .. } => Position::default(),
             Self::Many(many) => many.last,
         }
     }
 
     /// Notes that the one at a place was named.
-    pub(super) fn remember(&mut self, place: Place) {
+    pub(super) fn remember(&mut self, place: Position) {
         if let Self::Many(many) = self {
             many.last = place;
         }
     }
 
     /// Puts one in at a place that [`Self::seek`] gave.
-    pub(super) fn insert(&mut self, place: Place, id: ContainerId) {
+    pub(super) fn insert(&mut self, place: Position, id: ContainerId) {
         match self {
             Self::Few { len, ids } if usize::from(*len) < FEW => {
                 let mut next = id;
@@ -97,8 +97,8 @@ impl Children {
                 *len += 1;
             }
             Self::Few { ids, .. } => {
-                let (ids, last) = (Sorted::copied(ids), place);
-                *self = Self::Many(Box::new(Many { ids, last }));
+                let (ids, last) = (ChunkedVec::copied(ids), place);
+                *self = Self::Many(Box::new(ManyChildren { ids, last }));
                 self.insert(place, id);
             }
             Self::Many(many) => many.last = many.ids.insert(place, id),
@@ -109,7 +109,7 @@ impl Children {
     pub(super) fn push(&mut self, id: ContainerId) {
         match self {
             Self::Few { len, .. } => {
-                let place = Place::of(usize::from(*len));
+                let place = Position::of(usize::from(*len));
                 self.insert(place, id);
             }
             Self::Many(many) => many.last = many.ids.push(id),
@@ -117,7 +117,7 @@ impl Children {
     }
 
     /// Takes out the one at a place; there is one.
-    pub(super) fn remove(&mut self, place: Place) {
+    pub(super) fn remove(&mut self, place: Position) {
         match self {
             Self::Few { len, ids } => {
                 ids.copy_within(place.index() + 1.., place.index());
@@ -149,7 +149,7 @@ mod tests {
                     children.insert(place, id);
                 }
             }
-            let all = children.iter_from(Place::default());
+            let all = children.iter_from(Position::default());
             assert!(all.eq(model.iter().copied()), "{id} of {count}");
             assert_eq!(children.is_empty(), model.is_empty());
         }

@@ -1,20 +1,20 @@
 //! What a delta says of the containers, and the table in which it names them.
 
-use super::{ContainerId, Tree, ROOT};
-use crate::codec::Full;
-use crate::container::{BodyItems, Said};
-use crate::document::items::{Items, Place};
-use crate::document::path::{Key, Step};
+use super::{ContainerId, DocState, ROOT};
+use crate::codec::FullDelta;
+use crate::container::{BodyPayload, PayloadView};
+use crate::document::items::{DeltaPayload, TableEntry};
+use crate::document::path::{Key, PathSegment};
 use crate::ordered::{self, BTreeMap, BTreeSet};
 use crate::{limits, Delta, Dot, DotRun, DotStore, Interval};
 
 /// A table of containers, and what is said of those by number.
-pub(super) type Tabulated<T> = (Vec<Place>, Vec<(u32, T)>);
+pub(super) type Tabulated<T> = (Vec<TableEntry>, Vec<(u32, T)>);
 
 /// Of more than one of so many, containers are not looked for one by one; fewer in debug builds, so that small tests do both.
 const MOST: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
-impl Tree {
+impl DocState {
     /// The table of containers, given in ascending order, and of all that these are in, in the order of their paths. With
     /// the number that each of those given has there, and which of them it is. O(result), whatever else is in the same maps.
     pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
@@ -53,8 +53,8 @@ impl Tree {
                 return (table, numbers);
             };
             id = named[next].1;
-            let step = self.containers.step_of(id).clone();
-            table.push(Place { parent, step });
+            let segment = self.containers.segment_of(id).clone();
+            table.push(TableEntry { parent, segment });
             number = table.len() as u32;
         }
     }
@@ -79,11 +79,11 @@ impl Tree {
             }
             return named;
         }
-        let mut named: Vec<(ContainerId, &Step, ContainerId)> = Vec::new();
+        let mut named: Vec<(ContainerId, &PathSegment, ContainerId)> = Vec::new();
         let mut known = BTreeSet::new();
         for &(mut id) in ids {
-            while let Some(step) = self.get(id).step.as_ref().filter(|_| known.insert(id)) {
-                named.push((self.get(id).parent, step, id));
+            while let Some(segment) = self.get(id).segment.as_ref().filter(|_| known.insert(id)) {
+                named.push((self.get(id).parent, segment, id));
                 id = self.get(id).parent;
             }
         }
@@ -111,47 +111,47 @@ impl Tree {
             return false;
         }
         // A step makes containers on one way down, and says one thing of each.
-        let mut is_no_step = ids.len() > limits::DEPTH_MAX;
-        let mut copies: Vec<(ContainerId, BodyItems)> = Vec::new();
+        let mut is_full_delta = ids.len() > limits::DEPTH_MAX;
+        let mut copies: Vec<(ContainerId, BodyPayload)> = Vec::new();
         ids.retain(|&id| {
             let body = &self.get(id).body;
             let copy = (!is_all && !body.is_in(interval)).then(|| body.collect(interval));
-            let said = copy
+            let payload = copy
                 .as_ref()
-                .map_or_else(|| body.said(interval), Said::from);
-            is_no_step = is_no_step || said.has(2);
-            let is_there = said.has(1);
-            copies.extend(copy.filter(|_| is_there).map(|copy| (id, copy)));
-            is_there
+                .map_or_else(|| body.payload(interval), PayloadView::from);
+            is_full_delta = is_full_delta || payload.has(2);
+            let is_present = payload.has(1);
+            copies.extend(copy.filter(|_| is_present).map(|copy| (id, copy)));
+            is_present
         });
-        if is_no_step {
+        if is_full_delta {
             let (table, numbers) = self.tabulate(&ids);
-            let said = |id| match copies.binary_search_by_key(&id, |&(id, _)| id) {
-                Ok(at) => Said::from(&copies[at].1),
-                Err(_) => self.get(id).body.said(interval),
+            let payload = |id| match copies.binary_search_by_key(&id, |&(id, _)| id) {
+                Ok(at) => PayloadView::from(&copies[at].1),
+                Err(_) => self.get(id).body.payload(interval),
             };
             let numbers = numbers.into_iter();
-            let bodies = numbers.map(|(number, at)| (number, said(ids[at])));
-            let full = Full {
+            let bodies = numbers.map(|(number, at)| (number, payload(ids[at])));
+            let full = FullDelta {
                 head,
                 table: &table,
                 bodies: bodies.collect(),
             };
             full.encode_into(out);
         }
-        is_no_step
+        is_full_delta
     }
 
-    pub(super) fn tabulate_one(&self, mut id: ContainerId, items: BodyItems) -> Items {
+    pub(super) fn tabulate_one(&self, mut id: ContainerId, items: BodyPayload) -> DeltaPayload {
         let depth = self.containers.depth(id) as u32;
         let mut table = Vec::with_capacity(depth as usize);
-        while let Some(step) = self.get(id).step.clone() {
+        while let Some(segment) = self.get(id).segment.clone() {
             let parent = depth - 1 - table.len() as u32;
-            table.push(Place { parent, step });
+            table.push(TableEntry { parent, segment });
             id = self.get(id).parent;
         }
         table.reverse();
-        Items {
+        DeltaPayload {
             table,
             bodies: vec![(depth, items)],
             erasures: Vec::new(),
@@ -163,27 +163,27 @@ impl Tree {
     }
 
     /// As [`DotStore::collect`], with all that the elements `anchors` hang on, themselves included.
-    pub(crate) fn collect_with(&self, interval: Interval<'_>, anchors: &[Dot]) -> Items {
-        let homes = self.containers_in(interval);
-        if let ([id], true) = (&homes[..], anchors.is_empty()) {
+    pub(crate) fn collect_with(&self, interval: Interval<'_>, anchors: &[Dot]) -> DeltaPayload {
+        let dot_index = self.containers_in(interval);
+        if let ([id], true) = (&dot_index[..], anchors.is_empty()) {
             let found = self.get(*id).body.collect(interval);
             let found = Some(found).filter(|found| !found.is_empty());
             let items = found.map(|found| self.tabulate_one(*id, found));
             let mut items = items.unwrap_or_default();
             items.erasures = self.erasures.collect(interval);
-            items.leave_out_path();
+            items.omit_path();
             return items;
         }
-        let homes = homes.into_iter();
-        let found = homes.map(|id| (id, self.get(id).body.collect(interval)));
+        let dot_index = dot_index.into_iter();
+        let found = dot_index.map(|id| (id, self.get(id).body.collect(interval)));
         let mut found: Vec<_> = found.collect();
         let mut by_container: BTreeMap<ContainerId, Vec<Dot>> = BTreeMap::new();
         for &dot in anchors {
             let one = DotRun { start: dot, len: 1 };
-            for (_, mut id) in self.homes.of(one) {
+            for (_, mut id) in self.dot_index.of(one) {
                 by_container.entry(id).or_default().push(dot);
                 // Who lacks it may lack what its container is in as well, and asks for one of both at a time.
-                while let Some(Step { key, .. }) = &self.get(id).step {
+                while let Some(PathSegment { key, .. }) = &self.get(id).segment {
                     id = self.get(id).parent;
                     if let Key::Element(element) = key {
                         by_container.entry(id).or_default().push(*element);
@@ -195,23 +195,23 @@ impl Tree {
             let body = &self.get(id).body;
             let at = found.binary_search_by_key(&id, |&(id, _)| id);
             let at = at.unwrap_or_else(|at| {
-                found.insert(at, (id, BodyItems::none(body.kind())));
+                found.insert(at, (id, BodyPayload::none(body.kind())));
                 at
             });
-            found[at].1.add_skeleton(body, &dots, interval.from);
+            found[at].1.add_tombstones(body, &dots, interval.from);
         }
         found.retain(|(_, items)| !items.is_empty());
-        let (ids, found): (Vec<ContainerId>, Vec<BodyItems>) = found.into_iter().unzip();
+        let (ids, found): (Vec<ContainerId>, Vec<BodyPayload>) = found.into_iter().unzip();
         let (table, numbers) = self.tabulate(&ids);
-        let mut found: Vec<Option<BodyItems>> = found.into_iter().map(Some).collect();
+        let mut found: Vec<Option<BodyPayload>> = found.into_iter().map(Some).collect();
         let bodies = numbers.into_iter();
         let bodies = bodies.filter_map(|(number, at)| Some((number, found[at].take()?)));
-        let mut items = Items {
+        let mut items = DeltaPayload {
             table,
             bodies: bodies.collect(),
             erasures: self.erasures.collect(interval),
         };
-        items.leave_out_path();
+        items.omit_path();
         items
     }
 
@@ -223,7 +223,7 @@ impl Tree {
                 start: Dot::new(replica, first),
                 len: last - first + 1,
             };
-            self.homes.each_of(run, |_, id| {
+            self.dot_index.each_of(run, |_, id| {
                 if found.last() != Some(&id) {
                     found.push(id);
                 }
@@ -231,11 +231,11 @@ impl Tree {
         }
         // Of most it is quicker to pass over the others than to sort them.
         if found.len() > self.containers.arena.len() / MOST {
-            let mut is_there = vec![false; self.containers.arena.len()];
+            let mut is_present = vec![false; self.containers.arena.len()];
             for id in found.drain(..) {
-                is_there[id as usize] = true;
+                is_present[id as usize] = true;
             }
-            let there = (0..).zip(is_there).filter(|&(_, is_there)| is_there);
+            let there = (0..).zip(is_present).filter(|&(_, is_present)| is_present);
             found.extend(there.map(|(id, _)| id));
             return found;
         }

@@ -2,58 +2,58 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::map_pages::MapPages;
+use super::map_pages::MapChunks;
 use super::ContainerId;
-use crate::container::Page;
+use crate::container::Chunk;
 
 /// Pages by container, as of the last time that the document was saved.
 #[derive(Default, Debug)]
-pub(super) struct Kept(Mutex<Pages>);
+pub(super) struct ChunkCache(Mutex<CachedChunks>);
 
 #[derive(Clone, Default, Debug)]
-struct Pages {
+struct CachedChunks {
     /// Those of texts and lists, which have one each.
-    lone: Vec<(ContainerId, Arc<Page>)>,
+    lone: Vec<(ContainerId, Arc<Chunk>)>,
     /// The container that was written to last, of which there is none: mostly it is the next one too.
     written: Option<ContainerId>,
     /// Those of maps tell by themselves what changed.
-    maps: Vec<(ContainerId, MapPages)>,
+    maps: Vec<(ContainerId, MapChunks)>,
 }
 
-impl Clone for Kept {
+impl Clone for ChunkCache {
     fn clone(&self) -> Self {
-        Self(Mutex::new(self.with(|pages| pages.clone())))
+        Self(Mutex::new(self.with(|chunks| chunks.clone())))
     }
 }
 
-impl Kept {
-    fn with<T>(&self, call: impl FnOnce(&mut Pages) -> T) -> T {
+impl ChunkCache {
+    fn with<T>(&self, call: impl FnOnce(&mut CachedChunks) -> T) -> T {
         // Nothing here can be half done.
         call(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn get(&self, id: ContainerId) -> Option<Arc<Page>> {
+    pub(super) fn get(&self, id: ContainerId) -> Option<Arc<Chunk>> {
         self.with(|kept| {
-            let mut pages = kept.lone.iter();
-            let (_, page) = pages.find(|(other, _)| *other == id)?;
-            Some(page.clone())
+            let mut chunks = kept.lone.iter();
+            let (_, chunk) = chunks.find(|(other, _)| *other == id)?;
+            Some(chunk.clone())
         })
     }
 
     /// Remembers the page of a container of which none is here.
-    pub(super) fn add(&self, id: ContainerId, page: &Arc<Page>) {
+    pub(super) fn add(&self, id: ContainerId, chunk: &Arc<Chunk>) {
         self.with(|kept| {
             kept.written = None;
-            kept.lone.push((id, page.clone()));
+            kept.lone.push((id, chunk.clone()));
         });
     }
 
     /// Looks at the pages of a map, which may be none, and changes them.
-    pub(super) fn of_map<T>(&self, id: ContainerId, call: impl FnOnce(&mut MapPages) -> T) -> T {
+    pub(super) fn of_map<T>(&self, id: ContainerId, call: impl FnOnce(&mut MapChunks) -> T) -> T {
         self.with(|kept| {
             let place = kept.maps.iter().position(|(other, _)| *other == id);
             let place = place.unwrap_or_else(|| {
-                kept.maps.push((id, MapPages::default()));
+                kept.maps.push((id, MapChunks::default()));
                 kept.maps.len() - 1
             });
             call(&mut kept.maps[place].1)
@@ -61,30 +61,30 @@ impl Kept {
     }
 
     /// Forgets a container.
-    pub(super) fn let_go(&mut self, id: ContainerId) {
-        self.forget(id);
+    pub(super) fn release(&mut self, id: ContainerId) {
+        self.invalidate(id);
         self.with(|kept| kept.maps.retain(|(other, _)| *other != id));
     }
 
-    /// Whether [`Self::forget`] has nothing to do.
+    /// Whether [`Self::invalidate`] has nothing to do.
     #[inline]
-    pub(super) fn has_forgotten(&mut self, id: ContainerId) -> bool {
+    pub(super) fn is_invalidated(&mut self, id: ContainerId) -> bool {
         let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         kept.written == Some(id)
     }
 
     /// Notes that a container may be changed now.
-    pub(super) fn forget(&mut self, id: ContainerId) {
+    pub(super) fn invalidate(&mut self, id: ContainerId) {
         let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         if kept.written != Some(id) {
-            kept.forget(id);
+            kept.invalidate(id);
         }
     }
 }
 
-impl Pages {
+impl CachedChunks {
     #[inline(never)]
-    fn forget(&mut self, id: ContainerId) {
+    fn invalidate(&mut self, id: ContainerId) {
         self.lone.retain(|(other, _)| *other != id);
         self.written = Some(id);
     }

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::codec;
-use crate::container::{MapPage, Page};
-use crate::name::Name;
+use crate::container::{Chunk, MapChunk};
+use crate::name::KeyString;
 use crate::{Interval, LwwMap, Value, VersionVector};
 
 /// The most keys of a page; fewer where everything is tested, so that small maps have some.
@@ -14,22 +14,22 @@ const KEYS_MAX: usize = if cfg!(debug_assertions) { 12 } else { 2_048 };
 
 /// The pages of a map, in the order of its keys.
 #[derive(Clone, Default, Debug)]
-pub(super) struct MapPages {
+pub(super) struct MapChunks {
     /// The version that they are of.
     version: VersionVector,
-    pages: Vec<MapPage>,
+    chunks: Vec<MapChunk>,
 }
 
-impl MapPages {
+impl MapChunks {
     /// Whether a map is large enough.
-    pub(super) fn has_some(map: &LwwMap<Name, Value>) -> bool {
+    pub(super) fn has_some(map: &LwwMap<KeyString, Value>) -> bool {
         map.len() > KEYS_MAX
     }
 
     /// Those that a map was loaded from, at this version.
-    pub(super) fn loaded(pages: Vec<MapPage>, version: &VersionVector) -> Self {
+    pub(super) fn loaded(chunks: Vec<MapChunk>, version: &VersionVector) -> Self {
         let version = version.clone();
-        Self { version, pages }
+        Self { version, chunks }
     }
 
     /// Writes what changed since, and gives all pages.
@@ -38,18 +38,21 @@ impl MapPages {
     /// as much as there was.
     pub(super) fn renew(
         &mut self,
-        map: &LwwMap<Name, Value>,
+        map: &LwwMap<KeyString, Value>,
         version: &VersionVector,
-    ) -> Vec<Arc<Page>> {
+    ) -> Vec<Arc<Chunk>> {
         if self.version != *version {
             self.write_changed(map, version);
             self.version = version.clone();
         }
-        self.pages.iter().map(|page| page.page.clone()).collect()
+        self.chunks
+            .iter()
+            .map(|chunk| chunk.chunk.clone())
+            .collect()
     }
 
-    fn write_changed(&mut self, map: &LwwMap<Name, Value>, version: &VersionVector) {
-        let before = std::mem::take(&mut self.pages);
+    fn write_changed(&mut self, map: &LwwMap<KeyString, Value>, version: &VersionVector) {
+        let before = std::mem::take(&mut self.chunks);
         if before.is_empty() {
             // To ask what is new would make the map list where its dots are.
             return self.write(map, 0..map.len());
@@ -60,25 +63,25 @@ impl MapPages {
             to: version,
         };
         for key in map.written_in(since) {
-            let after = before.partition_point(|page| page.first <= *key);
+            let after = before.partition_point(|chunk| chunk.first <= *key);
             is_new[after.saturating_sub(1)] = true;
         }
         let starts = before.iter().skip(1);
-        let starts = starts.map(|page| map.count_before(&page.first));
+        let starts = starts.map(|chunk| map.count_before(&chunk.first));
         let mut ends: Vec<usize> = starts.collect();
         ends.push(map.len());
         // What is to be written ends before the next page that stays.
         let mut open = 0..0;
-        for ((page, is_new), end) in before.into_iter().zip(is_new).zip(&ends) {
+        for ((chunk, is_new), end) in before.into_iter().zip(is_new).zip(&ends) {
             let keys = open.end..*end;
             let is_same = !is_new
-                && keys.len() == page.keys
-                && (page.values == page.keys
-                    || map.entries_in(keys.clone()).count() == page.values);
+                && keys.len() == chunk.keys
+                && (chunk.values == chunk.keys
+                    || map.entries_in(keys.clone()).count() == chunk.values);
             // Few keys go with their neighbours.
             if is_same && (open.is_empty() || open.len() >= KEYS_MAX / 4) {
                 self.write(map, open);
-                self.pages.push(page);
+                self.chunks.push(chunk);
                 open = *end..*end;
             } else {
                 open.end = *end;
@@ -89,13 +92,14 @@ impl MapPages {
     }
 
     /// Adds pages of these keys, all of about one size.
-    fn write(&mut self, map: &LwwMap<Name, Value>, keys: Range<usize>) {
+    fn write(&mut self, map: &LwwMap<KeyString, Value>, keys: Range<usize>) {
         let count = keys.len().div_ceil(KEYS_MAX);
         for number in 0..count {
             let at = |number: usize| keys.start + keys.len() * number / count;
             let keys = at(number)..at(number + 1);
             let entries: Vec<_> = map.entries_in(keys.clone()).collect();
-            self.pages.push(codec::write_map_page(keys.len(), &entries));
+            self.chunks
+                .push(codec::write_map_chunk(keys.len(), &entries));
         }
     }
 }
@@ -105,7 +109,7 @@ mod tests {
     use super::*;
     use crate::{ReplicaId, Replicated};
 
-    type Values = Replicated<LwwMap<Name, Value>>;
+    type Values = Replicated<LwwMap<KeyString, Value>>;
 
     const KEYS: usize = 20 * KEYS_MAX;
 
@@ -122,38 +126,42 @@ mod tests {
     }
 
     /// How many pages there are now, and how many of them were not there before.
-    fn renewed(pages: &mut MapPages, map: &Values) -> (usize, usize) {
-        let before: Vec<_> = pages.pages.iter().map(|page| page.page.clone()).collect();
-        let now = pages.renew(map.store(), map.version());
-        let is_new = |page: &&Arc<Page>| !before.iter().any(|other| Arc::ptr_eq(page, other));
+    fn renewed(chunks: &mut MapChunks, map: &Values) -> (usize, usize) {
+        let before: Vec<_> = chunks
+            .chunks
+            .iter()
+            .map(|chunk| chunk.chunk.clone())
+            .collect();
+        let now = chunks.renew(map.store(), map.version());
+        let is_new = |chunk: &&Arc<Chunk>| !before.iter().any(|other| Arc::ptr_eq(chunk, other));
         (now.len(), now.iter().filter(is_new).count())
     }
 
     #[test]
-    fn only_pages_with_a_change_are_written_anew() {
+    fn only_chunks_with_a_change_are_written_anew() {
         let mut map = Values::new(ReplicaId::new(1));
         (0..KEYS).for_each(|key| set(&mut map, 2 * key));
-        let mut pages = MapPages::default();
-        assert_eq!(renewed(&mut pages, &map), (20, 20));
-        assert_eq!(renewed(&mut pages, &map), (20, 0));
+        let mut chunks = MapChunks::default();
+        assert_eq!(renewed(&mut chunks, &map), (20, 20));
+        assert_eq!(renewed(&mut chunks, &map), (20, 0));
         set(&mut map, KEYS);
-        assert_eq!(renewed(&mut pages, &map), (20, 1), "an old key");
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "an old key");
         delete(&mut map, KEYS);
-        assert_eq!(renewed(&mut pages, &map), (20, 1), "a key less");
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "a key less");
         delete(&mut map, 0);
         set(&mut map, 1);
-        assert_eq!(renewed(&mut pages, &map), (20, 1), "one for another");
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "one for another");
         set(&mut map, 2 * KEYS);
         assert_eq!(
-            renewed(&mut pages, &map),
+            renewed(&mut chunks, &map),
             (21, 2),
             "one too many at the end"
         );
         (0..KEYS / 2)
             .filter(|key| key % KEYS != 0 && 2 * key != KEYS)
             .for_each(|key| delete(&mut map, 2 * key));
-        let (count, new) = renewed(&mut pages, &map);
+        let (count, new) = renewed(&mut chunks, &map);
         assert!(count <= 12 && new <= 2, "{new} of {count}");
-        assert!(pages.pages.iter().all(|page| page.keys <= KEYS_MAX));
+        assert!(chunks.chunks.iter().all(|chunk| chunk.keys <= KEYS_MAX));
     }
 }

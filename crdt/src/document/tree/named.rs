@@ -1,25 +1,25 @@
 //! Containers by their names: which are in which.
 
 use super::children::Children;
-use super::shelf::Shelf;
+use super::shelf::Arena;
 use super::{Container, ContainerId, ROOT};
 use crate::container::{Body, MapBody};
 use crate::document;
-use crate::document::path::{KeyRef, Kind, Step};
+use crate::document::path::{KeyRef, Kind, PathSegment};
 use crate::plain::plain;
-use crate::sorted::Place;
+use crate::sorted::Position;
 use crate::{DotSet, Key, Path};
 
 /// Where the next container is listed, if they are asked for in order.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Listed(Place);
+pub(crate) struct ChildCursor(Position);
 
 /// The hierarchy of a document's containers.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ContainerTree {
-    pub(super) arena: Shelf,
+    pub(super) arena: Arena,
     /// Containers to check for garbage collection when the edit or merge ends. May hold duplicates.
-    pub(super) loose: Vec<ContainerId>,
+    pub(super) gc_candidates: Vec<ContainerId>,
     /// The most recently looked up root container.
     last_root: ContainerId,
     /// The most recently written container, while its ancestors are known to be valid.
@@ -44,27 +44,32 @@ impl ContainerTree {
         self.ancestors(id).count() - 1
     }
 
-    pub(crate) fn find(&self, steps: &[Step]) -> Option<ContainerId> {
-        steps.iter().try_fold(ROOT, |id, step| self.child(id, step))
+    pub(crate) fn find(&self, steps: &[PathSegment]) -> Option<ContainerId> {
+        steps
+            .iter()
+            .try_fold(ROOT, |id, segment| self.child(id, segment))
     }
 
     /// Whether something lives in a container.
-    pub(in crate::document) fn is_awake(&self, id: ContainerId) -> bool {
+    pub(in crate::document) fn has_live_dots(&self, id: ContainerId) -> bool {
         self.get(id).live > 0
     }
 
     /// The path of a container.
     pub(crate) fn path(&self, id: ContainerId) -> Path {
-        let mut steps: Vec<Step> = self.ancestors(id).filter_map(|c| c.step.clone()).collect();
+        let mut steps: Vec<PathSegment> = self
+            .ancestors(id)
+            .filter_map(|c| c.segment.clone())
+            .collect();
         steps.reverse();
-        Path::from_steps(steps)
+        Path::from_segments(steps)
     }
 
     /// Whether it is the container of a path.
     pub(crate) fn is_at(&self, mut id: ContainerId, path: &Path) -> bool {
-        for step in path.steps().iter().rev() {
+        for segment in path.segments().iter().rev() {
             let container = self.get(id);
-            if container.step.as_ref() != Some(step) {
+            if container.segment.as_ref() != Some(segment) {
                 return false;
             }
             id = container.parent;
@@ -94,11 +99,11 @@ impl ContainerTree {
     }
 
     /// Whether a container is in a map: said to be, or with something alive in it.
-    pub(crate) fn has_slot(&self, map: ContainerId, step: &Step) -> bool {
+    pub(crate) fn has_slot(&self, map: ContainerId, segment: &PathSegment) -> bool {
         let lives = self
-            .child(map, step)
+            .child(map, segment)
             .is_some_and(|id| self.get(id).live > 0);
-        lives || self.is_held(map, step)
+        lives || self.is_linked(map, segment)
     }
 
     /// The containers of every kind at a key, and all inside of them.
@@ -118,26 +123,26 @@ impl ContainerTree {
     }
 
     /// Adds a container that was never named here; the caller sees to it that it is listed.
-    fn add(&mut self, parent: ContainerId, step: Step) -> ContainerId {
+    fn add(&mut self, parent: ContainerId, segment: PathSegment) -> ContainerId {
         let container = Container {
             parent,
-            body: Body::new(step.kind),
-            step: Some(step),
+            body: Body::new(segment.kind),
+            segment: Some(segment),
             children: Children::default(),
             live: 0,
         };
         let id = self.arena.insert(container);
-        self.loose.push(id);
+        self.gc_candidates.push(id);
         id
     }
 
     /// The containers at a key may be of no use now.
-    pub(in crate::document) fn loosen_at(&mut self, map: ContainerId, key: &str) {
+    pub(in crate::document) fn queue_gc_at(&mut self, map: ContainerId, key: &str) {
         if self.has_children(map) {
-            let mut loose = std::mem::take(&mut self.loose);
+            let mut gc_candidates = std::mem::take(&mut self.gc_candidates);
             let at_key = self.children_at(map, KeyRef::Name(key));
-            at_key.for_each(|(_, id)| loose.push(id));
-            self.loose = loose;
+            at_key.for_each(|(_, id)| gc_candidates.push(id));
+            self.gc_candidates = gc_candidates;
         }
     }
 
@@ -151,7 +156,11 @@ impl ContainerTree {
     }
 
     /// Whether what a container is in says that it is there.
-    pub(crate) fn is_held(&self, parent: ContainerId, Step { key, kind }: &Step) -> bool {
+    pub(crate) fn is_linked(
+        &self,
+        parent: ContainerId,
+        PathSegment { key, kind }: &PathSegment,
+    ) -> bool {
         match (key, &self.get(parent).body) {
             (Key::Name(name), Body::Map(map)) => map.mark(name, *kind).is_some(),
             (Key::Element(element), Body::List(list)) => list.is_alive(*element),
@@ -164,8 +173,14 @@ impl ContainerTree {
     pub(in crate::document) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
         let mut count = 0;
         loop {
-            let Container { parent, step, .. } = self.get(id);
-            if *parent == outer || step.as_ref().is_none_or(|step| self.is_held(*parent, step)) {
+            let Container {
+                parent, segment, ..
+            } = self.get(id);
+            if *parent == outer
+                || segment
+                    .as_ref()
+                    .is_none_or(|segment| self.is_linked(*parent, segment))
+            {
                 return count;
             }
             (id, count) = (*parent, count + 1);
@@ -183,8 +198,8 @@ impl ContainerTree {
     }
 
     /// The container inside of this one, if it was ever named here.
-    pub(crate) fn child(&self, parent: ContainerId, step: &Step) -> Option<ContainerId> {
-        self.child_at(parent, step.key.borrowed(), step.kind)
+    pub(crate) fn child(&self, parent: ContainerId, segment: &PathSegment) -> Option<ContainerId> {
+        self.child_at(parent, segment.key.borrowed(), segment.kind)
     }
 
     /// As [`Self::child`], for whom has no step of their own.
@@ -195,32 +210,33 @@ impl ContainerTree {
         kind: Kind,
     ) -> Option<ContainerId> {
         let children = &self.get(parent).children;
-        self.look_for(children, children.likely(), key, kind).1
+        self.search_children(children, children.likely(), key, kind)
+            .1
     }
 
     /// As [`Self::child_at`], for whom asks for one after the other, mostly in the order in which they are listed: what is at
     /// `next` is looked at first, which then is the place after what was found.
     pub(crate) fn child_along(
         &self,
-        next: &mut Listed,
+        next: &mut ChildCursor,
         parent: ContainerId,
         key: KeyRef<'_>,
         kind: Kind,
     ) -> Option<ContainerId> {
         let children = &self.get(parent).children;
-        let (place, found) = self.look_for(children, next.0, key, kind);
+        let (place, found) = self.search_children(children, next.0, key, kind);
         next.0 = children.after(place);
         found
     }
 
     /// Where among the children what has this name is, or would be, and which it is; O(1) if it is at the likely place.
-    fn look_for(
+    fn search_children(
         &self,
         children: &Children,
-        likely: Place,
+        likely: Position,
         key: KeyRef<'_>,
         kind: Kind,
-    ) -> (Place, Option<ContainerId>) {
+    ) -> (Position, Option<ContainerId>) {
         let at = |place| {
             let id = children.get(place);
             id.filter(|&id| self.name_of(id) == (key, kind))
@@ -233,50 +249,54 @@ impl ContainerTree {
     }
 
     /// The place of the first of the children whose name is not before this one.
-    fn place_in(&self, children: &Children, key: KeyRef<'_>, kind: Kind) -> Place {
+    fn place_in(&self, children: &Children, key: KeyRef<'_>, kind: Kind) -> Position {
         children.seek(|id| self.name_of(id) < (key, kind))
     }
 
     /// The step of a container that is in another.
     #[inline]
-    pub(super) fn step_of(&self, id: ContainerId) -> &Step {
-        let step = self.get(id).step.as_ref();
-        step.expect("all but the top have one")
+    pub(super) fn segment_of(&self, id: ContainerId) -> &PathSegment {
+        let segment = self.get(id).segment.as_ref();
+        segment.expect("all but the top have one")
     }
 
     #[inline]
     fn name_of(&self, id: ContainerId) -> (KeyRef<'_>, Kind) {
-        let Step { key, kind } = self.step_of(id);
+        let PathSegment { key, kind } = self.segment_of(id);
         (key.borrowed(), *kind)
     }
 
     /// Names the containers of a table, each after what it is in and in the order of its step there. Gives which they are, the
     /// document itself first. O(n) where there were none.
-    pub(super) fn name_all(&mut self, table: &[document::Place]) -> Vec<ContainerId> {
+    pub(super) fn ensure_all(&mut self, table: &[document::TableEntry]) -> Vec<ContainerId> {
         let mut ids = Vec::with_capacity(table.len() + 1);
         ids.push(ROOT);
         let are_first = !self.has_children(ROOT);
-        for document::Place { parent, step } in table {
+        for document::TableEntry { parent, segment } in table {
             let parent = ids[*parent as usize];
             if are_first {
-                let id = self.add(parent, step.clone());
+                let id = self.add(parent, segment.clone());
                 self.arena[parent].children.push(id);
                 ids.push(id);
             } else {
-                ids.push(self.child_named(parent, step));
+                ids.push(self.ensure_child(parent, segment));
             }
         }
         ids
     }
 
     /// The container inside of this one. Naming it does not make it exist for others.
-    pub(crate) fn child_named(&mut self, parent: ContainerId, step: &Step) -> ContainerId {
-        let found = self.recall(parent, step.key.borrowed(), step.kind);
-        found.unwrap_or_else(|place| self.add_child(parent, place, step.clone()))
+    pub(crate) fn ensure_child(
+        &mut self,
+        parent: ContainerId,
+        segment: &PathSegment,
+    ) -> ContainerId {
+        let found = self.recall(parent, segment.key.borrowed(), segment.kind);
+        found.unwrap_or_else(|place| self.add_child(parent, place, segment.clone()))
     }
 
-    /// As [`Self::child_named`], for whom has no step of their own.
-    pub(crate) fn child_named_at(
+    /// As [`Self::ensure_child`], for whom has no step of their own.
+    pub(crate) fn ensure_child_at(
         &mut self,
         parent: ContainerId,
         key: KeyRef<'_>,
@@ -284,17 +304,18 @@ impl ContainerTree {
     ) -> ContainerId {
         self.recall(parent, key, kind).unwrap_or_else(|place| {
             let key = key.into();
-            self.add_child(parent, place, Step { key, kind })
+            self.add_child(parent, place, PathSegment { key, kind })
         })
     }
 
-    /// As [`Self::child_named`], if it was ever named here.
-    pub(crate) fn child_if_named(
+    /// As [`Self::ensure_child`], if it was ever named here.
+    pub(crate) fn seek_child(
         &mut self,
         parent: ContainerId,
-        step: &Step,
+        segment: &PathSegment,
     ) -> Option<ContainerId> {
-        self.recall(parent, step.key.borrowed(), step.kind).ok()
+        self.recall(parent, segment.key.borrowed(), segment.kind)
+            .ok()
     }
 
     /// The container that has a name, which is looked at first the next time; or where it would be.
@@ -303,48 +324,53 @@ impl ContainerTree {
         parent: ContainerId,
         key: KeyRef<'_>,
         kind: Kind,
-    ) -> Result<ContainerId, Place> {
+    ) -> Result<ContainerId, Position> {
         let children = &self.get(parent).children;
-        let (place, found) = self.look_for(children, children.likely(), key, kind);
+        let (place, found) = self.search_children(children, children.likely(), key, kind);
         self.arena[parent].children.remember(place);
         found.ok_or(place)
     }
 
-    fn add_child(&mut self, parent: ContainerId, place: Place, step: Step) -> ContainerId {
-        let id = self.add(parent, step);
+    fn add_child(
+        &mut self,
+        parent: ContainerId,
+        place: Position,
+        segment: PathSegment,
+    ) -> ContainerId {
+        let id = self.add(parent, segment);
         self.arena[parent].children.insert(place, id);
         id
     }
 
     /// The container at the end of a path.
-    pub(crate) fn find_or_name(&mut self, steps: &[Step]) -> ContainerId {
+    pub(crate) fn ensure_path(&mut self, steps: &[PathSegment]) -> ContainerId {
         let Some((first, rest)) = steps.split_first() else {
             return ROOT;
         };
         let root = self.last_root(|last| last == first);
-        let root = root.unwrap_or_else(|| self.name_root(first.key.borrowed(), first.kind));
-        let inside = |id, step| self.child_named(id, step);
+        let root = root.unwrap_or_else(|| self.ensure_root_slow(first.key.borrowed(), first.kind));
+        let inside = |id, segment| self.ensure_child(id, segment);
         rest.iter().fold(root, inside)
     }
 
     /// The root container of this name.
     #[inline]
-    pub(crate) fn root_named(&mut self, name: &str, kind: Kind) -> ContainerId {
-        let last = self.last_root(|step| step.kind == kind && step.key.is_name(name));
-        last.unwrap_or_else(|| self.name_root(name.into(), kind))
+    pub(crate) fn ensure_root(&mut self, name: &str, kind: Kind) -> ContainerId {
+        let last = self.last_root(|segment| segment.kind == kind && segment.key.is_name(name));
+        last.unwrap_or_else(|| self.ensure_root_slow(name.into(), kind))
     }
 
     /// The root container that was named last, if that is its step.
     #[inline(always)]
-    fn last_root(&self, is_it: impl FnOnce(&Step) -> bool) -> Option<ContainerId> {
+    fn last_root(&self, is_it: impl FnOnce(&PathSegment) -> bool) -> Option<ContainerId> {
         let container = self.arena.get(self.last_root)?;
-        let step = container.step.as_ref()?;
-        (container.parent == ROOT && is_it(step)).then_some(self.last_root)
+        let segment = container.segment.as_ref()?;
+        (container.parent == ROOT && is_it(segment)).then_some(self.last_root)
     }
 
     #[inline(never)]
-    fn name_root(&mut self, key: KeyRef<'_>, kind: Kind) -> ContainerId {
-        self.last_root = self.child_named_at(ROOT, key, kind);
+    fn ensure_root_slow(&mut self, key: KeyRef<'_>, kind: Kind) -> ContainerId {
+        self.last_root = self.ensure_child_at(ROOT, key, kind);
         self.last_root
     }
 
@@ -369,7 +395,7 @@ impl ContainerTree {
 
     /// The containers in this one, in the order of their steps.
     pub(super) fn children(&self, parent: ContainerId) -> impl Iterator<Item = ContainerId> + '_ {
-        self.get(parent).children.iter_from(Place::default())
+        self.get(parent).children.iter_from(Position::default())
     }
 
     /// Takes a container out of what it is in.
@@ -381,6 +407,6 @@ impl ContainerTree {
         self.arena[parent].children.remove(place);
         self.arena.remove(id);
         self.ready = None;
-        self.loose.push(parent);
+        self.gc_candidates.push(parent);
     }
 }

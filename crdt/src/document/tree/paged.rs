@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::collect::Tabulated;
-use super::map_pages::MapPages;
-use super::{Container, ContainerId, Noted, Tree};
-use crate::codec::{self, Apart, Full, Paged};
+use super::map_pages::MapChunks;
+use super::{Container, ContainerId, DocState, EventLog};
+use crate::codec::{self, ChunkBody, FullDelta, LoadedChunk};
 use crate::container::cell::CellsView;
-use crate::container::{Body, ChangeKind, Entries, ListPart, Page, Said, TextPart};
-use crate::container::{TextPatch, PAGE_MIN};
-use crate::document::items::Place;
+use crate::container::{Body, ChangeKind, Chunk, EntriesView, LazyList, LazyText, PayloadView};
+use crate::container::{TextPatch, CHUNK_MIN};
+use crate::document::items::TableEntry;
 use crate::document::path::Key;
-use crate::name::Name;
+use crate::name::KeyString;
 use crate::sequence::content::Extent;
 use crate::{Delta, DotRun, Interval, LwwMap, MergeError, Value, VersionVector};
 
@@ -20,197 +20,203 @@ use crate::{Delta, DotRun, Interval, LwwMap, MergeError, Value, VersionVector};
 const WRITES_ALL: bool = !cfg!(target_arch = "wasm32");
 
 /// The table of containers, what is said of some, and the pages of others, by number.
-type Parts<'a> = (Tabulated<Said<'a>>, Vec<(u32, Arc<Page>)>);
+type SnapshotParts<'a> = (Tabulated<PayloadView<'a>>, Vec<(u32, Arc<Chunk>)>);
 
-impl Tree {
+impl DocState {
     /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
-    /// too if `any` says so.
-    pub(in crate::document) fn encode_anew(&self, head: Delta, any: bool, out: &mut Vec<u8>) {
-        let Some(((table, bodies), pages)) = self.paged(head.interval(), any) else {
+    /// too if `all_kinds` says so.
+    pub(in crate::document) fn encode_chunked(
+        &self,
+        head: Delta,
+        all_kinds: bool,
+        out: &mut Vec<u8>,
+    ) {
+        let Some(((table, bodies), chunks)) = self.chunked(head.interval(), all_kinds) else {
             return self.encode_with(head, out);
         };
-        let rest = Full {
+        let rest = FullDelta {
             head: &head,
             table: &table,
             bodies,
         };
-        codec::write_pages(out, &pages, rest.head);
+        codec::write_chunks(out, &chunks, rest.head);
         rest.encode_into(out);
     }
 
-    /// All that there is, if some of it is large enough for a page. `any` says whether there may be pages of lists and maps.
-    fn paged<'a>(&'a self, all: Interval<'a>, any: bool) -> Option<Parts<'a>> {
+    /// All that there is, if some of it is large enough for a page. `all_kinds` says whether there may be pages of lists and maps.
+    fn chunked<'a>(&'a self, all: Interval<'a>, all_kinds: bool) -> Option<SnapshotParts<'a>> {
         let ids = || 0..self.containers.arena.len() as ContainerId;
-        if !ids().any(|id| self.may_have(any, id)) {
+        if !ids().any(|id| self.may_have_chunks(all_kinds, id)) {
             return None;
         }
-        let (mut found, mut apart) = (Vec::new(), Vec::new());
+        let (mut found, mut chunked) = (Vec::new(), Vec::new());
         for id in ids() {
-            let pages = self.pages_beside(id, any, all);
-            if !pages.is_empty() || self.get(id).body.said(all).has(1) {
+            let chunks = self.chunks_if_any(id, all_kinds, all);
+            if !chunks.is_empty() || self.get(id).body.payload(all).has(1) {
                 found.push(id);
-                apart.push(pages);
+                chunked.push(chunks);
             }
         }
         let (table, numbers) = self.tabulate(&found);
-        let (mut bodies, mut pages) = (Vec::new(), Vec::new());
+        let (mut bodies, mut chunks) = (Vec::new(), Vec::new());
         for (number, at) in numbers {
-            let said = self.said_beside(found[at], !apart[at].is_empty(), all);
-            bodies.extend(said.map(|said| (number, said)));
-            pages.extend(apart[at].drain(..).map(|page| (number, page)));
+            let payload = self.unchunked_payload(found[at], !chunked[at].is_empty(), all);
+            bodies.extend(payload.map(|payload| (number, payload)));
+            chunks.extend(chunked[at].drain(..).map(|chunk| (number, chunk)));
         }
-        (!pages.is_empty()).then_some(((table, bodies), pages))
+        (!chunks.is_empty()).then_some(((table, bodies), chunks))
     }
 
     /// Whether a container may have pages, if there may be any but those of texts.
-    fn may_have(&self, any: bool, id: ContainerId) -> bool {
-        (any || matches!(self.get(id).body, Body::Text(_))) && self.has_pages(id)
+    fn may_have_chunks(&self, all_kinds: bool, id: ContainerId) -> bool {
+        (all_kinds || matches!(self.get(id).body, Body::Text(_))) && self.has_chunks(id)
     }
 
     /// The pages of a container, if it has some.
-    pub(super) fn pages_beside(
+    pub(super) fn chunks_if_any(
         &self,
         id: ContainerId,
-        any: bool,
+        all_kinds: bool,
         all: Interval<'_>,
-    ) -> Vec<Arc<Page>> {
-        if self.may_have(any, id) {
-            self.pages_of(id, all)
+    ) -> Vec<Arc<Chunk>> {
+        if self.may_have_chunks(all_kinds, id) {
+            self.chunks_of(id, all)
         } else {
             Vec::new()
         }
     }
 
     /// What else is to be said of a container, if it has pages or none.
-    pub(super) fn said_beside<'a>(
+    pub(super) fn unchunked_payload<'a>(
         &'a self,
         id: ContainerId,
-        has_pages: bool,
+        has_chunks: bool,
         all: Interval<'a>,
-    ) -> Option<Said<'a>> {
-        let said = match &self.get(id).body {
-            body if !has_pages => body.said(all),
-            Body::Map(map) => Said::Map {
-                values: Entries::Items(&[]),
-                children: Entries::Stored(&map.children),
+    ) -> Option<PayloadView<'a>> {
+        let payload = match &self.get(id).body {
+            body if !has_chunks => body.payload(all),
+            Body::Map(map) => PayloadView::Map {
+                values: EntriesView::Items(&[]),
+                children: EntriesView::Stored(&map.children),
             },
             _ => return None,
         };
-        said.has(1).then_some(said)
+        payload.has(1).then_some(payload)
     }
 
     /// Whether a container may be a large text without marks, a large list of plain values, or a map of many, in nothing but
     /// maps: what is in a list or tree says there whether an element is shown.
-    pub(super) fn has_pages(&self, id: ContainerId) -> bool {
+    pub(super) fn has_chunks(&self, id: ContainerId) -> bool {
         let container = self.get(id);
         let is_large = match &container.body {
             Body::Text(text) => {
-                text.extent().chars >= PAGE_MIN && (text.page().is_some() || text.marks.is_empty())
+                text.extent().chars >= CHUNK_MIN
+                    && (text.chunk().is_some() || text.marks.is_empty())
             }
             Body::List(list) => {
                 WRITES_ALL
-                    && list.len() >= PAGE_MIN
+                    && list.len() >= CHUNK_MIN
                     && container.children.is_empty()
-                    && (list.page().is_some() || list.is_plain())
+                    && (list.chunk().is_some() || list.is_plain())
             }
-            Body::Map(map) => WRITES_ALL && MapPages::has_some(&map.values),
+            Body::Map(map) => WRITES_ALL && MapChunks::has_some(&map.values),
             _ => false,
         };
         let in_maps = |container: &Container| {
-            let step = container.step.as_ref();
-            step.is_none_or(|step| matches!(step.key, Key::Name(_)))
+            let segment = container.segment.as_ref();
+            segment.is_none_or(|segment| matches!(segment.key, Key::Name(_)))
         };
         is_large && self.containers.ancestors(id).all(in_maps)
     }
 
-    fn pages_of(&self, id: ContainerId, all: Interval<'_>) -> Vec<Arc<Page>> {
+    fn chunks_of(&self, id: ContainerId, all: Interval<'_>) -> Vec<Arc<Chunk>> {
         match &self.get(id).body {
             Body::Text(text) => {
-                let known = text.page().cloned();
-                let write = || codec::write_page(&text.chars);
-                self.page_of(id, known, write)
+                let known = text.chunk().cloned();
+                let write = || codec::write_chunk(&text.chars);
+                self.chunk_of(id, known, write)
             }
             Body::List(list) if WRITES_ALL => {
-                let known = list.page().cloned();
+                let known = list.chunk().cloned();
                 let is_plain = || list.cells.contents().all(CellsView::are_values);
-                let write = || codec::write_page(&list.cells);
-                self.page_of(id, known, || is_plain().then(write).flatten())
+                let write = || codec::write_chunk(&list.cells);
+                self.chunk_of(id, known, || is_plain().then(write).flatten())
             }
             Body::Map(map) if WRITES_ALL => {
-                let renew = |pages: &mut MapPages| pages.renew(&map.values, all.to);
-                self.kept.of_map(id, renew)
+                let renew = |chunks: &mut MapChunks| chunks.renew(&map.values, all.to);
+                self.chunk_cache.of_map(id, renew)
             }
             _ => Vec::new(),
         }
     }
 
     /// The page that a sequence came in, that it was last written to, or that is written now.
-    fn page_of(
+    fn chunk_of(
         &self,
         id: ContainerId,
-        known: Option<Arc<Page>>,
-        write: impl FnOnce() -> Option<Page>,
-    ) -> Vec<Arc<Page>> {
-        let page = known.or_else(|| self.kept.get(id));
-        let page = page.or_else(|| {
-            let page = Arc::new(write()?);
-            self.kept.add(id, &page);
-            Some(page)
+        known: Option<Arc<Chunk>>,
+        write: impl FnOnce() -> Option<Chunk>,
+    ) -> Vec<Arc<Chunk>> {
+        let chunk = known.or_else(|| self.chunk_cache.get(id));
+        let chunk = chunk.or_else(|| {
+            let chunk = Arc::new(write()?);
+            self.chunk_cache.add(id, &chunk);
+            Some(chunk)
         });
-        page.into_iter().collect()
+        chunk.into_iter().collect()
     }
 
     /// Takes in texts, lists and values of maps that nothing is here of but what they are in; `table` has their places.
-    pub(in crate::document) fn take_pages(
+    pub(in crate::document) fn load_chunks(
         &mut self,
-        table: &[Place],
-        pages: Vec<Paged>,
+        table: &[TableEntry],
+        chunks: Vec<LoadedChunk>,
         version: &VersionVector,
-        noted: &mut Noted,
+        events: &mut EventLog,
     ) -> Result<(), MergeError> {
-        let mut settled = Vec::with_capacity(pages.len());
-        for Paged { container, apart } in pages {
+        let mut settled = Vec::with_capacity(chunks.len());
+        for LoadedChunk { container, chunked } in chunks {
             let mut steps = Vec::new();
             let mut number = container;
             while let Some(at) = number.checked_sub(1) {
-                steps.push(table[at as usize].step.clone());
+                steps.push(table[at as usize].segment.clone());
                 number = table[at as usize].parent;
             }
             steps.reverse();
-            let id = self.containers.find_or_name(&steps);
-            let (known, live) = match apart {
-                Apart::Text(page, chars, known) => {
-                    if !noted.is_silent() {
+            let id = self.containers.ensure_path(&steps);
+            let (known, live) = match chunked {
+                ChunkBody::Text(chunk, chars, known) => {
+                    if !events.is_silent() {
                         let patch = TextPatch {
                             at: Extent::default(),
                             deleted: Extent::default(),
                             inserted: chars.as_str().to_owned(),
                         };
                         self.containers
-                            .note(id, ChangeKind::Text(vec![patch]), noted);
+                            .note(id, ChangeKind::Text(vec![patch]), events);
                     }
-                    let text = TextPart::loaded(page, chars, codec::build_page);
+                    let text = LazyText::loaded(chunk, chars, codec::build_chunk);
                     let live = text.live_len();
                     *self.body_mut(id) = Body::Text(text);
                     (known, live)
                 }
-                Apart::List(page, cells, known) => {
-                    let list = ListPart::loaded(page, cells, codec::build_page);
+                ChunkBody::List(chunk, cells, known) => {
+                    let list = LazyList::loaded(chunk, cells, codec::build_chunk);
                     let live = list.live_len();
                     *self.body_mut(id) = Body::List(list);
                     (known, live)
                 }
-                Apart::Map(read) => {
-                    self.take_values(id, read.map, MapPages::loaded(read.pages, version))
+                ChunkBody::Map(read) => {
+                    self.take_values(id, read.map, MapChunks::loaded(read.chunks, version))
                 }
             };
             settled.push((id, known));
-            self.count(id, (live, 0), noted);
+            self.count(id, (live, 0), events);
         }
         if settled.is_empty() {
             return Ok(());
         }
-        let twice = self.homes.settle_all(|settle| {
+        let twice = self.dot_index.insert_all(|settle| {
             for (id, known) in &settled {
                 settle(known, *id);
             }
@@ -222,11 +228,11 @@ impl Tree {
     fn take_values(
         &mut self,
         id: ContainerId,
-        values: LwwMap<Name, Value>,
-        kept: MapPages,
+        values: LwwMap<KeyString, Value>,
+        kept: MapChunks,
     ) -> (Vec<DotRun>, usize) {
         if WRITES_ALL {
-            self.kept.of_map(id, |pages| *pages = kept);
+            self.chunk_cache.of_map(id, |chunks| *chunks = kept);
         }
         let (runs, live) = (values.dot_runs(), values.live_len());
         if let Body::Map(map) = self.body_mut(id) {

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use super::ContainerId;
-use crate::container::text::{Places, Span, TextBody};
+use crate::container::text::{MarkPositions, MarkSpan, TextBody};
 use crate::container::{Body, ChangeKind, TextPatch};
 use crate::ordered::BTreeSet;
 
@@ -14,32 +14,32 @@ const TEXTS: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 const BETWEEN_MAX: usize = 1_024;
 
 /// After so many merges in a row they are not either: each may have to look at all marks.
-const UNASKED_MAX: u32 = 32;
+const UNUSED_MAX: u32 = 32;
 
 /// Those that were asked for last come last. Whoever changes a text takes its places, and may give them back up to date.
 #[derive(Default, Debug)]
-pub(crate) struct Placed(Mutex<Vec<(ContainerId, Places)>>);
+pub(crate) struct MarkCache(Mutex<Vec<(ContainerId, MarkPositions)>>);
 
-impl Clone for Placed {
+impl Clone for MarkCache {
     fn clone(&self) -> Self {
         Self::default()
     }
 }
 
-impl Placed {
+impl MarkCache {
     #[inline]
     pub(super) fn is_empty(&mut self) -> bool {
         let all = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         all.is_empty()
     }
 
-    fn with<T>(&self, call: impl FnOnce(&mut Vec<(ContainerId, Places)>) -> T) -> T {
+    fn with<T>(&self, call: impl FnOnce(&mut Vec<(ContainerId, MarkPositions)>) -> T) -> T {
         // Nothing here can be half done.
         call(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     #[inline(never)]
-    fn remove(&self, text: ContainerId) -> Option<Places> {
+    fn remove(&self, text: ContainerId) -> Option<MarkPositions> {
         self.with(|all| {
             let at = all.iter().position(|(other, _)| *other == text)?;
             Some(all.remove(at).1)
@@ -48,7 +48,7 @@ impl Placed {
 
     /// Takes what [`Self::put`] was given for this text, if nobody has changed it since.
     #[inline]
-    pub(crate) fn take(&mut self, text: ContainerId) -> Option<Places> {
+    pub(crate) fn take(&mut self, text: ContainerId) -> Option<MarkPositions> {
         if self.is_empty() {
             return None;
         }
@@ -56,12 +56,12 @@ impl Placed {
     }
 
     /// The same, or what is looked up: O(marks · log n) then.
-    pub(crate) fn take_or_compute(&self, text: ContainerId, body: &TextBody) -> Places {
+    pub(crate) fn take_or_compute(&self, text: ContainerId, body: &TextBody) -> MarkPositions {
         let known = self.remove(text);
         #[cfg(debug_assertions)]
         assert!(known.as_ref().is_none_or(|places| body.has_places(places)));
         let mut places = known.unwrap_or_else(|| body.places());
-        places.unasked = 0;
+        places.unused_for = 0;
         places
     }
 
@@ -73,7 +73,7 @@ impl Placed {
     }
 
     /// Remembers where all marks of a text are, if it has any.
-    pub(crate) fn put(&self, text: ContainerId, places: Places) {
+    pub(crate) fn put(&self, text: ContainerId, places: MarkPositions) {
         // Several may have read it at once.
         self.remove(text);
         if places.is_empty() {
@@ -93,9 +93,9 @@ impl Placed {
         &self,
         text: ContainerId,
         body: &Body,
-        mut places: Places,
+        mut places: MarkPositions,
         change: &ChangeKind,
-        new: BTreeSet<Span>,
+        new: BTreeSet<MarkSpan>,
     ) {
         let (Body::Text(body), ChangeKind::Text(patches)) = (body, change) else {
             return;
@@ -110,8 +110,8 @@ impl Placed {
             start = start.min(at);
             end = end.max(gone) - patch.deleted.chars + patch.inserted.chars().count();
         }
-        places.unasked += 1;
-        if between > BETWEEN_MAX || places.unasked > UNASKED_MAX {
+        places.unused_for += 1;
+        if between > BETWEEN_MAX || places.unused_for > UNUSED_MAX {
             return;
         }
         body.shift(&mut places, (start, deleted), end - start);
@@ -141,7 +141,7 @@ mod tests {
             let mut edit = ann.edit(1);
             edit.text("t").insert(1, "x").unwrap();
             match way {
-                0 => ben.merge_quietly(&edit.commit_encoded()).unwrap(),
+                0 => ben.merge_without_events(&edit.commit_encoded()).unwrap(),
                 1 => drop(ben.merge(&edit.commit()).unwrap()),
                 2 => {
                     edit.text("t").replace(8..9, "yz").unwrap();
@@ -154,17 +154,17 @@ mod tests {
                     ben.merge(&edit.commit()).unwrap();
                 }
             }
-            let tree = ben.inner.store_mut();
-            let text = tree
+            let state = ben.inner.store_mut();
+            let text = state
                 .containers
-                .find(Path::root("t", Kind::Text).steps())
+                .find(Path::root("t", Kind::Text).segments())
                 .unwrap();
-            assert!(tree.mark_cache.contains(text), "{way}");
+            assert!(state.mark_cache.contains(text), "{way}");
         }
-        for _ in 0..super::UNASKED_MAX {
+        for _ in 0..super::UNUSED_MAX {
             let mut edit = ann.edit(2);
             edit.text("t").insert(1, "x").unwrap();
-            ben.merge_quietly(&edit.commit_encoded()).unwrap();
+            ben.merge_without_events(&edit.commit_encoded()).unwrap();
         }
         assert!(ben.inner.store_mut().mark_cache.is_empty());
     }

@@ -1,44 +1,44 @@
 //! What happened to the containers, for a reader.
 
 use super::{Container, ContainerId, ContainerTree, ROOT};
-use crate::container::{ChangeKind, Changes, Entry, Touched};
+use crate::container::{ChangeKind, Changes, EventNode, Touched};
 use crate::document::path::Key;
 use crate::ordered::BTreeSet;
-use crate::sorted::Sorted;
+use crate::sorted::ChunkedVec;
 
 /// What happened to each container since the edit or merge began.
 #[derive(Debug)]
-pub(crate) struct Noted {
+pub(crate) struct EventLog {
     /// In order of their numbers; `None` if nobody will ask.
-    containers: Option<Sorted<(ContainerId, Box<ChangeKind>)>>,
+    containers: Option<ChunkedVec<(ContainerId, Box<ChangeKind>)>>,
     /// Containers in which nothing lives for now, whose elements are only in sight for what lived there: as a rule
     /// something follows in place of what was removed. `None` if nothing more follows.
-    pub(super) dozing: Option<BTreeSet<ContainerId>>,
+    pub(super) deferred_empty: Option<BTreeSet<ContainerId>>,
 }
 
-impl Default for Noted {
+impl Default for EventLog {
     #[inline]
     fn default() -> Self {
         Self {
-            containers: Some(Sorted::default()),
-            dozing: None,
+            containers: Some(ChunkedVec::default()),
+            deferred_empty: None,
         }
     }
 }
 
-impl Noted {
+impl EventLog {
     /// Notes nothing.
     #[inline]
     pub(crate) fn silent() -> Self {
         Self {
             containers: None,
-            dozing: None,
+            deferred_empty: None,
         }
     }
 
-    /// Lets elements that are only in sight for what lives in them stay so until [`Tree::settle_dozing`].
-    pub(super) fn let_doze(&mut self) {
-        self.dozing = Some(BTreeSet::new());
+    /// Lets elements that are only in sight for what lives in them stay so until [`Tree::flush_deferred`].
+    pub(super) fn defer_empty(&mut self) {
+        self.deferred_empty = Some(BTreeSet::new());
     }
 
     /// Whether it notes nothing.
@@ -50,7 +50,7 @@ impl Noted {
     /// Whether nothing was noted.
     #[inline]
     pub(in crate::document) fn is_empty(&self) -> bool {
-        self.containers.as_ref().is_none_or(Sorted::is_empty)
+        self.containers.as_ref().is_none_or(ChunkedVec::is_empty)
     }
 
     fn add(&mut self, id: ContainerId, change: ChangeKind) {
@@ -68,34 +68,41 @@ impl Noted {
 
 impl ContainerTree {
     /// Whether it makes no difference yet that something lives in a container now, or nothing any more.
-    pub(super) fn dozes(&self, id: ContainerId, lives: bool, noted: &mut Noted) -> bool {
-        let Some(dozing) = &mut noted.dozing else {
+    pub(super) fn defer_liveness(
+        &self,
+        id: ContainerId,
+        lives: bool,
+        events: &mut EventLog,
+    ) -> bool {
+        let Some(deferred_empty) = &mut events.deferred_empty else {
             return false;
         };
         if lives {
-            return dozing.remove(&id);
+            return deferred_empty.remove(&id);
         }
-        let Container { parent, step, .. } = self.get(id);
-        let is_kept = step.as_ref().is_some_and(|step| {
-            matches!(step.key, Key::Element(_)) && !self.is_held(*parent, step)
+        let Container {
+            parent, segment, ..
+        } = self.get(id);
+        let is_kept = segment.as_ref().is_some_and(|segment| {
+            matches!(segment.key, Key::Element(_)) && !self.is_linked(*parent, segment)
         });
         if is_kept {
-            dozing.insert(id);
+            deferred_empty.insert(id);
         }
         is_kept
     }
 
     /// Notes that something happened to a container.
-    pub(crate) fn note(&mut self, id: ContainerId, change: ChangeKind, noted: &mut Noted) {
-        self.loosen_touched(id, &change);
-        noted.add(id, change);
+    pub(crate) fn note(&mut self, id: ContainerId, change: ChangeKind, events: &mut EventLog) {
+        self.queue_gc_touched(id, &change);
+        events.add(id, change);
     }
 
     /// The containers at the keys that a change touched may be of no use now.
-    fn loosen_touched(&mut self, id: ContainerId, change: &ChangeKind) {
+    fn queue_gc_touched(&mut self, id: ContainerId, change: &ChangeKind) {
         if let ChangeKind::Map(keys) = change {
             for key in keys {
-                self.loosen_at(id, key);
+                self.queue_gc_at(id, key);
             }
         }
     }
@@ -103,22 +110,22 @@ impl ContainerTree {
     /// As [`Self::report`], and what happened to one container, mostly nothing else.
     pub(in crate::document) fn report_with(
         &self,
-        mut noted: Noted,
+        mut events: EventLog,
         id: ContainerId,
         change: ChangeKind,
     ) -> Changes {
-        if !noted.is_empty() || noted.is_silent() || id == ROOT {
-            noted.add(id, change);
-            return self.report(noted);
+        if !events.is_empty() || events.is_silent() || id == ROOT {
+            events.add(id, change);
+            return self.report(events);
         }
         let mut entries = Vec::with_capacity(1);
         let (mut number, mut change) = (id, Some(Box::new(change)));
-        while let Some(step) = self.get(number).step.clone() {
+        while let Some(segment) = self.get(number).segment.clone() {
             let parent = self.get(number).parent;
-            entries.push(Entry {
+            entries.push(EventNode {
                 parent,
                 number,
-                step,
+                segment,
                 change: change.take(),
             });
             number = parent;
@@ -127,8 +134,8 @@ impl ContainerTree {
     }
 
     /// What was noted, with the names of the containers: to be called before any of them is let go.
-    pub(crate) fn report(&self, noted: Noted) -> Changes {
-        let Some(containers) = noted.containers else {
+    pub(crate) fn report(&self, events: EventLog) -> Changes {
+        let Some(containers) = events.containers else {
             return Changes::default();
         };
         let has = |id: ContainerId| {
@@ -148,10 +155,10 @@ impl ContainerTree {
         let all = changed.chain(above.into_iter().map(|id| (id, None)));
         entries.extend(all.filter_map(|(number, change)| {
             let container = self.get(number);
-            Some(Entry {
+            Some(EventNode {
                 parent: container.parent,
                 number,
-                step: container.step.clone()?,
+                segment: container.segment.clone()?,
                 change,
             })
         }));

@@ -10,7 +10,7 @@ const CHUNK: usize = 256;
 
 /// Containers, numbered from 0 on. In chunks, so that growing leaves little room unused.
 #[derive(Clone, Debug)]
-pub(super) struct Shelf {
+pub(super) struct Arena {
     /// The first chunk, which is reached with one step less: most documents have no other.
     first: Vec<Container>,
     /// All before the last are full, and none is empty.
@@ -19,7 +19,7 @@ pub(super) struct Shelf {
     pub(super) free: BTreeSet<ContainerId>,
 }
 
-impl Shelf {
+impl Arena {
     pub(super) fn len(&self) -> usize {
         self.chunks.len() * CHUNK + self.chunks.last().unwrap_or(&self.first).len()
     }
@@ -73,7 +73,7 @@ impl Shelf {
     }
 }
 
-impl Index<ContainerId> for Shelf {
+impl Index<ContainerId> for Arena {
     type Output = Container;
 
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
@@ -86,7 +86,7 @@ impl Index<ContainerId> for Shelf {
     }
 }
 
-impl IndexMut<ContainerId> for Shelf {
+impl IndexMut<ContainerId> for Arena {
     #[inline]
     fn index_mut(&mut self, id: ContainerId) -> &mut Container {
         let id = id as usize;
@@ -97,7 +97,7 @@ impl IndexMut<ContainerId> for Shelf {
     }
 }
 
-impl Default for Shelf {
+impl Default for Arena {
     fn default() -> Self {
         Self {
             first: vec![Container::top()],

@@ -3,18 +3,19 @@
 
 use crate::ordered::BTreeSet;
 
-use super::{Container, ContainerId, Tree};
+use super::{Container, ContainerId, DocState};
 use crate::document::path::Key;
 use crate::{Dot, DotRun, DotSet};
 
 /// For so many containers that may be of no use the room is kept from one edit to the next.
-const LOOSE: usize = 16;
+const CANDIDATES_KEPT: usize = 16;
 
-impl Tree {
+impl DocState {
     /// Notes that dots were erased by the change `by`. What is alive of them was removed before.
     pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
-        self.departed.clear(&mut self.containers.loose);
-        self.loosen_homes(&runs);
+        self.recent_deletes
+            .clear(&mut self.containers.gc_candidates);
+        self.queue_gc_of(&runs);
         self.erasures.insert(by, runs);
     }
 
@@ -34,19 +35,19 @@ impl Tree {
     }
 
     /// Keeps the skeletons of what is erased, or lets go of them.
-    pub(crate) fn keep_skeletons(&mut self, keep: bool) {
-        self.keeps_skeletons = keep;
+    pub(crate) fn keep_tombstones(&mut self, keep: bool) {
+        self.keeps_tombstones = keep;
         let erased: Vec<DotRun> = self.erasures.dots().runs().collect();
-        self.loosen_homes(&erased);
+        self.queue_gc_of(&erased);
         self.sweep();
     }
 
     /// The containers of these dots may be of no use now.
-    pub(super) fn loosen_homes(&mut self, runs: &[DotRun]) {
+    pub(super) fn queue_gc_of(&mut self, runs: &[DotRun]) {
         for &run in runs {
-            self.homes.each_of(run, |_, id| {
-                if self.containers.loose.last() != Some(&id) {
-                    self.containers.loose.push(id);
+            self.dot_index.each_of(run, |_, id| {
+                if self.containers.gc_candidates.last() != Some(&id) {
+                    self.containers.gc_candidates.push(id);
                 }
             });
         }
@@ -54,10 +55,10 @@ impl Tree {
 
     /// Those of the dots that are alive.
     pub(crate) fn living_of(&self, dots: &DotSet) -> DotSet {
-        let homes = dots.runs().flat_map(|run| self.homes.of(run));
-        let homes: BTreeSet<ContainerId> = homes.map(|(_, id)| id).collect();
+        let dot_index = dots.runs().flat_map(|run| self.dot_index.of(run));
+        let dot_index: BTreeSet<ContainerId> = dot_index.map(|(_, id)| id).collect();
         let mut living = self.erasures.dots_of_records();
-        for id in homes {
+        for id in dot_index {
             living.extend(&self.get(id).body.live());
         }
         living
@@ -67,26 +68,27 @@ impl Tree {
     /// holds the number of a container.
     #[inline]
     pub(crate) fn sweep(&mut self) {
-        if !self.containers.loose.is_empty() {
-            self.sweep_loose();
+        if !self.containers.gc_candidates.is_empty() {
+            self.sweep_candidates();
         }
     }
 
-    fn sweep_loose(&mut self) {
-        while let Some(id) = self.containers.loose.pop() {
-            if !self.is_of_use(id) {
-                self.let_go(id);
+    fn sweep_candidates(&mut self) {
+        while let Some(id) = self.containers.gc_candidates.pop() {
+            if !self.is_needed(id) {
+                self.release(id);
             }
         }
-        self.containers.loose.shrink_to(LOOSE);
+        self.containers.gc_candidates.shrink_to(CANDIDATES_KEPT);
         self.containers.arena.trim();
     }
 
     /// Whether a container must be kept: as something lives in it, as it is said to be there, or as
     /// others may still hang something on what was deleted in it.
-    fn is_of_use(&self, id: ContainerId) -> bool {
+    fn is_needed(&self, id: ContainerId) -> bool {
         let Some(Container {
-            step: Some(step), ..
+            segment: Some(segment),
+            ..
         }) = self.containers.arena.get(id)
         else {
             return true;
@@ -95,29 +97,30 @@ impl Tree {
         if container.live > 0 || !container.children.is_empty() {
             return true;
         }
-        let held = self.containers.is_held(container.parent, step);
+        let held = self.containers.is_linked(container.parent, segment);
         // That of an element need not be there while it is empty, but for the news of what was in it.
-        if held && (matches!(step.key, Key::Name(_)) || self.departed.any_in(id).is_some()) {
+        if held && (matches!(segment.key, Key::Name(_)) || self.recent_deletes.any_in(id).is_some())
+        {
             return true;
         }
         if container.body.is_bare() {
             return false;
         }
         let erased = self.erasures.dots();
-        held || self.keeps_skeletons || erased.is_empty() || !container.body.known().meets(erased)
+        held || self.keeps_tombstones || erased.is_empty() || !container.body.known().meets(erased)
     }
 
-    fn let_go(&mut self, id: ContainerId) {
+    fn release(&mut self, id: ContainerId) {
         for run in self.get(id).body.known().runs() {
-            for (part, home) in self.homes.of(run) {
+            for (part, home) in self.dot_index.of(run) {
                 if home == id {
-                    self.homes.cut_out(part);
+                    self.dot_index.remove(part);
                 }
             }
         }
         self.containers.remove(id);
-        self.kept.let_go(id);
+        self.chunk_cache.release(id);
         self.mark_cache.take(id);
-        self.departed.forget(id);
+        self.recent_deletes.forget(id);
     }
 }

@@ -3,13 +3,13 @@
 use super::{check_key, Container, ContainerId, ContainerTree};
 use crate::container::list::Element;
 use crate::container::Body;
-use crate::document::path::{Key, Kind, Step};
+use crate::document::path::{Key, Kind, PathSegment};
 use crate::limits::Limit;
 use crate::{limits, EditError};
 
 /// A container and some of what it is in. All above them is known to be in order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
+pub(crate) struct Ancestors {
     from: ContainerId,
     /// How many containers are on it.
     len: usize,
@@ -30,37 +30,46 @@ impl ContainerTree {
 
     /// The way up from a container, as far as it is not that of the one that is [ready](Self::is_ready): who fills a block of
     /// a page goes from one container to the next. It holds until something else is written than that container. O(depth).
-    pub(crate) fn way_from(&self, from: ContainerId) -> Way {
-        let mut way = self.whole_way(from);
-        let Some(ready) = self.ready else { return way };
-        let mut ends = [(way.depth, from), (self.depth(ready), ready)];
+    pub(crate) fn unchecked_ancestors(&self, from: ContainerId) -> Ancestors {
+        let mut chain = self.all_ancestors(from);
+        let Some(ready) = self.ready else {
+            return chain;
+        };
+        let mut ends = [(chain.depth, from), (self.depth(ready), ready)];
         while ends[0] != ends[1] {
             let (depth, id) = &mut ends[usize::from(ends[0].0 < ends[1].0)];
             (*depth, *id) = (*depth - 1, self.get(*id).parent);
         }
-        way.len -= ends[0].0;
-        way
+        chain.len -= ends[0].0;
+        chain
     }
 
     /// All the way up.
-    pub(crate) fn whole_way(&self, from: ContainerId) -> Way {
+    pub(crate) fn all_ancestors(&self, from: ContainerId) -> Ancestors {
         let depth = self.depth(from);
         let len = depth;
-        Way { from, len, depth }
+        Ancestors { from, len, depth }
     }
 
     /// The steps of a way, from below, each with the container in which it is taken.
-    fn steps(&self, Way { from, len, .. }: Way) -> impl Iterator<Item = (ContainerId, &Step)> {
+    fn segments(
+        &self,
+        Ancestors { from, len, .. }: Ancestors,
+    ) -> impl Iterator<Item = (ContainerId, &PathSegment)> {
         let containers = self.ancestors(from).take(len);
-        containers.filter_map(|Container { parent, step, .. }| Some((*parent, step.as_ref()?)))
+        containers.filter_map(
+            |Container {
+                 parent, segment, ..
+             }| Some((*parent, segment.as_ref()?)),
+        )
     }
 
     /// Makes sure that the container at the start of a way can be written to.
-    pub(crate) fn check_writable(&self, way: Way) -> Result<(), EditError> {
-        if way.depth > limits::DEPTH_MAX {
+    pub(crate) fn check_writable(&self, chain: Ancestors) -> Result<(), EditError> {
+        if chain.depth > limits::DEPTH_MAX {
             return Err(Limit::ContainerDepth.edit_error());
         }
-        for (parent, Step { key, kind }) in self.steps(way) {
+        for (parent, PathSegment { key, kind }) in self.segments(chain) {
             match (key, &self.get(parent).body) {
                 (Key::Name(name), Body::Map(_)) => check_key(name)?,
                 (Key::Name(_), _) => return Err(EditError::BadPath),
@@ -79,12 +88,12 @@ impl ContainerTree {
     }
 
     /// The steps of a way of which the map in which they are taken does not say yet that a container is there.
-    pub(crate) fn unmarked(&self, way: Way) -> Vec<(ContainerId, Step)> {
+    pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, PathSegment)> {
         let mut unmarked = Vec::new();
-        for (parent, step) in self.steps(way) {
-            if let (Key::Name(name), Some(map)) = (&step.key, self.map_body(parent)) {
-                if map.mark(name, step.kind).is_none() {
-                    unmarked.push((parent, step.clone()));
+        for (parent, segment) in self.segments(chain) {
+            if let (Key::Name(name), Some(map)) = (&segment.key, self.map_body(parent)) {
+                if map.mark(name, segment.kind).is_none() {
+                    unmarked.push((parent, segment.clone()));
                 }
             }
         }
@@ -92,23 +101,24 @@ impl ContainerTree {
     }
 
     /// Whether one of those is at a key that has a plain value.
-    pub(crate) fn hides_value(&self, way: Way) -> bool {
-        self.steps(way).any(|(parent, Step { key, kind })| {
-            let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) else {
-                return false;
-            };
-            map.values.register(&**name).is_some() && map.mark(name, *kind).is_none()
-        })
+    pub(crate) fn hides_value(&self, chain: Ancestors) -> bool {
+        self.segments(chain)
+            .any(|(parent, PathSegment { key, kind })| {
+                let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) else {
+                    return false;
+                };
+                map.values.register(&**name).is_some() && map.mark(name, *kind).is_none()
+            })
     }
 
     /// Whether a reader finds the container: it and all that it is in are marked as there, or hold
     /// something.
-    pub(crate) fn is_there(&self, id: ContainerId) -> bool {
+    pub(crate) fn is_present(&self, id: ContainerId) -> bool {
         self.ancestors(id).all(|container| {
-            let Some(Step {
+            let Some(PathSegment {
                 key: Key::Name(name),
                 kind,
-            }) = &container.step
+            }) = &container.segment
             else {
                 return true;
             };
@@ -121,7 +131,7 @@ impl ContainerTree {
     /// shown where it was.
     pub(crate) fn is_known(&self, id: ContainerId) -> bool {
         self.ancestors(id).all(|container| {
-            let key = container.step.as_ref().map(|step| &step.key);
+            let key = container.segment.as_ref().map(|segment| &segment.key);
             match (key, &self.get(container.parent).body) {
                 (Some(Key::Element(dot)), Body::List(list)) => list.cells.knows(*dot),
                 (Some(Key::Element(dot)), Body::Tree(tree)) => tree.cells.knows(*dot),

@@ -1,24 +1,24 @@
 //! One walk through the tree of runs, in reading order.
 
-use super::{Kids, Plan, Shape};
+use super::{BuildPlan, ChildRange, RunShape};
 use crate::sequence::content::Content;
-use crate::sequence::index::Builder;
-use crate::sequence::link::Slot;
-use crate::sequence::span::{Life, Span};
-use crate::sequence::table::Columns;
+use crate::sequence::index::SpanTreeBuilder;
+use crate::sequence::link::ChildSlot;
+use crate::sequence::span::{Span, Visibility};
+use crate::sequence::table::RunTableView;
 use crate::sequence::SPAN_MAX;
 
 /// Goes through the elements in reading order, to fill leaves or, if there is a list for it, to see what is shown; `None` when
 /// some are not reached.
 pub(super) fn walk<'a, C: Content>(
-    items: &'a Columns<'_, C>,
-    plan: &'a Plan<'_>,
+    items: &'a RunTableView<'_, C>,
+    plan: &'a BuildPlan<'_>,
     shown: Option<Vec<C::View<'a>>>,
-) -> Option<Build<'a, C>> {
-    let mut build = Build {
+) -> Option<Traversal<'a, C>> {
+    let mut build = Traversal {
         items,
         plan,
-        leaves: Builder::default(),
+        leaves: SpanTreeBuilder::default(),
         shown,
         visited: 0,
         read: 0,
@@ -35,19 +35,19 @@ struct Visit {
     /// The next of its elements.
     next: u32,
     /// What hangs on the left of its elements; and on the right, before the next in the run.
-    left: Kids,
-    before: Kids,
+    left: ChildRange,
+    before: ChildRange,
     /// What hangs on the right after the next in the run, which comes when the run is at its end: of the
     /// last element first.
-    after: Kids,
+    after: ChildRange,
     /// Those of them that hang on one element.
-    group: Kids,
-    place: Within,
+    group: ChildRange,
+    place: PayloadPos,
 }
 
 /// Where the next element of a run is in the items.
 #[derive(Clone, Copy)]
-struct Within {
+struct PayloadPos {
     piece: u32,
     /// How many elements of the piece come before it.
     skip: u32,
@@ -58,14 +58,14 @@ struct Within {
 /// The runs that are being visited, from the top. In chunks, since it may be as long as there are runs, and
 /// what grows in one piece takes thrice its room for a moment.
 #[derive(Default)]
-struct Way {
+struct VisitStack {
     chunks: Vec<Vec<Visit>>,
 }
 
 /// Runs of a chunk.
 const CHUNK: usize = 256;
 
-impl Way {
+impl VisitStack {
     fn push(&mut self, visit: Visit) {
         if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
             // Of a short text it is hardly ever longer.
@@ -90,10 +90,10 @@ impl Way {
 }
 
 /// On the way through the tree, with what came so far.
-pub(super) struct Build<'a, C: Content> {
-    items: &'a Columns<'a, C>,
-    plan: &'a Plan<'a>,
-    pub(super) leaves: Builder<'a, C>,
+pub(super) struct Traversal<'a, C: Content> {
+    items: &'a RunTableView<'a, C>,
+    plan: &'a BuildPlan<'a>,
+    pub(super) leaves: SpanTreeBuilder<'a, C>,
     /// What is shown, if that is all that is asked for.
     pub(super) shown: Option<Vec<C::View<'a>>>,
     /// How many runs were reached.
@@ -103,7 +103,7 @@ pub(super) struct Build<'a, C: Content> {
 }
 
 /// What comes next in reading order.
-enum Step {
+enum NextVisit {
     /// Elements of the run that is visited.
     Elements {
         upto: u32,
@@ -113,48 +113,49 @@ enum Step {
     Done,
 }
 
-impl<C: Content> Build<'_, C> {
+impl<C: Content> Traversal<'_, C> {
     /// Puts all elements into leaves, in reading order.
     fn walk(&mut self) {
         let plan = self.plan;
-        let mut way = Way::default();
+        let mut way = VisitStack::default();
         let mut roots = plan.roots;
         while let Some(root) = roots.take_first() {
             way.push(self.visit(root));
             while let Some(visit) = way.last() {
                 match visit.step(plan) {
-                    Step::Done => way.pop(),
-                    Step::Run(kid) => {
-                        let mut visit = self.visit(kid);
+                    NextVisit::Done => way.pop(),
+                    NextVisit::Run(child_run) => {
+                        let mut visit = self.visit(child_run);
                         let run = &plan.runs[visit.run as usize];
-                        if run.bears.is_nothing() {
+                        if run.child_flags.is_nothing() {
                             self.put(&mut visit, run.len);
                         } else {
                             way.push(visit);
                         }
                     }
-                    Step::Elements { upto } => self.put(visit, upto),
+                    NextVisit::Elements { upto } => self.put(visit, upto),
                 }
             }
         }
     }
 
-    fn visit(&mut self, kid: u32) -> Visit {
+    fn visit(&mut self, child_run: u32) -> Visit {
         self.visited += 1;
-        let run = self.plan.kids[kid as usize].run;
+        let run = self.plan.child_runs[child_run as usize].run;
         let planned = &self.plan.runs[run as usize];
-        let mut place = Within {
+        let mut place = PayloadPos {
             piece: 0,
             skip: 0,
             at: planned.at as usize,
         };
-        if planned.shape == Shape::Pieces {
+        if planned.shape == RunShape::Pieces {
             place.piece = self.plan.heads[run as usize].piece;
         }
-        let [left, before, after] = if planned.bears.is_nothing() {
-            [Kids::default(); 3]
+        let [left, before, after] = if planned.child_flags.is_nothing() {
+            [ChildRange::default(); 3]
         } else {
-            [Slot::Left, Slot::Before, Slot::After].map(|slot| self.plan.kids_of(run, slot))
+            [ChildSlot::Left, ChildSlot::Before, ChildSlot::After]
+                .map(|slot| self.plan.children_of(run, slot))
         };
         Visit {
             run,
@@ -162,7 +163,7 @@ impl<C: Content> Build<'_, C> {
             left,
             before,
             after,
-            group: Kids::default(),
+            group: ChildRange::default(),
             place,
         }
     }
@@ -173,9 +174,9 @@ impl<C: Content> Build<'_, C> {
         while visit.next < upto {
             let place = &mut visit.place;
             let (is_alive, left) = match run.shape {
-                Shape::Alive => (true, upto - visit.next),
-                Shape::Dead => (false, upto - visit.next),
-                Shape::Pieces => {
+                RunShape::Alive => (true, upto - visit.next),
+                RunShape::Dead => (false, upto - visit.next),
+                RunShape::Pieces => {
                     let piece = self.items.pieces[place.piece as usize];
                     // A piece is no longer than its run.
                     let left = piece.len() as u32 - place.skip;
@@ -183,7 +184,7 @@ impl<C: Content> Build<'_, C> {
                 }
             };
             let start = run.start().plus(visit.next.into());
-            let (len, life, max, view) = if is_alive {
+            let (len, visibility, max, view) = if is_alive {
                 // No further than a span goes, or all would be looked at for each.
                 let content = &*self.items.content;
                 let at = if self.items.is_in_order {
@@ -192,24 +193,28 @@ impl<C: Content> Build<'_, C> {
                     &mut place.at
                 };
                 let (len, shown) = content.fate_from(*at, left.min(SPAN_MAX as u32) as usize);
-                let life = if shown { Life::Shown } else { Life::Hidden };
+                let visibility = if shown {
+                    Visibility::Shown
+                } else {
+                    Visibility::Hidden
+                };
                 let view = content.view_from(*at, len);
                 *at += C::raw_len(view);
-                (len as u32, life, SPAN_MAX, Some(view))
+                (len as u32, visibility, SPAN_MAX, Some(view))
             } else {
-                (left, Life::Dead, Span::LEN_MAX, None)
+                (left, Visibility::Dead, Span::LEN_MAX, None)
             };
             if let Some(shown) = &mut self.shown {
-                shown.extend(view.filter(|_| life == Life::Shown));
+                shown.extend(view.filter(|_| visibility == Visibility::Shown));
             } else {
                 // A span is of one run.
                 let max = if visit.next == 0 { 0 } else { max };
                 self.leaves
-                    .push(Span::new(start, len.into(), life), view, max);
+                    .push(Span::new(start, len.into(), visibility), view, max);
             }
             visit.next += len;
             place.skip += len;
-            if run.shape == Shape::Pieces
+            if run.shape == RunShape::Pieces
                 && u64::from(place.skip) == self.items.pieces[place.piece as usize].len()
             {
                 (place.piece, place.skip) = (place.piece + 1, 0);
@@ -219,38 +224,38 @@ impl<C: Content> Build<'_, C> {
 }
 
 impl Visit {
-    fn step(&mut self, plan: &Plan<'_>) -> Step {
-        if let Some(kid) = self.group.take_first() {
-            return Step::Run(kid);
+    fn step(&mut self, plan: &BuildPlan<'_>) -> NextVisit {
+        if let Some(child_run) = self.group.take_first() {
+            return NextVisit::Run(child_run);
         }
-        let on = |kid: u32| plan.kids[kid as usize].on;
+        let on = |child_run: u32| plan.child_runs[child_run as usize].on;
         let mut upto = plan.runs[self.run as usize].len;
         if let Some(on) = self.before.first().map(on) {
             if on < self.next {
-                return Step::Run(self.before.take_first().expect("there is one"));
+                return NextVisit::Run(self.before.take_first().expect("there is one"));
             }
             upto = on + 1;
         }
         if let Some(on) = self.left.first().map(on) {
             if on == self.next {
-                return Step::Run(self.left.take_first().expect("there is one"));
+                return NextVisit::Run(self.left.take_first().expect("there is one"));
             }
             upto = upto.min(on);
         }
         if self.next < upto {
-            return Step::Elements { upto };
+            return NextVisit::Elements { upto };
         }
         // The run is at its end.
-        let Kids { start, end } = self.after;
+        let ChildRange { start, end } = self.after;
         let Some(last) = end.checked_sub(1).filter(|&last| last >= start) else {
-            return Step::Done;
+            return NextVisit::Done;
         };
         let on_it = (start..last).rev();
-        let on_it = on_it.take_while(|&kid| on(kid) == on(last));
+        let on_it = on_it.take_while(|&child_run| on(child_run) == on(last));
         let start = last - on_it.count() as u32;
-        self.group = Kids { start, end };
+        self.group = ChildRange { start, end };
         self.after.end = start;
         let first = self.group.take_first();
-        Step::Run(first.expect("an element that is named has children"))
+        NextVisit::Run(first.expect("an element that is named has children"))
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::slice::SliceIndex;
 
-use super::{lesser_room, Content, Extent, Unit};
+use super::{shrink_capacity, Content, Extent, Unit};
 
 /// Characters with their lengths counted.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -215,7 +215,7 @@ impl Content for Chars {
         let bytes = self.bytes_of(elements);
         let text = &mut self.text;
         text.drain(bytes);
-        if let Some(room) = lesser_room(text.len(), text.capacity()) {
+        if let Some(room) = shrink_capacity(text.len(), text.capacity()) {
             text.shrink_to(room);
         }
         self.len -= gone.chars as u32;
@@ -229,7 +229,7 @@ impl Content for Chars {
         let mut rest = String::with_capacity(with_room(text.len() - byte));
         rest.push_str(part(text, byte..));
         text.truncate(byte);
-        if let Some(room) = lesser_room(text.len(), text.capacity()) {
+        if let Some(room) = shrink_capacity(text.len(), text.capacity()) {
             text.shrink_to(room);
         }
         let rest = Self {
@@ -263,8 +263,8 @@ impl Content for Chars {
         Some(Self::concat(views))
     }
 
-    fn tell(view: &str, told: &mut Self) {
-        told.append_view(view);
+    fn tell(view: &str, event: &mut Self) {
+        event.append_view(view);
     }
 
     fn elements_in(&self, from: usize, unit: Unit, offset: usize) -> Option<usize> {

@@ -1,11 +1,11 @@
 //! An index that is filled from its start to its end.
 
-use super::{Child, Extent, Index, Leaf, Node, CONTENT_MAX, FANOUT, NONE};
+use super::{Child, Extent, Leaf, Node, SpanTree, CONTENT_MAX, FANOUT, NONE};
 use crate::sequence::content::Content;
 use crate::sequence::span::Span;
 
 /// An index that is filled from its start to its end.
-pub(in crate::sequence) struct Builder<'a, C: Content + 'a> {
+pub(in crate::sequence) struct SpanTreeBuilder<'a, C: Content + 'a> {
     leaves: Vec<Leaf<C>>,
     /// What comes into the next leaf, which is made once that is full, in no more room than it takes.
     spans: Vec<Span>,
@@ -13,7 +13,7 @@ pub(in crate::sequence) struct Builder<'a, C: Content + 'a> {
     content_len: usize,
 }
 
-impl<'a, C: Content + 'a> Default for Builder<'a, C> {
+impl<'a, C: Content + 'a> Default for SpanTreeBuilder<'a, C> {
     fn default() -> Self {
         Self {
             leaves: Vec::new(),
@@ -24,7 +24,7 @@ impl<'a, C: Content + 'a> Default for Builder<'a, C> {
     }
 }
 
-impl<'a, C: Content + 'a> Builder<'a, C> {
+impl<'a, C: Content + 'a> SpanTreeBuilder<'a, C> {
     /// Adds a span, or makes the last one longer if that goes on and both have at most `max` elements.
     pub(in crate::sequence) fn push(&mut self, span: Span, content: Option<C::View<'a>>, max: u64) {
         let content_len = self.content_len + span.content_len();
@@ -38,7 +38,7 @@ impl<'a, C: Content + 'a> Builder<'a, C> {
         match self.spans.last_mut() {
             Some(last)
                 if last.end() == span.start()
-                    && last.life() == span.life()
+                    && last.visibility() == span.visibility()
                     && last.len() + span.len() <= max =>
             {
                 *last = last.with_len(last.len() + span.len());
@@ -63,16 +63,16 @@ impl<'a, C: Content + 'a> Builder<'a, C> {
     }
 
     /// The index.
-    pub(in crate::sequence) fn finish(mut self) -> Index<C> {
+    pub(in crate::sequence) fn finish(mut self) -> SpanTree<C> {
         if !self.spans.is_empty() {
             self.close();
         }
         if self.leaves.is_empty() {
-            return Index::new();
+            return SpanTree::new();
         }
-        let mut index = Index {
+        let mut index = SpanTree {
             leaves: self.leaves,
-            ..Index::new()
+            ..SpanTree::new()
         };
         let count = index.leaves.len();
         for (leaf, next) in index.leaves.iter_mut().zip(1..) {

@@ -2,25 +2,25 @@
 
 use std::ops::Range;
 
-use super::{Index, Leaf, Place, Put};
+use super::{Insertion, Leaf, SpanPos, SpanTree};
 use crate::sequence::content::{Content, Extent};
-use crate::sequence::runs::Runs;
-use crate::sequence::span::{Life, Span};
+use crate::sequence::runs::RunStore;
+use crate::sequence::span::{Span, Visibility};
 
-impl<C: Content> Index<C> {
+impl<C: Content> SpanTree<C> {
     /// Deletes `len` elements that have content, after so many of the span at a place, all in its leaf and all shown or none.
     /// What then lies beside other deleted elements of its run is joined to them. Gives how much less is shown.
     /// O(height + spans).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
-    pub(in crate::sequence) fn bury(
+    pub(in crate::sequence) fn tombstone(
         &mut self,
-        place: Place,
+        place: SpanPos,
         within: u64,
         len: u64,
-        runs: &mut Runs,
-    ) -> (Extent, Put) {
+        runs: &mut RunStore,
+    ) -> (Extent, Insertion) {
         let (leaf, at) = self.leaf_to_change(place);
-        let is_shown = leaf.spans[place.slot].life().is_shown();
+        let is_shown = leaf.spans[place.slot].visibility().is_shown();
         let start = at + within as usize;
         let range = start..start + len as usize;
         let gone = if is_shown {
@@ -30,15 +30,15 @@ impl<C: Content> Index<C> {
         };
         leaf.content.remove(range);
         let count = leaf.spans.len();
-        let slot = leaf.rub(place.slot, within, len);
-        let slot = slot.unwrap_or_else(|| leaf.bury(place.slot, within, len, runs));
+        let slot = leaf.extend_tombstone(place.slot, within, len);
+        let slot = slot.unwrap_or_else(|| leaf.tombstone(place.slot, within, len, runs));
         let has_more = leaf.spans.len() > count;
-        if self.near.leaf == place.leaf {
+        if self.finger.leaf == place.leaf {
             // One that is joined to had no content, so as much comes before it.
-            self.near.lead.slot = self.near.lead.slot.min(slot);
+            self.finger.lead.slot = self.finger.lead.slot.min(slot);
         }
         self.shorten(place.leaf, gone);
-        let place = Place { slot, ..place };
+        let place = SpanPos { slot, ..place };
         (
             gone,
             if has_more {
@@ -51,10 +51,10 @@ impl<C: Content> Index<C> {
 }
 
 impl<C: Content> Leaf<C> {
-    /// As [`Self::bury`], of what is deleted letter by letter: the end of a span goes over to the deleted one after it, or its
+    /// As [`Self::tombstone`], of what is deleted letter by letter: the end of a span goes over to the deleted one after it, or its
     /// start to the one before. `None`, with nothing done, of anything else.
     #[inline(always)]
-    fn rub(&mut self, slot: usize, within: u64, len: u64) -> Option<usize> {
+    fn extend_tombstone(&mut self, slot: usize, within: u64, len: u64) -> Option<usize> {
         let first = if within > 0 {
             slot
         } else {
@@ -64,7 +64,9 @@ impl<C: Content> Leaf<C> {
         if before.end() != after.start() || !after.is_inner() {
             return None;
         }
-        let is_room = |dead: &Span| dead.life() == Life::Dead && dead.len() + len <= Span::LEN_MAX;
+        let is_room = |dead: &Span| {
+            dead.visibility() == Visibility::Dead && dead.len() + len <= Span::LEN_MAX
+        };
         if within > 0 && within + len == before.len() && is_room(after) {
             *after = before.from(within).longer(after.len()).dead();
             *before = before.with_len(within);
@@ -77,9 +79,9 @@ impl<C: Content> Leaf<C> {
         Some(first)
     }
 
-    /// What [`Index::bury`] does to the spans; gives the first that changed.
+    /// What [`SpanTree::tombstone`] does to the spans; gives the first that changed.
     #[inline(never)]
-    fn bury(&mut self, slot: usize, within: u64, mut left: u64, runs: &mut Runs) -> usize {
+    fn tombstone(&mut self, slot: usize, within: u64, mut left: u64, runs: &mut RunStore) -> usize {
         let mut first = slot;
         let mut span = self.spans[slot].from(within);
         // The slots of the spans that were read, and that nothing was put in.
@@ -90,7 +92,7 @@ impl<C: Content> Leaf<C> {
         }
         loop {
             let mut len = span.len();
-            if span.life() != Life::Dead {
+            if span.visibility() != Visibility::Dead {
                 len = len.min(left);
                 left -= len;
             }

@@ -1,25 +1,25 @@
 //! Spans put in, made longer and replaced.
 
-use super::near::Lead;
-use super::pen::Pens;
-use super::{Index, Place, Put};
+use super::near::LeafPrefix;
+use super::pen::InsertCursors;
+use super::{Insertion, SpanPos, SpanTree};
 use crate::sequence::content::{Content, Extent};
 use crate::sequence::span::Span;
 
-impl<C: Content> Index<C> {
+impl<C: Content> SpanTree<C> {
     /// Puts a span with its content before this place; O(log n).
     pub(in crate::sequence) fn insert(
         &mut self,
-        place: Place,
+        place: SpanPos,
         span: Span,
         content: Option<C>,
-    ) -> Put {
+    ) -> Insertion {
         let (leaf, at) = self.leaf_to_change(place);
         if let Some(content) = content {
             let extent = content.extent();
             leaf.content.insert(at, content);
             leaf.insert_span(place.slot, span);
-            if span.life().is_shown() {
+            if span.visibility().is_shown() {
                 self.lengthen(place.leaf, extent);
             }
         } else {
@@ -33,39 +33,39 @@ impl<C: Content> Index<C> {
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn insert_in(
         &mut self,
-        place: Place,
+        place: SpanPos,
         within: u64,
         span: Span,
         extent: Extent,
         put: impl FnOnce(&mut C, usize),
-    ) -> Put {
-        self.pens = Pens::default();
+    ) -> Insertion {
+        self.cursors = InsertCursors::default();
         self.seek_before(place);
-        let (leaf, near) = (&mut self.leaves[place.leaf as usize], &mut self.near);
+        let (leaf, finger) = (&mut self.leaves[place.leaf as usize], &mut self.finger);
         if within > 0 {
             let old = leaf.spans[place.slot];
             let first = old.with_len(within);
             leaf.spans[place.slot] = first;
-            near.lead = leaf.lead_after(near.lead, first);
+            finger.lead = leaf.lead_after(finger.lead, first);
             if within < old.len() {
-                leaf.insert_span(near.lead.slot, old.from(within));
+                leaf.insert_span(finger.lead.slot, old.from(within));
             }
         }
-        let Lead { slot, at, .. } = near.lead;
+        let LeafPrefix { slot, at, .. } = finger.lead;
         leaf.insert_span(slot, span);
         put(&mut leaf.content, at);
         self.lengthen(place.leaf, extent);
-        self.split_if_full(Place { slot, ..place })
+        self.split_if_full(SpanPos { slot, ..place })
     }
 
     /// Adds content at the end of a span that has some, and as many elements; O(log n).
-    pub(in crate::sequence) fn append(&mut self, place: Place, content: C) -> Put {
+    pub(in crate::sequence) fn append(&mut self, place: SpanPos, content: C) -> Insertion {
         let (leaf, at) = self.leaf_to_change(place);
         let extent = content.extent();
         let span = &mut leaf.spans[place.slot];
         let at = at + span.content_len();
         *span = span.with_len(span.len() + extent.chars as u64);
-        let shown = span.life().is_shown();
+        let shown = span.visibility().is_shown();
         leaf.content.insert(at, content);
         if shown {
             self.lengthen(place.leaf, extent);
@@ -74,8 +74,13 @@ impl<C: Content> Index<C> {
     }
 
     /// Puts other spans in the place of some that have the same content; gives where the first is.
-    pub(in crate::sequence) fn replace(&mut self, place: Place, count: usize, new: &[Span]) -> Put {
-        self.pens = Pens::default();
+    pub(in crate::sequence) fn replace(
+        &mut self,
+        place: SpanPos,
+        count: usize,
+        new: &[Span],
+    ) -> Insertion {
+        self.cursors = InsertCursors::default();
         self.step_back(place);
         let leaf = &mut self.leaves[place.leaf as usize];
         let (both, end) = (count.min(new.len()), place.slot + count);
@@ -96,22 +101,22 @@ impl<C: Content> Index<C> {
 
     /// Replaces a whole span's fate and content: `content` is what it holds if it held none, and the span
     /// may show what it hid; O(log n).
-    pub(in crate::sequence) fn change(&mut self, place: Place, span: Span, content: Option<C>) {
+    pub(in crate::sequence) fn change(&mut self, place: SpanPos, span: Span, content: Option<C>) {
         let (leaf, at) = self.leaf_to_change(place);
         let old = std::mem::replace(&mut leaf.spans[place.slot], span);
         let range = at..at + old.content_len();
         let mut gone = Extent::default();
-        if old.life().is_shown() {
+        if old.visibility().is_shown() {
             gone = leaf.content.extent_of(range.clone());
         }
         if let Some(content) = content {
             leaf.content.remove(range);
             leaf.content.insert(at, content);
-        } else if !span.life().has_content() {
+        } else if !span.visibility().has_content() {
             leaf.content.remove(range);
         }
         let mut new = Extent::default();
-        if span.life().is_shown() {
+        if span.visibility().is_shown() {
             new = leaf.content.extent_of(at..at + span.content_len());
         }
         self.shorten(place.leaf, gone);
@@ -132,7 +137,7 @@ impl<C: Content> Index<C> {
     fn resize(&mut self, id: u32, change: impl Fn(&mut Extent)) {
         change(&mut self.extent);
         change(&mut self.leaves[id as usize].extent);
-        if self.near.leaf != id {
+        if self.finger.leaf != id {
             self.resize_afar(id, change);
         }
     }
@@ -140,10 +145,10 @@ impl<C: Content> Index<C> {
     /// What else that takes of a leaf that is not the one that was found last.
     #[inline(never)]
     fn resize_afar(&mut self, id: u32, change: impl Fn(&mut Extent)) {
-        self.tell_above(id, &change);
-        let place = Place { leaf: id, slot: 0 };
-        if self.compare(place, self.near.place()).is_lt() {
-            change(&mut self.near.before);
+        self.update_ancestors(id, &change);
+        let place = SpanPos { leaf: id, slot: 0 };
+        if self.compare(place, self.finger.place()).is_lt() {
+            change(&mut self.finger.before);
         }
     }
 }

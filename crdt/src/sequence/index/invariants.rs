@@ -1,18 +1,18 @@
 //! What must hold between the leaves and nodes of an index.
 
-use super::near::Lead;
-use super::{Index, FANOUT, NONE};
+use super::near::LeafPrefix;
+use super::{SpanTree, FANOUT, NONE};
 use crate::sequence::content::{Content, Extent};
 
-impl<C: Content> Index<C> {
+impl<C: Content> SpanTree<C> {
     /// Checks every link and every cached length.
     pub(in crate::sequence) fn assert_invariants(&self) {
-        self.assert_pens();
-        let mut told = self.clone();
-        told.catch_up();
-        told.assert_nodes();
+        self.assert_cursors();
+        let mut event = self.clone();
+        event.catch_up();
+        event.assert_nodes();
         for leaf in 0..self.leaves.len() as u32 {
-            let before = told.told_before(leaf);
+            let before = event.cached_before(leaf);
             assert_eq!(self.before_leaf(leaf), before, "the lag is made up for");
         }
     }
@@ -46,13 +46,16 @@ impl<C: Content> Index<C> {
         let mut total = Extent::default();
         for (i, &id) in layer.iter().enumerate() {
             let leaf = &self.leaves[id as usize];
-            if id == self.near.leaf {
+            if id == self.finger.leaf {
                 assert_eq!(
-                    self.near.before, total,
+                    self.finger.before, total,
                     "what is before the leaf found last"
                 );
-                let before = leaf.lead(Lead::default(), self.near.lead.slot);
-                assert_eq!(self.near.lead, before, "what is before the span found last");
+                let before = leaf.lead(LeafPrefix::default(), self.finger.lead.slot);
+                assert_eq!(
+                    self.finger.lead, before,
+                    "what is before the span found last"
+                );
             }
             let content: usize = leaf.spans.iter().map(|span| span.content_len()).sum();
             assert_eq!(

@@ -1,6 +1,6 @@
 //! What is counted in one leaf.
 
-use super::near::Lead;
+use super::near::LeafPrefix;
 use super::{Leaf, NONE, ROOM};
 use crate::sequence::content::{even, Content, Extent};
 use crate::sequence::span::Span;
@@ -28,16 +28,16 @@ impl<C: Content> Leaf<C> {
 
     /// How many elements of content the spans before this one have.
     pub(super) fn content_before(&self, slot: usize) -> usize {
-        self.lead(Lead::default(), slot).at
+        self.lead(LeafPrefix::default(), slot).at
     }
 
     /// How much the spans before this one show.
     pub(super) fn extent_before(&self, slot: usize) -> Extent {
-        self.lead(Lead::default(), slot).shown
+        self.lead(LeafPrefix::default(), slot).shown
     }
 
     /// What comes before a span, where it is known for one at or before that.
-    pub(super) fn lead(&self, from: Lead, slot: usize) -> Lead {
+    pub(super) fn lead(&self, from: LeafPrefix, slot: usize) -> LeafPrefix {
         let (spans, mut at) = (&self.spans[from.slot..slot], from.at);
         if self.is_even() {
             let mut shown = from.shown.chars;
@@ -46,14 +46,14 @@ impl<C: Content> Leaf<C> {
                 at += span.content_len();
             }
             let shown = even(shown);
-            return Lead { slot, at, shown };
+            return LeafPrefix { slot, at, shown };
         }
         let mut shown = from.shown;
         for span in spans {
             shown += self.content.extent_of(at..at + span.shown_len());
             at += span.content_len();
         }
-        Lead { slot, at, shown }
+        LeafPrefix { slot, at, shown }
     }
 
     /// Whether each element is one unit long.

@@ -2,16 +2,19 @@
 
 use std::ops::Range;
 
-use super::{Child, Extent, Index, Lead, Leaf, Node, Pens, Place, Put, CONTENT_MAX, FANOUT, NONE};
-use crate::id::Id;
+use super::{
+    Child, Extent, InsertCursors, Insertion, Leaf, LeafPrefix, Node, SpanPos, SpanTree,
+    CONTENT_MAX, FANOUT, NONE,
+};
+use crate::id::LocalId;
 use crate::sequence::content::Content;
-use crate::sequence::span::{Life, Span};
+use crate::sequence::span::{Span, Visibility};
 use crate::sequence::SPAN_MAX;
 
-impl<C: Content> Index<C> {
+impl<C: Content> SpanTree<C> {
     /// Cuts the leaf in two if it has too much; gives where the span is then.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
-    pub(super) fn split_if_full(&mut self, place: Place) -> Put {
+    pub(super) fn split_if_full(&mut self, place: SpanPos) -> Insertion {
         let leaf = &self.leaves[place.leaf as usize];
         let content = leaf.content.extent().chars;
         if leaf.spans.len() <= FANOUT && (content <= CONTENT_MAX || leaf.spans.len() < 2) {
@@ -21,7 +24,7 @@ impl<C: Content> Index<C> {
     }
 
     #[inline(never)]
-    fn split(&mut self, place: Place) -> Put {
+    fn split(&mut self, place: SpanPos) -> Insertion {
         let leaf = &self.leaves[place.leaf as usize];
         let (count, content) = (leaf.spans.len(), leaf.content.extent().chars);
         // What grows at its end leaves full leaves behind.
@@ -41,7 +44,7 @@ impl<C: Content> Index<C> {
         };
         let new = self.split_leaf(place.leaf, at);
         match place.slot.checked_sub(at) {
-            Some(slot) => (Place { leaf: new, slot }, Some(new)),
+            Some(slot) => (SpanPos { leaf: new, slot }, Some(new)),
             None => (place, Some(new)),
         }
     }
@@ -49,13 +52,13 @@ impl<C: Content> Index<C> {
     fn split_leaf(&mut self, id: u32, slot: usize) -> u32 {
         self.catch_up();
         let new = self.leaves.len() as u32;
-        if self.near.leaf == id && self.near.lead.slot > slot {
-            self.near.lead = Lead::default();
+        if self.finger.leaf == id && self.finger.lead.slot > slot {
+            self.finger.lead = LeafPrefix::default();
         }
         let leaf = &mut self.leaves[id as usize];
-        let Lead {
+        let LeafPrefix {
             at, shown: before, ..
-        } = leaf.lead(Lead::default(), slot);
+        } = leaf.lead(LeafPrefix::default(), slot);
         let mut spans = Vec::with_capacity(leaf.spans.capacity());
         spans.extend_from_slice(&leaf.spans[slot..]);
         leaf.spans.truncate(slot);
@@ -79,12 +82,12 @@ impl<C: Content> Index<C> {
     /// place: in leaves of their own. Gives the place after them, and the leaves in which something came. O(n + log n).
     pub(in crate::sequence) fn insert_rest(
         &mut self,
-        place: Place,
-        start: Id,
-        life: Life,
+        place: SpanPos,
+        start: LocalId,
+        visibility: Visibility,
         content: &C,
-    ) -> (Place, Range<u32>) {
-        self.pens = Pens::default();
+    ) -> (SpanPos, Range<u32>) {
+        self.cursors = InsertCursors::default();
         let first = self.leaves.len() as u32;
         if place.slot < self.leaf(place.leaf).len() {
             self.split_leaf(place.leaf, place.slot);
@@ -101,7 +104,7 @@ impl<C: Content> Index<C> {
             let end = id.plus(count as u64);
             while id != end {
                 let len = SPAN_MAX.min(end.seq - id.seq);
-                spans.push(Span::new(id, len, life));
+                spans.push(Span::new(id, len, visibility));
                 id = id.plus(len);
             }
             last.slot = spans.len();

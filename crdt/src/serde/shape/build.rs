@@ -16,13 +16,13 @@ const NESTING_MAX: usize = 4 * limits::DEPTH_MAX;
 
 /// Makes a shape, so many values down.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Builder {
+pub(super) struct ShapeSerializer {
     nesting: usize,
     /// Whether it is for the key of a map, which is a string: no number is too large for that.
     is_key: bool,
 }
 
-impl Builder {
+impl ShapeSerializer {
     fn deeper(self) -> Result<Self, AssignError> {
         let nesting = self.nesting + 1;
         if nesting > NESTING_MAX {
@@ -41,16 +41,16 @@ impl Builder {
         }
     }
 
-    fn items(self, end: End) -> Result<Items, AssignError> {
-        Ok(Items {
+    fn items(self, end: End) -> Result<SeqSerializer, AssignError> {
+        Ok(SeqSerializer {
             inside: self.deeper()?,
             made: Vec::new(),
             end,
         })
     }
 
-    fn fields(self, end: End) -> Result<Fields, AssignError> {
-        Ok(Fields {
+    fn fields(self, end: End) -> Result<MapSerializer, AssignError> {
+        Ok(MapSerializer {
             inside: self.deeper()?,
             made: BTreeMap::new(),
             key: None,
@@ -87,16 +87,16 @@ macro_rules! plain {
     };
 }
 
-impl Serializer for Builder {
+impl Serializer for ShapeSerializer {
     type Ok = Shape;
     type Error = AssignError;
-    type SerializeSeq = Items;
-    type SerializeTuple = Items;
-    type SerializeTupleStruct = Items;
-    type SerializeTupleVariant = Items;
-    type SerializeMap = Fields;
-    type SerializeStruct = Fields;
-    type SerializeStructVariant = Fields;
+    type SerializeSeq = SeqSerializer;
+    type SerializeTuple = SeqSerializer;
+    type SerializeTupleStruct = SeqSerializer;
+    type SerializeTupleVariant = SeqSerializer;
+    type SerializeMap = MapSerializer;
+    type SerializeStruct = MapSerializer;
+    type SerializeStructVariant = MapSerializer;
 
     plain! {
         serialize_bool: bool => |value| Value::Bool(value);
@@ -179,15 +179,19 @@ impl Serializer for Builder {
         Ok(End::Variant(variant).of(shape))
     }
 
-    fn serialize_seq(self, _len: Option<usize>) -> Result<Items, AssignError> {
+    fn serialize_seq(self, _len: Option<usize>) -> Result<SeqSerializer, AssignError> {
         self.items(End::Container)
     }
 
-    fn serialize_tuple(self, _len: usize) -> Result<Items, AssignError> {
+    fn serialize_tuple(self, _len: usize) -> Result<SeqSerializer, AssignError> {
         self.items(End::Plain)
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Items, AssignError> {
+    fn serialize_tuple_struct(
+        self,
+        _: &'static str,
+        _: usize,
+    ) -> Result<SeqSerializer, AssignError> {
         self.items(End::Plain)
     }
 
@@ -197,15 +201,15 @@ impl Serializer for Builder {
         _index: u32,
         variant: &'static str,
         _len: usize,
-    ) -> Result<Items, AssignError> {
+    ) -> Result<SeqSerializer, AssignError> {
         self.items(End::Variant(variant))
     }
 
-    fn serialize_map(self, _len: Option<usize>) -> Result<Fields, AssignError> {
+    fn serialize_map(self, _len: Option<usize>) -> Result<MapSerializer, AssignError> {
         self.fields(End::Container)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields, AssignError> {
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<MapSerializer, AssignError> {
         self.fields(End::Container)
     }
 
@@ -215,19 +219,19 @@ impl Serializer for Builder {
         _index: u32,
         variant: &'static str,
         _len: usize,
-    ) -> Result<Fields, AssignError> {
+    ) -> Result<MapSerializer, AssignError> {
         self.fields(End::Variant(variant))
     }
 }
 
 /// A sequence or tuple in the making.
-pub(super) struct Items {
-    inside: Builder,
+pub(super) struct SeqSerializer {
+    inside: ShapeSerializer,
     made: Vec<Shape>,
     end: End,
 }
 
-impl Items {
+impl SeqSerializer {
     fn add<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         let index = self.made.len();
         let item = value.serialize(self.inside);
@@ -247,7 +251,7 @@ impl Items {
 
 macro_rules! items {
     ($($part:ident: $method:ident;)*) => {
-        $(impl ser::$part for Items {
+        $(impl ser::$part for SeqSerializer {
             type Ok = Shape;
             type Error = AssignError;
 
@@ -270,15 +274,15 @@ items! {
 }
 
 /// A map or struct in the making.
-pub(super) struct Fields {
-    inside: Builder,
+pub(super) struct MapSerializer {
+    inside: ShapeSerializer,
     made: BTreeMap<String, Shape>,
     /// A map's, whose value comes next.
     key: Option<String>,
     end: End,
 }
 
-impl Fields {
+impl MapSerializer {
     fn add<T: Serialize + ?Sized>(&mut self, key: String, value: &T) -> Result<(), AssignError> {
         let field = value.serialize(self.inside);
         let field = field.map_err(|error| error.within(&key))?;
@@ -293,12 +297,12 @@ impl Fields {
     }
 }
 
-impl ser::SerializeMap for Fields {
+impl ser::SerializeMap for MapSerializer {
     type Ok = Shape;
     type Error = AssignError;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), AssignError> {
-        let builder = Builder {
+        let builder = ShapeSerializer {
             is_key: true,
             ..self.inside
         };
@@ -324,7 +328,7 @@ impl ser::SerializeMap for Fields {
 
 macro_rules! fields {
     ($($part:ident),*) => {
-        $(impl ser::$part for Fields {
+        $(impl ser::$part for MapSerializer {
             type Ok = Shape;
             type Error = AssignError;
 

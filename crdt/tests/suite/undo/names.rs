@@ -208,13 +208,13 @@ fn stay_where_it_had_been_dropped() {
     let (before, names) = (seen(&a.doc), ids(&a));
     delete_all(&mut a);
     exchange(&mut a, &mut b);
-    assert!(b.doc.reclaim(9_000, 0, &[]) > 0);
+    assert!(b.doc.collect_garbage(9_000, 0, &[]) > 0);
     a.undo().unwrap();
     exchange(&mut a, &mut b);
     assert_eq!((seen(&b.doc), ids(&b)), (before, names));
-    let held = a.undo.held();
-    a.doc.reclaim(9_000, 0, &held);
-    b.doc.reclaim(9_000, 0, &[]);
+    let held = a.undo.gc_roots();
+    a.doc.collect_garbage(9_000, 0, &held);
+    b.doc.collect_garbage(9_000, 0, &[]);
     b.edit(|e| e.list("l").map(0).unwrap().set("due", "Monday").unwrap());
     exchange(&mut a, &mut b);
 }

@@ -185,8 +185,8 @@ fn what_may_come_back_is_not_dropped() {
     ada.edit(|e| e.text("t").insert(1, "yz").unwrap());
     ada.edit(|e| e.text("t").delete(0..2).unwrap());
     ada.edit(|e| e.text("t").replace(0..1, "!").unwrap());
-    assert_eq!(ada.doc.clone().reclaim(1, 0, &[]), 2);
-    assert_eq!(ada.doc.reclaim(1, 0, &ada.undo.held()), 0);
+    assert_eq!(ada.doc.clone().collect_garbage(1, 0, &[]), 2);
+    assert_eq!(ada.doc.collect_garbage(1, 0, &ada.undo.gc_roots()), 0);
     for text in ["z", "xyz"] {
         ada.undo().unwrap();
         assert_eq!(ada.text(), text);
@@ -208,7 +208,7 @@ fn nor_is_where_a_mark_may_come_back() {
     exchange(&mut ada, &mut bob);
     let before = bob.doc.text("t").segments();
     bob.edit(|e| e.text("t").delete(0..2).unwrap());
-    bob.doc.reclaim(1, 0, &bob.undo.held());
+    bob.doc.collect_garbage(1, 0, &bob.undo.gc_roots());
     bob.undo().unwrap();
     assert_eq!(bob.doc.text("t").segments(), before);
 }

@@ -91,7 +91,7 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
             erased,
         } = &mut all[me];
         let (before, view) = (letters(&copy.doc), seen(&copy.doc));
-        let is_settled = copy.doc.tree("o").is_settled();
+        let has_no_overridden_moves = copy.doc.tree("o").has_no_overridden_moves();
         match action {
             0..=3 => copy.edit(|edit| drop(write(&others[me], edit, what, new))),
             4 => drop(copy.undo()),
@@ -99,7 +99,7 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
             6 => {
                 if copy.undo().is_some() {
                     prop_assert!(copy.redo().is_some(), "nothing to redo");
-                    prop_assert!(!is_settled || seen(&copy.doc) == view, "undone and redone");
+                    prop_assert!(!has_no_overridden_moves || seen(&copy.doc) == view, "undone and redone");
                 }
             }
             _ => bring(&others[(me + 1 + what.1 % 2) % 3], &mut copy.doc),
@@ -226,7 +226,7 @@ fn what_comes_back_can_be_merged_where_it_was_dropped() {
     b.edit(|e| _ = e.list("l").insert_child(2, Kind::Counter).unwrap());
     bring(&b.doc, &mut a.doc);
     a.edit(|e| e.list("l").delete(1..3).unwrap());
-    assert!(a.doc.reclaim(u64::MAX, 0, &[]) > 0);
+    assert!(a.doc.collect_garbage(u64::MAX, 0, &[]) > 0);
     b.edit(|e| e.list("l").delete(1..3).unwrap());
     bring(&b.doc, &mut a.doc);
     b.undo().unwrap();

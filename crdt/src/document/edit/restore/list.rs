@@ -2,16 +2,16 @@
 
 use crate::ordered::BTreeSet;
 
-use super::{rising, Then, LOOK_AHEAD};
-use crate::container::cell::{Again, Cell};
+use super::{longest_increasing, PastContainer, LOOK_AHEAD};
+use crate::container::cell::{Cell, RestoreOp};
 use crate::container::list::{Element, ListBody};
 use crate::container::{Body, ChangeKind, ListPatch};
 use crate::document::edit::{ListEdit, NodeEdit};
-use crate::document::path::Step;
+use crate::document::path::PathSegment;
 use crate::{Dot, DotSet, EditError, Kind, Value};
 
 /// An element that is to be there, and whether it is.
-struct Wanted {
+struct TargetElement {
     then: Dot,
     cell: Cell,
     now: Option<Dot>,
@@ -20,7 +20,7 @@ struct Wanted {
 }
 
 impl NodeEdit<'_> {
-    pub(super) fn restore_list(&mut self, then: Then<'_>) -> Result<(), EditError> {
+    pub(super) fn restore_list(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         let mut wanted = self.wanted(then);
         self.find_equal(then, &mut wanted);
         self.delete_unwanted(&wanted)?;
@@ -35,7 +35,7 @@ impl NodeEdit<'_> {
         let places = wanted
             .iter()
             .filter_map(|wanted| list?.index_of(wanted.now?));
-        let stay = rising(&places.collect::<Vec<_>>());
+        let stay = longest_increasing(&places.collect::<Vec<_>>());
         let there = wanted.iter_mut().filter(|wanted| wanted.now.is_some());
         there
             .zip(stay)
@@ -47,12 +47,12 @@ impl NodeEdit<'_> {
             };
             let key = wanted.then.into();
             self.child(now.into(), kind)
-                .restore(then.child(&Step { key, kind }))?;
+                .restore(then.child(&PathSegment { key, kind }))?;
         }
         Ok(())
     }
 
-    fn wanted(&self, then: Then<'_>) -> Vec<Wanted> {
+    fn wanted(&self, then: PastContainer<'_>) -> Vec<TargetElement> {
         let elements = |of| list(of).into_iter().flat_map(ListBody::elements);
         // If it is as it was, each is what stands in its place, whatever its name.
         let mut pairs = elements(then).zip(elements(self.now()));
@@ -66,7 +66,7 @@ impl NodeEdit<'_> {
             } else {
                 Some(dot).filter(|_| self.is_same(then, dot, kind))
             };
-            Wanted {
+            TargetElement {
                 then: dot,
                 cell: element.to_cell(),
                 now: now.filter(|&now| self.is_of(now, kind)),
@@ -77,7 +77,7 @@ impl NodeEdit<'_> {
     }
 
     /// What was brought back before, under another name, is there as well.
-    fn find_equal(&self, then: Then<'_>, wanted: &mut [Wanted]) {
+    fn find_equal(&self, then: PastContainer<'_>, wanted: &mut [TargetElement]) {
         let kept: BTreeSet<Dot> = wanted.iter().filter_map(|wanted| wanted.now).collect();
         let Some(list) = list(self.now()) else {
             return;
@@ -90,12 +90,12 @@ impl NodeEdit<'_> {
                 (Element::Int(now), Cell::Value(then)) => Value::Int(now) == *then,
                 (Element::Value(now), Cell::Value(then)) => now == then,
                 (Element::Child(kind), Cell::Child(then_kind)) if kind == *then_kind => {
-                    let step = |key: Dot| Step {
+                    let segment = |key: Dot| PathSegment {
                         key: key.into(),
                         kind,
                     };
-                    let was = then.child(&step(wanted.then)).to_value();
-                    self.now().child(&step(dot)).to_value() == was
+                    let was = then.child(&segment(wanted.then)).to_value();
+                    self.now().child(&segment(dot)).to_value() == was
                 }
                 _ => false,
             };
@@ -116,21 +116,21 @@ impl NodeEdit<'_> {
 
     /// Whether the element is there and can be made what it was. One that is only shown for what
     /// survived in it cannot be changed: it would go from sight.
-    fn is_same(&self, then: Then<'_>, element: Dot, kind: Option<Kind>) -> bool {
+    fn is_same(&self, then: PastContainer<'_>, element: Dot, kind: Option<Kind>) -> bool {
         let Some(now) = list(self.now()) else {
             return false;
         };
         let there = now.index_of(element).is_some();
         let kept = |kind| {
             let key = element.into();
-            let step = Step { key, kind };
+            let segment = PathSegment { key, kind };
             let was_kept = list(then).is_some_and(|list| list.is_kept(element));
-            was_kept && self.now().child(&step).to_value() == then.child(&step).to_value()
+            was_kept && self.now().child(&segment).to_value() == then.child(&segment).to_value()
         };
         there && (now.is_alive(element) || kind.is_some_and(kept))
     }
 
-    fn delete_unwanted(&mut self, wanted: &[Wanted]) -> Result<(), EditError> {
+    fn delete_unwanted(&mut self, wanted: &[TargetElement]) -> Result<(), EditError> {
         let kept: BTreeSet<Dot> = wanted.iter().filter_map(|wanted| wanted.now).collect();
         let Some(list) = list(self.now()) else {
             return Ok(());
@@ -149,7 +149,7 @@ impl NodeEdit<'_> {
     }
 
     /// From the last to the first, each before the one that follows.
-    fn put_in_order(&mut self, wanted: &mut [Wanted]) -> Result<(), EditError> {
+    fn put_in_order(&mut self, wanted: &mut [TargetElement]) -> Result<(), EditError> {
         let mut next: Option<Dot> = None;
         let mut end = wanted.len();
         while let Some(last) = end.checked_sub(1) {
@@ -182,7 +182,7 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    fn insert_all(&mut self, at: usize, wanted: &mut [Wanted]) -> Result<(), EditError> {
+    fn insert_all(&mut self, at: usize, wanted: &mut [TargetElement]) -> Result<(), EditError> {
         let list = list(self.now());
         let is_known = |dot: &Dot| list.is_some_and(|list| list.cells.knows(*dot));
         for wanted in &mut *wanted {
@@ -191,7 +191,7 @@ impl NodeEdit<'_> {
         let cells = wanted.iter().map(|wanted| {
             let cell = wanted.cell.clone();
             match wanted.now {
-                Some(of) => Cell::Again(Box::new(Again { of, cell })),
+                Some(of) => Cell::Restore(Box::new(RestoreOp { of, cell })),
                 None => cell,
             }
         });
@@ -209,7 +209,7 @@ impl NodeEdit<'_> {
             for (wanted, i) in wanted.iter_mut().zip(0..) {
                 let new = first.plus(i);
                 match wanted.now {
-                    Some(of) => list.show_again(new, of),
+                    Some(of) => list.show_restored(new, of),
                     None => wanted.now = Some(new),
                 }
             }
@@ -226,7 +226,7 @@ fn kind_of(element: Element<'_>) -> Option<Kind> {
     }
 }
 
-fn list(of: Then<'_>) -> Option<&ListBody> {
+fn list(of: PastContainer<'_>) -> Option<&ListBody> {
     match of.body()? {
         Body::List(list) => Some(list),
         _ => None,

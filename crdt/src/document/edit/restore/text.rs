@@ -3,7 +3,7 @@
 use crate::ordered::{BTreeMap, BTreeSet};
 use crate::plain::plain;
 
-use super::Then;
+use super::PastContainer;
 use crate::container::text::{Expand, Segment, TextBody, EMBED};
 use crate::container::{Body, ChangeKind};
 use crate::document::edit::text::text;
@@ -12,10 +12,10 @@ use crate::sequence::content::{part, Unit};
 use crate::{DotRun, EditError, TextPatch, Value};
 
 /// Where a mark is to say something, by its name: start, end, what.
-type Differences = BTreeMap<String, Vec<(usize, usize, Value)>>;
+type MarkDiff = BTreeMap<String, Vec<(usize, usize, Value)>>;
 
 impl NodeEdit<'_> {
-    pub(super) fn restore_text(&mut self, then: Then<'_>) -> Result<(), EditError> {
+    pub(super) fn restore_text(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         let nothing = TextBody::default();
         let then = match then.body() {
             Some(Body::Text(text)) => text,
@@ -68,9 +68,9 @@ impl NodeEdit<'_> {
     }
 
     /// Where the marks do not say what they said then.
-    fn unlike(&self, then: &TextBody) -> Differences {
+    fn unlike(&self, then: &TextBody) -> MarkDiff {
         let (was, is) = (then.segments(), text(self).segments());
-        let mut differences = Differences::new();
+        let mut differences = MarkDiff::new();
         let (was, is) = (ends(&was), ends(&is));
         let (mut was_next, mut is_next, mut start) = (0, 0, 0);
         while let (Some(&(was_end, was_segment)), Some(&(is_end, is_segment))) =
@@ -159,7 +159,7 @@ fn says(segment: &Segment, name: &str) -> Value {
 }
 
 /// Adds a range, or makes the one before it longer.
-fn add(differences: &mut Differences, name: &str, (start, end): (usize, usize), value: Value) {
+fn add(differences: &mut MarkDiff, name: &str, (start, end): (usize, usize), value: Value) {
     let ranges = differences.entry(name.to_owned()).or_default();
     match ranges.last_mut() {
         // Embeds are one character each, and each has its own.

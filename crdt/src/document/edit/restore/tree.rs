@@ -2,21 +2,21 @@
 
 use crate::ordered::{BTreeMap, BTreeSet};
 
-use super::{rising, Then, LOOK_AHEAD};
-use crate::container::tree::{Shape, TreeBody};
+use super::{longest_increasing, PastContainer, LOOK_AHEAD};
+use crate::container::tree::{Hierarchy, TreeBody};
 use crate::container::Body;
 use crate::document::edit::{NodeEdit, TreeEdit};
-use crate::document::path::Step;
+use crate::document::path::PathSegment;
 use crate::{Dot, DotSet, EditError, Kind};
 
 /// Taking away a place that counted can make one count that did not: then it takes another turn.
 const TURNS_MAX: usize = 8;
 
 /// The nodes that were there, and which they are now.
-type Names = BTreeMap<Dot, Dot>;
+type NodeAliases = BTreeMap<Dot, Dot>;
 
 impl NodeEdit<'_> {
-    pub(super) fn restore_tree(&mut self, then: Then<'_>) -> Result<(), EditError> {
+    pub(super) fn restore_tree(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         let nothing = TreeBody::default();
         let was = tree(then).unwrap_or(&nothing);
         let mut names = self.names_now(then, was);
@@ -43,13 +43,13 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    fn shape(&self) -> &Shape {
+    fn shape(&self) -> &Hierarchy {
         tree(self.now()).expect("this is a tree").shape()
     }
 
     /// What was brought back before, under other names, is there as well: nodes with the same data, in the same order
     /// under the same ones.
-    fn find_equal_nodes(&self, then: Then<'_>, was: &TreeBody, names: &mut Names) {
+    fn find_equal_nodes(&self, then: PastContainer<'_>, was: &TreeBody, names: &mut NodeAliases) {
         let taken: BTreeSet<Dot> = names.values().copied().collect();
         let mut open = vec![None];
         while let Some(parent) = open.pop() {
@@ -75,7 +75,7 @@ impl NodeEdit<'_> {
 
     /// The nodes that are there still. One that is only there for what survived in its data stays if
     /// it was so then, with the same data: it would go from sight when that is changed.
-    fn names_now(&self, then: Then<'_>, was: &TreeBody) -> Names {
+    fn names_now(&self, then: PastContainer<'_>, was: &TreeBody) -> NodeAliases {
         let now = tree(self.now()).expect("this is a tree");
         let same = |node: Dot| {
             let data = data_of(node);
@@ -88,7 +88,7 @@ impl NodeEdit<'_> {
     }
 
     /// From the top down, so that no node is ever put under itself.
-    fn place_nodes(&mut self, was: &Shape, names: &mut Names) -> Result<(), EditError> {
+    fn place_nodes(&mut self, was: &Hierarchy, names: &mut NodeAliases) -> Result<(), EditError> {
         let mut open = vec![None];
         while let Some(parent) = open.pop() {
             let wanted = was.children(parent);
@@ -134,10 +134,10 @@ impl NodeEdit<'_> {
     /// The nodes that others are moved around.
     fn staying(
         &self,
-        was: &Shape,
+        was: &Hierarchy,
         wanted: &[Dot],
         under: Option<Dot>,
-        names: &Names,
+        names: &NodeAliases,
     ) -> BTreeSet<Dot> {
         let now = tree(self.now()).expect("this is a tree");
         let here = now.shape().children(under).iter().enumerate();
@@ -160,7 +160,7 @@ impl NodeEdit<'_> {
         }
         there.reverse();
         let places: Vec<usize> = there.iter().map(|&(_, at)| at).collect();
-        let stay = there.iter().zip(rising(&places));
+        let stay = there.iter().zip(longest_increasing(&places));
         stay.filter(|(_, stays)| *stays)
             .map(|(&(node, _), _)| node)
             .collect()
@@ -180,7 +180,7 @@ impl NodeEdit<'_> {
         shape.children(under).len() - usize::from(inside)
     }
 
-    fn delete_others(&mut self, names: &Names) -> Result<(), EditError> {
+    fn delete_others(&mut self, names: &NodeAliases) -> Result<(), EditError> {
         let wanted: BTreeSet<Dot> = names.values().copied().collect();
         let mut others = all_nodes(self.shape());
         others.retain(|node| !wanted.contains(node));
@@ -191,22 +191,22 @@ impl NodeEdit<'_> {
     }
 }
 
-fn tree(of: Then<'_>) -> Option<&TreeBody> {
+fn tree(of: PastContainer<'_>) -> Option<&TreeBody> {
     match of.body()? {
         Body::Tree(tree) => Some(tree),
         _ => None,
     }
 }
 
-fn data_of(node: Dot) -> Step {
-    Step {
+fn data_of(node: Dot) -> PathSegment {
+    PathSegment {
         key: node.into(),
         kind: Kind::Map,
     }
 }
 
 /// Every node, those above before those below.
-fn all_nodes(shape: &Shape) -> Vec<Dot> {
+fn all_nodes(shape: &Hierarchy) -> Vec<Dot> {
     let tops = shape.children(None).iter();
     tops.flat_map(|&top| shape.subtree(top)).collect()
 }

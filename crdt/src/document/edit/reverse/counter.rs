@@ -4,12 +4,12 @@
 //! taken back from whatever that tally has become, and what was deleted comes on top of it.
 
 use crate::limits::COUNTER_MAX;
-use crate::undo::names::Names;
-use crate::undo::write::{Lost, Part};
+use crate::undo::names::Aliases;
+use crate::undo::write::{ContainerWrite, RemovedContent};
 use crate::{Change, Dot, DotSet, PnCounter, ReplicaId, Tally};
 
 /// What takes a write to a counter back.
-pub(super) struct Plan {
+pub(super) struct CounterUndo {
     /// What the tally of this replica will say, if it is written anew.
     says: Option<Sums>,
     /// The dots of the lost tallies that it stands for then.
@@ -17,7 +17,7 @@ pub(super) struct Plan {
     /// Of what the write made: what is to go.
     pub(super) gone: DotSet,
     /// What goes, and by how much that changes the sum.
-    pub(super) replaced: Lost,
+    pub(super) replaced: RemovedContent,
 }
 
 /// What was added, and what was taken away.
@@ -63,16 +63,16 @@ impl Sums {
     }
 }
 
-impl Plan {
+impl CounterUndo {
     /// `None` if nothing is left of the write, or the counter was deleted since.
     pub(super) fn new(
         counter: &PnCounter,
-        part: &Part,
+        part: &ContainerWrite,
         replica: ReplicaId,
-        names: &Names,
+        names: &Aliases,
     ) -> Option<Self> {
         let (tallies, added) = match &part.lost {
-            Lost::Counter { tallies, added } => (&tallies[..], *added),
+            RemovedContent::Counter { tallies, added } => (&tallies[..], *added),
             _ => (&[][..], 0),
         };
         let own = counter.tally_of(replica);
@@ -87,7 +87,7 @@ impl Plan {
                 says: Some(on_top),
                 again,
                 gone: DotSet::new(),
-                replaced: Lost::Counter {
+                replaced: RemovedContent::Counter {
                     tallies: own.into_iter().collect(),
                     added: on_top.value() - says.value(),
                 },
@@ -101,7 +101,7 @@ impl Plan {
                 says: Some(says.without(added)),
                 again,
                 gone: DotSet::new(),
-                replaced: Lost::Counter {
+                replaced: RemovedContent::Counter {
                     tallies: own.into_iter().collect(),
                     added: opposite,
                 },
@@ -114,7 +114,7 @@ impl Plan {
             says: (!is_first).then(|| other.map_or(rest, |own| rest.plus(own.into()))),
             again,
             gone: [made].into_iter().collect(),
-            replaced: Lost::Counter {
+            replaced: RemovedContent::Counter {
                 tallies: [there]
                     .into_iter()
                     .chain(other.filter(|_| !is_first))
@@ -125,7 +125,7 @@ impl Plan {
     }
 
     /// Writes what the tally of this replica says now.
-    pub(super) fn write(&self, counter: &mut PnCounter, names: &mut Names, change: &mut Change) {
+    pub(super) fn write(&self, counter: &mut PnCounter, names: &mut Aliases, change: &mut Change) {
         if let Some(Sums { up, down }) = self.says {
             let new = counter.put(up, down, change);
             for &dot in &self.again {

@@ -2,16 +2,16 @@
 
 use crate::ordered::{BTreeMap, BTreeSet};
 
-use crate::container::cell::{Again, Cell, Moved};
+use crate::container::cell::{Cell, MoveOp, RestoreOp};
 use crate::container::list::ListBody;
-use crate::container::text::{Anchor, Span, TextBody};
+use crate::container::text::{Anchor, MarkSpan, TextBody};
 use crate::container::tree::TreeBody;
 use crate::container::{Body, ChangeKind, ListPatch, MapBody, TextPatch, Touched};
 use crate::map::MapItem;
 use crate::sequence::content::{Chars, Content, Extent};
-use crate::sequence::near::Spot;
-use crate::undo::names::Names;
-use crate::undo::write::{Lost, LostEntry, Part, Slot};
+use crate::sequence::near::RestorePoint;
+use crate::undo::names::Aliases;
+use crate::undo::write::{ContainerWrite, EntryContent, RemovedContent, RemovedEntry};
 use crate::{Change, Dot, DotRun, DotSet, OrSet, Value};
 
 /// So many values that were concurrent may come back at one key; of more, the one that was shown.
@@ -21,42 +21,42 @@ const SIBLINGS_MAX: usize = 16;
 /// whether it removed what was in that too. Gives what a reader sees of it.
 pub(super) fn back(
     body: &mut Body,
-    (part, with_contents): (&Part, bool),
+    (part, with_contents): (&ContainerWrite, bool),
     made: &DotSet,
-    names: &mut Names,
+    names: &mut Aliases,
     change: &mut Change,
 ) -> ChangeKind {
     match (body, &part.lost) {
-        (Body::Map(map), Lost::Map(entries)) => ChangeKind::Map(
-            entries_back(map, entries, made, names, change)
+        (Body::Map(map), RemovedContent::Map(entries)) => ChangeKind::Map(
+            reinsert_entries(map, entries, made, names, change)
                 .into_iter()
                 .collect(),
         ),
-        (Body::List(list), Lost::Cells { cells, beside }) => {
+        (Body::List(list), RemovedContent::Cells { cells, beside }) => {
             let moves = Moves::new(made, beside, with_contents, names);
-            ChangeKind::List(elements_back(list, cells, &moves, names, change))
+            ChangeKind::List(reinsert_elements(list, cells, &moves, names, change))
         }
-        (Body::Tree(tree), Lost::Cells { cells, beside }) => {
+        (Body::Tree(tree), RemovedContent::Cells { cells, beside }) => {
             let moves = Moves::new(made, beside, with_contents, names);
-            ChangeKind::Tree(nodes_back(tree, cells, &moves, names, change))
+            ChangeKind::Tree(reinsert_nodes(tree, cells, &moves, names, change))
         }
         (
             Body::Text(text),
-            Lost::Text {
+            RemovedContent::Text {
                 pieces,
                 marks,
                 inner,
             },
         ) => {
-            let mut patches = pieces_back(text, pieces, names, change);
+            let mut patches = reinsert_pieces(text, pieces, names, change);
             if !marks.is_empty() {
                 patches.extend(TextPatch::of_marks(text.whole()));
             }
             self::marks(text, marks, inner, names, change);
             ChangeKind::Text(patches)
         }
-        (Body::Set(set), Lost::Set(values)) => {
-            values_back(set, values, made, names, change);
+        (Body::Set(set), RemovedContent::Set(values)) => {
+            reinsert_values(set, values, made, names, change);
             ChangeKind::Set
         }
         (body, _) => ChangeKind::none(body.kind()),
@@ -64,14 +64,14 @@ pub(super) fn back(
 }
 
 /// Where nothing is but what the write itself put there.
-fn entries_back(
+fn reinsert_entries(
     map: &mut MapBody,
-    entries: &[LostEntry],
+    entries: &[RemovedEntry],
     made: &DotSet,
-    names: &mut Names,
+    names: &mut Aliases,
     change: &mut Change,
 ) -> BTreeSet<String> {
-    let mut by_key: BTreeMap<&str, Vec<&LostEntry>> = BTreeMap::new();
+    let mut by_key: BTreeMap<&str, Vec<&RemovedEntry>> = BTreeMap::new();
     for entry in entries.iter().filter(|entry| !names.has(entry.dot)) {
         by_key.entry(&entry.key).or_default().push(entry);
     }
@@ -86,13 +86,17 @@ fn entries_back(
             continue;
         }
         let first = entries.len().saturating_sub(SIBLINGS_MAX);
-        for LostEntry {
+        for RemovedEntry {
             dot, what, stamp, ..
         } in &entries[first..]
         {
             let new = match what {
-                Slot::Value(value) => map.values.add(key.into(), value.clone(), *stamp, change),
-                Slot::Child(kind) => map.children.add((key.into(), *kind), (), *stamp, change),
+                EntryContent::Value(value) => {
+                    map.values.add(key.into(), value.clone(), *stamp, change)
+                }
+                EntryContent::Child(kind) => {
+                    map.children.add((key.into(), *kind), (), *stamp, change)
+                }
             };
             names.add(*dot, new);
         }
@@ -101,11 +105,11 @@ fn entries_back(
     keys
 }
 
-fn values_back(
+fn reinsert_values(
     set: &mut OrSet<Value>,
     values: &[(Dot, Value)],
     made: &DotSet,
-    names: &mut Names,
+    names: &mut Aliases,
     change: &mut Change,
 ) {
     for (dot, value) in values {
@@ -116,10 +120,10 @@ fn values_back(
     }
 }
 
-fn pieces_back(
+fn reinsert_pieces(
     text: &mut TextBody,
-    pieces: &[(Spot, Chars)],
-    names: &mut Names,
+    pieces: &[(RestorePoint, Chars)],
+    names: &mut Aliases,
     change: &mut Change,
 ) -> Vec<TextPatch> {
     let (mut patches, mut before) = (Vec::new(), None);
@@ -136,8 +140,12 @@ fn pieces_back(
             let len = run.dots().take_while(|&dot| !names.has(dot)).count() as u64;
             let inserted: String = chars.by_ref().take(len.max(1) as usize).collect();
             if len > 0 {
-                let new =
-                    (text.chars).put_again(spot, inserted.as_str().into(), &mut before, change);
+                let new = (text.chars).restore_element(
+                    spot,
+                    inserted.as_str().into(),
+                    &mut before,
+                    change,
+                );
                 (0..len).for_each(|i| names.add(spot.dot.plus(i), new.plus(i)));
                 spot.left = Some(new.plus(len - 1));
                 let at = text.chars.offset_of(new);
@@ -154,9 +162,9 @@ fn pieces_back(
 }
 
 /// Where something was, as what is beside it is named now.
-fn named(spot: &Spot, names: &Names) -> Spot {
+fn named(spot: &RestorePoint, names: &Aliases) -> RestorePoint {
     let now = |dot: Option<Dot>| dot.map(|dot| names.now(dot));
-    Spot {
+    RestorePoint {
         dot: spot.dot,
         left: now(spot.left),
         right: now(spot.right),
@@ -166,9 +174,9 @@ fn named(spot: &Spot, names: &Names) -> Spot {
 /// Puts marks again, between the characters as they are named now; `inner` has where else they may end, in order.
 pub(super) fn marks(
     text: &mut TextBody,
-    marks: &[MapItem<Span, Value>],
+    marks: &[MapItem<MarkSpan, Value>],
     inner: &[(Anchor, Anchor)],
-    names: &mut Names,
+    names: &mut Aliases,
     change: &mut Change,
 ) {
     for MapItem { key, sibling } in marks {
@@ -179,8 +187,8 @@ pub(super) fn marks(
             let at = anchor.at.map(|dot| names.now(dot));
             let now = Anchor { at, ..anchor };
             // What came again and is gone once more may have stood elsewhere.
-            let life = at.and_then(|dot| text.chars.life_of(dot));
-            let is_gone = life.is_some_and(|life| !life.is_alive());
+            let visibility = at.and_then(|dot| text.chars.visibility_of(dot));
+            let is_gone = visibility.is_some_and(|visibility| !visibility.is_alive());
             let old = text.resolve(anchor).filter(|_| is_gone);
             if old.is_some() && old != text.resolve(now) {
                 anchor
@@ -196,7 +204,7 @@ pub(super) fn marks(
             let place = inner.binary_search_by(|(end, _)| end.cmp(&anchor));
             place.map_or(now, |place| renamed(inner[place].1))
         };
-        let span = Span {
+        let span = MarkSpan {
             start: now(key.start),
             end: now(key.end),
             ..key.clone()
@@ -218,7 +226,7 @@ struct Moves {
 }
 
 impl Moves {
-    fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Names) -> Self {
+    fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Aliases) -> Self {
         let mut known = made.clone();
         for &dot in beside {
             known.insert(names.now(dot));
@@ -226,26 +234,27 @@ impl Moves {
         Self { known, of_gone }
     }
 
-    fn allow(&self, is_there: bool, places: &DotSet) -> bool {
-        (is_there || self.of_gone) && places.dots().all(|dot| self.known.contains(dot))
+    fn allow(&self, is_present: bool, places: &DotSet) -> bool {
+        (is_present || self.of_gone) && places.dots().all(|dot| self.known.contains(dot))
     }
 }
 
 /// The cells as they are to come again: as what makes the elements or nodes once more, which keep their names. What is alive has
 /// come back already; what is only in sight for what somebody else wrote in it comes back too. An element of a list that is not
 /// known any more comes as a new one.
-fn cells_again<'a>(
-    cells: &'a [(Spot, Cell)],
+fn restore_cells<'a>(
+    cells: &'a [(RestorePoint, Cell)],
     is_alive: &dyn Fn(Dot) -> bool,
     is_known: &dyn Fn(Dot) -> bool,
-    may_move: &dyn Fn(Dot, &Moved) -> bool,
-    names: &mut Names,
+    may_move: &dyn Fn(Dot, &MoveOp) -> bool,
+    names: &mut Aliases,
     change: &Change,
-) -> Vec<(&'a Spot, Cell)> {
+) -> Vec<(&'a RestorePoint, Cell)> {
     let lost = cells.iter().filter(|(spot, _)| !names.has(spot.dot));
-    let element = |spot: &Spot, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
+    let element =
+        |spot: &RestorePoint, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
     let lost = lost.map(|(spot, cell)| (element(spot, cell), spot, cell));
-    let lost: Vec<(Dot, &Spot, &Cell)> = lost.collect();
+    let lost: Vec<(Dot, &RestorePoint, &Cell)> = lost.collect();
     // Several cells may have made one once more: that which counted does again.
     let mut makers = BTreeMap::new();
     for &(element, spot, cell) in &lost {
@@ -254,11 +263,12 @@ fn cells_again<'a>(
             *maker = spot.dot.max(*maker);
         }
     }
-    let comes = |&(element, spot, cell): &(Dot, &Spot, &Cell)| match (cell, makers.get(&element)) {
-        (Cell::Place(moved), None) => may_move(element, moved),
-        (Cell::Place(_), Some(_)) => true,
-        (_, maker) => maker == Some(&spot.dot),
-    };
+    let comes =
+        |&(element, spot, cell): &(Dot, &RestorePoint, &Cell)| match (cell, makers.get(&element)) {
+            (Cell::Place(moved), None) => may_move(element, moved),
+            (Cell::Place(_), Some(_)) => true,
+            (_, maker) => maker == Some(&spot.dot),
+        };
     // One dot each: their names are known before they are there, for those that speak of them.
     let next = Dot::new(change.replica(), change.last() + 1);
     let dots = (0..).map(|i| next.plus(i));
@@ -272,7 +282,7 @@ fn cells_again<'a>(
     let again = again.into_iter().map(|((element, spot, cell), new)| {
         let of = names.element(element);
         let cell = match (cell, cell.made()) {
-            (Cell::Place(moved), _) => Cell::Place(Box::new(Moved {
+            (Cell::Place(moved), _) => Cell::Place(Box::new(MoveOp {
                 of,
                 under: moved.under,
                 // Of several places of one that which counted counts again.
@@ -280,7 +290,7 @@ fn cells_again<'a>(
             })),
             (_, Some(made)) if of != new => {
                 let cell = made.clone();
-                Cell::Again(Box::new(Again { of, cell }))
+                Cell::Restore(Box::new(RestoreOp { of, cell }))
             }
             (_, made) => made.unwrap_or(cell).clone(),
         };
@@ -289,43 +299,43 @@ fn cells_again<'a>(
     again.collect()
 }
 
-fn elements_back(
+fn reinsert_elements(
     list: &mut ListBody,
-    cells: &[(Spot, Cell)],
+    cells: &[(RestorePoint, Cell)],
     moves: &Moves,
-    names: &mut Names,
+    names: &mut Aliases,
     change: &mut Change,
 ) -> Vec<ListPatch> {
     let is_alive = |element| list.is_alive(element);
     let is_known = |element| list.cells.knows(element);
-    let may_move = |element, _: &Moved| {
-        let is_there = list.by_dot(element).is_some();
-        is_known(element) && moves.allow(is_there, &list.places_of(Some(element)))
+    let may_move = |element, _: &MoveOp| {
+        let is_present = list.by_dot(element).is_some();
+        is_known(element) && moves.allow(is_present, &list.places_of(Some(element)))
     };
-    let again = cells_again(cells, &is_alive, &is_known, &may_move, names, change);
+    let again = restore_cells(cells, &is_alive, &is_known, &may_move, names, change);
     let (mut patches, mut before) = (Vec::new(), None);
     for (spot, cell) in again {
-        patches.extend(list.put_again(named(spot, names), &cell, &mut before, change));
+        patches.extend(list.restore_element(named(spot, names), &cell, &mut before, change));
     }
     patches
 }
 
-fn nodes_back(
+fn reinsert_nodes(
     tree: &mut TreeBody,
-    cells: &[(Spot, Cell)],
+    cells: &[(RestorePoint, Cell)],
     moves: &Moves,
-    names: &mut Names,
+    names: &mut Aliases,
     change: &mut Change,
 ) -> Touched<Dot> {
     let shape = tree.shape();
-    let may_move = |node, place: &Moved| {
+    let may_move = |node, place: &MoveOp| {
         moves.allow(shape.has(node), &tree.places_of(node)) && tree.may_put(node, place)
     };
     let is_alive = |node| tree.is_alive(node);
-    let again = cells_again(cells, &is_alive, &|_| true, &may_move, names, change);
+    let again = restore_cells(cells, &is_alive, &|_| true, &may_move, names, change);
     let (mut nodes, mut before) = (Touched::default(), None);
     for (spot, cell) in again {
-        nodes.extend(tree.put_again(named(spot, names), &cell, &mut before, change));
+        nodes.extend(tree.restore_element(named(spot, names), &cell, &mut before, change));
     }
     nodes
 }
