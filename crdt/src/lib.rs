@@ -49,79 +49,39 @@
 //!
 //! A [`Delta`] is what travels: the step from one version to another, merged whole or not at all.
 
-mod change;
-#[doc(hidden)]
-pub mod checksum;
+mod bytes;
+mod causal;
 pub mod codec;
+mod compat;
 mod container;
-mod counter;
-mod cursor;
-mod delta;
-mod document;
-mod dot;
-mod dot_map;
-mod dot_store;
-mod error;
-mod guess;
-mod id;
-mod journal;
+mod doc;
+mod history;
 pub mod limits;
-mod list;
-mod map;
-mod name;
-#[doc(hidden)]
-pub mod ordered;
-mod plain;
-mod rank;
-mod register;
-mod removal_log;
-mod replica_id;
-mod replicated;
-mod rich;
+mod model;
+pub mod primitives;
+mod replica;
 mod sequence;
-#[cfg(feature = "serde")]
-pub mod serde;
-mod set;
-mod slots;
-mod sorted;
-mod stamp;
+mod state;
 #[cfg(test)]
 mod testing;
-mod text;
-mod undo;
-mod value;
-mod version_vector;
+mod types;
+mod util;
 
-pub use change::{Change, Removal, Removals};
-pub use codec::DecodeError;
-pub use container::text::{Expand, Segment};
-pub use container::{ChangeKind, Changes, ListPatch, TextPatch, Touched};
-pub use counter::{PnCounter, Tally};
-pub use cursor::Cursor;
-pub use delta::Delta;
-pub use document::{
-    ChangesSince, CounterEdit, CounterRef, DeltaPayload, Difference, Doc, Edit, Item, ItemRef, Key,
-    Kind, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef, Path, PathSegment, SetEdit,
-    SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef,
-};
-pub use dot::{Dot, DotRun, DotSet, Interval};
-pub use dot_store::DotStore;
-pub use error::{EditError, ImportError, LoadError, MergeError, SeedError};
-pub use journal::{Journal, JournalError, NamedVersion};
-pub use list::List;
-pub use map::{LwwMap, MapItem};
-pub use rank::KeyPrefix;
-pub use register::{MvRegister, Sibling};
-pub use replica_id::ReplicaId;
-pub use replicated::Replicated;
-pub use rich::{DeltaError, DeltaOp, Marks};
-pub use sequence::blame::Blame;
-pub use sequence::content::{Chars, Content, Extent, Unit};
-pub use sequence::run::{PieceItem, Pieces, RunItem, Side};
-pub use sequence::{Patch, RunItems, Sequence};
-pub use set::OrSet;
-pub use stamp::{Minute, Timestamp};
-pub use text::Text;
-pub use undo::{UndoManager, UndoOptions, Undone};
-pub use value::{Value, ValueMap};
-pub use version_vector::VersionVector;
+pub use bytes::DecodeError;
+#[doc(hidden)]
+pub use compat::*;
+pub use container::{ChangeKind, Changes, Expand, ListPatch, Segment, TextPatch, Touched};
+#[cfg(feature = "serde")]
+pub use doc::serde;
+pub use doc::{ChangesSince, CounterEdit, CounterRef, Cursor, DeltaError, DeltaOp, Difference};
+pub use doc::{Doc, Edit, Item, ItemRef, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef};
+pub use doc::{SeedError, SetEdit, SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef};
+pub use doc::{UndoManager, UndoOptions, Undone};
+pub use history::{Journal, JournalError, NamedVersion};
+pub use model::{Dot, DotRun, DotSet, EditError, ImportError, Key, Kind, LoadError, Marks};
+pub use model::{MergeError, Minute, Path, PathSegment, ReplicaId, Side, Timestamp, Value};
+pub use model::{ValueMap, VersionVector};
+pub use replica::Delta;
+pub use sequence::{Blame, Extent, Unit};
+#[doc(hidden)]
+pub use util::checksum;

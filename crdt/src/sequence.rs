@@ -14,55 +14,57 @@
 //! ([`RunStore`]); what is alive and deleted of it, in reading order, as *spans* ([`SpanTree`]), and
 //! [`LazyIdIndex`] says in which leaf of that an element is. Deleting frees the content at once and keeps
 //! the run.
+//!
+//! Who inserted what, and when.
+//!
+//! What must hold between the parts of a sequence.
 
-mod anchor;
-mod beside;
-pub(crate) mod blame;
-mod build;
-mod causal;
+mod btree;
+mod bulk_load;
+mod bulk_merge;
+mod causal_order;
 pub(crate) mod content;
 mod delete;
-pub(crate) mod dense;
-pub(crate) mod edit;
+mod fast_path;
 mod fugue;
-mod gather;
-mod homes;
-mod index;
+mod gc;
+mod id_index;
+mod insert;
 mod integrate;
-#[cfg(any(test, debug_assertions))]
-mod invariants;
-pub(crate) mod link;
-pub(crate) mod near;
-mod parts;
-pub(crate) mod run;
-mod runs;
+mod merge;
+mod neighbours;
+mod packed;
+mod payload;
+mod restore;
+mod run;
+mod run_store;
 mod span;
-mod spot;
-mod store;
-mod straight;
-mod stretch;
-pub(crate) mod stroke;
-pub(crate) mod table;
-mod telling;
-pub(crate) mod ties;
-mod union;
+mod validate;
 
-use crate::plain::plain;
-pub(crate) use build::Prebuilt;
 use std::cmp::Ordering;
-pub use table::RunItems;
 
-use crate::id::LocalId;
-use crate::{Dot, DotRun, EditError, Minute, ReplicaId};
-use content::{Content, Extent, Unit};
-use homes::LazyIdIndex;
-use index::{SpanPos, SpanRef, SpanTree};
-use runs::RunStore;
+use crate::causal::DotStore;
+use crate::model::{Dot, DotRun, EditError, Interval, LocalId, Minute, ReplicaId, VersionVector};
+use crate::util::{plain, ChunkedVec};
+use btree::{SpanPos, SpanRef, SpanTree};
+pub(crate) use bulk_load::Prebuilt;
+pub use content::{Chars, Content, Extent, Unit};
+pub(crate) use fast_path::{NewRun, Splice};
+use id_index::{IdIndex, LazyIdIndex};
+pub(crate) use insert::NewContent;
+pub(crate) use packed::PackedRuns;
+pub use payload::RunItems;
+pub(crate) use payload::{Piece, RunHeader, RunSink, RunStructure, RunTable, TableBuilder};
+pub(crate) use restore::{LastRestored, RestorePoint};
+pub(crate) use run::RunLink;
+pub use run::{PieceItem, Pieces, RunItem};
+use run_store::RunStore;
 use span::Span;
 pub(crate) use span::Visibility;
+pub(crate) use validate::{KnownElements, ParentGraph};
 
 /// A sorted vector whose chunks are tiny in debug builds, so that small tests split them.
-type Chunks<T> = crate::sorted::ChunkedVec<
+type Chunks<T> = ChunkedVec<
     T,
     {
         if cfg!(debug_assertions) {
@@ -375,5 +377,108 @@ impl<C: Content> Sequence<C> {
             next.seq += part.len;
             Some((part, piece, within as usize))
         })
+    }
+
+    /// The parts between two places that [`Self::resolve`] gave, in order; O(spans between).
+    pub(crate) fn blame(&self, start: Extent, end: Extent) -> Vec<Blame> {
+        let mut parts: Vec<Blame> = Vec::new();
+        let Some((place, before)) = self.index.find(Unit::Chars, start.chars) else {
+            return parts;
+        };
+        let mut at = before;
+        for piece in self.index.pieces_from(place) {
+            if at.chars.max(start.chars) >= end.chars {
+                break;
+            }
+            let len = piece.span.shown_len();
+            if len == 0 {
+                continue;
+            }
+            let skip = start.chars.saturating_sub(at.chars);
+            let stop = (end.chars - at.chars).min(len);
+            let (from, to) = (at + piece.extent_to(skip), at + piece.extent_to(stop));
+            let dot = self.dot_of(piece.span.start().plus(skip as u64));
+            self.blame_part(&mut parts, dot, from, to);
+            at += piece.extent();
+        }
+        parts
+    }
+
+    /// Adds a part, or makes the last one longer.
+    fn blame_part(&self, parts: &mut Vec<Blame>, dot: Dot, start: Extent, end: Extent) {
+        let replica = dot.replica;
+        let minute = self.minute_of(dot).expect("what is shown is in a run");
+        match parts.last_mut() {
+            Some(last) if (last.replica, last.minute) == (replica, minute) => last.end = end,
+            _ => parts.push(Blame {
+                start,
+                end,
+                replica,
+                minute,
+            }),
+        }
+    }
+}
+
+/// A part of a text that one replica inserted within one minute.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Blame {
+    /// Where it starts.
+    pub start: Extent,
+    /// Where it ends.
+    pub end: Extent,
+    /// Who inserted it.
+    pub replica: ReplicaId,
+    /// When.
+    pub minute: Minute,
+}
+
+#[cfg(any(test, debug_assertions))]
+impl<C: Content> Sequence<C> {
+    /// Checks everything that must hold between the parts.
+    pub fn assert_invariants(&self) {
+        self.index.assert_invariants();
+        self.runs.assert_invariants();
+        let fresh = IdIndex::of(&self.index);
+        let dot_index = self.id_index.dot_index.get().unwrap_or(&fresh);
+        let mut count = 0;
+        for piece in self.index.pieces() {
+            let span = piece.span;
+            for id in [span.start(), span.start().plus(span.len() - 1)] {
+                let leaf = dot_index.leaf_of(id).expect("every element is at home");
+                assert!(self.index.leaf(leaf).contains(&span));
+            }
+            let (_, run) = self
+                .runs
+                .find(span.start())
+                .expect("every span is of a run");
+            assert!(span.end().seq <= run.end(), "a span is of one run");
+            assert!(!span.is_inner() || run.seq < span.seq(), "it begins none");
+            count += span.len();
+        }
+        let known: u64 = self.runs.all().map(|run| run.dots.len).sum();
+        assert_eq!(count, known, "every element has its place");
+        self.assert_order();
+    }
+
+    /// Checks that the elements are in the order that the tree says.
+    fn assert_order(&self) {
+        let ends = self
+            .runs
+            .all()
+            .map(|run| (run.dots.start.replica, run.dots.end() - 1));
+        let all = Interval {
+            from: &VersionVector::new(),
+            to: &ends.collect(),
+        };
+        let items = self.collect(all);
+        let built = bulk_load::build(&items.columns()).expect("all hangs together");
+        let order = |sequence: &Self| -> Vec<Dot> {
+            let spans = sequence.index.pieces().map(|piece| piece.span);
+            spans
+                .flat_map(|span| sequence.run_of_span(span).dots())
+                .collect()
+        };
+        assert_eq!(order(self), order(&built), "the order of the tree");
     }
 }

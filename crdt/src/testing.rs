@@ -1,8 +1,10 @@
 //! Test setup for both targets, shared by the unit tests and the suite.
 
 use proptest::test_runner::Config;
+
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) use std::prelude::v1::test;
+
 #[cfg(target_arch = "wasm32")]
 pub(crate) use wasm_bindgen_test::wasm_bindgen_test as test;
 

@@ -30,7 +30,11 @@ fn number_of(name: &str) -> Option<u64> {
 fn every_schedule_converges_to_what_the_model_shows() {
     let task = Task {
         seed: number_of("DRIFTWOOD_SEED").unwrap_or(1),
-        schedules: number_of("DRIFTWOOD_SCHEDULES").unwrap_or(if cfg!(debug_assertions) { 300 } else { 3_000 }),
+        schedules: number_of("DRIFTWOOD_SCHEDULES").unwrap_or(if cfg!(debug_assertions) {
+            300
+        } else {
+            3_000
+        }),
         time: number_of("DRIFTWOOD_MINUTES").map(|minutes| Duration::from_secs(60 * minutes)),
     };
     let progress = |done: u64, time: Duration| {

@@ -1,29 +1,32 @@
 //! The containers that a delta speaks of: a table of them, and the items of those that have some.
 
-use super::columns::{Column, ColumnWriter};
 use super::delta::FullDelta;
-use super::items::{self, kind_code, kind_of, read_key};
-use super::names::ReplicaTable;
-use super::varint::{DecodeError, Reader, Writer};
-use crate::container::PayloadView;
-use crate::document::{DeltaPayload, Key, KeyRef, PathSegment, TableEntry};
-use crate::limits::Limit;
-use crate::{limits, Kind};
+use super::payload;
+use super::payload::{kind_code, kind_of, read_key};
+use super::replica_table::ReplicaTable;
+use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
+use crate::container::{DeltaPayload, PayloadView, TableEntry};
+use crate::limits::{self, Limit};
+use crate::model::{Key, KeyRef, Kind, PathSegment};
 
 /// How many containers have to be listed for columns that run on from one to the next.
 pub(super) const WIDE_MIN: usize = 8;
 
 const NAME: u8 = 0x00;
+
 const ELEMENT: u8 = 0x08;
+
 const HAS_ITEMS: u8 = 0x10;
+
 const KIND: u8 = 0x07;
 
 /// The fewest bytes of a container in the table, and of a container's items.
 const PLACE_BYTES: usize = 3;
+
 const BODY_BYTES: usize = 5;
 
 /// The table of containers, then the items of those that have some.
-pub(super) fn write(
+pub(crate) fn write(
     out: &mut Writer,
     mut columns: ColumnWriter,
     full: &FullDelta<'_>,
@@ -47,13 +50,13 @@ pub(super) fn write(
     let table = table.iter().map(|place| (place.parent, &place.segment));
     write_table(out, &mut columns, table, numbers, names);
     for (_, payload) in bodies {
-        items::write(out, &mut columns, payload, names);
+        payload::write(out, &mut columns, payload, names);
     }
     columns.finish(out);
 }
 
 /// The table of containers; `with_items` are the numbers of those that have some.
-pub(super) fn write_table<'a>(
+fn write_table<'a>(
     out: &mut Writer,
     columns: &mut ColumnWriter,
     table: impl Iterator<Item = (u32, &'a PathSegment)>,
@@ -93,7 +96,7 @@ pub(super) fn write_table<'a>(
     }
 }
 
-pub(super) fn read(
+pub(crate) fn read(
     input: &mut Reader<'_>,
     names: &ReplicaTable,
     chunked: &[u32],
@@ -156,7 +159,7 @@ pub(super) fn read(
             0 => top_kind,
             _ => items.kind(number),
         };
-        let body = items::read(input, kind, names)?;
+        let body = payload::read(input, kind, names)?;
         if body.is_empty() {
             return Err(input.error("container without items"));
         }
@@ -207,7 +210,7 @@ fn read_place(
 /// Checks that containers come in the order of their paths, each after what it is in, and that none
 /// is named for nothing; O(depth) a container.
 #[derive(Default)]
-pub(super) struct OrderCheck {
+pub(crate) struct OrderCheck {
     /// The containers that the last one is in, from the top, and itself.
     way: Vec<u32>,
     /// Whether the last one has items.

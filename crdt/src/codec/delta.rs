@@ -1,28 +1,30 @@
 //! A document's delta as bytes.
 
-use super::columns::ColumnWriter;
-use super::containers::{self, WIDE_MIN};
-use super::items;
-use super::names::ReplicaTable;
-use super::removals::{self, DOT_RUN_BYTES};
-use super::snapshot::{self, is_chunked};
-use super::step::{self, CompactOp, DecodedOp};
-use super::varint::{DecodeError, Reader, Writer};
-use super::{check, packed};
-use crate::container::PayloadView;
-use crate::document::{Key, TableEntry};
-use crate::limits::Limit;
-use crate::VersionVector;
-use crate::{limits, Delta, Dot, DotRun, Minute, ReplicaId, Timestamp};
+use super::compact::read::DecodedOp;
+use super::compact::{read, CompactOp};
+use super::containers::WIDE_MIN;
+use super::removals::DOT_RUN_BYTES;
+use super::replica_table::ReplicaTable;
+use super::snapshot::is_chunked;
+use super::{compact, compression, containers, payload, removals, snapshot, validate};
+use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
+use crate::container::{BodyPayload, PayloadView, TableEntry};
+use crate::limits::{self, Limit};
+use crate::model::{Dot, DotRun, Key, Minute, ReplicaId, Timestamp, VersionVector};
+use crate::replica::Delta;
 
 /// The first byte of a delta: that it is written in full, and the flags below.
 const FULL: u8 = 0x08;
+
 /// The same with columns that run on from one container to the next.
 const WIDE: u8 = 0x18;
+
 /// Flag: `removals` says all that was removed.
 const COMPLETE: u8 = 1;
+
 /// Flag: the delta has times, counted from a minute that stands in the header.
 const TIMED: u8 = 2;
+
 /// Flag: dots were erased; which ones comes at the end.
 const ERASED: u8 = 4;
 
@@ -64,7 +66,7 @@ impl Delta {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes))?;
         }
-        match packed::unpack(bytes)? {
+        match compression::unpack(bytes)? {
             None => read_span(&mut Reader::new(bytes)),
             Some((plain, room)) => read_span(&mut Reader::with_room(&plain, room)),
         }
@@ -72,9 +74,7 @@ impl Delta {
 
     /// Whether the delta adds any live content; `false` for a pure deletion or erasure.
     pub fn adds_content(&self) -> bool {
-        self.items
-            .bodies()
-            .any(crate::container::BodyPayload::has_live)
+        self.items.bodies().any(BodyPayload::has_live)
     }
 
     /// Whether changes in it erase something: what was kept of that elsewhere has to go.
@@ -87,7 +87,7 @@ impl Delta {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes)).unwrap_or_default();
         }
-        let plain = packed::unpack(bytes).unwrap_or_default();
+        let plain = compression::unpack(bytes).unwrap_or_default();
         let first = plain.as_ref().map_or(bytes, |(plain, _)| plain).first();
         first.is_some_and(|&flags| is_full(flags) && flags & ERASED != 0)
     }
@@ -102,12 +102,12 @@ impl Delta {
 }
 
 /// Compresses what begins at `start`, where that makes it smaller.
-pub(super) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
+pub(crate) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
     let weight = plain.weight();
     *out = plain.into_vec();
     #[cfg(debug_assertions)]
     check_weight(&out[start..], weight);
-    packed::pack(out, start, weight);
+    compression::pack(out, start, weight);
 }
 
 /// What was noted while writing is what will be counted while reading, or what is saved could not be read.
@@ -121,7 +121,7 @@ fn check_weight(plain: &[u8], weight: usize) {
 
 /// The delta of a saved document in which the content of some containers stands apart; these by number.
 pub(crate) fn read_unchunked(bytes: &[u8], chunked: &[u32]) -> Result<Delta, DecodeError> {
-    match packed::unpack(bytes)? {
+    match compression::unpack(bytes)? {
         None => read_all(&mut Reader::new(bytes), chunked),
         Some((plain, room)) => read_all(&mut Reader::with_room(&plain, room), chunked),
     }
@@ -244,8 +244,8 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
     let mut first = removals.min();
     for (_, payload) in &full.bodies {
         // Both at once: what is said of each container lies far from all else.
-        first = first.into_iter().chain(items::min_minute(payload)).min();
-        items::replicas(payload, &mut note);
+        first = first.into_iter().chain(payload::min_minute(payload)).min();
+        payload::replicas(payload, &mut note);
     }
     for place in full.table {
         if let Key::Element(dot) = &place.segment.key {
@@ -305,14 +305,16 @@ fn read_version(
 
 /// The fewest bytes of a replica's id and of its part of a version.
 const REPLICA_BYTES: usize = 8;
+
 const ENTRY_BYTES: usize = 1;
+
 /// The fewest bytes of an erasure.
 const ERASURE_BYTES: usize = 4;
 
 fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), DecodeError> {
     let flags = input.byte()?;
-    if step::is_compact(flags) {
-        let step = step::read(input, flags)?.into_delta();
+    if compact::is_compact(flags) {
+        let step = read::read(input, flags)?.into_delta();
         return Ok((step.from, step.to));
     }
     let header = read_header(input, flags)?;
@@ -367,8 +369,8 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
 
 fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
     let flags = input.byte()?;
-    if step::is_compact(flags) && chunked.is_empty() {
-        return step::read(input, flags).map(DecodedOp::into_delta);
+    if compact::is_compact(flags) && chunked.is_empty() {
+        return read::read(input, flags).map(DecodedOp::into_delta);
     }
     let Header {
         base,
@@ -389,7 +391,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         removals,
         complete: flags & COMPLETE != 0,
     };
-    check::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
+    validate::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
     // Some steps were written in full once, and are so in stores and journals.
     if chunked.is_empty() && CompactOp::of(&delta).is_some_and(|step| !step.is_new()) {
         return Err(input.error("non-canonical delta: compact encoding required"));

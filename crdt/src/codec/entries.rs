@@ -1,22 +1,25 @@
 //! What is at keys, as columns: the keys, the replicas, the seqs, the times, the values.
 
-use super::columns::{Column, ColumnWriter};
-use super::names::{read_counter, ReplicaTable};
-use super::varint::{DecodeError, Reader, Writer};
+use super::replica_table::{read_counter, ReplicaTable};
+use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
+use crate::causal::Sibling;
 use crate::container::EntriesView;
-use crate::limits::Limit;
-use crate::map::MapItem;
-use crate::name::{self, KeyString};
-use crate::{limits, Dot, KeyPrefix, ReplicaId, Sibling, Timestamp};
+use crate::limits::{self, Limit};
+use crate::model::{Dot, ReplicaId, Timestamp};
+use crate::types::MapItem;
+use crate::util::{key, KeyPrefix, KeyString};
 
 /// The fewest bytes of an entry: of a key two, a seq, a time and its counter.
 pub(super) const ENTRY_BYTES: usize = 5;
+
 /// Those of a mark: a name, two ends, a level, and a value of two.
 pub(super) const MARK_BYTES: usize = 9;
 
 /// How much of a key may be said to be as in the one before: so much memory comes from one byte.
 const SHARED_MAX: usize = 64;
+
 const _: () = assert!(SHARED_MAX < 0x80, "it is written in one byte");
+
 /// So many bytes of that are counted as one of input.
 const SHARED_WEIGHT: usize = 24;
 
@@ -67,7 +70,7 @@ pub(super) fn read_key(
     if shared + rest.len() > limits::KEY_BYTES_MAX {
         return Err(input.exceeds(Limit::KeyBytes));
     }
-    if let Some(key) = name.and_then(|name| name::with_suffix(name, shared, rest)) {
+    if let Some(key) = name.and_then(|name| key::with_suffix(name, shared, rest)) {
         return Ok(key);
     }
     let (mut short, mut long) = ([0; SHARED_MAX], Vec::new());
@@ -83,7 +86,7 @@ pub(super) fn read_key(
 
 /// `key` writes a key, seeing the one before; `value` adds to the columns of values. Each entry is looked at once: those
 /// of a large map lie far from each other.
-pub(super) fn write<K: KeyPrefix + Clone, V>(
+pub(crate) fn write<K: KeyPrefix + Clone, V>(
     out: &mut Writer,
     columns: &mut ColumnWriter,
     entries: &EntriesView<'_, K, V>,
@@ -108,7 +111,7 @@ pub(super) fn write<K: KeyPrefix + Clone, V>(
 }
 
 /// `key` reads a key, seeing the one before; `values` the column of values.
-pub(super) fn read<'a, K: Ord, V: Default>(
+pub(crate) fn read<'a, K: Ord, V: Default>(
     input: &mut Reader<'a>,
     names: &ReplicaTable,
     bytes_each: usize,
@@ -181,6 +184,7 @@ fn check_order<K: Ord, V>(input: &Reader<'_>, items: &[MapItem<K, V>]) -> Result
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
     use proptest::prelude::*;
 

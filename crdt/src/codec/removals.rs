@@ -1,15 +1,18 @@
 //! What changes removed, as columns: the changes, their minutes, how many runs, the runs.
 
-use super::names::{DeltaCoder, ReplicaTable};
-use super::varint::{DecodeError, Reader, Writer};
-use crate::plain::plain;
-use crate::{limits, Dot, DotRun, Minute, Removal, Removals, ReplicaId};
+use super::replica_table::ReplicaTable;
+use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};
+use crate::causal::{Removal, Removals};
+use crate::limits;
+use crate::model::{Dot, DotRun, Minute, ReplicaId};
+use crate::util::plain;
 
 /// The fewest bytes of a removal, and of a run of dots.
 const REMOVAL_BYTES: usize = 5;
+
 pub(super) const DOT_RUN_BYTES: usize = 2;
 
-pub(super) fn write(out: &mut Writer, removals: &Removals, names: &ReplicaTable) {
+pub(crate) fn write(out: &mut Writer, removals: &Removals, names: &ReplicaTable) {
     out.count(removals.len(), REMOVAL_BYTES);
     for by in removals.keys() {
         names.write_replica(out, by.replica);
@@ -38,7 +41,7 @@ pub(super) fn write(out: &mut Writer, removals: &Removals, names: &ReplicaTable)
     }
 }
 
-pub(super) fn read(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Removals, DecodeError> {
+pub(crate) fn read(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Removals, DecodeError> {
     let nobody = Dot::new(ReplicaId::new(0), 0);
     let count = input.count(usize::MAX, "too many removals", REMOVAL_BYTES)?;
     let mut removals = Vec::with_capacity(count);

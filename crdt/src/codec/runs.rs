@@ -1,27 +1,28 @@
 //! The runs of a sequence, as columns: what is alike stands together. In the order of their dots.
 
-use super::columns::{Column, ColumnWriter};
-use super::names::{DeltaCoder, ReplicaTable};
-use super::varint::{DecodeError, Reader, Writer};
+use super::replica_table::ReplicaTable;
+use crate::bytes::{Column, ColumnWriter, DecodeError, DeltaCoder, Reader, Writer};
 use crate::container::RunsView;
-use crate::sequence::content::{self, Chars, Content};
-use crate::sequence::link::RunLink;
-use crate::sequence::run::Side;
-use crate::sequence::table::{Piece, RunHeader, RunSink, RunTable};
-use crate::sequence::RunItems;
-use crate::{limits, Dot, DotRun, Minute, ReplicaId};
+use crate::limits;
+use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
+use crate::sequence::RunTable;
+use crate::sequence::{content, Chars, Content, Piece, RunHeader, RunItems, RunLink, RunSink};
 
 /// The fewest bytes of a run: how many pieces, the length of one, the gap, the place, the minute.
 const RUN_BYTES: usize = 5;
+
 /// What a piece takes of memory, in bytes of input; the one of its length is counted with the run.
 const PIECE_BYTES: usize = 2;
 
 /// Where the first element hangs: on nothing.
 pub(super) const TOP: u8 = 0;
+
 /// Right of the element with the dot before its own.
 pub(super) const NEXT: u8 = 1;
+
 /// Left of an element that is named.
 pub(super) const LEFT: u8 = 2;
+
 /// Right of one.
 pub(super) const RIGHT: u8 = 3;
 
@@ -45,7 +46,7 @@ pub(super) fn side(place: u8) -> Side {
 }
 
 /// What is alive in a sequence, as the last of its columns.
-pub(super) trait ContentCodec: Content {
+pub(crate) trait ContentCodec: Content {
     /// Writes it.
     fn write(columns: &mut ColumnWriter, views: &[Self::View<'_>], names: &ReplicaTable);
 }
@@ -63,7 +64,7 @@ struct RunWriter<'a> {
 }
 
 /// Writes all columns of runs.
-pub(super) fn write<C: ContentCodec>(
+pub(crate) fn write<C: ContentCodec>(
     out: &mut Writer,
     columns: &mut ColumnWriter,
     runs: &RunsView<'_, C>,
@@ -138,7 +139,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
 }
 
 /// What stands in columns, before its content was read.
-pub(super) struct RunColumns {
+pub(crate) struct RunColumns {
     heads: Vec<RunHeader>,
     pieces: Vec<Piece>,
     /// How many elements are alive.
@@ -173,7 +174,7 @@ impl RunColumns {
 }
 
 /// All columns but that of the content.
-pub(super) fn read(
+pub(crate) fn read(
     input: &mut Reader<'_>,
     names: &ReplicaTable,
 ) -> Result<RunColumns, DecodeError> {

@@ -2,26 +2,29 @@
 
 use std::sync::Arc;
 
+use super::compression::FREE;
 use super::delta::read_unchunked;
-use super::packed::{self, FREE};
-use super::varint::{DecodeError, Reader, Writer};
-use super::{map_page, page};
-use crate::checksum::crc32;
-use crate::container::cell::Cells;
-use crate::container::{BodyPayload, Chunk, CHUNK_MIN};
-use crate::document::{Key, TableEntry};
-use crate::limits::Limit;
-use crate::sequence::content::Chars;
-use crate::{limits, Delta, DotRun, Kind, LoadError, ReplicaId, Timestamp, VersionVector};
+use super::map_chunk::LoadedMap;
+use super::{chunk, compression};
+use crate::bytes::{DecodeError, Reader, Writer};
+use crate::container::{BodyPayload, Cells, Chunk, TableEntry, CHUNK_MIN};
+use crate::limits::{self, Limit};
+use crate::model::{DotRun, Key, Kind, LoadError, ReplicaId, Timestamp, VersionVector};
+use crate::replica::Delta;
+use crate::sequence::Chars;
+use crate::util::checksum::crc32;
 
 /// The format of a document that is its state and no more.
 const FORMAT: u8 = 1;
+
 /// The newest one: what was removed after some version stands before the state.
 const FORMAT_REMOVALS: u8 = 2;
+
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
 /// The first byte of a delta from nothing that has pages.
 const CHUNKED: u8 = 0x20;
+
 /// The fewest bytes of a page.
 const CHUNK_BYTES: usize = CHUNK_MIN / 256;
 
@@ -35,7 +38,7 @@ pub(crate) struct LoadedChunk {
 pub(crate) enum ChunkBody {
     Text(Chunk, Chars, Vec<DotRun>),
     List(Chunk, Cells, Vec<DotRun>),
-    Map(map_page::LoadedMap),
+    Map(LoadedMap),
 }
 
 impl ChunkBody {
@@ -231,13 +234,13 @@ fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, D
                 (excess, all_inside, None)
             }
             (Kind::Map, None) if all_kinds => {
-                let mut values = map_page::LoadedMap::default();
+                let mut values = LoadedMap::default();
                 let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
                 (excess, all_inside, Some(ChunkBody::Map(values)))
             }
             (_, Some(_)) => return Err(input.error("snapshot chunks out of order")),
             (Kind::List, None) if all_kinds => {
-                let (chunk, cells, known) = page::read(of, bytes)?;
+                let (chunk, cells, known) = chunk::read(of, bytes)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (
                     chunk.excess(),
@@ -246,7 +249,7 @@ fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, D
                 )
             }
             (Kind::Text, None) => {
-                let (chunk, chars, known) = page::read(of, bytes)?;
+                let (chunk, chars, known) = chunk::read(of, bytes)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (
                     chunk.excess(),
@@ -256,7 +259,7 @@ fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, D
             }
             _ => return Err(input.error("invalid snapshot chunk")),
         };
-        if packed::is_packed(bytes) {
+        if compression::is_packed(bytes) {
             let left = free.checked_sub(excess);
             free = left.ok_or_else(|| input.over_expanded())?;
         }

@@ -1,25 +1,30 @@
 //! Plain values as bytes.
 
-use super::columns::Column;
-use super::varint::{DecodeError, Reader, Writer};
-use crate::limits::Limit;
-use crate::{limits, Value, ValueMap};
+use crate::bytes::{Column, DecodeError, Reader, Writer};
+use crate::limits::{self, Limit};
+use crate::model::{Value, ValueMap};
 
 /// Null, false or true: a byte more says which. No value is shorter than two bytes, so that one in
 /// memory, which takes 32, is at most 16 times as long.
 const SIMPLE: u8 = 0;
+
 pub(super) const INT: u8 = 3;
+
 const FLOAT: u8 = 4;
+
 const STRING: u8 = 5;
+
 const BYTES: u8 = 6;
+
 const LIST: u8 = 7;
+
 const MAP: u8 = 8;
 
 /// The fewest bytes of a value.
 pub(super) const VALUE_BYTES: usize = 2;
 
 /// Writes a value; its depth is bounded.
-pub(super) fn write(out: &mut Writer, value: &Value) {
+pub(crate) fn write(out: &mut Writer, value: &Value) {
     out.byte(code(value));
     write_content(out, value);
 }
@@ -79,7 +84,7 @@ pub(super) fn write_content(out: &mut Writer, value: &Value) {
     }
 }
 
-pub(super) fn read(input: &mut Reader<'_>) -> Result<Value, DecodeError> {
+pub(crate) fn read(input: &mut Reader<'_>) -> Result<Value, DecodeError> {
     let code = input.byte()?;
     read_sized(input, code)
 }

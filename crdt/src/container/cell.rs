@@ -1,13 +1,13 @@
 //! What a document's lists and trees hold at one place.
+//!
+//! The cells of a run or of a leaf, with whole numbers in less room.
 
-mod cells;
+use std::ops::Range;
 
-use crate::plain::plain;
-pub(crate) use cells::{CellRef, Cells, CellsView};
-
-use crate::sequence::RunItems;
-use crate::sorted::ChunkedVec;
-use crate::{Dot, DotRun, DotSet, Kind, Minute, ReplicaId, Sequence, Timestamp, Value};
+use crate::model::{Dot, DotRun, DotSet, Kind, Minute, ReplicaId, Timestamp, Value};
+use crate::sequence::content::even;
+use crate::sequence::{Content, Extent, RunItems, Sequence, Unit};
+use crate::util::{plain, ChunkedVec};
 
 /// One element of the sequence under a list or a tree.
 #[derive(Clone, PartialEq, Debug)]
@@ -75,7 +75,7 @@ impl Cell {
 /// The living cells that say something of elements or nodes which others made: the element, when, and the cell. In order,
 /// so that of the places of an element the last one counts.
 #[derive(Clone, Default, Debug)]
-pub(super) struct MoveIndex {
+pub(crate) struct MoveIndex {
     all: ChunkedVec<(Dot, Timestamp, Dot)>,
 }
 
@@ -184,4 +184,341 @@ pub(crate) fn stamps(cells: &Cells) -> impl Iterator<Item = Timestamp> + '_ {
 pub(crate) fn named(cells: &Cells) -> impl Iterator<Item = Dot> + '_ {
     let cells = cells.all().others().iter();
     plain(cells.flat_map(|cell| cell.about().into_iter().chain(cell.under())))
+}
+
+/// The cells of a run, or of a leaf.
+#[derive(Clone, Debug)]
+pub(crate) enum Cells {
+    /// Whole numbers and nothing else, in a quarter of the room.
+    Ints(Vec<i64>),
+    Any(Vec<Cell>),
+}
+
+/// Some of them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CellsView<'a> {
+    Ints(&'a [i64]),
+    Any(&'a [Cell]),
+}
+
+/// One of them, where it lies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CellRef<'a> {
+    Int(i64),
+    Any(&'a Cell),
+}
+
+impl<'a> CellRef<'a> {
+    /// The cell, if it is more than a number: only those are places, or in trees.
+    pub(crate) fn other(self) -> Option<&'a Cell> {
+        match self {
+            Self::Int(_) => None,
+            Self::Any(cell) => Some(cell),
+        }
+    }
+
+    /// The element that it says something of, if another cell made it.
+    pub(crate) fn about(self) -> Option<Dot> {
+        self.other()?.about()
+    }
+
+    /// Where it moves an element or a node to, if it is a place.
+    pub(crate) fn place(self) -> Option<&'a MoveOp> {
+        match self {
+            Self::Any(Cell::Place(moved)) => Some(moved),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn to_cell(self) -> Cell {
+        match self {
+            Self::Int(int) => Cell::Value(Value::Int(int)),
+            Self::Any(cell) => cell.clone(),
+        }
+    }
+}
+
+impl PartialEq for CellRef<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        match (*self, *other) {
+            (Self::Any(a), Self::Any(b)) => a == b,
+            (Self::Int(a), Self::Int(b)) => a == b,
+            (Self::Int(int), Self::Any(cell)) | (Self::Any(cell), Self::Int(int)) => {
+                matches!(cell, Cell::Value(Value::Int(other)) if *other == int)
+            }
+        }
+    }
+}
+
+impl<'a> CellsView<'a> {
+    pub(crate) fn len(self) -> usize {
+        match self {
+            Self::Ints(ints) => ints.len(),
+            Self::Any(cells) => cells.len(),
+        }
+    }
+
+    fn get(self, at: usize) -> CellRef<'a> {
+        match self {
+            Self::Ints(ints) => CellRef::Int(ints[at]),
+            Self::Any(cells) => CellRef::Any(&cells[at]),
+        }
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = CellRef<'a>> + Clone {
+        plain((0..self.len()).map(move |at| self.get(at)))
+    }
+
+    /// Whether all are plain values.
+    pub(crate) fn are_values(self) -> bool {
+        let mut others = self.others().iter();
+        others.all(|cell| matches!(cell, Cell::Value(_)))
+    }
+
+    /// They as numbers, and as cells that can be any: one of both is empty.
+    pub(super) fn both(self) -> (&'a [i64], &'a [Cell]) {
+        match self {
+            Self::Ints(ints) => (ints, &[]),
+            Self::Any(cells) => (&[], cells),
+        }
+    }
+
+    /// Those that are more than numbers, if there are any.
+    pub(super) fn others(self) -> &'a [Cell] {
+        self.both().1
+    }
+}
+
+impl Cells {
+    /// Whether all are plain values.
+    pub(crate) fn are_values(&self) -> bool {
+        self.all().are_values()
+    }
+
+    pub(crate) fn all(&self) -> CellsView<'_> {
+        match self {
+            Self::Ints(ints) => CellsView::Ints(ints),
+            Self::Any(cells) => CellsView::Any(cells),
+        }
+    }
+
+    /// As cells that can be any.
+    fn any(&mut self) -> &mut Vec<Cell> {
+        if let Self::Ints(_) = self {
+            *self = Self::Any(self.all().iter().map(CellRef::to_cell).collect());
+        }
+        match self {
+            Self::Any(cells) => cells,
+            Self::Ints(_) => unreachable!("they were made any"),
+        }
+    }
+}
+
+impl Default for Cells {
+    fn default() -> Self {
+        Self::Ints(Vec::new())
+    }
+}
+
+impl PartialEq for Cells {
+    /// However they are kept.
+    fn eq(&self, other: &Self) -> bool {
+        self.all().iter().eq(other.all().iter())
+    }
+}
+
+impl From<Cell> for Cells {
+    fn from(cell: Cell) -> Self {
+        match cell {
+            Cell::Value(Value::Int(int)) => Self::Ints(vec![int]),
+            other => Self::Any(vec![other]),
+        }
+    }
+}
+
+impl From<Vec<Cell>> for Cells {
+    fn from(cells: Vec<Cell>) -> Self {
+        let int = |cell: &Cell| match cell {
+            Cell::Value(Value::Int(int)) => Some(*int),
+            _ => None,
+        };
+        if !cells.iter().all(|cell| int(cell).is_some()) {
+            return Self::Any(cells);
+        }
+        // Neither is to grow, as both are there for a moment.
+        let mut ints = Vec::with_capacity(cells.len());
+        ints.extend(cells.iter().filter_map(int));
+        Self::Ints(ints)
+    }
+}
+
+impl Content for Cells {
+    type View<'a> = CellsView<'a>;
+    /// How many there are: whoever wants to know what they are looks at the list.
+    type Told = usize;
+
+    fn extent(&self) -> Extent {
+        even(self.all().len())
+    }
+
+    fn extent_of(&self, elements: Range<usize>) -> Extent {
+        even(elements.len())
+    }
+
+    fn view(&self, elements: Range<usize>) -> CellsView<'_> {
+        match self {
+            Self::Ints(ints) => CellsView::Ints(&ints[elements]),
+            Self::Any(cells) => CellsView::Any(&cells[elements]),
+        }
+    }
+
+    fn raw_len(view: CellsView<'_>) -> usize {
+        view.len()
+    }
+
+    fn view_from(&self, at: usize, len: usize) -> CellsView<'_> {
+        self.view(at..at + len)
+    }
+
+    fn owned(view: CellsView<'_>) -> Self {
+        Self::concat(&[view])
+    }
+
+    fn insert(&mut self, at: usize, new: Self) {
+        match (self, new) {
+            (Self::Ints(ints), Self::Ints(new)) => Content::insert(ints, at, new),
+            (cells, mut new) => Content::insert(cells.any(), at, std::mem::take(new.any())),
+        }
+    }
+
+    fn insert_view(&mut self, at: usize, new: CellsView<'_>) {
+        match (self, new) {
+            (Self::Ints(ints), CellsView::Ints(new)) => ints.insert_view(at, new),
+            (cells, new) => {
+                let new = new.iter().map(CellRef::to_cell);
+                cells.any().splice(at..at, new);
+            }
+        }
+    }
+
+    fn remove(&mut self, elements: Range<usize>) {
+        match self {
+            Self::Ints(ints) => Content::remove(ints, elements),
+            Self::Any(cells) => Content::remove(cells, elements),
+        }
+    }
+
+    fn split_off(&mut self, at: usize) -> Self {
+        match self {
+            Self::Ints(ints) => Self::Ints(Content::split_off(ints, at)),
+            Self::Any(cells) => Self::Any(Content::split_off(cells, at)),
+        }
+    }
+
+    fn append(&mut self, next: Self) {
+        self.insert(self.all().len(), next);
+    }
+
+    fn append_view(&mut self, next: CellsView<'_>) {
+        self.insert_view(self.all().len(), next);
+    }
+
+    fn concat(views: &[CellsView<'_>]) -> Self {
+        let len = views.iter().map(|view| view.len()).sum();
+        let mut ints = Vec::new();
+        if views.iter().all(|view| matches!(view, CellsView::Ints(_))) {
+            ints.reserve_exact(len);
+            for view in views {
+                if let CellsView::Ints(some) = view {
+                    ints.extend_from_slice(some);
+                }
+            }
+            return Self::Ints(ints);
+        }
+        let mut cells = Vec::with_capacity(len);
+        for view in views {
+            cells.extend(view.iter().map(CellRef::to_cell));
+        }
+        Self::Any(cells)
+    }
+
+    fn tell(view: CellsView<'_>, event: &mut usize) {
+        *event += view.len();
+    }
+
+    fn elements_in(&self, _: usize, _: Unit, offset: usize) -> Option<usize> {
+        Some(offset)
+    }
+
+    /// What says something of another element is hidden until it is known that it counts.
+    fn fate(&self, elements: Range<usize>) -> (usize, bool) {
+        let Self::Any(cells) = self else {
+            return (elements.len(), true);
+        };
+        let rest = &cells[elements];
+        let is_made = |cell: &Cell| cell.about().is_none();
+        let first = rest.first().is_none_or(is_made);
+        let same = rest.iter().take_while(|cell| is_made(cell) == first);
+        (same.count(), first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::Kind;
+    use proptest::prelude::*;
+
+    /// A number, or something else.
+    fn cell(code: u8) -> Cell {
+        match code {
+            0..=9 => Cell::Value(Value::Int(code.into())),
+            10 => Cell::Value(Value::Null),
+            _ => Cell::Child(Kind::Map),
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        /// Whether numbers are kept as such or not makes no difference.
+        #[test]
+        fn are_as_one_vector(
+            steps in prop::collection::vec((0..6u8, 0..9usize, prop::collection::vec(0..12u8, 0..4)), 0..20),
+        ) {
+            let (mut cells, mut model) = (Cells::default(), Vec::<Cell>::new());
+            for (what, at, codes) in steps {
+                // Mostly numbers, or there would hardly be any alone.
+                let new: Vec<Cell> = codes.iter().map(|&code| cell(if at % 4 > 0 { code % 10 } else { code })).collect();
+                let at = at.min(model.len());
+                match what {
+                    0 => Content::insert(&mut cells, at, Cells::from(new.clone())),
+                    1 => cells.insert_view(at, Cells::Any(new.clone()).all()),
+                    2 => {
+                        let rest = Content::split_off(&mut cells, at);
+                        cells.append_view(Cells::from(new.clone()).all());
+                        cells.append(rest);
+                    }
+                    3 => {
+                        let parts = [cells.view(0..at), Cells::from(new.clone()).all(), cells.view(at..model.len())].map(Cells::owned);
+                        cells = Cells::concat(&parts.each_ref().map(Cells::all));
+                    }
+                    _ => {
+                        let end = model.len().min(at + codes.len());
+                        Content::remove(&mut cells, at..end);
+                        model.drain(at..end);
+                        continue;
+                    }
+                }
+                model.splice(at..at, new);
+            }
+            prop_assert_eq!(&cells, &Cells::Any(model.clone()));
+            prop_assert_eq!(&cells, &Cells::from(model.clone()));
+            prop_assert_eq!(cells.extent(), even(model.len()));
+            let again: Vec<Cell> = cells.all().iter().map(CellRef::to_cell).collect();
+            prop_assert_eq!(again, model);
+        }
+    }
 }

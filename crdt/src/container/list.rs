@@ -8,22 +8,16 @@
 //! A deleted element of whose container something survived is *kept*: it is shown where it was. One that is brought back
 //! gets a [`Cell::Restore`] there, which makes it once more under the name that it had.
 
-use crate::document::DeletedItem;
-use crate::ordered::{self, BTreeSet};
-use crate::plain::plain;
-use crate::sorted::ChunkedVec;
-
 use super::cell::{Cell, CellRef, Cells, CellsView, MoveIndex, MoveOp};
-use super::ListPatch;
+use super::event::ListPatch;
+use super::DeletedItem;
+use crate::causal::{Change, DotStore};
+use crate::model::{Dot, DotRun, DotSet, Kind, Side, Timestamp, Value, VersionVector};
 use crate::sequence::content::even;
-use crate::sequence::link::RunLink;
-use crate::sequence::near::{LastRestored, RestorePoint};
-use crate::sequence::run::Side;
-use crate::sequence::stroke::NewRun;
-use crate::sequence::{Prebuilt, RunItems, Visibility};
-use crate::{
-    Change, Dot, DotRun, DotSet, DotStore, Kind, Sequence, Timestamp, Value, VersionVector,
-};
+use crate::sequence::Visibility;
+use crate::sequence::{LastRestored, NewRun, Prebuilt, RestorePoint, RunItems, RunLink, Sequence};
+use crate::util::ordered::BTreeSet;
+use crate::util::{ordered, plain, ChunkedVec};
 
 /// What a list shows at an index.
 #[derive(Clone, Copy, PartialEq, Debug)]

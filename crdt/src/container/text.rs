@@ -7,44 +7,22 @@
 //! one more than that of every mark of the name that was seen overlapping, so that whoever has seen a
 //! mark wins over it whatever the clocks say. Among equal levels the greatest (stamp, dot) counts.
 
-use crate::ordered::{BTreeMap, BTreeSet};
-use crate::plain::plain;
+pub(super) mod mark_positions;
+mod marks;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::anchors::AnchorIndex;
-use super::TextPatch;
-use crate::map::MapItem;
-use crate::sequence::content::{Chars, Content, Extent, Unit};
-use crate::sequence::run::Side;
-use crate::sequence::Patch;
-use crate::sequence::{Prebuilt, RunItems};
-use crate::{
-    Change, Dot, DotSet, DotStore, EditError, LwwMap, Text, Timestamp, Value, VersionVector,
-};
-
-mod marks;
-mod places;
-
-pub(crate) use places::MarkPositions;
-
-/// One end of a mark, or a place of a cursor: right before or right after a character.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub(crate) struct Anchor {
-    /// The character; `None` is the start of the text or, on the right, its end.
-    pub(crate) at: Option<Dot>,
-    pub(crate) side: Side,
-}
-
-/// What a mark says, but its value.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct MarkSpan {
-    pub(crate) name: String,
-    pub(crate) start: Anchor,
-    pub(crate) end: Anchor,
-    pub(crate) level: u32,
-}
+use super::event::TextPatch;
+use crate::causal::{Change, DotStore};
+use crate::model::VersionVector;
+use crate::model::{Anchor, Dot, DotSet, EditError, MarkSpan, Side, Timestamp, Value};
+use crate::sequence::{Chars, Content, Extent, Patch, Prebuilt, RunItems, Unit};
+use crate::types::{LwwMap, MapItem, Text};
+use crate::util::ordered::{BTreeMap, BTreeSet};
+use crate::util::plain;
+use marks::AnchorIndex;
 
 /// The name of the marks that make a character an embed; no other mark may have it.
 pub(crate) const EMBED: &str = "";
@@ -110,29 +88,10 @@ pub(crate) struct TextPayload {
     pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
 }
 
-impl crate::KeyPrefix for MarkSpan {}
-
 impl TextPayload {
     /// The characters that the marks are anchored on.
     pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> + '_ {
         plain(self.marks.iter().flat_map(|item| item.key.anchors()))
-    }
-}
-
-impl MarkSpan {
-    fn expand(&self) -> Expand {
-        let before = (self.start.side == Side::Right) == self.start.at.is_some();
-        let after = (self.end.side == Side::Left) == self.end.at.is_some();
-        match (before, after) {
-            (false, false) => Expand::None,
-            (true, false) => Expand::Before,
-            (false, true) => Expand::After,
-            (true, true) => Expand::Both,
-        }
-    }
-
-    pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> {
-        plain(self.start.at.into_iter().chain(self.end.at))
     }
 }
 

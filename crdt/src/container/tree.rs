@@ -12,19 +12,18 @@
 //! A node under one that is gone is at the top, and so is a deleted node of whose data something
 //! survived: nothing is lost from sight.
 
-mod shape;
-mod siblings;
+pub(super) mod hierarchy;
 
-use crate::ordered::BTreeSet;
-pub(crate) use shape::Hierarchy;
 use std::sync::OnceLock;
 
 use super::cell::{Cell, Cells, MoveIndex, MoveOp, RestoreOp};
-use super::Touched;
-use crate::document::DeletedItem;
-use crate::sequence::near::{LastRestored, RestorePoint};
-use crate::sequence::{Prebuilt, RunItems};
-use crate::{Change, Dot, DotRun, DotSet, DotStore, EditError, Sequence, Timestamp, VersionVector};
+use super::event::Touched;
+use super::DeletedItem;
+use crate::causal::{Change, DotStore};
+use crate::model::{Dot, DotRun, DotSet, EditError, Timestamp, VersionVector};
+use crate::sequence::{LastRestored, Prebuilt, RestorePoint, RunItems, Sequence};
+use crate::util::ordered::BTreeSet;
+use hierarchy::Hierarchy;
 
 #[derive(Clone, Default, Debug)]
 pub(crate) struct TreeBody {

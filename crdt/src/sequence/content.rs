@@ -1,12 +1,10 @@
 //! What a piece of a sequence holds, and how long it is.
-
-mod chars;
+//!
+//! The content of a text.
 
 use std::fmt::Debug;
 use std::ops::{Add, AddAssign, Range, Sub, SubAssign};
-
-pub use chars::Chars;
-pub(crate) use chars::{extent, part};
+use std::slice::SliceIndex;
 
 /// A length or an offset in both of the units that people count text in. In a list both are the
 /// number of elements.
@@ -218,5 +216,282 @@ impl<V: Clone + PartialEq + Debug> Content for Vec<V> {
 
     fn elements_in(&self, _: usize, _: Unit, offset: usize) -> Option<usize> {
         Some(offset)
+    }
+}
+
+/// Characters with their lengths counted.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Chars {
+    text: String,
+    // Short: there is no text of four billion.
+    len: u32,
+    utf16: u32,
+}
+
+impl Chars {
+    /// The characters as text.
+    pub fn as_str(&self) -> &str {
+        self.text.as_str()
+    }
+
+    pub(crate) fn into_string(self) -> String {
+        self.text
+    }
+
+    /// Inserts text of which it is known how much it is.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn insert_text(&mut self, at: usize, text: &str, extent: Extent) {
+        let all = &mut self.text;
+        let is_ascii = all.len() == self.len as usize;
+        let byte = if is_ascii { at } else { bytes_in(all, at) };
+        match *text.as_bytes() {
+            [letter @ 0..0x80] => all.insert(byte, letter.into()),
+            _ => all.insert_str(byte, text),
+        }
+        self.len += extent.chars as u32;
+        self.utf16 += extent.utf16 as u32;
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn is_ascii(&self) -> bool {
+        self.text.as_bytes().len() == self.len as usize
+    }
+
+    #[inline(never)]
+    fn utf16_of(&self, elements: Range<usize>) -> usize {
+        lengths(self.view(elements)).1
+    }
+
+    /// Where the element `at` starts, in bytes.
+    #[inline]
+    fn byte_of(&self, at: usize) -> usize {
+        if self.is_ascii() {
+            return at;
+        }
+        bytes_in(self.as_str(), at)
+    }
+
+    #[inline(always)]
+    fn bytes_of(&self, elements: Range<usize>) -> Range<usize> {
+        if self.is_ascii() {
+            return elements;
+        }
+        self.uneven_bytes_of(elements)
+    }
+
+    #[inline(never)]
+    fn uneven_bytes_of(&self, elements: Range<usize>) -> Range<usize> {
+        let start = self.byte_of(elements.start);
+        start..start + self.raw_len_from(start, elements.len())
+    }
+}
+
+/// A part of a text. Where `text[bytes]` fails it quotes the text, and what that takes is 5 KB more to load in a browser.
+#[cfg_attr(target_arch = "wasm32", inline)]
+#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &str {
+    text.get(bytes).expect("no character is cut in two")
+}
+
+/// How much a text is.
+#[inline(always)]
+pub(crate) fn extent(text: &str) -> Extent {
+    let (chars, utf16) = lengths(text);
+    Extent { chars, utf16 }
+}
+
+/// How many bytes the first characters of a text take.
+#[inline(never)]
+fn bytes_in(text: &str, chars: usize) -> usize {
+    let Some(before) = chars.checked_sub(1) else {
+        return 0;
+    };
+    // Going on by many is faster than looking at each.
+    let mut rest = text.chars();
+    rest.nth(before);
+    text.len() - rest.as_str().len()
+}
+
+/// In characters and in UTF-16 units.
+#[inline(always)]
+fn lengths(text: &str) -> (usize, usize) {
+    // What is typed is mostly one letter.
+    if text.len() == 1 {
+        return (1, 1);
+    }
+    many_lengths(text)
+}
+
+fn many_lengths(text: &str) -> (usize, usize) {
+    if text.is_ascii() {
+        return (text.len(), text.len());
+    }
+    let chars = text.chars().count();
+    // Characters of four bytes take two units.
+    // They are counted in bytes, of which many are added at once.
+    let count = |part: &[u8]| part.iter().map(|&byte| u8::from(byte >= 0xf0)).sum::<u8>();
+    let long: usize = text
+        .as_bytes()
+        .chunks(128)
+        .map(count)
+        .map(usize::from)
+        .sum();
+    (chars, chars + long)
+}
+
+impl From<&str> for Chars {
+    fn from(text: &str) -> Self {
+        Self::from(String::from(text))
+    }
+}
+
+impl From<String> for Chars {
+    fn from(text: String) -> Self {
+        let (len, utf16) = lengths(text.as_str());
+        Self {
+            text,
+            len: len as u32,
+            utf16: utf16 as u32,
+        }
+    }
+}
+
+/// The room for so much that was cut off where somebody writes, who mostly goes on.
+fn with_room(len: usize) -> usize {
+    len + len.min(256)
+}
+
+impl Content for Chars {
+    type View<'a> = &'a str;
+    type Told = Self;
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    fn extent(&self) -> Extent {
+        Extent {
+            chars: self.len as usize,
+            utf16: self.utf16 as usize,
+        }
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn extent_of(&self, elements: Range<usize>) -> Extent {
+        let chars = elements.len();
+        let utf16 = if self.len == self.utf16 {
+            chars
+        } else {
+            self.utf16_of(elements)
+        };
+        Extent { chars, utf16 }
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn view(&self, elements: Range<usize>) -> &str {
+        part(self.as_str(), self.bytes_of(elements))
+    }
+
+    fn raw_len(view: &str) -> usize {
+        view.len()
+    }
+
+    fn raw_len_from(&self, at: usize, len: usize) -> usize {
+        if self.is_ascii() {
+            return len;
+        }
+        bytes_in(part(self.as_str(), at..), len)
+    }
+
+    #[inline]
+    fn view_from(&self, at: usize, len: usize) -> &str {
+        part(self.as_str(), at..at + self.raw_len_from(at, len))
+    }
+
+    fn owned(view: &str) -> Self {
+        Self::from(view)
+    }
+
+    fn insert(&mut self, at: usize, new: Self) {
+        self.insert_text(at, new.as_str(), new.extent());
+    }
+
+    fn insert_view(&mut self, at: usize, new: &str) {
+        self.insert_text(at, new, extent(new));
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn insert_sized(&mut self, at: usize, new: &str, extent: Extent) {
+        self.insert_text(at, new, extent);
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    fn remove(&mut self, elements: Range<usize>) {
+        let gone = self.extent_of(elements.clone());
+        let bytes = self.bytes_of(elements);
+        let text = &mut self.text;
+        text.drain(bytes);
+        if let Some(room) = shrink_capacity(text.len(), text.capacity()) {
+            text.shrink_to(room);
+        }
+        self.len -= gone.chars as u32;
+        self.utf16 -= gone.utf16 as u32;
+    }
+
+    fn split_off(&mut self, at: usize) -> Self {
+        let byte = self.byte_of(at);
+        let Extent { chars, utf16 } = self.extent_of(at..self.len as usize);
+        let text = &mut self.text;
+        let mut rest = String::with_capacity(with_room(text.len() - byte));
+        rest.push_str(part(text, byte..));
+        text.truncate(byte);
+        if let Some(room) = shrink_capacity(text.len(), text.capacity()) {
+            text.shrink_to(room);
+        }
+        let rest = Self {
+            text: rest.into(),
+            len: chars as u32,
+            utf16: utf16 as u32,
+        };
+        self.len -= rest.len;
+        self.utf16 -= rest.utf16;
+        rest
+    }
+
+    fn append(&mut self, next: Self) {
+        self.text.push_str(next.as_str());
+        self.len += next.len;
+        self.utf16 += next.utf16;
+    }
+
+    fn append_view(&mut self, next: &str) {
+        let (len, utf16) = lengths(next);
+        self.text.push_str(next);
+        self.len += len as u32;
+        self.utf16 += utf16 as u32;
+    }
+
+    fn concat(views: &[&str]) -> Self {
+        Self::from(views.concat())
+    }
+
+    fn copied(views: &[&str]) -> Option<Self> {
+        Some(Self::concat(views))
+    }
+
+    fn tell(view: &str, event: &mut Self) {
+        event.append_view(view);
+    }
+
+    fn elements_in(&self, from: usize, unit: Unit, offset: usize) -> Option<usize> {
+        if unit == Unit::Chars || self.len == self.utf16 {
+            return Some(offset);
+        }
+        let mut units = 0;
+        let text = part(self.as_str(), self.byte_of(from)..);
+        for (elements, c) in text.chars().enumerate() {
+            if units >= offset {
+                return (units == offset).then_some(elements);
+            }
+            units += c.len_utf16();
+        }
+        (units == offset).then_some(self.len as usize - from)
     }
 }

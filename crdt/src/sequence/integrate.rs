@@ -1,14 +1,14 @@
 //! Elements put where they belong, and what becomes of them there.
+//!
+//! What a reader is told of elements that came.
 
+use super::btree::{Insertion, SpanPos};
 use super::content::{even, Content, Extent};
 use super::fugue::Neighbour;
-use super::index::{Insertion, SpanPos};
-use super::link::{Run, RunLink};
-use super::run::{PieceItem, RunItem};
+use super::run::{PieceItem, Run, RunItem, RunLink};
 use super::span::{Span, Visibility};
 use super::{event, Patch, Sequence, SPAN_MAX};
-use crate::id::LocalId;
-use crate::Dot;
+use crate::model::{Dot, LocalId};
 
 impl<C: Content> Sequence<C> {
     /// Notes that these elements are in this leaf.
@@ -73,7 +73,7 @@ impl<C: Content> Sequence<C> {
         place
     }
 
-    pub(super) fn put_pieces(
+    fn put_pieces(
         &mut self,
         mut place: SpanPos,
         mut start: Dot,
@@ -149,7 +149,7 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Inserts deleted elements before this place; gives the place after them.
-    pub(super) fn put_dead(&mut self, mut place: SpanPos, start: Dot, len: u64) -> SpanPos {
+    fn put_dead(&mut self, mut place: SpanPos, start: Dot, len: u64) -> SpanPos {
         let mut id = LocalId {
             agent: self.runs.agents.add(start.replica),
             seq: start.seq,
@@ -230,7 +230,7 @@ impl<C: Content> Sequence<C> {
     }
 
     /// The place right after this element, cutting its span in two if need be.
-    pub(super) fn cut_after(&mut self, id: LocalId) -> SpanPos {
+    fn cut_after(&mut self, id: LocalId) -> SpanPos {
         let (place, within) = self.locate(id).expect("the element is in the sequence");
         self.cut_at(place, within + 1)
     }
@@ -275,5 +275,35 @@ impl<C: Content> Sequence<C> {
             deleted,
             inserted: shown,
         })
+    }
+}
+
+/// Patches of what comes, to which each part is added where it belongs. What comes right after another is told with it.
+pub(crate) struct PatchBuilder<'a, C: Content> {
+    patches: &'a mut Vec<Patch<C>>,
+    /// Where the last one that came here ends.
+    end: Option<Extent>,
+}
+
+impl<'a, C: Content> PatchBuilder<'a, C> {
+    pub(super) fn new(patches: &'a mut Vec<Patch<C>>) -> Self {
+        Self { patches, end: None }
+    }
+
+    /// Tells of a part that is so long and was put there.
+    pub(super) fn came(&mut self, at: Extent, len: Extent, view: C::View<'_>) {
+        let last = self
+            .patches
+            .last_mut()
+            .and_then(|last| last.inserted.as_mut());
+        match last.filter(|_| self.end == Some(at)) {
+            Some(event) => C::tell(view, event),
+            None => self.patches.push(Patch {
+                at,
+                deleted: Extent::default(),
+                inserted: Some(event::<C>(view)),
+            }),
+        }
+        self.end = Some(at + len);
     }
 }

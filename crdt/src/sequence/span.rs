@@ -1,6 +1,6 @@
 //! Neighbouring elements with neighbouring dots and one fate, in 16 bytes.
 
-use crate::id::{Agent, LocalId};
+use crate::model::{Agent, LocalId};
 
 /// What became of an element.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +31,7 @@ impl Visibility {
 
 /// Neighbouring elements with neighbouring dots and one fate. Their content is with the leaf.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Span {
+pub(crate) struct Span {
     /// The first seq, above the bit [`INNER`] and two bits of life.
     head: u64,
     /// How many, above sixteen bits of agent.
@@ -40,6 +40,7 @@ pub(super) struct Span {
 
 /// Says that a span was cut off another, so that no run begins with it. Of a span without this nothing is known.
 const INNER: u64 = 4;
+
 const LIFE: u64 = 3;
 
 impl Span {

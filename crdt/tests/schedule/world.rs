@@ -317,7 +317,11 @@ impl World {
             assert!(loaded.canonical() == before, "dropped, saved, and changed");
         }
         if self.care == Care::Full && grace == 0 {
-            assert_eq!(doc.collect_garbage(now, 0, &held), 0, "all is dropped at once");
+            assert_eq!(
+                doc.collect_garbage(now, 0, &held),
+                0,
+                "all is dropped at once"
+            );
         }
         self.tell(|| format!("{replica:?} drops {dropped} deleted elements"));
     }

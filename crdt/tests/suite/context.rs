@@ -1,8 +1,8 @@
 //! What may not be taken from others: more context than they have, and their clocks.
 
 use crate::docs::{doc, write};
-use driftwood_crdt::{Doc, MergeError};
 use crate::testing::test;
+use driftwood_crdt::{Doc, MergeError};
 
 #[test]
 fn what_is_shared_before_its_commit_implies_no_more() {

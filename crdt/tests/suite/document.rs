@@ -1,10 +1,10 @@
 //! What a document promises to those who edit it together.
 
 use crate::docs::{doc, exchange, write};
+use crate::testing::test;
 use driftwood_crdt::{
     Delta, Doc, EditError, Item, Kind, LoadError, MergeError, Path, ReplicaId, Value,
 };
-use crate::testing::test;
 
 #[test]
 fn concurrent_creation_of_a_child_merges() {

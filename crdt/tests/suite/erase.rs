@@ -2,9 +2,9 @@
 
 use crate::docs::doc;
 use crate::support::{Step, World};
+use crate::testing::test;
 use driftwood_crdt::{Delta, Doc, Expand, Kind, MergeError, Path, ReplicaId, Unit, VersionVector};
 use proptest::prelude::*;
-use crate::testing::test;
 
 const NEEDLE: &str = "n33dle";
 
@@ -395,7 +395,6 @@ fn erase_some(world: &mut World, who: usize, what: usize, a: usize, b: usize) {
     }
     world.docs[who % count].assert_invariants();
 }
-
 
 proptest! {
     #![proptest_config(crate::testing::cases(400))]

@@ -1,8 +1,8 @@
 //! The hard figures of the field: what each type must come to when two people do two things at once.
 
 use crate::docs::{doc, exchange, write};
-use driftwood_crdt::{Doc, Edit, EditError, Expand, Item, MapRef, TextRef, Unit, Value};
 use crate::testing::test;
+use driftwood_crdt::{Doc, Edit, EditError, Expand, Item, MapRef, TextRef, Unit, Value};
 
 /// Two copies with the same start, and each way round of who has which replica id.
 fn both_ways(start: impl Fn(&mut Edit<'_>), then: impl Fn(&mut Doc, &mut Doc)) {
@@ -362,7 +362,10 @@ fn two_moves_that_would_close_a_cycle() {
             );
             let refused = a.edit(4).tree("t").move_to(x, Some(y), 0);
             assert_eq!(refused, Err(EditError::Cycle));
-            assert!(!a.tree("t").has_no_overridden_moves(), "x is not where it was put");
+            assert!(
+                !a.tree("t").has_no_overridden_moves(),
+                "x is not where it was put"
+            );
             write(a, 5, |e| e.tree("t").move_to(x, None, 0).unwrap());
             assert!(a.tree("t").has_no_overridden_moves());
         },
@@ -426,7 +429,10 @@ fn what_is_made_under_a_deleted_node_is_not_lost() {
             exchange(a, b);
             let made = made.unwrap();
             assert_eq!(a.tree("t").children(None), [made]);
-            assert!(!a.tree("t").has_no_overridden_moves(), "it is not where it was put");
+            assert!(
+                !a.tree("t").has_no_overridden_moves(),
+                "it is not where it was put"
+            );
             write(a, 4, |e| e.tree("t").move_to(made, None, 0).unwrap());
             assert!(a.tree("t").has_no_overridden_moves());
         },

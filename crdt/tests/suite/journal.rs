@@ -2,12 +2,12 @@
 //! what it was by one change.
 
 use crate::support::{Step, World};
+use crate::testing::test;
 use driftwood_crdt::{
     checksum, Delta, Doc, Dot, DotRun, Edit, Expand, Journal, JournalError, Kind, ListEdit,
     MergeError, Path, ReplicaId, Segment, Unit, Value, VersionVector,
 };
 use proptest::prelude::*;
-use crate::testing::test;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const NEEDLE: &str = "n33dle";
@@ -192,7 +192,6 @@ fn revert(kept: &mut Kept, to: usize) {
     kept.note(&again);
     assert!(again.is_empty(), "what is as it was takes no change");
 }
-
 
 proptest! {
     #![proptest_config(crate::testing::cases(300))]

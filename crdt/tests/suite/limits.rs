@@ -1,10 +1,10 @@
 //! Limit errors identify their limit by type.
 
 use crate::docs::doc;
+use crate::testing::test;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::limits::{self, Limit};
 use driftwood_crdt::{EditError, Value, VersionVector};
-use crate::testing::test;
 
 #[test]
 fn refused_edits_report_the_limit_and_its_stable_identifier() {

@@ -2,7 +2,7 @@
 //!
 //! Alone stand those that are run alone: `schedules`, `bounds` and `crashes`.
 
-mod apart;
+mod compact;
 mod context;
 #[cfg(target_arch = "wasm32")]
 mod convergence;
@@ -10,10 +10,13 @@ mod docs;
 mod document;
 mod erase;
 mod figures;
+mod gc;
 mod journal;
 mod limits;
+mod offline;
 mod order;
-mod reclaim;
+mod packed_text;
+mod primitives;
 mod regressions;
 mod revert;
 mod rich;
@@ -23,12 +26,9 @@ mod saved;
 mod saved_blocks;
 mod saved_lists;
 mod since;
-mod small;
-mod steps;
 #[cfg(not(target_arch = "wasm32"))]
 mod tombstones;
 mod undo;
-mod unread;
 mod vectors;
 
 #[cfg(target_arch = "wasm32")]

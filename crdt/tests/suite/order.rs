@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::testing::test;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_crdt::{Dot, DotStore, Interval, ReplicaId, Replicated, Side, Text, Unit};
 use proptest::prelude::*;
-use crate::testing::test;
 
 /// Every element of a text with what it hangs on, read off the items of its whole state.
 #[derive(Default)]
@@ -96,7 +96,6 @@ fn replicas(count: u64) -> Vec<Replicated<Text>> {
         .map(|id| Replicated::new(ReplicaId::new(id)))
         .collect()
 }
-
 
 proptest! {
     #![proptest_config(crate::testing::cases(800))]

@@ -1,6 +1,7 @@
 //! Faults that the schedules found, each made small.
 
 use crate::docs::{doc, sync};
+use crate::testing::test;
 use driftwood_crdt::codec::Writer;
 use driftwood_crdt::{
     ChangeKind, Delta, Doc, Edit, Expand, Item, Kind, ListPatch, Path, ReplicaId,
@@ -8,7 +9,6 @@ use driftwood_crdt::{
 use driftwood_crdt::{
     EditError, ListEdit, MapEdit, TextEdit, TreeEdit, UndoManager, UndoOptions, Unit, Value,
 };
-use crate::testing::test;
 
 fn write<R>(doc: &mut Doc, now: u64, edit: impl FnOnce(&mut Edit<'_>) -> R) -> R {
     let mut open = doc.edit(now);
@@ -59,7 +59,11 @@ fn what_came_back_before_its_neighbour_is_dropped_with_it() {
     assert_eq!(b.collect_garbage(0, 0, &[]), 3);
     sync(&a, &mut b);
     write(&mut b, 0, |e| e.text("t").delete(0..1).unwrap());
-    assert_eq!(b.collect_garbage(0, 0, &[]), 4, "c came back after d was there");
+    assert_eq!(
+        b.collect_garbage(0, 0, &[]),
+        4,
+        "c came back after d was there"
+    );
     write(&mut b, 0, |e| {
         assert!(e.erase(&Path::root("t", Kind::Text)).unwrap());
     });

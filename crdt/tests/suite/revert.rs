@@ -1,9 +1,9 @@
 //! Lists and trees are made what they were, whatever others moved or made while something was deleted.
 
 use crate::docs::{doc, exchange, write};
+use crate::testing::test;
 use driftwood_crdt::{Doc, Dot, Edit, UndoManager, Value};
 use proptest::prelude::*;
-use crate::testing::test;
 
 fn seen(doc: &Doc) -> (Vec<Value>, Value) {
     (doc.list("l").values(), doc.tree("t").to_value())

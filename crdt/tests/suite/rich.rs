@@ -1,11 +1,11 @@
 //! Rich text as operations.
 
 use crate::docs::{doc, exchange};
+use crate::testing::test;
 use driftwood_crdt::{
     ChangeKind, Changes, DeltaOp, Doc, EditError, Expand, Marks, Segment, Unit, Value,
 };
 use proptest::prelude::*;
-use crate::testing::test;
 
 fn marks(pairs: &[(&str, Value)]) -> Marks {
     let owned = pairs

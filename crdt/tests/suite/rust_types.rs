@@ -7,8 +7,8 @@ use driftwood_crdt::serde::{
     from_value, to_value, AssignError, CounterField, PlainField, SetField, TextField,
 };
 use driftwood_crdt::{
-    limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Timestamp, Unit, Value,
-    VersionVector,
+    limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Timestamp, Unit,
+    Value, VersionVector,
 };
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
@@ -678,7 +678,10 @@ fn values_and_names_in_json() {
     let names = (Dot::new(a, 7), Timestamp::new(5, 1));
     let json = serde_json::to_string(&names).unwrap();
     assert_eq!(json, r#"[["000000000000beef",7],[5,1]]"#);
-    assert_eq!(serde_json::from_str::<(Dot, Timestamp)>(&json).unwrap(), names);
+    assert_eq!(
+        serde_json::from_str::<(Dot, Timestamp)>(&json).unwrap(),
+        names
+    );
     assert!(serde_json::from_str::<Timestamp>("[281474976710656,0]").is_err());
 }
 

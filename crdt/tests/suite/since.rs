@@ -1,10 +1,10 @@
 //! What happened while somebody was away, who wrote what, and seeds.
 
+use crate::testing::test;
 use driftwood_crdt::{
     Difference, Doc, Edit, EditError, Expand, Item, Kind, Minute, Path, ReplicaId, SeedError,
     UndoManager, Unit,
 };
-use crate::testing::test;
 
 const ANN: ReplicaId = ReplicaId::new(1);
 const BEN: ReplicaId = ReplicaId::new(2);

@@ -138,7 +138,11 @@ impl World {
                 self.reclaimed |= doc.collect_garbage(self.now, 0, &[]) > 0;
                 assert!(doc.canonical() == before, "reclaiming is no change");
                 assert_eq!(doc.to_value(), value);
-                assert_eq!(doc.collect_garbage(self.now, 0, &[]), 0, "all is dropped at once");
+                assert_eq!(
+                    doc.collect_garbage(self.now, 0, &[]),
+                    0,
+                    "all is dropped at once"
+                );
             }
             Step::Seed(who) => {
                 let doc = &mut self.docs[who % count];

@@ -1,12 +1,16 @@
 //! The marks of a text by name: setting them, and what they make of the text.
+//!
+//! Beside which characters the marks of a text end.
 
-use super::{Anchor, Expand, MarkPositions, MarkSpan, Segment, TextBody, EMBED, EMBED_CHAR};
+use super::mark_positions::MarkPositions;
+use super::{Expand, Segment, TextBody, EMBED, EMBED_CHAR};
+use crate::causal::Change;
 use crate::limits::MARKS_SHOWN_MAX;
-use crate::ordered::{BTreeMap, BTreeSet};
-use crate::plain::plain;
-use crate::sequence::content::Extent;
-use crate::sequence::run::Side;
-use crate::{Change, Dot, MvRegister, Timestamp, Value};
+use crate::model::{Anchor, Dot, DotRun, MarkSpan, Side, Timestamp, Value};
+use crate::sequence::Extent;
+use crate::types::MvRegister;
+use crate::util::ordered::{BTreeMap, BTreeSet};
+use crate::util::{plain, ChunkedVec, Position};
 
 impl TextBody {
     /// Marks a range; [`Value::Null`] takes the mark away. Nothing is written where nothing would
@@ -190,7 +194,7 @@ fn segments_of(
 }
 
 /// What decides which of several marks of one name counts.
-pub(super) type MarkPriority = (u32, Timestamp, Dot);
+pub(crate) type MarkPriority = (u32, Timestamp, Dot);
 
 /// A mark and where it is.
 #[derive(Clone, Debug)]
@@ -209,5 +213,79 @@ fn push_segment(segments: &mut Vec<Segment>, text: String, mut marks: BTreeMap<S
             last.text.push_str(&text);
         }
         _ => segments.push(Segment { text, embed, marks }),
+    }
+}
+
+/// The marks by the characters that their ends are beside; at `None` those at the start or the end of the
+/// text. A mark is named by its dot, which is a quarter of what it says.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct AnchorIndex {
+    /// Characters with marks, in order.
+    ends: ChunkedVec<(Option<Dot>, Dot)>,
+}
+
+impl AnchorIndex {
+    pub(in crate::container) fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+
+    fn place(&self, end: (Option<Dot>, Dot)) -> Position {
+        self.ends.seek(|other| *other < end)
+    }
+
+    /// Notes a mark at both of its ends.
+    pub(in crate::container) fn insert(&mut self, span: &MarkSpan, mark: Dot) {
+        for end in [(span.start.at, mark), (span.end.at, mark)] {
+            let place = self.place(end);
+            if self.ends.get(place) != Some(&end) {
+                self.ends.insert(place, end);
+            }
+        }
+    }
+
+    /// Forgets a mark.
+    pub(in crate::container) fn remove(&mut self, span: &MarkSpan, mark: Dot) {
+        for end in [(span.start.at, mark), (span.end.at, mark)] {
+            let place = self.place(end);
+            if self.ends.get(place) == Some(&end) {
+                self.ends.remove(place);
+            }
+        }
+    }
+
+    /// The marks that end beside a character, or at the start or end of the text.
+    pub(super) fn beside(&self, at: Option<Dot>) -> impl Iterator<Item = Dot> + '_ {
+        let from = self.ends.seek(|&(other, _)| other < at);
+        let ends = self.ends.iter_from(from);
+        ends.take_while(move |&&(other, _)| other == at)
+            .map(|&(_, mark)| mark)
+    }
+
+    /// The characters of a run that marks end beside, in order.
+    pub(super) fn within(&self, run: DotRun) -> impl Iterator<Item = Dot> + '_ {
+        let from = self.ends.seek(|&(at, _)| at < Some(run.start));
+        let ends = self.ends.iter_from(from).map_while(|&(at, _)| at);
+        let mut last = None;
+        ends.take_while(move |&at| run.contains(at))
+            .filter(move |&at| last.replace(at) != Some(at))
+    }
+
+    /// All of them, in order.
+    #[cfg(any(test, debug_assertions))]
+    pub(in crate::container) fn iter(&self) -> impl Iterator<Item = (Option<Dot>, Dot)> + '_ {
+        self.ends.iter().copied()
+    }
+}
+
+impl MarkSpan {
+    fn expand(&self) -> Expand {
+        let before = (self.start.side == Side::Right) == self.start.at.is_some();
+        let after = (self.end.side == Side::Left) == self.end.at.is_some();
+        match (before, after) {
+            (false, false) => Expand::None,
+            (true, false) => Expand::Before,
+            (false, true) => Expand::After,
+            (true, true) => Expand::Both,
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! A step that is undone at once leaves what was before it, however that came about.
 
 use super::copies::{bring, exchange, Copy};
-use driftwood_crdt::Edit;
 use crate::testing::test;
+use driftwood_crdt::Edit;
 
 fn assert_undoes(copy: &mut Copy, write: impl FnOnce(&mut Edit<'_>)) {
     let before = copy.doc.to_value();

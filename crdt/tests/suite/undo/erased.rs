@@ -1,7 +1,7 @@
 //! What was erased does not come back by anybody's undo.
 
-use driftwood_crdt::{Dot, Edit, Journal, ReplicaId};
 use crate::testing::test;
+use driftwood_crdt::{Dot, Edit, Journal, ReplicaId};
 
 use super::copies::{exchange, pair, Copy};
 

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::testing::test;
 use driftwood_crdt::{Doc, Dot, ReplicaId, UndoManager, UndoOptions};
 use proptest::prelude::*;
-use crate::testing::test;
 
 use super::copies::{exchange, pair, seen, solo, Copy};
 use crate::support::{self, Step, World};
-
 
 proptest! {
     #![proptest_config(crate::testing::cases(500))]

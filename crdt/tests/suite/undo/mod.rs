@@ -10,10 +10,10 @@ mod others;
 
 use std::collections::BTreeSet;
 
+use crate::testing::test;
 use copies::{exchange, pair, seen, Copy};
 use driftwood_crdt::{Doc, Edit, Expand, Item, Kind, Path, ReplicaId, UndoManager, UndoOptions};
 use driftwood_crdt::{Undone, Unit, Value};
-use crate::testing::test;
 
 #[allow(clippy::unnecessary_wraps, reason = "it is what a key gives")]
 fn item(value: impl Into<Value>) -> Option<Item> {

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::testing::test;
 use driftwood_crdt::{Dot, Expand, Unit, Value};
 use proptest::prelude::*;
-use crate::testing::test;
 
 use super::copies::{bring, exchange, pair, seen, Copy};
 use super::item;

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::testing::test;
 use driftwood_crdt::{Expand, Unit, Value};
 use proptest::prelude::*;
-use crate::testing::test;
 
 use super::copies::{exchange, pair, Copy};
-
 
 /// Who is before whom, as it was first seen.
 #[derive(Default)]

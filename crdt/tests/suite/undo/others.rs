@@ -5,12 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::testing::test;
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, ReplicaId, Value};
 use proptest::prelude::*;
-use crate::testing::test;
 
 use super::copies::{bring, exchange, pair, seen, Copy};
-
 
 /// What, and two numbers that say where.
 type Write = (u8, usize, usize);
@@ -99,7 +98,10 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
             6 => {
                 if copy.undo().is_some() {
                     prop_assert!(copy.redo().is_some(), "nothing to redo");
-                    prop_assert!(!has_no_overridden_moves || seen(&copy.doc) == view, "undone and redone");
+                    prop_assert!(
+                        !has_no_overridden_moves || seen(&copy.doc) == view,
+                        "undone and redone"
+                    );
                 }
             }
             _ => bring(&others[(me + 1 + what.1 % 2) % 3], &mut copy.doc),

@@ -1,0 +1,622 @@
+//! [`Writer`] and [`Reader`]: LEB128 varints, length-prefixed bytes, fixed 64-bit numbers.
+//!
+//! Numbers and bytes, written.
+
+mod columns;
+mod raw_reader;
+
+use std::fmt;
+
+use crate::limits::{self, Limit};
+use columns::ColumnCursor;
+pub(crate) use columns::{Column, ColumnWriter, DeltaCoder};
+pub(crate) use raw_reader::RawReader;
+
+/// Bytes that are not what they should be. Nothing was changed.
+///
+/// It is one pointer, since every number that is read may come back as this.
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{} at byte {}", .0.reason, .0.offset)]
+pub struct DecodeError(Box<Fault>);
+
+#[derive(Clone, PartialEq, Eq)]
+struct Fault {
+    offset: usize,
+    reason: &'static str,
+    limit: Option<u64>,
+    exceeded: Option<Limit>,
+    is_over_expanded: bool,
+}
+
+/// As it is displayed: to quote a text takes the standard library 5 KB of the npm package.
+impl fmt::Debug for DecodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl DecodeError {
+    /// Where in the input the reader stood.
+    pub fn offset(&self) -> usize {
+        self.0.offset
+    }
+
+    /// What was wrong, in words.
+    pub fn reason(&self) -> &'static str {
+        self.0.reason
+    }
+
+    /// The limit that was passed, where that is what was wrong.
+    pub fn limit(&self) -> Option<u64> {
+        self.0.limit
+    }
+
+    /// Which limit of the data model the input exceeded, if any.
+    pub fn exceeded(&self) -> Option<Limit> {
+        self.0.exceeded
+    }
+
+    /// Whether compressed input would need more memory than its length allows. No encoder produces such input.
+    pub fn is_over_expanded(&self) -> bool {
+        self.0.is_over_expanded
+    }
+}
+
+/// Reads the encoding; every method fails with the offset instead of panicking.
+#[derive(Clone, Debug)]
+pub struct Reader<'a> {
+    pub(crate) bytes: &'a [u8],
+    pub(crate) offset: usize,
+    /// Where other columns stand, which one is read, and how many bytes are left in the others.
+    cursors: Vec<ColumnCursor<'a>>,
+    column_cursor: usize,
+    elsewhere: usize,
+    /// What was counted and is yet to be read takes so many bytes at least.
+    owed: usize,
+    /// What may still be counted, where the bytes there are do not bound it: they were compressed.
+    room: usize,
+    /// What was counted.
+    weight: usize,
+}
+
+impl<'a> Reader<'a> {
+    /// A reader at the start of `bytes`.
+    pub fn new(bytes: &'a [u8]) -> Self {
+        Self {
+            bytes,
+            offset: 0,
+            cursors: Vec::new(),
+            column_cursor: 0,
+            elsewhere: 0,
+            owed: 0,
+            room: usize::MAX,
+            weight: 0,
+        }
+    }
+
+    /// A reader that refuses to count more than this.
+    pub(crate) fn with_room(bytes: &'a [u8], room: usize) -> Self {
+        Self {
+            room,
+            ..Self::new(bytes)
+        }
+    }
+
+    /// Notes that memory is taken for what takes so many bytes at least.
+    ///
+    /// # Errors
+    /// When that is more than the input may take.
+    pub(crate) fn weigh(&mut self, bytes: usize) -> Result<(), DecodeError> {
+        self.weight = self.weight.saturating_add(bytes);
+        if self.weight > self.room {
+            return Err(self.over_expanded());
+        }
+        Ok(())
+    }
+
+    /// All that was noted so.
+    pub(crate) fn weight(&self) -> usize {
+        self.weight
+    }
+
+    /// The bytes that are left.
+    pub(crate) fn rest(&mut self) -> &'a [u8] {
+        let rest = &self.bytes[self.offset..];
+        self.offset = self.bytes.len();
+        rest
+    }
+
+    /// Where the reader stands.
+    pub fn offset(&self) -> usize {
+        self.offset
+    }
+
+    /// How many bytes are left.
+    pub fn remaining(&self) -> usize {
+        self.bytes.len() - self.offset
+    }
+
+    /// How many bytes are left for what is yet to be counted.
+    pub(crate) fn free(&self) -> usize {
+        (self.remaining() + self.elsewhere).saturating_sub(self.owed)
+    }
+
+    /// An error at this place.
+    #[cold]
+    pub fn error(&self, reason: &'static str) -> DecodeError {
+        self.fault(reason, None)
+    }
+
+    /// An error at this place: more than a limit allows.
+    pub fn over(&self, reason: &'static str, max: impl TryInto<u64>) -> DecodeError {
+        self.fault(reason, max.try_into().ok())
+    }
+
+    /// An error at this offset for input that exceeds `limit`.
+    #[cold]
+    pub(crate) fn exceeds(&self, limit: Limit) -> DecodeError {
+        let mut error = self.fault(limit.message(), Some(limit.max()));
+        error.0.exceeded = Some(limit);
+        error
+    }
+
+    /// See [`DecodeError::is_over_expanded`].
+    #[cold]
+    pub(crate) fn over_expanded(&self) -> DecodeError {
+        let mut error = self.error("compressed data exceeds the expansion limit");
+        error.0.is_over_expanded = true;
+        error
+    }
+
+    fn fault(&self, reason: &'static str, limit: Option<u64>) -> DecodeError {
+        DecodeError(Box::new(Fault {
+            offset: self.offset,
+            reason,
+            limit,
+            exceeded: None,
+            is_over_expanded: false,
+        }))
+    }
+
+    /// One byte.
+    ///
+    /// # Errors
+    /// At the end of the input; so do all the methods below.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn byte(&mut self) -> Result<u8, DecodeError> {
+        let byte = *self
+            .bytes
+            .get(self.offset)
+            .ok_or_else(|| self.error("input ends early"))?;
+        self.offset += 1;
+        Ok(byte)
+    }
+
+    /// An unsigned number.
+    ///
+    /// # Errors
+    /// When it has more than 64 bits or is longer than it need be.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn varint(&mut self) -> Result<u64, DecodeError> {
+        // Most are short.
+        if let Some(&byte) = self.bytes.get(self.offset).filter(|&&byte| byte < 0x80) {
+            self.offset += 1;
+            return Ok(u64::from(byte));
+        }
+        self.long_varint()
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    fn long_varint(&mut self) -> Result<u64, DecodeError> {
+        // Of two or three bytes are most of the others.
+        if let Some(&[a, b, c]) = self.bytes.get(self.offset..self.offset + 3) {
+            let low = u64::from(a & 0x7f) | u64::from(b & 0x7f) << 7;
+            if b < 0x80 && b > 0 {
+                self.offset += 2;
+                return Ok(low);
+            }
+            if b >= 0x80 && c < 0x80 && c > 0 {
+                self.offset += 3;
+                return Ok(low | u64::from(c) << 14);
+            }
+        }
+        self.longer_varint()
+    }
+
+    fn longer_varint(&mut self) -> Result<u64, DecodeError> {
+        let mut number = 0u64;
+        for shift in (0..64).step_by(7) {
+            let byte = self.byte()?;
+            let bits = u64::from(byte & 0x7f);
+            if shift == 63 && bits > 1 {
+                return Err(self.error("number over 64 bits"));
+            }
+            number |= bits << shift;
+            if byte < 0x80 {
+                if byte == 0 && shift > 0 {
+                    return Err(self.error("overlong varint"));
+                }
+                return Ok(number);
+            }
+        }
+        Err(self.error("number over 64 bits"))
+    }
+
+    /// A signed number.
+    ///
+    /// # Errors
+    /// As [`Self::varint`].
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn signed(&mut self) -> Result<i64, DecodeError> {
+        let number = self.varint()?;
+        Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
+    }
+
+    /// So many signed numbers, one after the other.
+    ///
+    /// # Errors
+    /// As [`Self::times`] and [`Self::signed`].
+    pub(crate) fn ints(&mut self, count: usize) -> Result<Vec<i64>, DecodeError> {
+        self.weigh(count)?;
+        if count > self.free() {
+            return Err(self.error("input ends early"));
+        }
+        let mut ints = Vec::with_capacity(count);
+        for _ in 0..count {
+            ints.push(self.signed()?);
+        }
+        Ok(ints)
+    }
+
+    /// Eight bytes as a number.
+    ///
+    /// # Errors
+    /// At the end of the input.
+    pub fn u64_le(&mut self) -> Result<u64, DecodeError> {
+        let raw = self.raw(8)?;
+        Ok(u64::from_le_bytes(
+            raw.try_into().expect("raw gave the eight bytes asked for"),
+        ))
+    }
+
+    /// The next `len` bytes.
+    ///
+    /// # Errors
+    /// When fewer are left.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn raw(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
+        if len > self.remaining() {
+            return Err(self.error("input ends early"));
+        }
+        let raw = &self.bytes[self.offset..self.offset + len];
+        self.offset += len;
+        Ok(raw)
+    }
+
+    /// Length-prefixed bytes.
+    ///
+    /// # Errors
+    /// When fewer are left than the length says.
+    pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
+        let len = self.varint()?;
+        let len = usize::try_from(len).map_err(|_| self.error("input ends early"))?;
+        self.raw(len)
+    }
+
+    /// Length-prefixed UTF-8.
+    ///
+    /// # Errors
+    /// As [`Self::bytes`], and when it is not UTF-8.
+    pub fn str(&mut self) -> Result<&'a str, DecodeError> {
+        let bytes = self.bytes()?;
+        std::str::from_utf8(bytes).map_err(|_| self.error("text is not UTF-8"))
+    }
+
+    /// A count of things that follow, each at least `bytes_each` long: so many must be there, and
+    /// at most `max`.
+    ///
+    /// # Errors
+    /// With `what` when there are more than `max`; when the input cannot hold them.
+    pub fn count(
+        &mut self,
+        max: usize,
+        what: &'static str,
+        bytes_each: usize,
+    ) -> Result<usize, DecodeError> {
+        let count = self.varint()?;
+        if count > max as u64 {
+            return Err(self.over(what, max));
+        }
+        let count = count as usize;
+        if count.saturating_mul(bytes_each) > self.free() {
+            return Err(self.error("input ends early"));
+        }
+        self.weigh(count.saturating_mul(bytes_each))?;
+        Ok(count)
+    }
+
+    /// Like [`Self::count`], where a count above `max` exceeds `limit`.
+    pub(crate) fn count_within(
+        &mut self,
+        max: usize,
+        limit: Limit,
+        bytes_each: usize,
+    ) -> Result<usize, DecodeError> {
+        self.count(max, limit.message(), bytes_each)
+            .map_err(|mut error| {
+                error.0.exceeded = error.0.limit.and(Some(limit));
+                error
+            })
+    }
+
+    /// Like [`Self::many`], where a count above `max` exceeds `limit`.
+    pub(crate) fn many_within<T>(
+        &mut self,
+        max: usize,
+        limit: Limit,
+        bytes_each: usize,
+        read: impl FnMut(&mut Self, &[T]) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        let count = self.count_within(max, limit, bytes_each)?;
+        self.each(count, bytes_each, read)
+    }
+
+    /// A count and the things that follow it, each of which `read` reads, seeing those before it.
+    ///
+    /// Room is taken once, for exactly so many: whatever is counted inside of things that were counted
+    /// themselves, the bytes for all of it are there, so the room for all of it is bounded by them.
+    ///
+    /// # Errors
+    /// As [`Self::count`], and those of `read`.
+    pub fn many<T>(
+        &mut self,
+        max: usize,
+        what: &'static str,
+        bytes_each: usize,
+        read: impl FnMut(&mut Self, &[T]) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        let count = self.count(max, what, bytes_each)?;
+        self.each(count, bytes_each, read)
+    }
+
+    /// As [`Self::many`], where the count was read before.
+    ///
+    /// # Errors
+    /// When the input cannot hold so many, and those of `read`.
+    pub fn times<T>(
+        &mut self,
+        count: usize,
+        bytes_each: usize,
+        read: impl FnMut(&mut Self, &[T]) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        self.weigh(count.saturating_mul(bytes_each))?;
+        self.each(count, bytes_each, read)
+    }
+
+    /// The things of which [`Self::count`] has read how many there are.
+    pub(crate) fn each<T>(
+        &mut self,
+        count: usize,
+        bytes_each: usize,
+        mut read: impl FnMut(&mut Self, &[T]) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        let bytes = count.saturating_mul(bytes_each);
+        if bytes > self.free() {
+            return Err(self.error("input ends early"));
+        }
+        self.owed += bytes;
+        let mut things = Vec::with_capacity(count);
+        for _ in 0..count {
+            self.owed -= bytes_each;
+            let op_content = read(self, &things)?;
+            things.push(op_content);
+        }
+        Ok(things)
+    }
+
+    /// A seq: from 1 to [`limits::SEQ_MAX`].
+    ///
+    /// # Errors
+    /// Outside of that.
+    pub fn seq(&mut self) -> Result<u64, DecodeError> {
+        let seq = self.varint()?;
+        if seq == 0 || seq > limits::SEQ_MAX {
+            return Err(self.error("seq out of range"));
+        }
+        Ok(seq)
+    }
+
+    /// Makes sure that nothing is left.
+    ///
+    /// # Errors
+    /// When bytes are left.
+    pub fn finish(&self) -> Result<(), DecodeError> {
+        if self.remaining() > 0 {
+            return Err(self.error("bytes left over"));
+        }
+        Ok(())
+    }
+}
+
+/// Writes the encoding.
+#[derive(Default, Debug)]
+pub struct Writer {
+    bytes: Vec<u8>,
+    /// What a reader counts of memory for what was counted here: see [`Reader::weigh`](Reader::weigh).
+    weight: usize,
+}
+
+impl Writer {
+    /// An empty writer.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// A writer that goes on after these bytes.
+    pub(crate) fn after(bytes: Vec<u8>) -> Self {
+        Self { bytes, weight: 0 }
+    }
+
+    /// The count of things that follow, as [`Reader::count`](Reader::count) reads it.
+    pub(crate) fn count(&mut self, count: usize, bytes_each: usize) {
+        self.varint(count as u64);
+        self.weigh(count.saturating_mul(bytes_each));
+    }
+
+    /// Notes that a reader will take memory for what takes so many bytes at least.
+    pub(crate) fn weigh(&mut self, bytes: usize) {
+        self.weight = self.weight.saturating_add(bytes);
+    }
+
+    /// All that was noted so.
+    pub(crate) fn weight(&self) -> usize {
+        self.weight
+    }
+
+    /// One byte.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn byte(&mut self, byte: u8) {
+        self.bytes.push(byte);
+    }
+
+    /// So many bytes that are the same.
+    pub(crate) fn fill(&mut self, byte: u8, count: usize) {
+        self.bytes.resize(self.bytes.len() + count, byte);
+    }
+
+    /// An unsigned number, seven bits a byte, least first.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn varint(&mut self, number: u64) {
+        // Most are short.
+        if number < 0x80 {
+            self.bytes.push(number as u8);
+        } else {
+            self.long_varint(number);
+        }
+    }
+
+    fn long_varint(&mut self, mut number: u64) {
+        // Of two or three bytes are most of the others.
+        let [a, b, c] = [0, 7, 14].map(|shift| (number >> shift) as u8);
+        if number < 1 << 14 {
+            return self.bytes.extend_from_slice(&[a | 0x80, b]);
+        }
+        if number < 1 << 21 {
+            return self.bytes.extend_from_slice(&[a | 0x80, b | 0x80, c]);
+        }
+        while number >= 0x80 {
+            self.bytes.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.bytes.push(number as u8);
+    }
+
+    /// A signed number, zigzag: 0, -1, 1, -2, …
+    pub fn signed(&mut self, number: i64) {
+        self.varint(zigzag(number));
+    }
+
+    /// Eight bytes, least first.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn u64_le(&mut self, number: u64) {
+        self.bytes.extend_from_slice(&number.to_le_bytes());
+    }
+
+    /// Bytes without their length.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn raw(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// What another has written, which is empty then.
+    pub(crate) fn append(&mut self, other: &mut Self) {
+        self.bytes.append(&mut other.bytes);
+        self.weigh(std::mem::take(&mut other.weight));
+    }
+
+    /// The length, then the bytes.
+    pub fn bytes(&mut self, bytes: &[u8]) {
+        self.varint(bytes.len() as u64);
+        self.raw(bytes);
+    }
+
+    /// The length in bytes, then UTF-8.
+    pub fn str(&mut self, text: &str) {
+        self.bytes(text.as_bytes());
+    }
+
+    /// How many bytes were written.
+    pub fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Whether nothing was written.
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// What was written.
+    pub fn into_vec(self) -> Vec<u8> {
+        self.bytes
+    }
+}
+
+fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)).cast_unsigned()
+}
+
+/// The bytes of a number of 28 bits at most, least first, and how many they are; without a branch.
+#[inline(always)]
+pub(crate) fn varint_word(number: u32) -> (u32, usize) {
+    let halves = number & 0x3fff | (number & 0xfff_c000) << 2;
+    let bytes = halves & 0x007f_007f | (halves & 0x3f80_3f80) << 1;
+    let more = (bytes | 1).ilog2() / 8;
+    (bytes | 0x0080_8080 >> (24 - 8 * more), more as usize + 1)
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn numbers_come_back(unsigned: u64, signed: i64, text: String) {
+            let mut out = Writer::new();
+            out.varint(unsigned);
+            out.signed(signed);
+            out.str(&text);
+            out.u64_le(unsigned);
+            let bytes = out.into_vec();
+            let mut input = Reader::new(&bytes);
+            prop_assert_eq!(input.varint().unwrap(), unsigned);
+            prop_assert_eq!(input.signed().unwrap(), signed);
+            prop_assert_eq!(input.str().unwrap(), text.as_str());
+            prop_assert_eq!(input.u64_le().unwrap(), unsigned);
+            input.finish().unwrap();
+        }
+
+        #[test]
+        fn a_number_has_one_encoding(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
+            let mut input = Reader::new(&bytes);
+            let read = input.varint();
+            if let Ok(number) = read {
+                let mut out = Writer::new();
+                out.varint(number);
+                prop_assert_eq!(out.into_vec(), bytes[..input.offset()].to_vec());
+            }
+        }
+    }
+
+    #[test]
+    fn a_count_is_bounded_by_what_is_there() {
+        let mut out = Writer::new();
+        out.varint(1 << 40);
+        let bytes = out.into_vec();
+        assert!(Reader::new(&bytes).count(usize::MAX, "many", 1).is_err());
+    }
+}

@@ -1,0 +1,251 @@
+//! What is said of containers, as columns: what is alike stands together.
+//!
+//! Where containers are few, each ends with columns of its own, one after the other. Where there are many, these run on
+//! from one container to the next: a page of notes is thousands that are alike, so most columns come to nothing once they
+//! are compressed.
+
+use super::{DecodeError, Reader, Writer};
+
+/// What stands in a column, in the order in which columns are written.
+#[derive(Clone, Copy)]
+pub(crate) enum Column {
+    /// What a container is.
+    Kinds,
+    /// How many there are; of a container, which one it is in.
+    Counts,
+    Keys,
+    Shapes,
+    Lens,
+    Replicas,
+    Seqs,
+    Gaps,
+    Places,
+    Minutes,
+    Parents,
+    Times,
+    Counters,
+    Codes,
+    Contents,
+    Texts,
+}
+
+const COLUMNS: usize = Column::Texts as usize + 1;
+
+/// The columns as they are written.
+#[derive(Default)]
+pub(crate) struct ColumnWriter {
+    all: [Writer; COLUMNS],
+    /// Where those stand in which each number is counted from the one before.
+    steps: [Option<DeltaCoder>; COLUMNS],
+    /// Whether they run on from one container to the next.
+    shared: bool,
+}
+
+impl ColumnWriter {
+    /// Columns that run on from one container to the next, or do not.
+    pub(crate) fn new(shared: bool) -> Self {
+        Self {
+            shared,
+            ..Self::default()
+        }
+    }
+
+    /// Whether they run on.
+    pub(crate) fn shared(&self) -> bool {
+        self.shared
+    }
+
+    /// One of them.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub(crate) fn at(&mut self, column: Column) -> &mut Writer {
+        &mut self.all[column as usize]
+    }
+
+    /// Adds a number to a column by how far it is from the one before, the first of all from `start`.
+    #[cfg_attr(target_arch = "wasm32", inline(never))]
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub(crate) fn step(&mut self, column: Column, start: u64, number: u64) {
+        let steps = self.steps[column as usize].get_or_insert(DeltaCoder::from(start));
+        steps.write(&mut self.all[column as usize], number);
+    }
+
+    /// Adds a number of which there is mostly one in a container: as [`Self::step`], where columns run on; else by how far it
+    /// is after `start`.
+    pub(crate) fn count_from(&mut self, column: Column, start: u64, number: u64) {
+        if self.shared {
+            self.step(column, start, number);
+        } else {
+            self.at(column).varint(number - start);
+        }
+    }
+
+    /// Goes on in such a column from another number.
+    pub(crate) fn step_from(&mut self, column: Column, number: u64) {
+        self.steps[column as usize] = Some(DeltaCoder::from(number));
+    }
+
+    /// Ends what belongs together: unless they run on, all columns are written and begin anew.
+    pub(crate) fn end_part(&mut self, out: &mut Writer) {
+        if !self.shared {
+            for column in &mut self.all {
+                out.append(column);
+            }
+            self.steps = [None; COLUMNS];
+        }
+    }
+
+    /// Writes those that ran on, each with its length.
+    pub(crate) fn finish(self, out: &mut Writer) {
+        if self.shared {
+            for mut column in self.all {
+                out.varint(column.len() as u64);
+                out.append(&mut column);
+            }
+        }
+    }
+}
+
+/// A column that is read, as far as it was.
+#[derive(Clone, Debug)]
+pub(crate) struct ColumnCursor<'a> {
+    bytes: &'a [u8],
+    offset: usize,
+    steps: Option<DeltaCoder>,
+}
+
+/// Columns that run on. In all others these do nothing, as what is asked for comes next.
+impl Reader<'_> {
+    /// Finds the columns that stand here.
+    ///
+    /// # Errors
+    /// When the input ends before they do.
+    pub(crate) fn open_columns(&mut self) -> Result<(), DecodeError> {
+        let mut cursors = Vec::with_capacity(COLUMNS + 1);
+        for _ in 0..COLUMNS {
+            let len = self.bytes()?.len();
+            self.elsewhere += len;
+            cursors.push(ColumnCursor {
+                bytes: &self.bytes[..self.offset],
+                offset: self.offset - len,
+                steps: None,
+            });
+        }
+        // Its place while another is read.
+        cursors.push(ColumnCursor {
+            bytes: &[],
+            offset: 0,
+            steps: None,
+        });
+        (self.cursors, self.column_cursor) = (cursors, COLUMNS);
+        Ok(())
+    }
+
+    /// Goes on after the columns.
+    ///
+    /// # Errors
+    /// When something of them was not read.
+    pub(crate) fn close_columns(&mut self) -> Result<(), DecodeError> {
+        if !self.cursors.is_empty() {
+            self.turn(COLUMNS);
+            self.cursors = Vec::new();
+            if std::mem::take(&mut self.elsewhere) > 0 {
+                return Err(self.error("bytes left over"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether columns are read that run on.
+    pub(crate) fn has_shared_columns(&self) -> bool {
+        !self.cursors.is_empty()
+    }
+
+    /// Goes on in a column.
+    #[cfg_attr(target_arch = "wasm32", inline(never))]
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub(crate) fn switch_to(&mut self, column: Column) {
+        if !self.cursors.is_empty() {
+            self.turn(column as usize);
+        }
+    }
+
+    fn turn(&mut self, to: usize) {
+        self.elsewhere += self.remaining();
+        let from = &mut self.cursors[self.column_cursor];
+        (from.bytes, from.offset) = (self.bytes, self.offset);
+        let next = &self.cursors[to];
+        (self.bytes, self.offset, self.column_cursor) = (next.bytes, next.offset, to);
+        self.elsewhere -= self.remaining();
+    }
+
+    /// Goes on in a column in which each number is counted from the one before: what [`ColumnWriter::step`] wrote, from
+    /// `start` or where its last part ended.
+    #[cfg_attr(target_arch = "wasm32", inline(never))]
+    pub(crate) fn switch_to_deltas(&mut self, column: Column, start: u64) -> DeltaCoder {
+        self.switch_to(column);
+        let column_cursor = self.cursors.get(self.column_cursor);
+        column_cursor
+            .and_then(|column_cursor| column_cursor.steps)
+            .unwrap_or(DeltaCoder::from(start))
+    }
+
+    /// Notes where a part of such a column ends.
+    pub(crate) fn end_deltas(&mut self, steps: DeltaCoder) {
+        if let Some(column_cursor) = self.cursors.get_mut(self.column_cursor) {
+            column_cursor.steps = Some(steps);
+        }
+    }
+
+    /// What [`ColumnWriter::count_from`] wrote, up to `max`.
+    ///
+    /// # Errors
+    /// With `what` when it is beyond that.
+    pub(crate) fn counted_from(
+        &mut self,
+        column: Column,
+        start: u64,
+        max: u64,
+        what: &'static str,
+    ) -> Result<u64, DecodeError> {
+        let mut steps = self.switch_to_deltas(column, start);
+        if self.has_shared_columns() {
+            let number = steps.read(self, start, max, what)?;
+            self.end_deltas(steps);
+            return Ok(number);
+        }
+        let number = start.checked_add(self.varint()?);
+        let number = number.filter(|&number| number <= max);
+        number.ok_or_else(|| self.error(what))
+    }
+}
+
+/// A column of numbers each counted from the one before, in both directions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DeltaCoder(u64);
+
+impl DeltaCoder {
+    /// The first is counted from `start`.
+    pub(crate) fn from(start: u64) -> Self {
+        Self(start)
+    }
+
+    pub(crate) fn write(&mut self, out: &mut Writer, number: u64) {
+        out.signed(number.wrapping_sub(self.0).cast_signed());
+        self.0 = number;
+    }
+
+    /// The next number, from `min` to `max`.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub(crate) fn read(
+        &mut self,
+        input: &mut Reader<'_>,
+        min: u64,
+        max: u64,
+        what: &'static str,
+    ) -> Result<u64, DecodeError> {
+        let number = self.0.checked_add_signed(input.signed()?);
+        let number = number.filter(|number| (min..=max).contains(number));
+        self.0 = number.ok_or_else(|| input.error(what))?;
+        Ok(self.0)
+    }
+}

@@ -1,0 +1,123 @@
+//! Bytes read where each step counts: unlike a [`Reader`](super::Reader) this is two numbers, which stay in registers, and does
+//! not say what is wrong.
+
+/// The bytes that are yet to be read.
+#[derive(Clone, Copy)]
+pub(crate) struct RawReader<'a>(pub(crate) &'a [u8]);
+
+impl RawReader<'_> {
+    #[inline]
+    pub(crate) fn raw<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (&first, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(first)
+    }
+
+    /// A number of 56 bits at most, in no more bytes than it needs.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn varint(&mut self) -> Option<u64> {
+        let mut number = 0;
+        for at in 0..8 {
+            let [byte] = self.raw()?;
+            number |= u64::from(byte & 0x7f) << (7 * at);
+            if byte < 0x80 {
+                return (byte > 0 || at == 0).then_some(number);
+            }
+        }
+        None
+    }
+
+    /// The same where most are of one byte.
+    #[inline(always)]
+    pub(crate) fn short_varint(&mut self) -> Option<u64> {
+        match self.0 {
+            [byte @ 0..0x80, rest @ ..] => {
+                self.0 = rest;
+                Some(u64::from(*byte))
+            }
+            _ => self.rare_varint(),
+        }
+    }
+
+    /// The same where short numbers and longer ones take turns, so that it costs more to guess which comes than to look at
+    /// three bytes at once.
+    #[inline(always)]
+    pub(crate) fn mixed_varint(&mut self) -> Option<u64> {
+        if let Some(&next) = self.0.first_chunk() {
+            let next = u32::from_le_bytes(next);
+            // The lowest of these bits is that of the last byte.
+            let ends = !next & 0x80_8080;
+            let own = next & (ends ^ ends.wrapping_sub(1));
+            let before = ends.trailing_zeros() & 0x18;
+            // It is 0 only where it is the first.
+            let last = own >> before | u32::from(before == 0);
+            if ends > 0 && last > 0 {
+                self.0 = &self.0[before as usize / 8 + 1..];
+                let bits = own & 0x7f | (own & 0x7f00) >> 1 | (own & 0x7f_0000) >> 2;
+                return Some(bits.into());
+            }
+        }
+        self.rare_varint()
+    }
+
+    /// Passes over some of the zeros that come next, eight at most, and says how many.
+    #[inline(always)]
+    pub(crate) fn zeros(&mut self) -> usize {
+        let next = self.0.first_chunk().copied().map_or(1, u64::from_le_bytes);
+        let count = next.trailing_zeros() as usize / 8;
+        self.0 = &self.0[count..];
+        count
+    }
+
+    /// [`Self::varint`] of a copy: what a function is given the address of has to be in memory.
+    #[inline(always)]
+    fn rare_varint(&mut self) -> Option<u64> {
+        #[cold]
+        #[inline(never)]
+        fn read(input: &mut RawReader<'_>) -> Option<u64> {
+            input.varint()
+        }
+        let mut rest = *self;
+        let number = read(&mut rest)?;
+        *self = rest;
+        Some(number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::bytes::Reader;
+    use crate::testing::test;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn only_zeros_are_passed_over(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
+            let mut input = RawReader(&bytes);
+            let count = input.zeros();
+            prop_assert_eq!(input.0, &bytes[count..]);
+            if let Some(first) = bytes.first_chunk::<8>() {
+                prop_assert_eq!(count, first.iter().take_while(|&&byte| byte == 0).count());
+            } else {
+                prop_assert_eq!(count, 0);
+            }
+        }
+
+        #[test]
+        fn numbers_are_read_as_a_reader_does(
+            bytes in prop::collection::vec(prop_oneof![any::<u8>(), Just(0), Just(0x80), 0x80..=0xffu8], 0..11),
+        ) {
+            let mut reader = Reader::new(&bytes);
+            let number = reader.varint().ok().filter(|number| number >> 56 == 0);
+            let expected = number.map(|number| (number, reader.remaining()));
+            for read in [RawReader::varint, RawReader::short_varint, RawReader::mixed_varint] {
+                let mut input = RawReader(&bytes);
+                prop_assert_eq!(read(&mut input).map(|number| (number, input.0.len())), expected);
+            }
+        }
+    }
+}

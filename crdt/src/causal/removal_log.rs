@@ -1,0 +1,565 @@
+//! The removals of the near past, so that a copy that is a little behind can be told of them.
+//!
+//! What was not said of removals, and who would have to know it.
+
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+
+use super::change::{Removal, Removals, RemovedRun};
+use crate::model::VersionVector;
+use crate::model::{Agent, Agents, Dot, DotRun, DotSet, Interval, LocalId, Minute, ReplicaId};
+use crate::util::{ChunkedVec, Position};
+
+/// How what is in an entry lies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Direction {
+    /// One change removed a run.
+    Run,
+    /// Each of the changes removed the dot after that of the one before.
+    Up,
+    /// Each removed the dot before.
+    Down,
+}
+
+/// A record, which is a change and one run that it removed; or those of changes in a row that each removed one dot, these in a row too: what is typed away, counted on,
+/// or set again and again in turn. In 32 bytes, as there are many.
+#[derive(Clone, Copy, Debug)]
+struct LogEntry {
+    /// The seq of the first change.
+    by: u64,
+    /// The seq of the first dot that it removed.
+    start: u64,
+    /// How many dots it removed, or how many changes there are, above two bits of way.
+    many: u64,
+    minute: Minute,
+    /// Whose dots they are: an [`Agent`], in as many bits as leave no gap, which would be copied by itself.
+    whose: u32,
+}
+
+impl LogEntry {
+    fn new(RemovedRun { by, run }: RemovedRun, minute: Minute, whose: Agent) -> Self {
+        Self {
+            by,
+            start: run.start.seq,
+            many: run.len << 2 | Direction::Run as u64,
+            minute,
+            whose: whose.into(),
+        }
+    }
+
+    fn direction(&self) -> Direction {
+        match self.many & 3 {
+            0 => Direction::Run,
+            1 => Direction::Up,
+            _ => Direction::Down,
+        }
+    }
+
+    /// How many changes there are.
+    fn count(&self) -> u64 {
+        match self.direction() {
+            Direction::Run => 1,
+            Direction::Up | Direction::Down => self.many >> 2,
+        }
+    }
+
+    /// The seq of the last change.
+    fn last(&self) -> u64 {
+        self.by + self.count() - 1
+    }
+
+    /// The seqs that the change after `i` others removed, the first and how many.
+    fn nth(&self, i: u64) -> (u64, u64) {
+        match self.direction() {
+            Direction::Run => (self.start, self.many >> 2),
+            Direction::Up => (self.start + i, 1),
+            Direction::Down => (self.start - i, 1),
+        }
+    }
+
+    /// Takes in that of the next change, if it goes on as this one.
+    #[inline(always)]
+    fn extend(&mut self, next: &Self) -> bool {
+        const ONE: u64 = 1 << 2 | Direction::Run as u64;
+        let count = self.count();
+        if next.many != ONE
+            || (self.minute, self.whose) != (next.minute, next.whose)
+            || self.by + count != next.by
+            || count >= COUNT_MAX
+        {
+            return false;
+        }
+        let (up, down) = (self.start + count, self.start.checked_sub(count));
+        let direction = match self.direction() {
+            Direction::Run if self.many != ONE => return false,
+            Direction::Run | Direction::Up if next.start == up => Direction::Up,
+            Direction::Run | Direction::Down if Some(next.start) == down => Direction::Down,
+            _ => return false,
+        };
+        self.many = (count + 1) << 2 | direction as u64;
+        true
+    }
+}
+
+/// It is a cache, no part of the state: its oldest records are dropped when it grows, and whoever is
+/// further behind gets the whole state, from which it sees what is gone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RemovalLog {
+    /// Who changed something, or is the author of what was removed.
+    names: Agents,
+    /// Of each the entries of its changes, in their order.
+    entries: Vec<ChunkedVec<LogEntry>>,
+    /// How many entries there are.
+    len: usize,
+    /// The order in which they came, oldest first: of whom, and how many in a row. Those of one replica come in
+    /// their order.
+    order: VecDeque<(Agent, usize)>,
+    /// Up to here, records may be missing.
+    floor: VersionVector,
+    /// Where records of what came and went are missing.
+    gaps: Gaps,
+    /// The change whose record was to be dropped next, and had to be kept.
+    kept: Option<Dot>,
+}
+
+/// Records that are kept at most.
+const RECORDS_MAX: usize = 4_096;
+
+/// How many fewer are kept when there were too many.
+const DROPPED: usize = 64;
+
+/// Changes of one record: what is old goes by records, and should not take the new with it.
+const COUNT_MAX: u64 = 256;
+
+/// Former dots that an erasure names at most: it stays in the state.
+const FORMER_MAX: usize = 1_024;
+
+impl RemovalLog {
+    /// One that knows nothing of the changes up to a version.
+    pub(crate) fn after(floor: VersionVector) -> Self {
+        Self {
+            floor,
+            ..Self::default()
+        }
+    }
+
+    /// Whether nothing that was removed is remembered.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Adds the records of changes of a replica, which as a rule come after all its others.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn push(
+        &mut self,
+        of: ReplicaId,
+        minute: Minute,
+        all: impl Iterator<Item = RemovedRun>,
+    ) {
+        let agent = self.names.add(of);
+        if self.entries.len() <= usize::from(agent) {
+            self.make_room(agent);
+        }
+        let entries = &mut self.entries[usize::from(agent)];
+        let before = entries.len();
+        for gone in all {
+            let entry = LogEntry::new(gone, minute, self.names.add(gone.run.start.replica));
+            let last = entries.last_mut();
+            let is_last = last.as_ref().is_none_or(|last| last.by <= entry.by);
+            if !is_last {
+                let by = entry.by;
+                entries.insert(entries.seek(move |other| other.by <= by), entry);
+            } else if !last.is_some_and(|last| last.extend(&entry)) {
+                entries.push(entry);
+            }
+        }
+        let added = entries.len() - before;
+        if added > 0 {
+            self.len += added;
+            match self.order.back_mut() {
+                Some((same, count)) if *same == agent => *count += added,
+                _ => self.order.push_back((agent, added)),
+            }
+        }
+    }
+
+    /// The same of one change.
+    #[inline(never)]
+    pub(crate) fn push_of(&mut self, by: Dot, minute: Minute, runs: &[DotRun]) {
+        let gone = runs.iter().map(|&run| RemovedRun { by: by.seq, run });
+        self.push(by.replica, minute, gone);
+    }
+
+    #[cold]
+    fn make_room(&mut self, agent: Agent) {
+        let count = usize::from(agent) + 1;
+        if self.entries.is_empty() {
+            // Most documents are of one.
+            self.entries.reserve_exact(count);
+        }
+        self.entries.resize_with(count, ChunkedVec::default);
+    }
+
+    /// Adds the records of changes that are not in `seen`; the others came before, or never will.
+    pub(crate) fn extend(&mut self, removals: &Removals, seen: &VersionVector) {
+        for (&by, removal) in removals.iter().filter(|(&by, _)| !seen.contains(by)) {
+            self.push_of(by, removal.minute, &removal.runs);
+        }
+    }
+
+    /// Drops the oldest records where there are too many, but none after `kept` of its replica.
+    #[inline]
+    pub(crate) fn trim(&mut self, kept: Dot) {
+        let is_kept = |last: Dot| last.replica == kept.replica && last.seq > kept.seq;
+        if self.len > RECORDS_MAX && !self.kept.is_some_and(is_kept) {
+            self.drop_oldest(is_kept);
+        }
+    }
+
+    /// Drops some at once: those that lie together cost no more than one.
+    #[inline(never)]
+    fn drop_oldest(&mut self, is_kept: impl Fn(Dot) -> bool) {
+        self.kept = None;
+        while let Some((agent, count)) = self.order.front_mut() {
+            let (floor, kept) = (&mut self.floor, &mut self.kept);
+            let replica = self.names.replica(*agent);
+            let mut left = self.len.saturating_sub(RECORDS_MAX - DROPPED).min(*count);
+            let entries = &mut self.entries[usize::from(*agent)];
+            let dropped = entries.remove_while(Position::default(), |entry| {
+                let last = Dot::new(replica, entry.last());
+                if left == 0 {
+                    return false;
+                }
+                if is_kept(last) {
+                    *kept = Some(last);
+                    return false;
+                }
+                left -= 1;
+                floor.advance(last.replica, last.seq);
+                true
+            });
+            self.len -= dropped;
+            *count -= dropped;
+            if *count == 0 {
+                self.order.pop_front();
+            }
+            if dropped == 0 || self.kept.is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Notes that not all was said that came and went in an interval.
+    pub(crate) fn leave_gap(&mut self, interval: Interval<'_>) {
+        if let Some(oldest) = self.gaps.add(interval) {
+            self.floor.merge(&oldest);
+        }
+    }
+
+    /// Whether all is remembered that was removed by the changes after `since`.
+    pub(crate) fn has_all_since(&self, since: &VersionVector) -> bool {
+        !self.gaps.are_after(since)
+    }
+
+    /// The entries of a replica.
+    #[inline(always)]
+    fn entries_of(&self, replica: ReplicaId) -> Option<&ChunkedVec<LogEntry>> {
+        self.entries.get(usize::from(self.names.find(replica)?))
+    }
+
+    /// Calls back with what the changes of a run removed, as far as is remembered, and with the minute of each, until that
+    /// says no.
+    pub(crate) fn each_of(
+        &self,
+        changes: DotRun,
+        each: &mut dyn FnMut(Dot, Minute, DotRun) -> bool,
+    ) {
+        let Some(entries) = self.entries_of(changes.start.replica) else {
+            return;
+        };
+        let from = entries.seek(|entry| entry.last() < changes.start.seq);
+        for entry in entries.iter_from(from) {
+            // What one change removed may be in several.
+            if entry.by >= changes.end() {
+                return;
+            }
+            let end = changes.end().min(entry.last() + 1);
+            for seq in changes.start.seq.max(entry.by)..end {
+                let by = Dot::new(changes.start.replica, seq);
+                if !each(by, entry.minute, self.removed_by(entry, seq)) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// What one change of an entry removed.
+    fn removed_by(&self, entry: &LogEntry, by: u64) -> DotRun {
+        let (seq, len) = entry.nth(by - entry.by);
+        let agent = entry.whose as Agent;
+        let start = self.names.dot(LocalId { agent, seq });
+        DotRun { start, len }
+    }
+
+    /// What the last change of its replica removed, and when, if it is seen at once that it is one run. O(1).
+    #[inline(always)]
+    pub(crate) fn only_of(&self, by: Dot) -> Option<(Minute, DotRun)> {
+        let (last, before) = self.entries_of(by.replica)?.tail().split_last()?;
+        // What a change removes besides has an entry of its own, right before.
+        let is_only = last.last() == by.seq && (last.count() > 1 || before.last()?.last() < by.seq);
+        is_only.then(|| (last.minute, self.removed_by(last, by.seq)))
+    }
+
+    /// What the last change of a run removed, maybe nothing, and when; `None` if one before it removed something.
+    pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, SmallVec<[DotRun; 1]>)> {
+        let last = changes.start.plus(changes.len - 1);
+        if let Some((minute, run)) = self.only_of(last).filter(|_| changes.len == 1) {
+            return Some((minute, SmallVec::from_buf([run])));
+        }
+        let (mut when, mut runs) = (Some(Minute::default()), SmallVec::new());
+        self.each_of(changes, &mut |by, minute, run| {
+            when = (by == last).then_some(minute);
+            runs.push(run);
+            by == last
+        });
+        Some((when?, runs))
+    }
+
+    /// What the changes of a replica after the `after`-th up to the `last`-th removed.
+    pub(crate) fn between(&self, replica: ReplicaId, after: u64, last: u64) -> Removals {
+        let mut removals = Removals::new();
+        self.add_between(replica, after, last, &mut removals);
+        removals
+    }
+
+    fn add_between(&self, replica: ReplicaId, after: u64, last: u64, removals: &mut Removals) {
+        let start = Dot::new(replica, after + 1);
+        let len = last.saturating_sub(after);
+        self.each_of(DotRun { start, len }, &mut |by, minute, run| {
+            let runs = Vec::new();
+            let removal = removals.entry(by);
+            removal.or_insert(Removal { minute, runs }).runs.push(run);
+            true
+        });
+    }
+
+    /// The dots and those that they replaced, and so on: former values of a key say, as far as is
+    /// remembered. An element replaces nothing but what it was before it came again, and a run of them does so one for one.
+    pub(crate) fn with_aliases(&self, runs: &[DotRun], is_element: impl Fn(Dot) -> bool) -> DotSet {
+        let mut all: DotSet = runs.iter().copied().collect();
+        let mut open = runs.to_vec();
+        let mut found = 0;
+        while let Some(run) = open.pop().filter(|_| found < FORMER_MAX) {
+            self.each_of(self.with_before(run), &mut |by, _, mut former| {
+                let before = run.start.seq.saturating_sub(by.seq);
+                if former.len > 1 && is_element(by) {
+                    let end = former.len.min(run.end() - by.seq);
+                    former.start = former.start.plus(before);
+                    former.len = end.saturating_sub(before);
+                } else if before > 0 {
+                    former.len = 0;
+                }
+                if former.len > 0 {
+                    found += 1;
+                    open.push(former);
+                    all.insert_run(former);
+                }
+                true
+            });
+        }
+        all
+    }
+
+    /// The changes of a run, from the last one before them on that removed something.
+    fn with_before(&self, run: DotRun) -> DotRun {
+        let DotRun { start, len } = run;
+        let before = self.entries_of(start.replica).and_then(|entries| {
+            let next = entries.seek(|entry| entry.last() < start.seq);
+            Some(entries.get(next.before()?)?.last())
+        });
+        let seq = before.unwrap_or(start.seq);
+        DotRun {
+            start: Dot { seq, ..start },
+            len: len + start.seq - seq,
+        }
+    }
+
+    /// Whether [`Self::since`] has an answer.
+    pub(crate) fn reaches(&self, since: &VersionVector) -> bool {
+        since.includes(&self.floor) && !self.gaps.have(since)
+    }
+
+    /// All that was there at `since` and was removed by the changes after it, or `None` where the log does
+    /// not reach back so far; O(replicas + result). Of what came and went since then some is in it.
+    pub(crate) fn since(&self, since: &VersionVector, now: &VersionVector) -> Option<Removals> {
+        if !self.reaches(since) {
+            return None;
+        }
+        let mut removals = Removals::new();
+        for (replica, last) in now.iter() {
+            self.add_between(replica, since.get(replica), last, &mut removals);
+        }
+        Some(removals)
+    }
+}
+
+/// Gaps that are kept at most. Few in debug builds, so that tests come to the end of them.
+const GAPS_MAX: usize = if cfg!(debug_assertions) { 3 } else { 64 };
+
+/// Intervals in which more came and went than was said.
+///
+/// Who has nothing of such an interval never sees that, and who has all of it sees that it is gone. Only who
+/// stands in between has it, and cannot be told.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Gaps(Vec<(VersionVector, VersionVector)>);
+
+impl Gaps {
+    /// Adds one; gives the end of the oldest if there are too many.
+    pub(super) fn add(&mut self, interval: Interval<'_>) -> Option<VersionVector> {
+        let Interval { from, to } = interval;
+        let replicas = to.iter().map(|(replica, _)| (replica, from.get(replica)));
+        let from: VersionVector = replicas.filter(|&(_, seq)| seq > 0).collect();
+        // Whoever stands in one that lies in this stands in this.
+        self.0
+            .retain(|(start, end)| !(start.includes(&from) && to.includes(end)));
+        self.0.push((from, to.clone()));
+        (self.0.len() > GAPS_MAX).then(|| self.0.remove(0).1)
+    }
+
+    /// Whether a version lies in one.
+    pub(super) fn have(&self, version: &VersionVector) -> bool {
+        self.0.iter().any(|(from, to)| {
+            let mut replicas = to.iter();
+            let has_some = replicas.any(|(replica, _)| version.get(replica) > from.get(replica));
+            has_some && !version.includes(to)
+        })
+    }
+
+    /// Whether one lies after a version, or around it.
+    fn are_after(&self, version: &VersionVector) -> bool {
+        self.0.iter().any(|(_, to)| !version.includes(to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use proptest::prelude::*;
+
+    fn dot(replica: u64, seq: u64) -> Dot {
+        Dot::new(ReplicaId::new(replica), seq)
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        /// Each step is (replica, changes that remove nothing first, what it removes and whether on and on).
+        #[test]
+        fn says_what_it_was_told(
+            steps in prop::collection::vec((0..2u64, 0..3u64, 1..40u64, 1..3u64, 0..3u64, 1..9u64, 0..2u32), 0..40),
+            looks in prop::collection::vec((0..200u64, 0..200u64), 8),
+        ) {
+            let (mut log, mut model) = (RemovalLog::default(), Removals::new());
+            let mut version = VersionVector::new();
+            for (replica, skip, seq, len, direction, times, minute) in steps {
+                let mut last = version.get(ReplicaId::new(replica)) + skip;
+                let minute = Minute::new(minute);
+                for i in 0..times {
+                    last += 1;
+                    let seq = match direction {
+                        0 => seq + i,
+                        1 => (seq + 8) - i,
+                        _ => seq,
+                    };
+                    let runs = [DotRun { start: dot(1 - replica, seq), len }, DotRun { start: dot(replica, seq), len: 1 }];
+                    let runs = runs[usize::from(len == 1)..].to_vec();
+                    let one = Removals::from([(dot(replica, last), Removal { minute, runs })]);
+                    log.extend(&one, &version);
+                    log.extend(&one, &VersionVector::from_iter([(ReplicaId::new(replica), last)]));
+                    model.extend(one);
+                }
+                version.advance(ReplicaId::new(replica), last);
+            }
+            prop_assert_eq!(log.since(&VersionVector::new(), &version), Some(model.clone()));
+            for (after, last) in looks {
+                let replica = ReplicaId::new(after % 2);
+                let mut part = model.clone();
+                part.retain(|by, _| by.replica == replica && by.seq > after && by.seq <= last);
+                prop_assert_eq!(log.between(replica, after, last), part);
+            }
+        }
+    }
+
+    #[test]
+    fn forgets_the_oldest_but_what_is_kept() {
+        let mut log = RemovalLog::default();
+        let all = 2 * RECORDS_MAX as u64;
+        for seq in 1..=all {
+            // Every other dot, so that each is a record of its own.
+            let run = DotRun {
+                start: dot(2, 2 * seq),
+                len: 1,
+            };
+            log.push_of(dot(1, seq), Minute::default(), &[run]);
+            log.trim(dot(1, 10));
+        }
+        let now = VersionVector::from_iter([(ReplicaId::new(1), all)]);
+        let since = |seq| log.since(&VersionVector::from_iter([(ReplicaId::new(1), seq)]), &now);
+        assert_eq!(since(9), None);
+        assert_eq!(
+            since(10).map(|removals| removals.len() as u64),
+            Some(all - 10)
+        );
+        log.trim(dot(1, all));
+        let kept = (RECORDS_MAX - DROPPED) as u64;
+        let since = |seq| log.since(&VersionVector::from_iter([(ReplicaId::new(1), seq)]), &now);
+        assert_eq!(since(all - kept - 1), None);
+        let left = since(all - kept).map(|removals| removals.len() as u64);
+        assert_eq!(left, Some(kept));
+    }
+
+    /// The oldest go first, whoever they are of.
+    #[test]
+    fn forgets_in_the_order_in_which_it_heard() {
+        let mut log = RemovalLog::default();
+        let mut heard = Vec::new();
+        let mut now = VersionVector::new();
+        for i in 0..2 * RECORDS_MAX as u64 {
+            // A few of one, then a few of another.
+            let replica = 1 + i / 5 % 3;
+            let by = dot(replica, now.get(ReplicaId::new(replica)) + 1);
+            now.advance(by.replica, by.seq);
+            let run = DotRun {
+                start: dot(9, 2 * i + 1),
+                len: 1 + i % 2,
+            };
+            log.push_of(by, Minute::default(), &[run]);
+            log.trim(dot(9, 0));
+            heard.push((by, run));
+        }
+        let kept = log.len;
+        assert!((RECORDS_MAX - DROPPED..=RECORDS_MAX).contains(&kept));
+        let (forgotten, left) = heard.split_at(heard.len() - kept);
+        let floor: VersionVector = forgotten
+            .iter()
+            .map(|(by, _)| (by.replica, by.seq))
+            .collect();
+        let since = log.since(&floor, &now).expect("all since then is there");
+        let payload: Vec<_> = since
+            .iter()
+            .map(|(&by, removal)| (by, removal.runs[0]))
+            .collect();
+        let mut left = left.to_vec();
+        left.sort_unstable_by_key(|&(by, _)| by);
+        assert_eq!(payload, left);
+        for (forgotten, _) in floor.iter() {
+            let one_less = floor
+                .iter()
+                .map(|(replica, seq)| (replica, seq - u64::from(replica == forgotten)));
+            let before = one_less.collect();
+            assert_eq!(log.since(&before, &now), None, "one more is forgotten");
+        }
+    }
+}

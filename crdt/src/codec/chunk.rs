@@ -1,0 +1,205 @@
+//! A large text or list of a saved document, by itself: what hangs on what as columns in order of dot, and what it
+//! shows in reading order. So whoever only reads it needs no tree, and who did not change it writes it as it came.
+//!
+//! A page, written.
+
+mod read;
+
+use std::borrow::Cow;
+
+use super::compression;
+use super::runs::{place, LEFT};
+use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};
+use crate::container::{Chunk, CHUNK_MIN};
+use crate::model::{Dot, DotRun, ReplicaId};
+use crate::sequence::{Chars, Content, Sequence};
+use read::{ChunkColumns, ChunkSummary};
+
+/// The first byte of a page that is not compressed.
+const CHUNK: u8 = 0;
+
+/// What a run and a piece take of memory, in bytes of input.
+const RUN_BYTES: usize = 5;
+
+const PIECE_BYTES: usize = 2;
+
+/// What stands in a page as it is read.
+pub(crate) trait ChunkContent: Content {
+    /// Writes it.
+    fn write(out: &mut Writer, all: &Sequence<Self>);
+    /// Reads so many elements, to the end.
+    fn read(input: &mut Reader<'_>, count: usize) -> Result<Self, DecodeError>;
+}
+
+impl ChunkContent for Chars {
+    fn write(out: &mut Writer, all: &Sequence<Self>) {
+        let start = out.len();
+        all.contents().for_each(|part| out.raw(part.as_bytes()));
+        // The characters are copied once they are read.
+        out.weigh((out.len() - start) / compression::WEIGHT);
+    }
+
+    fn read(input: &mut Reader<'_>, count: usize) -> Result<Self, DecodeError> {
+        let text = std::str::from_utf8(input.rest());
+        let text = text.map_err(|_| input.error("text is not UTF-8"))?;
+        input.weigh(text.len() / compression::WEIGHT)?;
+        let chars = Self::from(text);
+        if chars.extent().chars != count {
+            return Err(input.error("text length mismatch"));
+        }
+        Ok(chars)
+    }
+}
+
+impl Chunk {
+    pub(super) fn of(replicas: Vec<ReplicaId>, plain: Vec<u8>, weight: usize) -> Self {
+        let cost = compression::cost(plain.len(), weight);
+        let bytes = compression::compress(&plain, cost, compression::FREE).unwrap_or(plain);
+        Self {
+            replicas,
+            bytes,
+            cost,
+        }
+    }
+
+    /// Its bytes as they are before they are compressed.
+    pub(super) fn plain(&self) -> Cow<'_, [u8]> {
+        let unpacked = compression::unpack(&self.bytes).expect("the bytes are right");
+        unpacked.map_or(Cow::Borrowed(&self.bytes), |(plain, _)| Cow::Owned(plain))
+    }
+
+    /// What it takes of memory that its compressed bytes do not account for.
+    pub(super) fn excess(&self) -> usize {
+        compression::excess(self.cost, &self.bytes)
+    }
+
+    /// Its bytes as a reader takes them who has so much left of what pages may take for nothing, and what is left then.
+    pub(super) fn within(&self, free: usize) -> (Cow<'_, [u8]>, usize) {
+        if let Some(left) = free.checked_sub(self.excess()) {
+            return (Cow::Borrowed(&self.bytes), left);
+        }
+        let filled = compression::pad(&self.bytes, self.cost, free);
+        let bytes = filled.map_or_else(|| self.plain(), Cow::Owned);
+        let left = free - compression::excess(self.cost, &bytes);
+        (bytes, left)
+    }
+}
+
+/// A page, what it shows, and where its elements are, neighbours as one run.
+pub(crate) fn read<C: ChunkContent>(
+    replicas: Vec<ReplicaId>,
+    bytes: &[u8],
+) -> Result<(Chunk, C, Vec<DotRun>), DecodeError> {
+    let unpacked = compression::unpack(bytes)?;
+    let (plain, room) = match &unpacked {
+        Some((plain, room)) => (&plain[..], *room),
+        None => (bytes, usize::MAX),
+    };
+    let mut input = Reader::with_room(plain, room);
+    input.weigh(replicas.len())?;
+    let checked = ChunkColumns::read(&mut input, &replicas)?.check();
+    let ChunkSummary {
+        living,
+        known,
+        holds,
+    } = checked.map_err(|reason| input.error(reason))?;
+    if living < CHUNK_MIN as u64 {
+        return Err(input.error("text length mismatch"));
+    }
+    let shown = C::read(&mut input, usize::try_from(living).unwrap_or(usize::MAX))?;
+    if !holds && sequence(plain, &replicas, &shown).is_none() {
+        return Err(input.error("cycle in element parents"));
+    }
+    let weight = input.weight();
+    let chunk = match unpacked {
+        Some(_) => Chunk {
+            replicas,
+            bytes: bytes.to_vec(),
+            cost: compression::cost(plain.len(), weight),
+        },
+        None => Chunk::of(replicas, bytes.to_vec(), weight),
+    };
+    Ok((chunk, shown, known))
+}
+
+/// Makes the sequence of a page that was read, and of what it shows.
+pub(crate) fn build_chunk<C: Content>(chunk: &Chunk, shown: &C) -> Sequence<C> {
+    sequence(&chunk.plain(), &chunk.replicas, shown).expect("the bytes were checked")
+}
+
+fn sequence<C: Content>(plain: &[u8], replicas: &[ReplicaId], shown: &C) -> Option<Sequence<C>> {
+    let (heads, pieces) = ChunkColumns::read(&mut Reader::new(plain), replicas)
+        .ok()?
+        .all()?;
+    Sequence::in_reading_order(&heads, &pieces, shown)
+}
+
+/// The page of a sequence; `None` if it has a run too long for one.
+pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chunk> {
+    let owners: Vec<(ReplicaId, usize)> = sequence.run_counts().collect();
+    let replicas: Vec<ReplicaId> = owners.iter().map(|&(replica, _)| replica).collect();
+    let runs = owners.iter().map(|&(_, count)| count).sum();
+    let base = sequence.first_minute().unwrap_or_default().get().into();
+
+    // Room for the bytes that a run mostly takes in each of them.
+    let mut columns =
+        [0, 1, 2, 1, 1, 1, 2].map(|each| Writer::after(Vec::with_capacity(each * runs)));
+    let [counts, shapes, lens, gaps, places, minutes, parents] = &mut columns;
+    for &(_, count) in &owners {
+        counts.varint(count as u64);
+    }
+    let (mut pieces, mut is_too_long) = (0, false);
+    // Where the last run ends.
+    let mut free = Dot::new(ReplicaId::new(0), 1);
+    let mut minute = DeltaCoder::from(base);
+    sequence.each_run(|run, its| {
+        let DotRun { start, len } = run.dots;
+        is_too_long |= u32::try_from(len).is_err();
+        pieces += its.len();
+        let is_alive = its.first().is_some_and(|piece| piece.is_alive());
+        shapes.varint((its.len() as u64) << 1 | u64::from(is_alive));
+        for piece in its {
+            lens.varint(piece.len());
+        }
+        gaps.varint(
+            start.seq
+                - if free.replica == start.replica {
+                    free.seq
+                } else {
+                    1
+                },
+        );
+        free = start.plus(len);
+        let place = place(start, run.parent, run.side);
+        places.byte(place);
+        minute.write(minutes, run.minute.get().into());
+        let Some(parent) = run.parent.filter(|_| place >= LEFT) else {
+            return;
+        };
+        if replicas.len() > 1 {
+            let number = replicas.binary_search(&parent.replica);
+            parents.varint(number.expect("what hangs on what is all there") as u64);
+        }
+        parents.varint(if parent.replica == start.replica {
+            start.seq - parent.seq
+        } else {
+            parent.seq
+        });
+    });
+
+    // Most characters are one byte, and the counts are a few.
+    let size = columns.iter().map(Writer::len).sum::<usize>() + sequence.extent().chars;
+    let mut out = Writer::after(Vec::with_capacity(size + size / 16 + 64));
+    out.byte(CHUNK);
+    out.varint(base);
+    out.count(runs, RUN_BYTES);
+    out.count(pieces, 1);
+    out.weigh(pieces.saturating_mul(PIECE_BYTES - 1));
+    for column in columns {
+        out.bytes(&column.into_vec());
+    }
+    C::write(&mut out, sequence);
+    out.weigh(replicas.len());
+    let weight = out.weight();
+    (!is_too_long).then(|| Chunk::of(replicas, out.into_vec(), weight))
+}

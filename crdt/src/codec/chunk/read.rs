@@ -1,0 +1,226 @@
+//! The runs of a page, checked or read. Each walk goes through a few columns, so that all it needs stays in registers: to check
+//! them is most of what it takes to open a long text.
+
+use std::ops::Range;
+
+use super::{CHUNK, PIECE_BYTES, RUN_BYTES};
+use crate::bytes::{DecodeError, RawReader, Reader};
+use crate::codec::runs::{side, LEFT, NEXT, RIGHT, TOP};
+use crate::limits;
+use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
+use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader, RunLink};
+
+/// The columns of a page.
+pub(super) struct ChunkColumns<'a> {
+    /// Whose runs there are, and the numbers of those of each.
+    owners: Vec<(ReplicaId, Range<usize>)>,
+    /// The minute that the first is counted from.
+    base: u64,
+    runs: usize,
+    pieces: usize,
+    shapes: RawReader<'a>,
+    lens: RawReader<'a>,
+    gaps: RawReader<'a>,
+    places: &'a [u8],
+    minutes: RawReader<'a>,
+    parents: RawReader<'a>,
+}
+
+/// What is found out about a page without making a sequence.
+pub(super) struct ChunkSummary {
+    /// How many elements are alive.
+    pub(super) living: u64,
+    /// All elements, neighbours as one run.
+    pub(super) known: Vec<DotRun>,
+    /// Whether it is known that nothing hangs on itself.
+    pub(super) holds: bool,
+}
+
+impl<'a> ChunkColumns<'a> {
+    /// Reads up to what the page shows.
+    pub(super) fn read(
+        input: &mut Reader<'a>,
+        replicas: &[ReplicaId],
+    ) -> Result<Self, DecodeError> {
+        if input.byte()? != CHUNK {
+            return Err(input.error("unknown format"));
+        }
+        let (base, max) = (input.varint()?, u32::MAX as usize);
+        let runs = input.count(max, "too many runs", RUN_BYTES)?;
+        let pieces = input.count(max, "too many runs", 1)?;
+        input.weigh(pieces.saturating_mul(PIECE_BYTES - 1))?;
+        let mut counts = Reader::new(input.bytes()?);
+        let (mut owners, mut left) = (Vec::with_capacity(replicas.len()), runs);
+        for &replica in replicas {
+            let count = usize::try_from(counts.varint()?).ok();
+            let count = count.filter(|&count| count <= left);
+            let count = count.ok_or_else(|| input.error("too many runs"))?;
+            owners.push((replica, runs - left..runs - left + count));
+            left -= count;
+        }
+        counts.finish()?;
+        let all = Self {
+            owners,
+            base,
+            runs,
+            pieces,
+            shapes: RawReader(input.bytes()?),
+            lens: RawReader(input.bytes()?),
+            gaps: RawReader(input.bytes()?),
+            places: input.bytes()?,
+            minutes: RawReader(input.bytes()?),
+            parents: RawReader(input.bytes()?),
+        };
+        if left > 0 || all.places.len() != runs {
+            return Err(input.error("run count mismatch"));
+        }
+        Ok(all)
+    }
+
+    /// Makes sure that they are runs which hang together; else says what is wrong. O(runs).
+    pub(super) fn check(&self) -> Result<ChunkSummary, &'static str> {
+        let mut known = KnownElements::of(self.runs);
+        let runs = self.each_run(|_| (), |run, _| known.add(run));
+        let (starts, living) = runs.ok_or("invalid run")?;
+        self.each_minute(|_, _| ()).ok_or("invalid timestamp")?;
+        let mut parent_graph = ParentGraph::of(known);
+        let tie = |_, start, parent, _| parent_graph.add(start, parent).then_some(());
+        let attach = self.each_parent(&starts, tie);
+        attach.ok_or("missing parent element")?;
+        let (known, holds) = parent_graph.finish();
+        Ok(ChunkSummary {
+            living,
+            known,
+            holds,
+        })
+    }
+
+    /// All runs, and their pieces. O(runs).
+    pub(super) fn all(&self) -> Option<(Vec<RunHeader>, Vec<Piece>)> {
+        let mut heads = Vec::with_capacity(self.runs);
+        let mut pieces = Vec::with_capacity(self.pieces);
+        let run = |dots, first| {
+            let link = RunLink {
+                dots,
+                parent: None,
+                side: side(TOP),
+                minute: Minute::default(),
+            };
+            heads.push(RunHeader::new(&link, first, 0));
+        };
+        let (starts, _) = self.each_run(|piece| pieces.push(piece), run)?;
+        self.each_minute(|numbers, minute| {
+            for head in &mut heads[numbers] {
+                head.minute = minute;
+            }
+        })?;
+        self.each_parent(&starts, |number, _, parent, side| {
+            heads[number].set_parent(Some(parent), side);
+            Some(())
+        })?;
+        Some((heads, pieces))
+    }
+
+    /// Tells of each piece, and after those of a run of its dots, and how many pieces came before it. Gives the first seq of
+    /// each run, and how many elements are alive.
+    #[inline(never)]
+    fn each_run(
+        &self,
+        mut piece: impl FnMut(Piece),
+        mut run: impl FnMut(DotRun, usize),
+    ) -> Option<(Vec<u64>, u64)> {
+        let (mut shapes, mut lens, mut gaps) = (self.shapes, self.lens, self.gaps);
+        let mut starts = vec![0; self.runs];
+        let (mut pieces, mut living) = (0, 0u64);
+        for (replica, numbers) in &self.owners {
+            let mut free = 1;
+            for start in &mut starts[numbers.clone()] {
+                let (mut shape, first, mut len) = (shapes.short_varint()?, pieces, 0);
+                // Each piece takes two from the shape, and the next has the other fate.
+                loop {
+                    shape = shape.checked_sub(2)?;
+                    let more = lens.short_varint()?;
+                    len += more;
+                    if more == 0 || len > u32::MAX.into() {
+                        return None;
+                    }
+                    piece(Piece::new(more, shape & 1 == 1));
+                    living += more * (shape & 1);
+                    pieces += 1;
+                    if shape < 2 {
+                        break;
+                    }
+                    shape ^= 1;
+                }
+                *start = free + gaps.short_varint()?;
+                free = *start + len;
+                if free > limits::SEQ_MAX + 1 {
+                    return None;
+                }
+                let start = Dot::new(*replica, *start);
+                run(DotRun { start, len }, first);
+            }
+        }
+        let is_all = shapes.0.is_empty() && lens.0.is_empty() && gaps.0.is_empty();
+        (is_all && pieces == self.pieces).then_some((starts, living))
+    }
+
+    /// Tells of the minutes of the runs, by their numbers.
+    #[inline(never)]
+    fn each_minute(&self, mut each: impl FnMut(Range<usize>, Minute)) -> Option<()> {
+        let (mut minutes, mut minute) = (self.minutes, self.base);
+        if minute > u32::MAX.into() {
+            return None;
+        }
+        let mut number = 0;
+        while number < self.runs {
+            let zigzag = minutes.short_varint()?;
+            minute = minute.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
+            // Who types makes dozens of runs in a minute.
+            let end = number + 1 + minutes.zeros();
+            let numbers = (end <= self.runs).then_some(number..end)?;
+            each(numbers, Minute::new(u32::try_from(minute).ok()?));
+            number = end;
+        }
+        minutes.0.is_empty().then_some(())
+    }
+
+    /// Tells of each run that hangs on an element: its number, its first element, that one, and the side; until one is
+    /// refused. `starts` has the first seq of each.
+    #[inline(never)]
+    fn each_parent(
+        &self,
+        starts: &[u64],
+        mut each: impl FnMut(usize, Dot, Dot, Side) -> Option<()>,
+    ) -> Option<()> {
+        let (mut parents, are_several) = (self.parents, self.owners.len() > 1);
+        for (replica, numbers) in self.owners.iter().cloned() {
+            let (starts, places) = (&starts[..numbers.end], &self.places[..numbers.end]);
+            for number in numbers {
+                let (start, place) = (Dot::new(replica, starts[number]), places[number]);
+                let mut parent = start;
+                match place {
+                    LEFT | RIGHT => {
+                        if are_several {
+                            let owner = usize::try_from(parents.short_varint()?).ok()?;
+                            parent.replica = self.owners.get(owner)?.0;
+                        }
+                        let seq = parents.mixed_varint()?;
+                        // Its own is counted back, as it was there before.
+                        let is_own = parent.replica == replica;
+                        parent.seq = if is_own {
+                            start.seq.wrapping_sub(seq)
+                        } else {
+                            seq
+                        };
+                    }
+                    NEXT => parent.seq -= 1,
+                    TOP => continue,
+                    _ => return None,
+                }
+                each(number, start, parent, side(place))?;
+            }
+        }
+        parents.0.is_empty().then_some(())
+    }
+}

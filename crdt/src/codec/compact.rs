@@ -1,0 +1,670 @@
+//! The short form: one step of one replica that writes one thing, or removes some runs at once, or both. A keystroke, or
+//! what is selected and deleted; or the first thing in a container, which is made by that.
+//!
+//! Steps as bytes.
+//!
+//! The containers that a step makes on its way: whoever writes into one first says in the map around it that it
+//! is there.
+
+pub(super) mod header;
+pub(super) mod keystroke;
+pub(super) mod read;
+
+use smallvec::SmallVec;
+
+use super::compression::PLAIN_MAX;
+use super::payload::kind_code;
+use super::removals::DOT_RUN_BYTES;
+use super::runs::{LEFT, RIGHT};
+use super::{runs, value};
+use crate::bytes::Writer;
+use crate::causal::Sibling;
+use crate::container::{BodyPayload, Cell, CellRef, CellsView, TableEntry, TextPayload};
+use crate::limits;
+use crate::model::VersionVector;
+use crate::model::{Dot, DotRun, Key, Minute, PathSegment, ReplicaId, Timestamp, Value};
+use crate::replica::Delta;
+use crate::sequence::{Content, RunItem, RunLink};
+use crate::types::{MapItem, Tally};
+use crate::util::plain;
+
+/// The first byte of a step; its other bits say what comes.
+const COMPACT: u8 = 0x80;
+
+/// The same where several runs are removed: there is no bit for that, and the one for others comes in its place.
+const SEVERAL: u8 = 0x40;
+
+/// Other replicas are named.
+const OTHERS: u8 = 0x40;
+
+/// The last change removes a run.
+const REMOVED: u8 = 0x20;
+
+/// It is the first of its replica.
+const FIRST: u8 = 0x10;
+
+/// What is written: to a list, to a text, or a single character there, each with its place; or one of the others.
+const SEQUENCE: u8 = 0x0c;
+
+const LIST: u8 = 0x04;
+
+const TEXT: u8 = 0x08;
+
+const CHARACTER: u8 = 0x0c;
+
+const PLACE: u8 = 0x03;
+
+const NOTHING: u8 = 0;
+
+const VALUE: u8 = 1;
+
+const ELEMENT: u8 = 2;
+
+const TALLY: u8 = 3;
+
+const CONTENT: u8 = SEQUENCE | PLACE;
+
+/// What stands in the place of a path where the container is the one of what the thing hangs on. Else it would be an
+/// element, of which there are none at the top.
+const IMPLICIT_PATH: u64 = 2;
+
+/// Whether a delta that begins so is a step.
+pub(super) fn is_compact(first: u8) -> bool {
+    first & (COMPACT | SEVERAL) != 0
+}
+
+/// What the first byte of a step says, in the bits of one that removes a run at most; and whether it removes several.
+#[inline]
+fn flags_of(first: u8) -> (u8, bool) {
+    if first & COMPACT != 0 {
+        return (first, false);
+    }
+    let others = (first & OTHERS >> 1) << 1;
+    (REMOVED | others | first & (FIRST | CONTENT), true)
+}
+
+/// 2020: minutes are counted from here in three bytes, which end in 2051.
+const EPOCH: u32 = 26_297_280;
+
+const MINUTES: u32 = 1 << 24;
+
+/// What a step writes.
+#[derive(Clone, Copy)]
+pub(crate) enum OpContent<'a> {
+    /// It only removes.
+    Nothing,
+    Text(RunLink, &'a str),
+    List(RunLink, CellsView<'a>),
+    Value(&'a str, &'a Sibling<Value>),
+    Element(&'a Value, &'a Sibling<()>),
+    Tally(&'a Tally),
+}
+
+/// What can be written the short way. There is no other way to write it.
+pub(crate) struct CompactOp<'a> {
+    context: OpContext,
+    minute: Minute,
+    removed: Option<DotRun>,
+    /// What else is removed.
+    more: &'a [DotRun],
+    op_content: OpContent<'a>,
+    made: CreatedContainers,
+}
+
+/// Whose step it is, and which other replicas it names.
+struct OpContext {
+    own: ReplicaId,
+    /// The seq of the change before.
+    seen: u64,
+    others: SmallVec<[Dependency; 1]>,
+}
+
+/// Another replica, and the seq of the last change that was seen of it; 0 for none.
+type Dependency = (ReplicaId, u64);
+
+impl<'a> CompactOp<'a> {
+    /// The step of a replica from the dot `first` to the one with seq `last`, which may remove runs, or make
+    /// containers on its way; `None` if these are not all of its dots, or it does not fit otherwise.
+    pub(crate) fn new(
+        first: Dot,
+        last: u64,
+        removal: Option<(Minute, &'a [DotRun])>,
+        (op_content, made): (OpContent<'a>, CreatedContainers),
+    ) -> Option<Self> {
+        // The dots are taken one after the other.
+        let (start, len, minute) = op_content.dots()?;
+        let after = match op_content {
+            OpContent::Text(..) | OpContent::List(..) => len + u64::from(removal.is_some()),
+            _ => len,
+        };
+        if let Some(stamp) = made.stamp() {
+            let with = op_content.stamp().is_none_or(|other| other == stamp);
+            if !with || minute != Some(Minute::from(stamp)) || removal.is_some() {
+                return None;
+            }
+        }
+        let minute = minute.or(removal.map(|(minute, _)| minute))?;
+        let seen = first.seq - 1;
+        let is_compact = start.is_none_or(|start| start == first)
+            && seen + after + made.len() == last
+            && removal.is_none_or(|(of_removal, _)| of_removal == minute)
+            && (EPOCH..EPOCH + MINUTES).contains(&minute.get());
+        let (removed, more) = match removal {
+            None => (None, &[][..]),
+            Some((_, runs)) => {
+                let (&first, more) = runs.split_first()?;
+                (Some(first), more)
+            }
+        };
+        is_compact.then_some(Self {
+            context: OpContext {
+                own: first.replica,
+                seen,
+                others: SmallVec::new(),
+            },
+            minute,
+            removed,
+            more,
+            op_content,
+            made,
+        })
+    }
+
+    /// The step that a delta is, if it is one.
+    pub(super) fn of(delta: &'a Delta) -> Option<Self> {
+        let mut to = delta.to.iter();
+        let (own, last) = to.next()?;
+        if to.next().is_some() || !delta.complete || !delta.items.erasures.is_empty() {
+            return None;
+        }
+        let removal = match delta.removals.len() {
+            0 => None,
+            1 => Some(delta.removals.get(&Dot::new(own, last))?),
+            _ => return None,
+        };
+        let removal = removal.map(|removal| (removal.minute, &removal.runs[..]));
+        let table = &delta.items.table;
+        let is_path = (0..).zip(table).all(|(above, place)| place.parent == above);
+        let first = Dot::new(own, delta.from.get(own) + 1);
+        let op_content = match &delta.items.bodies[..] {
+            [] if table.is_empty() => (OpContent::Nothing, CreatedContainers::default()),
+            [marks @ .., (number, items)] if is_path && *number as usize == table.len() => {
+                let op_content = OpContent::of(items)?;
+                let (_, len, _) = op_content.dots()?;
+                (
+                    op_content,
+                    CreatedContainers::of(marks, table, first.plus(len))?,
+                )
+            }
+            _ => return None,
+        };
+        let mut step = Self::new(first, last, removal, op_content)?;
+        // The document itself has nothing of the kind.
+        if table.is_empty() && !delta.items.bodies.is_empty() && !step.has_implicit_path() {
+            return None;
+        }
+        if !step.named(table).all(|dot| step.context.knows(dot)) {
+            return None;
+        }
+        step.context.others = step.others(&delta.from, table);
+        Some(step)
+    }
+
+    /// The dots that it builds on, each the last of a run, but those on the way to it.
+    fn dependencies(&self) -> impl Iterator<Item = Dot> + '_ {
+        let removed = self.removed.iter().chain(self.more);
+        let removed = removed.map(|run| run.start.plus(run.len - 1));
+        plain(removed.chain(self.op_content.parent()))
+    }
+
+    fn named<'p>(&'p self, path: &'p [TableEntry]) -> impl Iterator<Item = Dot> + 'p {
+        let elements = path.iter().filter_map(|place| match &place.segment.key {
+            Key::Element(dot) => Some(*dot),
+            Key::Name(_) => None,
+        });
+        plain(self.dependencies().chain(elements))
+    }
+
+    /// Whether there was no such step once: it makes containers, or removes several runs.
+    pub(super) fn is_new(&self) -> bool {
+        self.made.len() > 0 || !self.more.is_empty()
+    }
+
+    /// Whether a dot can be named without others being listed for it.
+    pub(crate) fn can_name(&self, dot: Dot) -> bool {
+        dot.replica == self.context.own && self.context.knows(dot)
+    }
+
+    /// Names the other replicas that it builds on, and those of which `from` says what was seen; whether it can
+    /// be written so. Its path has none of their elements.
+    pub(crate) fn add_dependencies(&mut self, from: &VersionVector) -> bool {
+        let own = self.context.own;
+        if !from.is_empty() || self.dependencies().any(|dot| dot.replica != own) {
+            self.context.others = self.others(from, &[]);
+        }
+        self.dependencies().all(|dot| self.context.knows(dot))
+    }
+
+    fn others(&self, from: &VersionVector, path: &[TableEntry]) -> SmallVec<[Dependency; 1]> {
+        let named = self.named(path).map(|dot| dot.replica);
+        let named = named.map(|replica| (replica, from.get(replica)));
+        let mut others: SmallVec<[Dependency; 1]> = SmallVec::new();
+        for (replica, seen) in from.iter().chain(named) {
+            let place = others.binary_search_by_key(&replica, |&(other, _)| other);
+            if let Some(place) = place.err().filter(|_| replica != self.context.own) {
+                others.insert(place, (replica, seen));
+            }
+        }
+        others
+    }
+
+    /// Whether so many bytes are never compressed.
+    pub(crate) fn fits(len: usize) -> bool {
+        len <= PLAIN_MAX
+    }
+}
+
+impl<'a> OpContent<'a> {
+    /// Elements of a list, if all are plain values.
+    pub(crate) fn list(link: RunLink, cells: CellsView<'a>) -> Option<Self> {
+        cells.are_values().then_some(Self::List(link, cells))
+    }
+
+    /// The element that it hangs on.
+    pub(crate) fn origin(self) -> Option<Dot> {
+        match self {
+            Self::Text(link, _) | Self::List(link, _) => link.parent,
+            _ => None,
+        }
+    }
+
+    /// Whether its container is known by what it hangs on, in a step that makes these.
+    fn has_implicit_path(self, made: CreatedContainers) -> bool {
+        self.origin().is_some() && made.len() == 0
+    }
+
+    /// The dots that it makes alive.
+    pub(crate) fn run(self) -> Option<DotRun> {
+        let (start, len, _) = self.dots()?;
+        Some(DotRun { start: start?, len })
+    }
+
+    /// The one thing that the items are.
+    pub(crate) fn of(items: &'a BodyPayload) -> Option<Self> {
+        Some(match items {
+            BodyPayload::Text(TextPayload { runs, marks }) if marks.is_empty() => {
+                let (link, chars) = lone(runs.lone())?;
+                Self::Text(link, chars.as_str())
+            }
+            BodyPayload::List(runs) => {
+                let (link, cells) = lone(runs.lone())?;
+                Self::list(link, cells.all())?
+            }
+            BodyPayload::Map { values, children } => match (&values[..], &children[..]) {
+                ([item], []) => Self::Value(&item.key, &item.sibling),
+                _ => return None,
+            },
+            BodyPayload::Set(items) => match &items[..] {
+                [item] => Self::Element(&item.key, &item.sibling),
+                _ => return None,
+            },
+            BodyPayload::Counter(tallies) => match &tallies[..] {
+                [tally] => Self::Tally(tally),
+                _ => return None,
+            },
+            BodyPayload::Text(_) | BodyPayload::Tree(_) => return None,
+        })
+    }
+
+    /// Its first dot, how many it has, and when it was written; a removal alone has one.
+    fn dots(self) -> Option<(Option<Dot>, u64, Option<Minute>)> {
+        fn of_stamp<V>(sibling: &Sibling<V>) -> Option<(Option<Dot>, u64, Option<Minute>)> {
+            // A minute that does not fit is no place to count from.
+            let minute = Minute::from(sibling.stamp);
+            let fits = minute.get() < u32::MAX;
+            fits.then_some((Some(sibling.dot), 1, Some(minute)))
+        }
+        match self {
+            Self::Nothing => Some((None, 1, None)),
+            Self::Text(link, _) | Self::List(link, _) => {
+                Some((Some(link.dots.start), link.dots.len, Some(link.minute)))
+            }
+            Self::Value(_, sibling) => of_stamp(sibling),
+            Self::Element(_, sibling) => of_stamp(sibling),
+            Self::Tally(tally) => Some((Some(tally.dot), 1, Some(tally.minute))),
+        }
+    }
+
+    /// Its stamp, if it has one.
+    fn stamp(self) -> Option<Timestamp> {
+        match self {
+            Self::Value(_, sibling) => Some(sibling.stamp),
+            Self::Element(_, sibling) => Some(sibling.stamp),
+            _ => None,
+        }
+    }
+
+    fn code(self) -> u8 {
+        match self {
+            Self::Nothing => NOTHING,
+            Self::Value(..) => VALUE,
+            Self::Element(..) => ELEMENT,
+            Self::Tally(_) => TALLY,
+            Self::List(link, _) => LIST | place(&link),
+            Self::Text(link, text) if is_one(text) => CHARACTER | place(&link),
+            Self::Text(link, _) => TEXT | place(&link),
+        }
+    }
+
+    /// What its first element hangs on, where that must be said.
+    fn parent(self) -> Option<Dot> {
+        let (Self::Text(link, _) | Self::List(link, _)) = self else {
+            return None;
+        };
+        let place = place(&link);
+        link.parent.filter(|_| place == LEFT || place == RIGHT)
+    }
+}
+
+fn place(link: &RunLink) -> u8 {
+    runs::place(link.dots.start, link.parent, link.side)
+}
+
+/// A run of one living piece.
+fn lone<C: Content>(runs: &[RunItem<C>]) -> Option<(RunLink, &C)> {
+    let [run] = runs else { return None };
+    Some((run.link(), run.lone()?))
+}
+
+fn is_one(text: &str) -> bool {
+    let mut chars = text.chars();
+    chars.next().is_some() && chars.next().is_none()
+}
+
+/// What stands before a count of values: one alone has none, and no value begins so.
+const MANY: u8 = 0x10;
+
+/// The fewest bytes of another replica: its id, and what was seen of it.
+const OTHER_BYTES: usize = 9;
+
+impl OpContext {
+    /// Whether a dot can be named: of its own replica those before the step can.
+    fn knows(&self, dot: Dot) -> bool {
+        dot.replica != self.own || dot.seq <= self.seen
+    }
+
+    /// The number of the replica, and the seq, which is counted back from the step if the dot is the own one's.
+    fn short(&self, dot: Dot) -> (u64, u64) {
+        if dot.replica == self.own {
+            return (0, self.seen - dot.seq);
+        }
+        let others = &self.others;
+        let number = others.binary_search_by_key(&dot.replica, |&(other, _)| other);
+        let number = number.expect("all that is named was listed");
+        (number as u64 + 1, dot.seq)
+    }
+
+    fn write_replica(&self, out: &mut Writer, number: u64) {
+        if !self.others.is_empty() {
+            out.varint(number);
+        }
+    }
+
+    fn write_dot(&self, out: &mut Writer, dot: Dot) {
+        let (number, seq) = self.short(dot);
+        self.write_replica(out, number);
+        out.varint(seq);
+    }
+
+    fn write_removed(&self, out: &mut Writer, run: DotRun) {
+        let (replica, seq) = self.short(run.start);
+        self.write_replica(out, replica);
+        out.varint(seq << 1 | u64::from(run.len > 1));
+        if run.len > 1 {
+            out.varint(run.len - 2);
+        }
+    }
+}
+
+/// Milliseconds of a minute.
+const MINUTE: u16 = 60_000;
+
+impl CompactOp<'_> {
+    /// Writes the step that the delta is.
+    pub(crate) fn write(&self, delta: &Delta, out: &mut Writer) {
+        let table = &delta.items.table;
+        self.write_head(out);
+        if table.is_empty() && self.has_implicit_path() {
+            Self::write_implicit_path(out);
+        }
+        for (at, place) in table.iter().enumerate() {
+            self.write_place(&place.segment, at, at + 1 == table.len(), out);
+        }
+        self.write_op_content(out);
+    }
+
+    /// Writes all up to the path.
+    pub(crate) fn write_head(&self, out: &mut Writer) {
+        let Self {
+            context,
+            op_content,
+            ..
+        } = self;
+        let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
+        let (names_others, first) = (!context.others.is_empty(), flag(FIRST, context.seen == 0));
+        out.byte(match self.more {
+            [] => {
+                let removed = flag(REMOVED, self.removed.is_some());
+                COMPACT | flag(OTHERS, names_others) | removed | first | op_content.code()
+            }
+            _ => SEVERAL | flag(OTHERS >> 1, names_others) | first | op_content.code(),
+        });
+        out.u64_le(context.own.get());
+        if context.seen > 0 {
+            out.varint(context.seen);
+        }
+        if !context.others.is_empty() {
+            out.count(context.others.len(), OTHER_BYTES);
+            for &(other, seen) in &*context.others {
+                out.u64_le(other.get());
+                out.varint(seen);
+            }
+        }
+        out.raw(&(self.minute.get() - EPOCH).to_le_bytes()[..3]);
+        if let Some(run) = self.removed {
+            context.write_removed(out, run);
+        }
+        if !self.more.is_empty() {
+            out.count(self.more.len(), DOT_RUN_BYTES);
+            for run in self.more {
+                context.write_dot(out, run.start);
+                out.varint(run.len);
+            }
+        }
+    }
+
+    /// Whether the container is that of what the thing hangs on, so that it need not be named.
+    pub(crate) fn has_implicit_path(&self) -> bool {
+        self.op_content.has_implicit_path(self.made)
+    }
+
+    /// Writes what says so, in the place of the path.
+    pub(crate) fn write_implicit_path(out: &mut Writer) {
+        out.varint(IMPLICIT_PATH);
+    }
+
+    /// Writes the container at a place of the path, from 0.
+    pub(crate) fn write_place(
+        &self,
+        step: &PathSegment,
+        at: usize,
+        is_last: bool,
+        out: &mut Writer,
+    ) {
+        let more = u64::from(!is_last);
+        match &step.key {
+            Key::Name(name) => {
+                let made = u64::from(self.made.has(at)) << 1;
+                out.varint((name.len() as u64) << 2 | made | more);
+                out.raw(name.as_bytes());
+            }
+            Key::Element(dot) => {
+                out.varint(2 | more);
+                self.context.write_dot(out, *dot);
+            }
+        }
+        if !is_last {
+            out.byte(kind_code(step.kind));
+        }
+    }
+
+    /// Writes what follows the path.
+    pub(crate) fn write_op_content(&self, out: &mut Writer) {
+        if let (Some(stamp), None) = (self.made.stamp(), self.op_content.stamp()) {
+            write_stamp(out, stamp);
+        }
+        if let Some(dot) = self.op_content.parent() {
+            self.context.write_dot(out, dot);
+        }
+        match self.op_content {
+            OpContent::Nothing => {}
+            OpContent::Text(_, text) if is_one(text) => out.raw(text.as_bytes()),
+            OpContent::Text(_, text) => out.str(text),
+            OpContent::List(_, cells) => {
+                if cells.len() > 1 {
+                    out.byte(MANY);
+                    out.count(cells.len(), value::VALUE_BYTES);
+                }
+                for cell in cells.iter() {
+                    match cell {
+                        CellRef::Int(int) => value::write(out, &Value::Int(int)),
+                        CellRef::Any(Cell::Value(value)) => value::write(out, value),
+                        CellRef::Any(_) => unreachable!("a step of a list has values alone"),
+                    }
+                }
+            }
+            OpContent::Value(key, sibling) => {
+                write_stamp(out, sibling.stamp);
+                out.str(key);
+                value::write(out, &sibling.value);
+            }
+            OpContent::Element(element, sibling) => {
+                write_stamp(out, sibling.stamp);
+                value::write(out, element);
+            }
+            OpContent::Tally(tally) => {
+                out.varint(tally.up);
+                out.varint(tally.down);
+            }
+        }
+    }
+}
+
+/// The part of a stamp after its minute. What stands for no millisecond says that a counter comes, which is rare.
+fn write_stamp(out: &mut Writer, stamp: Timestamp) {
+    let within = (stamp.millis() % u64::from(MINUTE)) as u16;
+    if stamp.counter() > 0 {
+        out.raw(&MINUTE.to_le_bytes());
+        out.varint(u64::from(stamp.counter()));
+    }
+    out.raw(&within.to_le_bytes());
+}
+
+/// Which containers of a step's path it makes. Their marks take the dots after what the step writes, the innermost
+/// first, all with the stamp of the edit.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct CreatedContainers {
+    /// A bit for each container of the path, from the top.
+    places: u64,
+    stamp: Timestamp,
+}
+
+const _: () = assert!(limits::DEPTH_MAX <= u64::BITS as usize);
+
+impl CreatedContainers {
+    /// Those whose bits are set.
+    pub(super) fn new(places: u64, stamp: Timestamp) -> Self {
+        Self { places, stamp }
+    }
+
+    /// How many there are.
+    pub(crate) fn len(self) -> u64 {
+        u64::from(self.places.count_ones())
+    }
+
+    /// Whether the container at this place of the path, from 0, is one.
+    pub(crate) fn has(self, at: usize) -> bool {
+        at < limits::DEPTH_MAX && self.places >> at & 1 != 0
+    }
+
+    /// The stamp of the marks, if there are any.
+    pub(crate) fn stamp(self) -> Option<Timestamp> {
+        (self.places != 0).then_some(self.stamp)
+    }
+
+    /// Notes one; `None` if it is not made along with the others, or cannot be written as one that is made.
+    pub(crate) fn add(&mut self, at: usize, key: &Key, stamp: Timestamp) -> Option<()> {
+        let Key::Name(name) = key else { return None };
+        let fits = at < limits::DEPTH_MAX && !name.is_empty() && !self.has(at);
+        let fits = fits && self.stamp().is_none_or(|other| other == stamp);
+        fits.then(|| {
+            self.places |= 1 << at;
+            self.stamp = stamp;
+        })
+    }
+
+    /// Those of a path of which the items of other containers than its last one tell, `first` being the dot of
+    /// the innermost; `None` if they tell anything else.
+    pub(crate) fn of(
+        items: &[(u32, BodyPayload)],
+        path: &[TableEntry],
+        first: Dot,
+    ) -> Option<Self> {
+        let mut made = Self::default();
+        for (number, items) in items.iter().rev() {
+            let at = *number as usize;
+            let step = &path.get(at)?.segment;
+            let BodyPayload::Map { values, children } = items else {
+                return None;
+            };
+            let ([], [MapItem { key, sibling }]) = (&values[..], &children[..]) else {
+                return None;
+            };
+            let (name, kind) = key;
+            let fits = *kind == step.kind
+                && step.key.is_name(name)
+                && sibling.dot == first.plus(made.len());
+            if !fits {
+                return None;
+            }
+            made.add(at, &step.key, sibling.stamp)?;
+        }
+        Some(made)
+    }
+
+    /// What the maps on the way say, in their order; `after` is the last dot of all.
+    pub(super) fn items(
+        self,
+        path: &[TableEntry],
+        after: Dot,
+    ) -> impl Iterator<Item = (u32, BodyPayload)> + '_ {
+        let made = plain(path.iter().enumerate().filter(move |&(at, _)| self.has(at)));
+        // The outermost comes last.
+        made.enumerate().map(move |(outer, (at, place))| {
+            let Key::Name(name) = &place.segment.key else {
+                unreachable!("only names are made")
+            };
+            let sibling = Sibling {
+                dot: Dot::new(after.replica, after.seq - outer as u64),
+                stamp: self.stamp,
+                value: (),
+            };
+            let key = ((**name).into(), place.segment.kind);
+            let items = BodyPayload::Map {
+                values: Vec::new(),
+                children: vec![MapItem { key, sibling }],
+            };
+            (at as u32, items)
+        })
+    }
+}

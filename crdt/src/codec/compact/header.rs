@@ -1,0 +1,177 @@
+//! [`OpHeader`]: what steps of one writer have in common, and need not say again to who has heard the last one.
+
+use super::{flags_of, is_compact, FIRST, OTHERS};
+use crate::bytes::RawReader;
+use crate::model::ReplicaId;
+
+/// Bytes of a replica's id, and how many of them stay in a step that is not signed.
+const ID: usize = 8;
+
+const INITIAL: usize = 1;
+
+/// Bytes of a minute.
+const MINUTE: usize = 3;
+
+/// Whose a step is, and in which minute it was made: eleven of the seventeen bytes of a keystroke. A *step* is the delta of one
+/// thing that one replica did.
+///
+/// A connection can leave that out where it is as in the step before. What stays says which that is: the lowest byte of the id,
+/// and the seq at which it ended.
+///
+/// ```
+/// use driftwood_crdt::{codec::OpHeader, Doc, ReplicaId};
+/// let mut doc = Doc::new(ReplicaId::new(7));
+/// let mut typed = |at, letter| {
+///     let mut edit = doc.edit(1_700_000_000_000);
+///     edit.text("note").insert(at, letter).expect("at the end");
+///     edit.commit_encoded()
+/// };
+/// let (first, next) = (typed(0, "h"), typed(1, "i"));
+/// let (signature, _) = OpHeader::of(&first).expect("a step");
+/// let (same, seen) = OpHeader::of(&next).expect("a step");
+/// assert_eq!(same, signature);
+/// let unsigned = OpHeader::strip(&next).expect("a step");
+/// assert_eq!(unsigned.len(), next.len() - 10);
+/// assert_eq!(signature.restore(&unsigned, seen), Some(next));
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OpHeader {
+    id: [u8; ID],
+    minute: [u8; MINUTE],
+}
+
+impl OpHeader {
+    /// That of a delta's bytes, and the seq of its replica's change before, which may be 0; `None` if they are no step. What
+    /// follows the minute is not looked at.
+    pub fn of(delta: &[u8]) -> Option<(Self, u64)> {
+        let (seen, at) = read_head(delta, ID)?;
+        let id = *delta[1..].first_chunk()?;
+        let minute = *delta[at..].first_chunk()?;
+        Some((Self { id, minute }, seen))
+    }
+
+    /// Whose it is.
+    pub fn replica(self) -> ReplicaId {
+        ReplicaId::new(u64::from_le_bytes(self.id))
+    }
+
+    /// Whether steps of both begin alike once they are not signed.
+    pub fn has_same_prefix(self, other: Self) -> bool {
+        self.id[..INITIAL] == other.id[..INITIAL]
+    }
+
+    /// A step without its signature; `None` as of [`Self::of`].
+    pub fn strip(step: &[u8]) -> Option<Vec<u8>> {
+        let (_, at) = read_head(step, ID)?;
+        let rest = step.get(at + MINUTE..)?;
+        Some(joined(&[&step[..=INITIAL], &step[1 + ID..at], rest]))
+    }
+
+    /// The step of which this was left out; `None` if it has another initial, or does not follow the change with seq `seen`.
+    pub fn restore(self, unsigned: &[u8], seen: u64) -> Option<Vec<u8>> {
+        let (_, at) = read_head(unsigned, INITIAL).filter(|&(its, _)| its == seen)?;
+        let (head, rest) = unsigned.split_at(at);
+        let (start, between) = head.split_at(1 + INITIAL);
+        let all = [start, &self.id[INITIAL..], between, &self.minute, rest];
+        (start[1..] == self.id[..INITIAL]).then(|| joined(&all))
+    }
+}
+
+/// The seq before a step that has so many bytes of an id, and where its minute is, or would be.
+fn read_head(step: &[u8], id: usize) -> Option<(u64, usize)> {
+    let (flags, _) = flags_of(*step.first().filter(|&&first| is_compact(first))?);
+    let mut input = RawReader(step.get(1 + id..)?);
+    let mut number_if = |is_present| if is_present { input.varint() } else { Some(0) };
+    let seen = number_if(flags & FIRST == 0)?;
+    for _ in 0..number_if(flags & OTHERS != 0)? {
+        input.raw::<ID>()?;
+        input.varint()?;
+    }
+    Some((seen, step.len() - input.0.len()))
+}
+
+fn joined(parts: &[&[u8]]) -> Vec<u8> {
+    let mut all = Vec::with_capacity(parts.iter().map(|part| part.len()).sum());
+    for part in parts {
+        all.extend_from_slice(part);
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::{Delta, Doc, Edit, EditError};
+
+    type Write = fn(&mut Edit<'_>) -> Result<(), EditError>;
+
+    /// Steps of every kind, of two who write in turn and so name each other.
+    fn compact_deltas() -> Vec<Vec<u8>> {
+        let writes: [Write; 9] = [
+            |edit| edit.text("t").insert(0, "a bright cold day"),
+            |edit| edit.text("t").insert(3, "é"),
+            |edit| edit.text("t").delete(1..7),
+            |edit| edit.text("t").replace(0..1, "the"),
+            |edit| edit.map("m").set("key", 1),
+            |edit| edit.map("m").set("key", 2),
+            |edit| edit.list("l").push(3),
+            |edit| edit.set("s").add("milk"),
+            |edit| edit.counter("c").add(4),
+        ];
+        let mut docs = [0x1111_2222_3333_4455, 9].map(|id| Doc::new(ReplicaId::new(id)));
+        let written = (0..).zip(writes).map(|(turn, write)| {
+            let mut edit = docs[0].edit(1_700_000_000_000 + turn * 40_000);
+            write(&mut edit).expect("it fits");
+            let step = edit.commit_encoded();
+            docs[1].merge_without_events(&step).expect("the next one");
+            docs.swap(0, 1);
+            step
+        });
+        written.collect()
+    }
+
+    #[test]
+    fn what_is_left_out_and_put_back_is_the_step() {
+        for step in compact_deltas() {
+            let (signature, seen) = OpHeader::of(&step).expect("a step");
+            let (from, to) = Delta::span(&step).expect("a delta");
+            assert_eq!(from.get(signature.replica()), seen);
+            assert!(to.get(signature.replica()) > seen);
+            let unsigned = OpHeader::strip(&step).expect("a step");
+            assert_eq!(unsigned.len() + 10, step.len());
+            assert_eq!(signature.restore(&unsigned, seen + 1), None);
+            let mut other = signature;
+            other.id[0] ^= 1;
+            assert_eq!(other.restore(&unsigned, seen), None);
+            assert_eq!(signature.restore(&unsigned, seen), Some(step));
+        }
+    }
+
+    #[test]
+    fn whatever_has_a_signature_comes_back_as_it_was() {
+        for step in compact_deltas() {
+            for (at, bit) in (0..step.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+                let mut bytes = step.clone();
+                bytes[at] ^= 1 << bit;
+                for bytes in [&bytes[..], &bytes[..at]] {
+                    let both = OpHeader::of(bytes).zip(OpHeader::strip(bytes));
+                    assert_eq!(both.is_some(), OpHeader::of(bytes).is_some());
+                    if let Some(((signature, seen), unsigned)) = both {
+                        assert_eq!(signature.restore(&unsigned, seen).as_deref(), Some(bytes));
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn other_deltas_have_none() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut edit = doc.edit(1_700_000_000_000);
+        edit.map("m").set("a", 1).expect("a value");
+        edit.map("m").set("b", 2).expect("a value");
+        assert_eq!(OpHeader::of(&edit.commit_encoded()), None);
+    }
+}

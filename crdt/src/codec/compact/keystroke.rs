@@ -1,0 +1,409 @@
+//! A keystroke in a text, read and written without a delta in between, and without saying what is wrong with anything else.
+
+use super::{flags_of, is_compact, place, CHARACTER, COMPACT, CONTENT, EPOCH, FIRST};
+use super::{IMPLICIT_PATH, MINUTES, NOTHING, OTHERS, PLACE, REMOVED, SEQUENCE, TEXT};
+use crate::bytes::{varint_word, RawReader};
+use crate::codec::compression::PLAIN_MAX;
+use crate::codec::delta::KEYSTROKE_BYTES;
+use crate::codec::removals::DOT_RUN_BYTES;
+use crate::codec::runs;
+use crate::codec::runs::{LEFT, NEXT, TOP};
+use crate::limits;
+use crate::model::{Dot, DotRun, Minute, ReplicaId, VersionVector};
+use crate::sequence::{content, Chars, NewRun, RunLink};
+
+/// The greatest number that is written here; a keystroke with a greater one goes the way of any other step.
+const NUMBER_MAX: u64 = (1 << 28) - 1;
+
+/// A step that writes to a text beside something, or only removes.
+pub(crate) struct Keystroke<'a, 'r> {
+    /// Its last change.
+    pub(crate) last: Dot,
+    pub(crate) minute: Minute,
+    pub(crate) removed: &'r [DotRun],
+    pub(crate) new: Option<NewRun<'a, Chars>>,
+}
+
+/// Room for the runs that a keystroke removes: one takes no memory.
+#[derive(Default)]
+pub(crate) struct RemovalBuffer {
+    one: Option<DotRun>,
+    several: Vec<DotRun>,
+}
+
+impl<'a, 'r> Keystroke<'a, 'r> {
+    /// Reads a delta of the very next changes of a replica that a copy at `version` knows, if it is a
+    /// keystroke: then [`Delta::decode`](crate::Delta::decode) reads it too, and reads the same.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn read(
+        bytes: &'a [u8],
+        version: &VersionVector,
+        room: &'r mut RemovalBuffer,
+    ) -> Option<Self> {
+        let mut input = RawReader(bytes);
+        let [first] = input.raw()?;
+        let (flags, is_several) = flags_of(Some(first).filter(|&first| is_compact(first))?);
+        let is_deletion = flags & (REMOVED | CONTENT) == REMOVED | NOTHING;
+        if flags & FIRST != 0 || flags & TEXT == 0 && !is_deletion {
+            return None;
+        }
+        let seen = read_seen(&mut input)?;
+        if seen.seq == 0 || version.get(seen.replica) != seen.seq {
+            return None;
+        }
+        let mut names = KeystrokeContext {
+            seen,
+            others: &[],
+            unused: 0,
+        };
+        if flags & OTHERS != 0 {
+            (names, input) = KeystrokeContext::read(seen, input, version)?;
+        }
+        let [a, b, c] = input.raw()?;
+        let minute = Minute::new(EPOCH + u32::from_le_bytes([a, b, c, 0]));
+        let (mut last, mut removed, mut new) = (seen, &[][..], None);
+        if flags & REMOVED != 0 {
+            let (replica, code) = (names.replica(&mut input)?, input.varint()?);
+            let start = names.dot(replica, code >> 1)?;
+            let len = if code & 1 == 0 {
+                1
+            } else {
+                input.varint()? + 2
+            };
+            if !version.contains(start.plus(len - 1)) {
+                return None;
+            }
+            removed = std::slice::from_ref(room.one.insert(DotRun { start, len }));
+            if is_several {
+                (room.several, names, input) = names.read_several(removed[0], input, version)?;
+                removed = &room.several;
+            }
+            last.seq += 1;
+        }
+        if !is_deletion {
+            let place = flags & PLACE;
+            if input.raw()? != [IMPLICIT_PATH as u8] || place == TOP {
+                return None;
+            }
+            let parent = if place == NEXT {
+                Some(seen)
+            } else {
+                let replica = names.replica(&mut input)?;
+                let parent = names.dot(replica, input.varint()?);
+                Some(parent.filter(|&parent| place == LEFT || parent != seen)?)
+            };
+            let is_one = flags & SEQUENCE == CHARACTER;
+            if !is_one && input.varint()? != input.0.len() as u64 {
+                return None;
+            }
+            let content = text(std::mem::take(&mut input.0))?;
+            let extent = content::extent(content);
+            let (start, len) = (seen.plus(1), extent.chars as u64);
+            if len == 0 || is_one != (len == 1) {
+                return None;
+            }
+            let link = RunLink {
+                dots: DotRun { start, len },
+                parent,
+                side: runs::side(place),
+                minute,
+            };
+            new = Some(NewRun {
+                link,
+                content,
+                extent,
+            });
+            last.seq += len;
+        }
+        let is_whole = input.0.is_empty() && names.unused == 0 && last.seq <= limits::SEQ_MAX;
+        is_whole.then_some(Self {
+            last,
+            minute,
+            removed,
+            new,
+        })
+    }
+
+    /// Appends it, of a copy that has seen nothing of others since its last delta; `seen` is the seq of its change before.
+    /// `None`, with nothing appended, if it names others, removes several runs or does not fit otherwise.
+    #[inline(always)]
+    pub(crate) fn write(&self, seen: u64, out: &mut Vec<u8>) -> Option<()> {
+        let text = self.new.as_ref().map_or("", |typed| typed.content);
+        let start = out.len();
+        // What is larger may be compressed.
+        let len = self.write_head(seen, room(out));
+        let len = len.filter(|len| len + text.len() <= PLAIN_MAX);
+        out.truncate(start + len.unwrap_or(0));
+        len?;
+        match text.as_bytes() {
+            [] => {}
+            [letter] => out.push(*letter),
+            more => out.extend_from_slice(more),
+        }
+        Some(())
+    }
+
+    /// As [`Self::write`], of the one that comes most: a letter of one byte that hangs on the change before it.
+    #[inline(always)]
+    pub(crate) fn write_letter(
+        seen: Dot,
+        minute: Minute,
+        letter: u8,
+        out: &mut Vec<u8>,
+    ) -> Option<()> {
+        let start = out.len();
+        let Some(mut head) = HeaderWriter::signed(room(out), seen, minute) else {
+            out.truncate(start);
+            return None;
+        };
+        head.put(u32::from(letter) << 8 | IMPLICIT_PATH as u32, 2);
+        let len = head.finish(NEXT | CHARACTER);
+        out.truncate(start + len);
+        Some(())
+    }
+
+    /// Writes all but its text; gives how many bytes that is.
+    #[inline(always)]
+    fn write_head(&self, seen: u64, room: &mut [u8; KEYSTROKE_BYTES]) -> Option<usize> {
+        let own = self.last.replica;
+        // How far back a dot of its own is.
+        let back = |dot: Dot| seen.checked_sub(dot.seq).filter(|_| dot.replica == own);
+        let mut head = HeaderWriter::signed(room, Dot::new(own, seen), self.minute)?;
+        let mut flags = 0;
+        if !self.removed.is_empty() {
+            let [run] = self.removed else { return None };
+            flags |= REMOVED;
+            head.varint(back(run.start)? << 1 | u64::from(run.len > 1))?;
+            if run.len > 1 {
+                head.varint(run.len - 2)?;
+            }
+        }
+        if let Some(NewRun { link, content, .. }) = &self.new {
+            let place = place(link);
+            head.put(IMPLICIT_PATH as u32, 1);
+            if place != NEXT {
+                head.varint(back(link.parent?)?)?;
+            }
+            flags |= place | if link.dots.len == 1 { CHARACTER } else { TEXT };
+            if link.dots.len > 1 {
+                head.varint(content.len() as u64)?;
+            }
+        }
+        Some(head.finish(flags))
+    }
+}
+
+/// Bytes as text; a letter is looked up, which is quicker than to check it.
+#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+fn text(bytes: &[u8]) -> Option<&str> {
+    const BYTES: [u8; 128] = {
+        let (mut all, mut byte) = ([0; 128], 0);
+        while byte < 128 {
+            all[byte as usize] = byte;
+            byte += 1;
+        }
+        all
+    };
+    const ASCII: Result<&str, std::str::Utf8Error> = std::str::from_utf8(&BYTES);
+    match *bytes {
+        [letter] => ASCII.ok()?.get(usize::from(letter)..)?.get(..1),
+        _ => std::str::from_utf8(bytes).ok(),
+    }
+}
+
+/// The replicas that a keystroke names.
+struct KeystrokeContext<'a> {
+    /// The change of its own before it.
+    seen: Dot,
+    /// The list of the others, as it was written.
+    others: &'a [u8],
+    /// A bit for each of them of which nothing was seen and no dot was read yet: nobody is listed for nothing.
+    unused: u64,
+}
+
+impl<'a> KeystrokeContext<'a> {
+    /// Reads the list of others, if all that it says of them is in `version`; gives what follows it too.
+    fn read(
+        seen: Dot,
+        mut input: RawReader<'a>,
+        version: &VersionVector,
+    ) -> Option<(Self, RawReader<'a>)> {
+        let count = input
+            .varint()
+            .filter(|count| (1..=u64::BITS.into()).contains(count))?;
+        let (list, mut unused, mut before) = (input.0, 0, None);
+        for number in 0..count {
+            let other = read_seen(&mut input)?;
+            let is_next = before < Some(other.replica) && other.replica != seen.replica;
+            if !is_next || !version.contains(other) {
+                return None;
+            }
+            before = Some(other.replica);
+            unused |= u64::from(other.seq == 0) << number;
+        }
+        let others = &list[..list.len() - input.0.len()];
+        Some((
+            Self {
+                seen,
+                others,
+                unused,
+            },
+            input,
+        ))
+    }
+
+    /// Reads the runs that are removed after the first, if `version` has them; gives all, and what is needed to read on.
+    fn read_several(
+        mut self,
+        first: DotRun,
+        mut input: RawReader<'a>,
+        version: &VersionVector,
+    ) -> Option<(Vec<DotRun>, Self, RawReader<'a>)> {
+        let more = usize::try_from(input.varint()?).ok()?;
+        if more == 0 || more > input.0.len() / DOT_RUN_BYTES {
+            return None;
+        }
+        let mut runs = Vec::with_capacity(1 + more);
+        runs.push(first);
+        for _ in 0..more {
+            let replica = self.replica(&mut input)?;
+            let (start, len) = (self.dot(replica, input.varint()?)?, input.varint()?);
+            if !version.contains(start.plus(len.checked_sub(1)?)) {
+                return None;
+            }
+            runs.push(DotRun { start, len });
+        }
+        Some((runs, self, input))
+    }
+
+    /// Reads whose the next dot is.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn replica(&mut self, input: &mut RawReader<'_>) -> Option<ReplicaId> {
+        let (mut named, mut others) = (self.seen, RawReader(self.others));
+        if !self.others.is_empty() {
+            let [number] = input.raw()?;
+            for _ in 0..number {
+                named = read_seen(&mut others)?;
+            }
+            if number > 0 {
+                self.unused &= !(1 << (number - 1));
+            }
+        }
+        Some(named.replica)
+    }
+
+    /// The dot of a replica that this number stands for.
+    #[inline]
+    fn dot(&self, replica: ReplicaId, mut seq: u64) -> Option<Dot> {
+        if replica == self.seen.replica {
+            seq = self.seen.seq.checked_sub(seq)?;
+        }
+        (1..=limits::SEQ_MAX)
+            .contains(&seq)
+            .then(|| Dot::new(replica, seq))
+    }
+}
+
+/// Reads a replica, and how far it was seen.
+#[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+fn read_seen(input: &mut RawReader<'_>) -> Option<Dot> {
+    let replica = ReplicaId::new(u64::from_le_bytes(input.raw()?));
+    Some(Dot::new(replica, input.varint()?))
+}
+
+/// Appends room for a [`HeaderWriter`].
+#[inline(always)]
+fn room(out: &mut Vec<u8>) -> &mut [u8; KEYSTROKE_BYTES] {
+    out.extend_from_slice(&[0; KEYSTROKE_BYTES]);
+    out.last_chunk_mut().expect("so many were added")
+}
+
+/// A keystroke up to its text, written where it stays: flags, a replica, a minute, a path and five numbers, 33 bytes at most.
+struct HeaderWriter<'a> {
+    bytes: &'a mut [u8; KEYSTROKE_BYTES],
+    len: usize,
+}
+
+impl<'a> HeaderWriter<'a> {
+    /// Begins with whose it is, after which change, and when.
+    #[inline(always)]
+    fn signed(bytes: &'a mut [u8; KEYSTROKE_BYTES], seen: Dot, minute: Minute) -> Option<Self> {
+        let minute = minute.get().checked_sub(EPOCH)?;
+        // The first of a replica is written otherwise.
+        if minute >= MINUTES || seen.seq == 0 {
+            return None;
+        }
+        let mut head = Self { bytes, len: 1 };
+        head.put(seen.replica.get() as u32, 4);
+        head.put((seen.replica.get() >> 32) as u32, 4);
+        head.varint(seen.seq)?;
+        head.put(minute, 3);
+        Some(head)
+    }
+
+    /// Adds the lowest `len` bytes of a word. All four are written, which takes no loop.
+    #[inline(always)]
+    fn put(&mut self, word: u32, len: usize) {
+        let room = self
+            .bytes
+            .get_mut(self.len..)
+            .and_then(<[u8]>::first_chunk_mut);
+        *room.expect("no head is longer") = word.to_le_bytes();
+        self.len += len;
+    }
+
+    #[inline(always)]
+    fn varint(&mut self, number: u64) -> Option<()> {
+        let (word, len) = varint_word(number as u32);
+        self.put(word, len);
+        (number <= NUMBER_MAX).then_some(())
+    }
+
+    /// Says what it is; gives how many bytes it has.
+    #[inline(always)]
+    fn finish(self, flags: u8) -> usize {
+        self.bytes[0] = COMPACT | flags;
+        self.len
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::Delta;
+
+    #[test]
+    fn a_number_of_any_length_is_written_right_or_not_at_all() {
+        let (own, minute) = (
+            ReplicaId::new(0x0123_4567_89ab_cdef),
+            Minute::new(EPOCH + 9),
+        );
+        for seen in (1..40).flat_map(|bits| [(1 << bits) - 1, 1 << bits]) {
+            let all = [DotRun {
+                start: Dot::new(own, 1),
+                len: seen,
+            }];
+            let last = Dot::new(own, seen + 1);
+            let deletion = Keystroke {
+                last,
+                minute,
+                removed: &all,
+                new: None,
+            };
+            let read = |written: Option<()>, bytes: &[u8]| {
+                assert_eq!((bytes[0], bytes.len() > 1), (7, written.is_some()));
+                written.map(|()| Delta::decode(&bytes[1..]).unwrap())
+            };
+            let (mut typed, mut deleted) = (vec![7], vec![7]);
+            let written = Keystroke::write_letter(Dot::new(own, seen), minute, b'x', &mut typed);
+            let end = read(written, &typed).map(|delta| delta.to.get(own));
+            assert_eq!(end, (seen <= NUMBER_MAX).then_some(last.seq));
+            match read(deletion.write(seen, &mut deleted), &deleted) {
+                Some(delta) => assert_eq!(delta.removals.get(&last).unwrap().runs, all),
+                None => assert!(seen > NUMBER_MAX / 2),
+            }
+        }
+    }
+}

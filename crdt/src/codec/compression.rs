@@ -1,0 +1,333 @@
+//! Large deltas compressed: what LZ4 makes of them, in as few bits as the frequencies of its bytes allow.
+//!
+//! The bytes of an LZ4 block, sorted by what they are: each kind has frequencies of its own.
+//!
+//! Source: LZ4 Block Format Description, "Compressed block format".
+
+mod code_lengths;
+mod huffman;
+
+use crate::bytes::{DecodeError, Reader, Writer};
+
+/// The first byte of a delta: what follows is how long it is, and that delta compressed.
+const PACKED: u8 = 0x11;
+
+/// The same with the LZ4 block as it is: so it was written once.
+const BLOCK: u8 = 0x10;
+
+/// What is smaller stays as it is.
+pub(super) const PLAIN_MAX: usize = 1_023;
+
+/// Bytes of memory that a compressed byte may come to, and what any input may.
+const FACTOR: usize = 64;
+
+pub(super) const FREE: usize = 512 << 10;
+
+/// Bytes of memory for a byte of what is counted.
+pub(super) const WEIGHT: usize = 24;
+
+/// What may be counted in `plain` bytes that came out of `packed`; `None` when there are too many.
+///
+/// What is not compressed is bounded by its own length; here a few bytes could stand for many.
+fn room(plain: usize, packed: usize) -> Option<usize> {
+    let most = packed.saturating_mul(FACTOR).saturating_add(FREE);
+    Some(most.checked_sub(plain)? / WEIGHT)
+}
+
+/// What so many bytes that count `weight` may take of memory.
+pub(super) fn cost(plain: usize, weight: usize) -> usize {
+    plain.saturating_add(weight.saturating_mul(WEIGHT))
+}
+
+/// How much of a cost compressed bytes do not account for; several that are read together have [`FREE`] once.
+pub(super) fn excess(cost: usize, packed: &[u8]) -> usize {
+    if !is_packed(packed) {
+        return 0;
+    }
+    cost.saturating_sub(packed.len().saturating_mul(FACTOR))
+}
+
+/// Whether bytes are compressed.
+pub(super) fn is_packed(bytes: &[u8]) -> bool {
+    matches!(bytes.first(), Some(&(PACKED | BLOCK)))
+}
+
+/// Compresses what begins at `start` and counts `weight`, if it is large and gets smaller.
+pub(super) fn pack(out: &mut Vec<u8>, start: usize, weight: usize) {
+    let plain = &out[start..];
+    if let Some(packed) = compress(plain, cost(plain.len(), weight), FREE) {
+        out.truncate(start);
+        out.extend_from_slice(&packed);
+    }
+}
+
+/// Bytes compressed, for a reader who takes so much of a cost for nothing; `None` if they are few or get no smaller.
+///
+/// What gets too small for its cost is made longer again. O(n).
+pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
+    let least = least(cost, free);
+    if plain.len() <= PLAIN_MAX.max(least) {
+        return None;
+    }
+    let parts = split(&lz4_flex::block::compress(plain))?;
+    // Memory that is new costs more than most that is done with it: this has room where the block was.
+    let mut packed = Writer::after(Vec::with_capacity(parts.iter().map(Vec::len).sum()));
+    packed.byte(PACKED);
+    packed.varint(plain.len() as u64);
+    for part in parts {
+        huffman::write(&mut packed, &part);
+    }
+    packed.fill(0, least.saturating_sub(packed.len()));
+    (packed.len() < plain.len()).then(|| packed.into_vec())
+}
+
+/// What [`compress`] gave for a reader who takes more for nothing, as it would give it for this one; `None` also if it is
+/// in the form that was written once, which cannot be made longer.
+pub(super) fn pad(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
+    let plain = Reader::new(packed.strip_prefix(&[PACKED])?).varint().ok()?;
+    let len = packed.len().max(least(cost, free));
+    let mut filled = Writer::new();
+    filled.raw(packed);
+    filled.fill(0, len - packed.len());
+    ((len as u64) < plain).then(|| filled.into_vec())
+}
+
+/// The fewest compressed bytes that account for a cost.
+fn least(cost: usize, free: usize) -> usize {
+    cost.saturating_sub(free).div_ceil(FACTOR)
+}
+
+/// The bytes of a compressed delta and what they may count; `None` for those of any other.
+pub(super) fn unpack(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, DecodeError> {
+    if !is_packed(bytes) {
+        return Ok(None);
+    }
+    let mut input = Reader::new(bytes);
+    let way = input.byte()?;
+    let len = input.varint()?;
+    let len = usize::try_from(len).map_err(|_| input.over_expanded())?;
+    if len <= PLAIN_MAX || bytes.len() >= len {
+        return Err(input.error("unnecessary compression"));
+    }
+    let room = room(len, bytes.len()).ok_or_else(|| input.over_expanded())?;
+    let parts = if way == BLOCK {
+        split(input.rest())
+    } else {
+        Some(read_parts(&mut input, len)?)
+    };
+    let plain = parts.and_then(|parts| join(&parts, len));
+    let plain = plain.ok_or_else(|| input.error("invalid compressed data"))?;
+    // One in another would not be bounded.
+    if is_packed(&plain) {
+        return Err(input.error("compressed twice"));
+    }
+    Ok(Some((plain, room)))
+}
+
+/// The parts of a block that comes to `len` bytes.
+fn read_parts(input: &mut Reader<'_>, len: usize) -> Result<Lz4Streams, DecodeError> {
+    let mut parts = Lz4Streams::default();
+    // With nothing to copy it is a little longer than that.
+    let mut left = len + len / 255 + 2;
+    let mut codes = Vec::new();
+    for part in &mut parts {
+        *part = huffman::read(input, left, &mut codes)?;
+        left -= part.len();
+    }
+    if input.rest().iter().any(|&byte| byte != 0) {
+        return Err(input.error("invalid compressed data"));
+    }
+    Ok(parts)
+}
+
+/// From here on a length goes on in bytes of its own, up to one that is not full.
+const LONG: usize = 15;
+
+/// The fewest bytes that are copied from before.
+const COPIED_MIN: usize = 4;
+
+/// So many are copied at once, also if they are fewer: what is too much is written over by what comes next.
+const AT_ONCE: usize = 16;
+
+/// Tokens, what goes on of lengths, literals, and the low and the high bytes of how far before a copy begins.
+pub(super) type Lz4Streams = [Vec<u8>; 5];
+
+/// The parts of a block; `None` if it is none.
+pub(super) fn split(mut block: &[u8]) -> Option<Lz4Streams> {
+    // A token and an offset are three bytes.
+    let most = block.len() / 3 + 1;
+    let [mut tokens, mut low, mut high] = [(); 3].map(|()| vec![0; most]);
+    let (mut lens, mut literals) = (Vec::new(), vec![0; block.len() + AT_ONCE]);
+    let (mut count, mut at) = (0, 0);
+    loop {
+        let (&token, rest) = block.split_first()?;
+        tokens[count] = token;
+        block = rest;
+        let literal = take_len(token >> 4, &mut block, &mut lens)?;
+        block = put(block, literal, literals.get_mut(at..)?)?;
+        at += literal;
+        // The last literal is followed by nothing.
+        let [first, second, rest @ ..] = block else {
+            break;
+        };
+        (low[count], high[count]) = (*first, *second);
+        count += 1;
+        block = rest;
+        take_len(token & 0xf, &mut block, &mut lens)?;
+    }
+    tokens.truncate(count + 1);
+    literals.truncate(at);
+    low.truncate(count);
+    high.truncate(count);
+    block
+        .is_empty()
+        .then_some([tokens, lens, literals, low, high])
+}
+
+/// Reads a length, and notes how it goes on.
+#[inline(always)]
+fn take_len(first: u8, rest: &mut &[u8], lens: &mut Vec<u8>) -> Option<usize> {
+    let before = *rest;
+    let len = read_len(first, rest)?;
+    if len >= LONG {
+        lens.extend_from_slice(&before[..before.len() - rest.len()]);
+    }
+    Some(len)
+}
+
+/// The `len` bytes that a block of these parts comes to; `None` if it comes to others.
+pub(super) fn join(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
+    let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
+    let mut all = vec![0; len + AT_ONCE];
+    let (out, mut at) = (&mut all[..], 0);
+    for ((&token, &low), &high) in tokens.iter().zip(low).zip(high) {
+        let literal = read_len(token >> 4, &mut lens)?;
+        literals = put(literals, literal, out.get_mut(at..)?)?;
+        at += literal;
+        let offset = usize::from(u16::from_le_bytes([low, high]));
+        let count = COPIED_MIN + read_len(token & 0xf, &mut lens)?;
+        let start = at.checked_sub(offset)?;
+        if count <= AT_ONCE && count <= offset && at <= len {
+            let bytes: [u8; AT_ONCE] = *out[start..].first_chunk()?;
+            *out[at..].first_chunk_mut()? = bytes;
+        } else {
+            repeat(out.get_mut(start..)?, offset, count)?;
+        }
+        at += count;
+    }
+    // The last literal is followed by nothing.
+    if let Some(token) = tokens.get(low.len().min(high.len())) {
+        let literal = read_len(token >> 4, &mut lens)?;
+        literals = put(literals, literal, out.get_mut(at..)?)?;
+        at += literal;
+    }
+    all.truncate(len);
+    (at == len && literals.is_empty() && lens.is_empty()).then_some(all)
+}
+
+/// Copies the first so many bytes, and maybe some more; gives the rest. `None` if there are fewer, or there is no room.
+#[inline(always)]
+fn put<'a>(from: &'a [u8], count: usize, to: &mut [u8]) -> Option<&'a [u8]> {
+    match (from.first_chunk::<AT_ONCE>(), to.first_chunk_mut()) {
+        (Some(from), Some(to)) if count <= AT_ONCE => *to = *from,
+        _ => to.get_mut(..count)?.copy_from_slice(from.get(..count)?),
+    }
+    from.get(count..)
+}
+
+/// Lets so many more bytes follow the first `step`, each as the one that far before it, and maybe some more; `None` if there
+/// is no room for these.
+#[inline(never)]
+fn repeat(out: &mut [u8], step: usize, count: usize) -> Option<()> {
+    let end = step.checked_add(count).filter(|_| step > 0)?;
+    let out = out.get_mut(..end.checked_add(AT_ONCE)?)?;
+    // What there is repeats itself, and so gets longer with each copy.
+    let mut to = step;
+    while to < end {
+        let more = to.min(end - to);
+        if more <= AT_ONCE {
+            let bytes: [u8; AT_ONCE] = *out.first_chunk()?;
+            *out[to..].first_chunk_mut()? = bytes;
+        } else {
+            out.copy_within(..more, to);
+        }
+        to += more;
+    }
+    Some(())
+}
+
+/// A length of which a token has the first part.
+#[inline(always)]
+fn read_len(first: u8, rest: &mut &[u8]) -> Option<usize> {
+    let mut len = usize::from(first);
+    let mut is_continuation = len == LONG;
+    while is_continuation {
+        let (&more, after) = rest.split_first()?;
+        *rest = after;
+        len += usize::from(more);
+        is_continuation = more == u8::MAX;
+    }
+    Some(len)
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        /// Whatever it costs, it comes back, a reader takes it, and it has no more bytes than he asks for.
+        #[test]
+        fn what_gets_too_small_is_made_longer(
+            words in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..900), 1..9),
+            len in PLAIN_MAX + 1..20_000,
+            costs in 0usize..65,
+            free in 0usize..4_000,
+        ) {
+            let plain = [0].into_iter().chain(words.concat()).cycle().take(len);
+            let plain: Vec<u8> = plain.collect();
+            let cost = len * costs;
+            let least = cost.saturating_sub(free).div_ceil(FACTOR);
+            let alone = compress(&plain, 0, 0);
+            let filled = alone.as_ref().and_then(|alone| pad(alone, cost, free));
+            prop_assert_eq!(filled, compress(&plain, cost, free));
+            let alone = alone.map_or(len, |packed| packed.len());
+            let Some(packed) = compress(&plain, cost, free) else {
+                prop_assert!(alone.max(least) >= len);
+                return Ok(());
+            };
+            prop_assert!(excess(cost, &packed) <= free);
+            prop_assert_eq!(packed.len(), alone.max(least));
+            let (back, room) = unpack(&packed).unwrap().unwrap();
+            prop_assert!(back == plain && room >= (cost - len.min(cost)) / WEIGHT);
+        }
+
+        /// LZ4 finds nothing in them, and makes them a little longer.
+        #[test]
+        fn letters_at_random_get_smaller(letters in prop::collection::vec(b'a'..=b'p', 2_000..9_000)) {
+            let packed = compress(&letters, 0, 0).unwrap();
+            prop_assert!(packed.len() * 100 < letters.len() * 60, "{}", packed.len());
+            prop_assert_eq!(unpack(&packed).unwrap().unwrap().0, letters);
+        }
+
+        /// What was written before frequencies counted.
+        #[test]
+        fn a_block_as_it_is_can_be_read(word in prop::collection::vec(any::<u8>(), 1..900)) {
+            let plain = [0].into_iter().chain(word).cycle().take(3_000);
+            let plain: Vec<u8> = plain.collect();
+            let block = lz4_flex::block::compress(&plain);
+            let packed = [&[BLOCK, 0xb8, 0x17], &block[..]].concat();
+            prop_assert_eq!(unpack(&packed).unwrap().unwrap().0, plain);
+        }
+
+        /// Bytes that nobody wrote may be refused, and do no harm.
+        #[test]
+        fn anything_may_come(mut packed in prop::collection::vec(any::<u8>(), 30..400), way in 0x10u8..0x12) {
+            packed.splice(..3, [way, 0xb8, 0x17]);
+            let _ = unpack(&packed);
+        }
+    }
+}

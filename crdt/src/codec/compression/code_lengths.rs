@@ -1,0 +1,293 @@
+//! How long the code of each byte is: found from how often it comes, written, and read. Every few thousand bytes have codes of their
+//! own, so this takes no memory, and few branches that depend on the bytes.
+//!
+//! Sources: D. A. Huffman, "A Method for the Construction of Minimum-Redundancy Codes", 1952; with two queues: J. van Leeuwen, "On the
+//! construction of Huffman trees", 1976; codes that follow from their lengths: E. S. Schwartz, B. Kallick, "Generating a canonical
+//! prefix encoding", 1964.
+
+use crate::bytes::{DecodeError, Reader};
+
+/// The longest code has so many bits.
+pub(super) const BITS: u32 = 11;
+
+/// All that so many bits can be.
+pub(super) const WHOLE: usize = 1 << BITS;
+
+/// In place of a width: that no byte has any.
+const NONE: u8 = 15;
+
+/// A count is sorted by so many of its bits at a time, twice.
+const DIGIT: u32 = 7;
+
+/// So a byte may come this often.
+pub(super) const COUNT_MAX: usize = 1 << (2 * DIGIT);
+
+/// How many of the [`WHOLE`] begin with each byte's code: a power of two, of which it is one more than the exponent, and 0
+/// where it has none. A byte that is the only one has no bits, and all of them.
+pub(super) struct Widths([u8; 256]);
+
+impl Widths {
+    /// The best for bytes that come so often, [`COUNT_MAX`] times at most; `None` if none comes.
+    pub(super) fn of(counts: &[u32; 256]) -> Option<Self> {
+        // One less than its count, and below that the byte.
+        let (mut all, mut len) = ([0; 256], 0);
+        for (byte, &count) in (0..).zip(counts) {
+            all[len % 256] = count.wrapping_sub(1) << 8 | byte;
+            len += usize::from(count > 0);
+        }
+        if len == 0 {
+            return None;
+        }
+        let (all, other) = (&mut all[..len], &mut [0; 256][..len]);
+        sort_by_digit(all, other, 8);
+        sort_by_digit(other, all, 8 + DIGIT);
+        let (mut widths, mut rarest) = ([0; 256], all.iter());
+        for (width, &count) in (1..).zip(lengths(all).iter().rev()) {
+            for &one in rarest.by_ref().take(count) {
+                widths[usize::from(one as u8)] = width;
+            }
+        }
+        Some(Self(widths))
+    }
+
+    /// Tells of each byte that has a code how many bits that has, and which of the [`WHOLE`] is the first to begin with it: the
+    /// widest first.
+    #[inline]
+    pub(super) fn each_code(&self, mut each: impl FnMut(u8, u32, usize)) {
+        let (mut all, mut lens) = ([[0; 256]; 16], [0; 16]);
+        for (eighth, some) in (0u8..).zip(self.0.as_chunks::<8>().0) {
+            // Most bytes of a text, or of small numbers, have none.
+            if *some == [0; 8] {
+                continue;
+            }
+            for (at, &width) in (0..).zip(some) {
+                let width = usize::from(width % 16);
+                all[width][lens[width] % 256] = 8 * eighth + at;
+                lens[width] += 1;
+            }
+        }
+        let mut start = 0;
+        for bits in 0..=BITS {
+            let width = (BITS + 1 - bits) as usize;
+            for &byte in &all[width][..lens[width]] {
+                each(byte, bits, start);
+                start += WHOLE >> bits;
+            }
+        }
+    }
+
+    /// One after the other, each in half a byte, until nothing is left; after a 0, how many have none.
+    pub(super) fn write(widths: Option<&Self>, out: &mut Vec<u8>) {
+        let Some(Self(widths)) = widths else {
+            return out.push(NONE);
+        };
+        let (mut rest, mut left) = (&widths[..], WHOLE);
+        while left > 0 {
+            let width = rest[0];
+            out.push(width);
+            let mut count = 1;
+            if width > 0 {
+                left -= 1 << (width - 1);
+            } else {
+                let more = rest.iter().take_while(|&&width| width == 0).count();
+                let half = if more < 16 {
+                    more.min(8) - 1
+                } else {
+                    (more / 16 + 7).min(15)
+                } as u8;
+                out.push(half);
+                count = gap(half);
+            }
+            rest = &rest[count..];
+        }
+    }
+
+    /// Reads what [`Self::write`] has written; `half` is what is left of the last byte that was read.
+    pub(super) fn read(
+        input: &mut Reader<'_>,
+        half: &mut Option<u8>,
+    ) -> Result<Option<Self>, DecodeError> {
+        let mut next = || {
+            half.take().map_or_else(
+                || {
+                    let byte = input.byte()?;
+                    *half = Some(byte >> 4);
+                    Ok(byte & 0xf)
+                },
+                Ok,
+            )
+        };
+        let (mut widths, mut at, mut left) = ([0; 256], 0, WHOLE);
+        while left > 0 {
+            let width = next()?;
+            if width == NONE && at == 0 {
+                return Ok(None);
+            }
+            if width == 0 {
+                at += gap(next()?);
+                continue;
+            }
+            let rest = left.checked_sub(1 << (width - 1));
+            let place = widths.get_mut(at).zip(rest);
+            let Some((place, rest)) = place else {
+                return Err(input.error("invalid compressed data"));
+            };
+            (*place, left) = (width, rest);
+            at += 1;
+        }
+        Ok(Some(Self(widths)))
+    }
+}
+
+/// Fewer bits than these are not enough for bytes that come so often, [`COUNT_MAX`] times together at most, and their widths.
+///
+/// No code is shorter on average than the entropy, nor is that less than the one of order 2, which takes one logarithm: A. Rényi, "On
+/// Measures of Entropy and Information", 1961.
+pub(super) fn bits_min(counts: &[u32; 256]) -> usize {
+    const FRACTION: u32 = 7;
+    let (mut all, mut squares, mut different) = (0, 0, 0);
+    for &count in counts {
+        all += count;
+        squares += count * count;
+        different += u32::from(count > 0);
+    }
+    // As so many bytes that all come equally often, 256 at most.
+    let even = (u64::from(all * all) << FRACTION).checked_div(squares.into());
+    let eighths = even.map_or(0, |even| u128::from(even).pow(8).ilog2() - 8 * FRACTION);
+    (all * eighths / 8 + 4 * different) as usize
+}
+
+/// Puts numbers in order of the digit above so many bits; those that have the same keep theirs.
+fn sort_by_digit(from: &[u32], to: &mut [u32], shift: u32) {
+    let digit = |number: u32| (number >> shift) as usize % (1 << DIGIT);
+    let (mut starts, mut end) = ([0u16; 1 << DIGIT], 0);
+    for &number in from {
+        starts[digit(number)] += 1;
+    }
+    for count in &mut starts {
+        end += std::mem::replace(count, end);
+    }
+    for &number in from {
+        let start = &mut starts[digit(number)];
+        to[usize::from(*start)] = number;
+        *start += 1;
+    }
+}
+
+/// How many codes there are of each length, for these bytes with their counts, the rarest first: again and again the two rarest
+/// become one.
+fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
+    // What was made one is in order too. What is not made yet is never the rarest.
+    let (mut made, mut above) = ([u32::MAX; 256], [0u8; 256]);
+    let (mut leaf, mut next) = (0, 0);
+    let nodes = leaves.len() - 1;
+    for new in 0..nodes {
+        let mut both = 0;
+        for _ in 0..2 {
+            let count = leaves.get(leaf).map_or(u32::MAX, |one| (one >> 8) + 1);
+            let is_leaf = count <= made[next % 256];
+            both += count.min(made[next % 256]);
+            // Right once it is taken.
+            above[next % 256] = new as u8;
+            leaf += usize::from(is_leaf);
+            next += usize::from(!is_leaf);
+        }
+        made[new] = both;
+    }
+    // From the top down each takes the place of a code, and gives two that are longer. One that lies too deep for that takes the
+    // place of the longest code that can still be made longer.
+    let (mut lengths, mut depths) = ([0; BITS as usize + 1], [0u8; 256]);
+    lengths[0] = 1;
+    for node in (0..nodes).rev() {
+        if node + 1 < nodes {
+            depths[node] = depths[usize::from(above[node])] + 1;
+        }
+        let mut depth = usize::from(depths[node]).min(BITS as usize - 1);
+        while lengths[depth] == 0 {
+            depth -= 1;
+        }
+        lengths[depth] -= 1;
+        lengths[depth + 1] += 2;
+    }
+    lengths
+}
+
+/// How many bytes without a code half a byte stands for.
+fn gap(half: u8) -> usize {
+    let half = usize::from(half);
+    if half < 8 {
+        half + 1
+    } else {
+        (half - 7) * 16
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use proptest::prelude::*;
+
+    /// How many bits the best codes take, however long they are.
+    fn least(counts: &[u32]) -> u32 {
+        let mut open: Vec<u32> = counts.iter().copied().filter(|&count| count > 0).collect();
+        let mut bits = 0;
+        while open.len() > 1 {
+            open.sort_unstable();
+            let both = open.remove(0) + open.remove(0);
+            open.push(both);
+            bits += both;
+        }
+        bits
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        /// Each byte that comes has a code, and together they are all there can be. They are the best unless those are too long,
+        /// and then little worse.
+        #[test]
+        fn codes_are_whole_and_short(
+            kinds in prop::collection::vec((any::<u8>(), 0..14u32, any::<u32>()), 1..700),
+        ) {
+            let (mut counts, mut left) = ([0; 256], 1 << 14);
+            for (byte, bits, count) in kinds {
+                let count = (1 + count % (1 << bits) / 16).min(left);
+                counts[usize::from(byte)] += count;
+                left -= count;
+            }
+            let (mut end, mut all, mut longest, mut rest) = (0, 0, 0, counts);
+            Widths::of(&counts).unwrap().each_code(|byte, bits, start| {
+                let count = std::mem::take(&mut rest[usize::from(byte)]);
+                assert!(count > 0 && start == end && bits >= longest);
+                (end, all, longest) = (end + (WHOLE >> bits), all + bits * count, bits);
+            });
+            prop_assert_eq!((end, rest), (WHOLE, [0; 256]));
+            let mut halves = Vec::new();
+            Widths::write(Widths::of(&counts).as_ref(), &mut halves);
+            prop_assert!(bits_min(&counts) <= all as usize + 4 * halves.len());
+            let spare = if longest < BITS { 0 } else { all / 50 };
+            prop_assert!(all <= least(&counts) + spare, "{} for {}", all, least(&counts));
+        }
+    }
+
+    #[test]
+    fn bytes_that_come_equally_often_are_seen_to_take_all_their_bits() {
+        assert_eq!(bits_min(&[0; 256]), 0);
+        assert_eq!(bits_min(&[64; 256]), 8 * COUNT_MAX + 4 * 256);
+    }
+
+    #[test]
+    fn a_byte_may_be_all_of_a_part_or_all_but_one() {
+        for (some, others, expected) in
+            [(1 << 14, 0, &[(7, 0)][..]), (16_383, 1, &[(7, 1), (9, 1)])]
+        {
+            let (mut counts, mut codes) = ([0; 256], Vec::new());
+            (counts[7], counts[9]) = (some, others);
+            let widths = Widths::of(&counts).unwrap();
+            widths.each_code(|byte, bits, _| codes.push((byte, bits)));
+            assert_eq!(codes, expected);
+        }
+        assert!(Widths::of(&[0; 256]).is_none());
+    }
+}

@@ -1,0 +1,130 @@
+//! Some values of a large map, by themselves in a saved document: those of neighbouring keys. So only what changed since
+//! it was last saved is written anew.
+
+use std::sync::Arc;
+
+use super::replica_table::ReplicaTable;
+use super::{compression, payload};
+use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
+use crate::causal::Sibling;
+use crate::container::{Chunk, EntriesView, MapChunk};
+use crate::model::{Minute, ReplicaId, Timestamp, Value, VersionVector};
+use crate::types::{EntryRef, LwwMap, MapItem};
+use crate::util::ordered::BTreeMap;
+use crate::util::{ordered, KeyString};
+
+/// The first byte of a page that is not compressed.
+const CHUNK: u8 = 0;
+
+/// The page of what is at some neighbouring keys, of which there is one at least.
+pub(crate) fn write_map_chunk(keys: usize, entries: &[EntryRef<'_, KeyString, Value>]) -> MapChunk {
+    let (first, values) = (entries[0].key.clone(), entries.len());
+    let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
+    // Neighbours are mostly of one, which leaves little to sort.
+    replicas.dedup();
+    ordered::sort(&mut replicas);
+    replicas.dedup();
+    replicas.shrink_to_fit();
+    let base = entries.iter().map(|entry| entry.stamp).min();
+    let base = base.map(Minute::from).unwrap_or_default();
+    let names = ReplicaTable { replicas, base };
+    let mut out = Writer::new();
+    out.byte(CHUNK);
+    out.varint(base.get().into());
+    let all = EntriesView::Listed(entries);
+    payload::write_values(&mut out, &mut ColumnWriter::default(), &all, &names);
+    out.weigh(names.replicas.len());
+    let weight = out.weight();
+    let chunk = Chunk::of(names.replicas, out.into_vec(), weight);
+    MapChunk {
+        first,
+        keys,
+        values,
+        chunk: Arc::new(chunk),
+    }
+}
+
+/// What was read of the pages of a map. Each is put in its place at once, while the caches have it.
+#[derive(Default)]
+pub(crate) struct LoadedMap {
+    pub(crate) chunks: Vec<MapChunk>,
+    pub(crate) map: LwwMap<KeyString, Value>,
+    last_key: Option<KeyString>,
+    /// The greatest of each replica.
+    stamps: BTreeMap<ReplicaId, Timestamp>,
+}
+
+impl LoadedMap {
+    /// Reads the next page, which has values of these replicas. Gives its [excess](Chunk::excess), and whether all of them
+    /// are in the version.
+    pub(crate) fn read(
+        &mut self,
+        replicas: Vec<ReplicaId>,
+        bytes: &[u8],
+        version: &VersionVector,
+    ) -> Result<(usize, bool), DecodeError> {
+        let (chunk, values) = read(replicas, bytes)?;
+        if self.last_key.as_ref() >= Some(&chunk.first) {
+            return Err(Reader::new(bytes).error("entries out of order"));
+        }
+        self.last_key = values.last().map(|item| item.key.clone());
+        let mut all_inside = true;
+        for of_one in values.chunk_by(|a, b| a.sibling.dot.replica == b.sibling.dot.replica) {
+            let Sibling { dot, stamp, .. } = of_one[0].sibling;
+            let siblings = of_one.iter().map(|item| &item.sibling);
+            let (seq, stamp) = siblings.fold((dot.seq, stamp), |(seq, stamp), next| {
+                (seq.max(next.dot.seq), stamp.max(next.stamp))
+            });
+            all_inside &= seq <= version.get(dot.replica);
+            let greatest = self.stamps.entry(dot.replica).or_default();
+            *greatest = stamp.max(*greatest);
+        }
+        self.map.append(values);
+        let excess = chunk.chunk.excess();
+        self.chunks.push(chunk);
+        Ok((excess, all_inside))
+    }
+
+    /// The greatest stamp of a replica.
+    pub(super) fn max_stamp(&self, of: ReplicaId) -> Option<Timestamp> {
+        self.stamps.get(&of).copied()
+    }
+}
+
+/// A page and its values, in order.
+fn read(
+    replicas: Vec<ReplicaId>,
+    bytes: &[u8],
+) -> Result<(MapChunk, Vec<MapItem<KeyString, Value>>), DecodeError> {
+    let unpacked = compression::unpack(bytes)?;
+    let (plain, room) = match &unpacked {
+        Some((plain, room)) => (&plain[..], *room),
+        None => (bytes, usize::MAX),
+    };
+    let mut input = Reader::with_room(plain, room);
+    input.weigh(replicas.len())?;
+    if input.byte()? != CHUNK {
+        return Err(input.error("unknown format"));
+    }
+    let base = u32::try_from(input.varint()?);
+    let base = base.map_err(|_| input.error("minute over 32 bits"))?;
+    let base = Minute::new(base);
+    let names = ReplicaTable { replicas, base };
+    let values = payload::read_values_of(&mut input, &names)?;
+    input.finish()?;
+    let first = values.first().map(|item| item.key.clone());
+    let first = first.ok_or_else(|| input.error("no values"))?;
+    let cost = compression::cost(plain.len(), input.weight());
+    let chunk = Chunk {
+        replicas: names.replicas,
+        bytes: bytes.to_vec(),
+        cost,
+    };
+    let chunk = MapChunk {
+        first,
+        keys: values.chunk_by(|a, b| a.key == b.key).count(),
+        values: values.len(),
+        chunk: Arc::new(chunk),
+    };
+    Ok((chunk, values))
+}

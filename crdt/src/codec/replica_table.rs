@@ -1,0 +1,93 @@
+//! What a delta says once: the replicas it speaks of, and the minute that its times are counted from.
+
+use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
+use crate::limits;
+use crate::model::{Dot, Minute, ReplicaId, Timestamp};
+
+/// The replicas that a delta speaks of, by number, and the minute that its times are counted from.
+#[derive(Debug)]
+pub(crate) struct ReplicaTable {
+    pub(super) replicas: Vec<ReplicaId>,
+    pub(super) base: Minute,
+}
+
+impl ReplicaTable {
+    /// Whether replicas have to be told apart: where there is one, no number is written.
+    pub(crate) fn many(&self) -> bool {
+        self.replicas.len() > 1
+    }
+
+    /// The place of a replica in the table.
+    pub(crate) fn number(&self, replica: ReplicaId) -> u64 {
+        let number = self.replicas.binary_search(&replica);
+        number.expect("the table has every replica of the delta") as u64
+    }
+
+    /// The replica at a place of the table.
+    pub(super) fn replica(
+        &self,
+        number: u64,
+        input: &Reader<'_>,
+    ) -> Result<ReplicaId, DecodeError> {
+        let replica = usize::try_from(number)
+            .ok()
+            .and_then(|number| self.replicas.get(number));
+        replica
+            .copied()
+            .ok_or_else(|| input.error("unknown replica"))
+    }
+
+    pub(super) fn write_replica(&self, out: &mut Writer, replica: ReplicaId) {
+        if self.many() {
+            out.varint(self.number(replica));
+        }
+    }
+
+    pub(super) fn read_replica(&self, input: &mut Reader<'_>) -> Result<ReplicaId, DecodeError> {
+        let number = if self.many() { input.varint()? } else { 0 };
+        self.replica(number, input)
+    }
+
+    pub(super) fn write_dot(&self, out: &mut Writer, dot: Dot) {
+        self.write_replica(out, dot.replica);
+        out.varint(dot.seq);
+    }
+
+    pub(super) fn read_dot(&self, input: &mut Reader<'_>) -> Result<Dot, DecodeError> {
+        Ok(Dot::new(self.read_replica(input)?, input.seq()?))
+    }
+
+    /// As [`Self::write_dot`], where there is mostly one in a container.
+    pub(super) fn write_lone_dot(&self, columns: &mut ColumnWriter, dot: Dot) {
+        self.write_replica(columns.at(Column::Replicas), dot.replica);
+        columns.count_from(Column::Seqs, 0, dot.seq);
+    }
+
+    pub(super) fn read_lone_dot(&self, input: &mut Reader<'_>) -> Result<Dot, DecodeError> {
+        input.switch_to(Column::Replicas);
+        let replica = self.read_replica(input)?;
+        let seq = input.counted_from(Column::Seqs, 0, limits::SEQ_MAX, "seq out of range")?;
+        if seq == 0 {
+            return Err(input.error("seq out of range"));
+        }
+        Ok(Dot::new(replica, seq))
+    }
+
+    pub(super) fn write_stamp(&self, out: &mut Writer, stamp: Timestamp) {
+        out.varint(stamp.millis() - self.base.millis());
+        out.varint(u64::from(stamp.counter()));
+    }
+
+    pub(super) fn read_stamp(&self, input: &mut Reader<'_>) -> Result<Timestamp, DecodeError> {
+        let millis = self.base.millis().checked_add(input.varint()?);
+        let millis = millis.filter(|&millis| millis <= Timestamp::MILLIS_MAX);
+        let millis = millis.ok_or_else(|| input.error("timestamp over 64 bits"))?;
+        Ok(Timestamp::new(millis, read_counter(input)?))
+    }
+}
+
+/// The counter of a stamp.
+pub(super) fn read_counter(input: &mut Reader<'_>) -> Result<u16, DecodeError> {
+    let counter = u16::try_from(input.varint()?);
+    counter.map_err(|_| input.error("timestamp over 64 bits"))
+}

@@ -1,0 +1,124 @@
+//! Whether the parts of a delta agree.
+
+use super::delta::{mentioned, FullDelta};
+use crate::model::{dot, Dot, DotRun, Minute, ReplicaId};
+use crate::replica::Delta;
+use crate::util::{ordered, plain};
+
+/// Checks that the parts agree: every dot lies inside of the delta and names one thing, and nothing
+/// is both there and removed.
+pub(super) fn check(
+    delta: &Delta,
+    base: Option<Minute>,
+    replicas: &[ReplicaId],
+) -> Result<(), &'static str> {
+    let interval = delta.interval();
+    let inside = |run: &DotRun| {
+        let Dot { replica, seq } = run.start;
+        seq > delta.from.get(replica) && end(run).seq <= delta.to.get(replica)
+    };
+    // What is deleted may be older: what others hang on comes along when it is asked for.
+    let known = |dot: Dot| dot.seq <= delta.from.get(dot.replica).max(delta.to.get(dot.replica));
+    let (mut chunked, mut all_known, mut all_inside) = (true, true, true);
+    let mut last = None;
+    for_each_sorted_run(delta, |run| {
+        chunked &= last < Some(run.start);
+        last = Some(end(&run));
+        // What is inside is known.
+        let is_inside = inside(&run);
+        all_known &= is_inside || known(end(&run));
+        all_inside &= is_inside;
+    });
+    if !chunked {
+        return Err("two operations share an ID");
+    }
+    if !all_known {
+        return Err("operation ID outside the delta's range");
+    }
+    if !all_inside {
+        all_inside = true;
+        for items in delta.items.bodies() {
+            items.for_each_live(&mut |run| all_inside &= inside(&run));
+        }
+        if !all_inside {
+            return Err("live item outside the delta's range");
+        }
+        erasing(delta).for_each(|run| all_inside &= inside(&run));
+        if !all_inside {
+            return Err("erasure outside the delta's range");
+        }
+    }
+    if !delta.removals.keys().all(|&by| interval.contains(by)) {
+        return Err("removal outside the delta's range");
+    }
+    if removes_what_is_there(delta) {
+        return Err("item is both live and removed");
+    }
+    // One encoding: the times are counted from the first, the table has no more than is used.
+    let (first, named) = mentioned(&FullDelta::of(delta));
+    if first != base {
+        return Err("non-canonical base timestamp");
+    }
+    if named != replicas {
+        return Err("unused entry in the replica table");
+    }
+    Ok(())
+}
+
+/// All dots that name something, in order.
+fn for_each_sorted_run(delta: &Delta, mut each: impl FnMut(DotRun)) {
+    let bodies = delta.items.bodies();
+    let Some(largest) = bodies.clone().max_by_key(|items| items.run_count()) else {
+        return erasing(delta).for_each(each);
+    };
+    // Those of the largest container mostly come in order; the others are sorted beside it.
+    let mut others: Vec<DotRun> = erasing(delta).collect();
+    for items in bodies.filter(|&items| !std::ptr::eq(items, largest)) {
+        items.for_each_run(&mut |run| others.push(run));
+    }
+    dot::sort_dots(&mut others, |run| run.start);
+    let mut others = others.into_iter().peekable();
+    largest.for_each_sorted_run(&mut |run| {
+        while let Some(before) = others.next_if(|other| *other < run) {
+            each(before);
+        }
+        each(run);
+    });
+    others.for_each(each);
+}
+
+fn removes_what_is_there(delta: &Delta) -> bool {
+    let removals = || delta.removals.values().flat_map(|removal| &removal.runs);
+    let mut removed = Vec::with_capacity(removals().count());
+    removed.extend(removals().copied());
+    ordered::sort(&mut removed);
+    // Overlapping runs are made one, so that the ends are in order as well.
+    removed.dedup_by(|next, run| {
+        let overlap = next.start <= end(run);
+        if overlap {
+            run.len = run.len.max(end(next).seq - run.start.seq + 1);
+        }
+        overlap
+    });
+    let mut found = false;
+    let mut look = |live: DotRun| {
+        let next = removed.partition_point(|run| end(run) < live.start);
+        found |= removed.get(next).is_some_and(|run| run.start <= end(&live));
+    };
+    erasing(delta).for_each(&mut look);
+    for items in delta.items.bodies().take_while(|_| !removed.is_empty()) {
+        items.for_each_live(&mut look);
+    }
+    found
+}
+
+/// The dots of erasing changes: alive, each the name of what it erased.
+fn erasing(delta: &Delta) -> impl Iterator<Item = DotRun> + '_ {
+    let erasures = delta.items.erasures.iter();
+    plain(erasures.map(|&(start, _)| DotRun { start, len: 1 }))
+}
+
+/// The last dot of a run.
+fn end(run: &DotRun) -> Dot {
+    run.start.plus(run.len - 1)
+}

@@ -1,0 +1,383 @@
+//! What a reader is told of an edit or a merge.
+//!
+//! What a change touched.
+
+use std::ops::Range;
+
+use super::cell::Cells;
+use crate::model::{Dot, Kind, Path, PathSegment};
+use crate::sequence::{Chars, Extent, Patch};
+use crate::util::{ordered, ChunkedVec};
+
+/// A change to a text; see [`Patch`]. Offsets and lengths are in both units. Those that delete and insert nothing
+/// come in pairs, and say that marks changed somewhere between the two.
+#[derive(Clone, PartialEq, Debug)]
+pub struct TextPatch {
+    /// Where.
+    pub at: Extent,
+    /// How much is deleted there.
+    pub deleted: Extent,
+    /// What is inserted there.
+    pub inserted: String,
+}
+
+impl TextPatch {
+    /// Say that marks changed in a range.
+    pub(crate) fn of_marks((start, end): (Extent, Extent)) -> [Self; 2] {
+        let at = |at| Self {
+            at,
+            deleted: Extent::default(),
+            inserted: String::new(),
+        };
+        [at(start), at(end)]
+    }
+
+    /// Whether it says that marks changed, and nothing else.
+    pub fn is_of_marks(&self) -> bool {
+        self.deleted.chars == 0 && self.inserted.is_empty()
+    }
+}
+
+/// A change to a list; several are to be carried out one after the other.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ListPatch {
+    /// At which index.
+    pub at: usize,
+    /// How many elements are deleted there.
+    pub deleted: usize,
+    /// How many are inserted there.
+    pub inserted: usize,
+}
+
+/// What happened to a container.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ChangeKind {
+    /// Something changed at these keys.
+    Map(Touched<String>),
+    /// Elements came and went.
+    List(Vec<ListPatch>),
+    /// Characters and marks came and went.
+    Text(Vec<TextPatch>),
+    /// Elements came or went.
+    Set,
+    /// The number changed.
+    Counter,
+    /// These nodes came, went or moved.
+    Tree(Touched<Dot>),
+}
+
+impl ChangeKind {
+    pub(crate) fn none(kind: Kind) -> Self {
+        match kind {
+            Kind::Map => Self::Map(Touched::default()),
+            Kind::List => Self::List(Vec::new()),
+            Kind::Text => Self::Text(Vec::new()),
+            Kind::Set => Self::Set,
+            Kind::Counter => Self::Counter,
+            Kind::Tree => Self::Tree(Touched::default()),
+        }
+    }
+
+    /// Adds what happened afterwards to the same container.
+    pub(crate) fn extend(&mut self, later: Self) {
+        match (self, later) {
+            (Self::Map(keys), Self::Map(later)) => keys.extend(later),
+            (Self::List(patches), Self::List(later)) => patches.extend(later),
+            (Self::Text(patches), Self::Text(later)) => match (&mut patches[..], &later[..]) {
+                // Many marks are one change of marks.
+                ([.., start, end], [from, to]) if end.is_of_marks() && to.is_of_marks() => {
+                    (start.at, end.at) = (start.at.min(from.at), end.at.max(to.at));
+                }
+                _ => patches.extend(later),
+            },
+            (Self::Tree(nodes), Self::Tree(later)) => nodes.extend(later),
+            _ => {}
+        }
+    }
+}
+
+impl From<Patch<Chars>> for TextPatch {
+    fn from(patch: Patch<Chars>) -> Self {
+        let inserted = patch.inserted.map(Chars::into_string).unwrap_or_default();
+        Self {
+            at: patch.at,
+            deleted: patch.deleted,
+            inserted,
+        }
+    }
+}
+
+impl From<Patch<Cells>> for ListPatch {
+    fn from(patch: Patch<Cells>) -> Self {
+        Self {
+            at: patch.at.chars,
+            deleted: patch.deleted.chars,
+            inserted: patch.inserted.unwrap_or_default(),
+        }
+    }
+}
+
+/// What happened in a document, container by container.
+///
+/// It takes the same for a container however deep it is: each is named by what it is in and the step
+/// from there.
+#[derive(Clone, Default, Debug)]
+pub struct Changes {
+    /// The containers in which something happened, and those that these are in, in order of what each is
+    /// in and of its step there. A vector, as a tree's nodes are mostly half empty.
+    entries: Vec<EventNode>,
+}
+
+/// A container, and what happened in it.
+#[derive(Clone, Debug)]
+pub(crate) struct EventNode {
+    pub(crate) parent: EventNodeId,
+    pub(crate) number: EventNodeId,
+    pub(crate) segment: PathSegment,
+    // Boxed, as in many that are named nothing happened.
+    pub(crate) change: Option<Box<ChangeKind>>,
+}
+
+impl EventNode {
+    fn place(&self) -> (EventNodeId, &PathSegment) {
+        (self.parent, &self.segment)
+    }
+}
+
+/// The number of a container, here only.
+type EventNodeId = u32;
+
+/// That of the document itself, which is not among the containers.
+const TOP: EventNodeId = 0;
+
+impl Changes {
+    /// Of the containers in which something happened, and of all that they are in.
+    pub(crate) fn new(mut entries: Vec<EventNode>) -> Self {
+        // In place: a delta may name many containers.
+        ordered::sort_unstable_by(&mut entries, |a, b| a.place().cmp(&b.place()));
+        Self { entries }
+    }
+
+    /// The containers in which something happened, in order of their paths; O(length of the path) for
+    /// each, and a logarithm.
+    pub fn iter(&self) -> impl Iterator<Item = (Path, &ChangeKind)> {
+        let mut open = vec![self.inside(TOP)];
+        let mut steps = Vec::new();
+        std::iter::from_fn(move || loop {
+            let Some(at) = open.last_mut()?.next() else {
+                open.pop();
+                steps.pop();
+                continue;
+            };
+            let entry = &self.entries[at];
+            steps.push(entry.segment.clone());
+            open.push(self.inside(entry.number));
+            if let Some(change) = entry.change.as_deref() {
+                return Some((Path::from_segments(steps.clone()), change));
+            }
+        })
+    }
+
+    /// What happened in one container; a logarithm for each step of the path.
+    pub fn of(&self, path: &Path) -> Option<&ChangeKind> {
+        let mut last = None;
+        for segment in path.segments() {
+            let parent = last.map_or(TOP, |entry: &EventNode| entry.number);
+            last = Some(&self.entries[self.find(parent, segment).ok()?]);
+        }
+        last?.change.as_deref()
+    }
+
+    /// Whether nothing happened.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Adds what happened afterwards; a logarithm for each container of that, and where there are others
+    /// than before, O(containers).
+    pub fn extend(&mut self, mut later: Self) {
+        if self.is_empty() {
+            *self = later;
+            return;
+        }
+        let numbers = self.entries.iter().map(|entry| entry.number);
+        let mut last = numbers.max().unwrap_or(TOP);
+        let mut new = Vec::new();
+        let mut open = vec![(TOP, TOP)];
+        while let Some((of_later, parent)) = open.pop() {
+            for at in later.inside(of_later) {
+                let entry = &mut later.entries[at];
+                let change = entry.change.take();
+                let number = if let Ok(own) = self.find(parent, &entry.segment) {
+                    let own = &mut self.entries[own];
+                    match (&mut own.change, change) {
+                        (Some(earlier), Some(change)) => earlier.extend(*change),
+                        (None, change) => own.change = change,
+                        (Some(_), None) => {}
+                    }
+                    own.number
+                } else {
+                    last += 1;
+                    new.push(EventNode {
+                        parent,
+                        number: last,
+                        segment: entry.segment.clone(),
+                        change,
+                    });
+                    last
+                };
+                open.push((entry.number, number));
+            }
+        }
+        if !new.is_empty() {
+            self.entries.append(&mut new);
+            // What is in order but for its end is sorted by merging.
+            ordered::sort_by(&mut self.entries, |a, b| a.place().cmp(&b.place()));
+        }
+    }
+
+    /// Which of the entries is this container, or where it would be.
+    fn find(&self, parent: EventNodeId, segment: &PathSegment) -> Result<usize, usize> {
+        let place = (parent, segment);
+        self.entries
+            .binary_search_by(|entry| entry.place().cmp(&place))
+    }
+
+    /// Which of the entries are in one, in the order of their steps.
+    fn inside(&self, number: EventNodeId) -> Range<usize> {
+        let start = self.entries.partition_point(|entry| entry.parent < number);
+        let end = self.entries.partition_point(|entry| entry.parent <= number);
+        start..end
+    }
+}
+
+impl PartialEq for Changes {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+/// What a change touched: keys or nodes, in order, each once. One takes little more than itself, which a
+/// tree's node for eleven does not.
+#[derive(Clone)]
+pub struct Touched<T> {
+    all: ChunkedVec<T>,
+}
+
+impl<T: std::fmt::Debug> std::fmt::Debug for Touched<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.all.iter()).finish()
+    }
+}
+
+impl<T> Default for Touched<T> {
+    fn default() -> Self {
+        Self {
+            all: ChunkedVec::default(),
+        }
+    }
+}
+
+impl<T: Ord> Touched<T> {
+    /// Just this.
+    pub(crate) fn one(one: T) -> Self {
+        [one].into_iter().collect()
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Whether nothing was touched.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// All of them, in order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.all.iter()
+    }
+
+    /// Whether it is among them; O(log n).
+    pub fn contains<Q>(&self, one: &Q) -> bool
+    where
+        T: std::borrow::Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        let place = self.all.seek(|other| other.borrow() < one);
+        let found = self.all.get(place);
+        found.is_some_and(|found| found.borrow() == one)
+    }
+
+    /// Adds one; whether it was not there.
+    pub(crate) fn insert(&mut self, one: T) -> bool {
+        let place = self.all.seek(|other| *other < one);
+        let is_new = self.all.get(place) != Some(&one);
+        if is_new {
+            self.all.insert(place, one);
+        }
+        is_new
+    }
+}
+
+impl<T: Ord> Extend<T> for Touched<T> {
+    fn extend<I: IntoIterator<Item = T>>(&mut self, more: I) {
+        more.into_iter().for_each(|one| _ = self.insert(one));
+    }
+}
+
+impl<T: Ord> FromIterator<T> for Touched<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(all: I) -> Self {
+        let mut touched = Self::default();
+        touched.extend(all);
+        touched
+    }
+}
+
+impl<T> IntoIterator for Touched<T> {
+    type Item = T;
+    type IntoIter = std::iter::Flatten<std::vec::IntoIter<Vec<T>>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.all.into_entries()
+    }
+}
+
+impl<'a, T> IntoIterator for &'a Touched<T> {
+    type Item = &'a T;
+    type IntoIter = std::iter::Flatten<std::slice::Iter<'a, Vec<T>>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.all.entries()
+    }
+}
+
+impl<T: PartialEq> PartialEq for Touched<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.all.iter().eq(other.all.iter())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use crate::testing::test;
+    use crate::Touched;
+    use proptest::prelude::*;
+    use std::collections::BTreeSet;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn has_each_once(all: Vec<u8>, one: u8) {
+            let touched: Touched<u8> = all.iter().copied().collect();
+            let model: BTreeSet<u8> = all.into_iter().collect();
+            prop_assert!(touched.iter().eq(&model));
+            prop_assert_eq!((touched.len(), touched.is_empty()), (model.len(), model.is_empty()));
+            prop_assert_eq!(touched.contains(&one), model.contains(&one));
+            prop_assert_eq!(&model.into_iter().collect::<Touched<u8>>(), &touched);
+        }
+    }
+}

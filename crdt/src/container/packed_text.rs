@@ -1,0 +1,342 @@
+//! Short texts that nobody did more than read: most are in a document of thousands, and then a sequence for each would
+//! take more than all else. No more is kept of such a text than its runs, and what it shows.
+
+use std::ops::Range;
+
+use super::event::TextPatch;
+use super::lazy::{FrozenSource, LazyText, CHUNK_MIN};
+use super::payload_view::RunsView;
+use super::text::{TextBody, TextPayload};
+use crate::causal::{Change, DotStore};
+use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Minute, Side, VersionVector};
+use crate::sequence::Unit;
+use crate::sequence::{Chars, Content, Extent, ParentGraph, Prebuilt, RunItems, RunLink, Sequence};
+
+/// The run that hangs on nothing and has this content.
+pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLink {
+    let len = content.extent().chars as u64;
+    RunLink {
+        dots: DotRun { start, len },
+        parent: None,
+        side: Side::Right,
+        minute,
+    }
+}
+
+impl TextPayload {
+    /// Whether there is nothing in them that was not seen before.
+    fn are_seen(&self, seen: &VersionVector) -> bool {
+        let is_seen = |run: RunLink| run.dots.end() <= seen.get(run.dots.start.replica) + 1;
+        self.marks.is_empty() && self.runs.links().all(is_seen)
+    }
+
+    /// Whether they are a short text by itself, all new, and cut into runs as its sequence would be. What is long is saved by
+    /// itself, which takes a sequence.
+    fn are_short(&self, seen: &VersionVector) -> bool {
+        let mut left = u32::MAX.into();
+        let mut fits = |run: RunLink| {
+            let DotRun { start, len } = run.dots;
+            let rest = u64::checked_sub(left, len);
+            left = rest.unwrap_or_default();
+            rest.is_some() && seen.get(start.replica) < start.seq
+        };
+        let living: usize = self.runs.contents().map(|part| part.extent().chars).sum();
+        self.marks.is_empty()
+            && living < CHUNK_MIN
+            && self.runs.links().all(&mut fits)
+            && self.runs.many().is_none_or(|runs| runs.frame().is_joined())
+    }
+
+    /// Whether what they show is known without a sequence of them.
+    fn are_linear(&self) -> bool {
+        match (self.runs.many(), self.runs.lone()) {
+            (Some(table), _) => table.frame().is_linear(),
+            (None, [run]) => run.parent.is_none() && run.lone().is_some(),
+            (None, _) => false,
+        }
+    }
+
+    /// Whether it is sure, without a sequence of them, that they are one.
+    fn is_connected(&self) -> bool {
+        let parent_graph = ParentGraph::among(self.runs.len(), || self.runs.links());
+        parent_graph.is_some_and(|parent_graph| parent_graph.finish().1)
+    }
+
+    /// The text that they are, if they are one; `built` is its sequence, if that was made.
+    fn frozen(&self, built: Option<&Sequence<Chars>>) -> Option<LazyText> {
+        if self.are_linear() {
+            let shown = self.runs.contents().next()?.clone();
+            let source = if let Some(table) = self.runs.many() {
+                FrozenSource::Straight(table.frame().into())
+            } else {
+                let run = self.runs.link(0);
+                FrozenSource::Run(run.dots.start, run.minute)
+            };
+            return Some(LazyText::from_frozen(shown, source));
+        }
+        let table = self.runs.many()?;
+        let shown = match built {
+            Some(built) => Chars::concat(&built.contents().collect::<Vec<_>>()),
+            None => self.runs.shown()?,
+        };
+        let runs = (table.frame().into(), table.content().clone());
+        Some(LazyText::from_frozen(
+            shown,
+            FrozenSource::Mixed(Box::new(runs)),
+        ))
+    }
+}
+
+/// A text of so many runs stays as it is: it would take long to make its sequence again.
+const RUNS_MAX: usize = if cfg!(debug_assertions) { 6 } else { 32 };
+
+impl LazyText {
+    /// Keeps no more than its runs and what it shows, if it is short: until somebody writes in it again.
+    pub(crate) fn freeze(&mut self) {
+        let Self::Built(text) = self else {
+            return;
+        };
+        if !text.marks.is_empty() || text.chars.has_runs(RUNS_MAX) {
+            return;
+        }
+        let from = VersionVector::new();
+        let runs = text.chars.known_runs();
+        let to = runs.map(|run| (run.start.replica, run.end() - 1)).collect();
+        let all = Interval {
+            from: &from,
+            to: &to,
+        };
+        let items = TextPayload {
+            runs: text.chars.collect(all),
+            marks: Vec::new(),
+        };
+        if items.are_short(&from) {
+            if let Some(frozen) = items.frozen(Some(&text.chars)) {
+                *self = frozen;
+            }
+        }
+    }
+
+    /// Its runs, if no more than that is kept.
+    pub(crate) fn runs(&self) -> Option<RunsView<'_, Chars>> {
+        let Self::Frozen(frozen) = self else {
+            return None;
+        };
+        let shown = &frozen.shown;
+        match &frozen.source {
+            FrozenSource::Run(start, minute) => Some(RunsView::Lone(Some((
+                link(*start, *minute, shown),
+                Some(shown),
+            )))),
+            FrozenSource::Straight(runs) => Some(RunsView::Dense(runs, shown)),
+            FrozenSource::Mixed(runs) => Some(RunsView::Dense(&runs.0, &runs.1)),
+            FrozenSource::Page(..) => None,
+        }
+    }
+
+    /// The same, and whether they are in an interval; `None` also where a part of them is.
+    pub(crate) fn runs_in(&self, interval: Interval<'_>) -> Option<(RunsView<'_, Chars>, bool)> {
+        let runs = self.runs()?;
+        let (mut are_in, mut are_out) = (true, true);
+        runs.for_each_dots(|DotRun { start, len }| {
+            let from = interval.from.get(start.replica);
+            let to = interval.to.get(start.replica);
+            let last = start.seq + len - 1;
+            are_in &= from < start.seq && last <= to;
+            are_out &= last <= from || to < start.seq;
+        });
+        (are_in || are_out).then_some((runs, are_in))
+    }
+
+    /// As [`DotStore::collect`].
+    pub(crate) fn collect(&self, interval: Interval<'_>) -> TextPayload {
+        match self.runs_in(interval) {
+            None => TextPayload {
+                runs: self.chars.collect(interval),
+                marks: self.marks.collect(interval),
+            },
+            Some((_, false)) => TextPayload::default(),
+            Some((runs, true)) => TextPayload {
+                runs: RunItems::from(&runs),
+                marks: Vec::new(),
+            },
+        }
+    }
+
+    /// As [`DotStore::live_in`].
+    pub(crate) fn live_in(&self, interval: Interval<'_>) -> DotSet {
+        match self.runs_in(interval) {
+            None => {
+                let mut live = self.chars.live_in(interval);
+                live.extend(&self.marks.live_in(interval));
+                live
+            }
+            Some((_, false)) => DotSet::new(),
+            Some((runs, true)) => Sequence::dots_of(&RunItems::from(&runs)),
+        }
+    }
+
+    /// Whether it is sure that the items can be taken in, without a look at its sequence: when there is nothing new in them, or
+    /// nothing but them.
+    pub(crate) fn takes(&self, items: &TextPayload, seen: &VersionVector) -> bool {
+        match self {
+            Self::Built(_) => false,
+            Self::Empty if items.are_short(seen) => items.are_linear() || items.is_connected(),
+            Self::Empty | Self::Frozen(_) => items.are_seen(seen),
+        }
+    }
+
+    /// As [`TextBody::replace`]: what is written first may stay the only run.
+    pub(crate) fn replace(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        text: &str,
+        change: &mut Change,
+    ) -> Result<(Extent, Extent), EditError> {
+        if !matches!(self, Self::Empty) || range != (0..0) {
+            return TextBody::replace(self, unit, range, text, change);
+        }
+        let chars = Chars::from(text);
+        let len = chars.extent().chars;
+        if len == 0 || len >= CHUNK_MIN {
+            return TextBody::replace(self, unit, range, text, change);
+        }
+        let source = FrozenSource::Run(change.dots(len as u64), change.stamp().into());
+        *self = Self::from_frozen(chars, source);
+        Ok(<(Extent, Extent)>::default())
+    }
+
+    /// What was typed by these dots, if that is known at once: as [`Sequence::typed`].
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, &str)> {
+        if let Self::Built(text) = self {
+            return text.chars.typed(dots);
+        }
+        match self.runs()? {
+            RunsView::Lone(Some((run, Some(chars)))) if run.dots == dots => {
+                Some((run, chars.as_str()))
+            }
+            _ => None,
+        }
+    }
+
+    /// As [`TextBody::join`].
+    pub(crate) fn join(
+        &mut self,
+        items: &TextPayload,
+        built: Option<Prebuilt<Chars>>,
+        (seen, emits_events): (&VersionVector, bool),
+    ) -> Vec<TextPatch> {
+        if matches!(self, Self::Empty) && items.are_short(seen) {
+            if let Some(frozen) = items.frozen(built.as_deref()) {
+                *self = frozen;
+                let shown = emits_events.then(|| self.to_string());
+                let event = shown
+                    .filter(|shown| !shown.is_empty())
+                    .map(|inserted| TextPatch {
+                        at: Extent::default(),
+                        deleted: Extent::default(),
+                        inserted,
+                    });
+                return event.into_iter().collect();
+            }
+        }
+        if !matches!(self, Self::Built(_)) && items.are_seen(seen) {
+            return Vec::new();
+        }
+        TextBody::join(self, items, built, (seen, emits_events))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::{PieceItem, ReplicaId, RunItem, Timestamp};
+
+    fn run(seq: u64, parent: Option<u64>, side: Side, text: &str) -> RunItem<Chars> {
+        let dot = |seq| Dot::new(ReplicaId::new(1), seq);
+        let pieces = PieceItem {
+            len: text.len() as u64,
+            content: Some(text.into()),
+        };
+        RunItem {
+            start: dot(seq),
+            parent: parent.map(dot),
+            side,
+            minute: Minute::default(),
+            pieces: pieces.into(),
+        }
+    }
+
+    fn text(runs: &[RunItem<Chars>]) -> LazyText {
+        let items = TextPayload {
+            runs: runs.to_vec().into(),
+            marks: Vec::new(),
+        };
+        let mut text = LazyText::default();
+        let patches = text.join(&items, None, (&VersionVector::new(), true));
+        assert_eq!(patches.len(), 1);
+        assert_eq!(patches[0].inserted, text.to_string());
+        text
+    }
+
+    #[test]
+    fn what_was_put_in_between_is_not_built() {
+        let text = text(&[
+            run(1, None, Side::Right, "held"),
+            run(9, Some(4), Side::Left, "p he"),
+        ]);
+        assert_eq!(text.to_string(), "help hed");
+        assert!(matches!(text, LazyText::Frozen(_)));
+    }
+
+    #[test]
+    fn what_was_written_is_put_away_and_taken_out_again() {
+        let mut text = text(&[run(1, None, Side::Right, "held")]);
+        let mut seq = 4;
+        let mut type_in = |text: &mut LazyText, range: Range<usize>, typed: &str| {
+            let replica = ReplicaId::new(1);
+            let mut change = Change::new(replica, seq, Timestamp::new(seq, 0));
+            let written = text.replace(Unit::Chars, range, typed, &mut change);
+            written.expect("inside of the text");
+            seq = change.last();
+        };
+        type_in(&mut text, 2..3, "a");
+        type_in(&mut text, 4..4, "y");
+        assert!(matches!(text, LazyText::Built(_)));
+        let version = [(ReplicaId::new(1), 9)].into_iter().collect();
+        let none = VersionVector::new();
+        let all = Interval {
+            from: &none,
+            to: &version,
+        };
+        let before = text.collect(all);
+        text.freeze();
+        assert!(matches!(text, LazyText::Frozen(_)));
+        assert_eq!(text.to_string(), "heady");
+        assert_eq!(text.collect(all), before);
+        type_in(&mut text, 0..1, "b");
+        assert_eq!(text.to_string(), "beady");
+    }
+
+    /// Only who means harm cuts a run in two. Whoever has a sequence of it joins them, and says so to others.
+    #[test]
+    fn a_run_that_came_in_two_is_one() {
+        let text = text(&[
+            run(1, None, Side::Right, "he"),
+            run(3, Some(2), Side::Right, "lp"),
+        ]);
+        let versions = [
+            VersionVector::new(),
+            [(ReplicaId::new(1), 4)].into_iter().collect(),
+        ];
+        let all = Interval {
+            from: &versions[0],
+            to: &versions[1],
+        };
+        assert_eq!(text.collect(all).runs.len(), 1);
+    }
+}

@@ -1,0 +1,372 @@
+//! What a delta says of each container: the containers in a table, parents by number.
+//!
+//! What a delta says of a container.
+
+use super::cell::{Cell, Cells};
+use super::text::TextPayload;
+use super::Body;
+use crate::causal::DotStore;
+use crate::model::VersionVector;
+use crate::model::{dot, Dot, DotRun, DotSet, Key, Kind, PathSegment, ReplicaId, Timestamp, Value};
+use crate::sequence::{Content, RunItem, RunItems, Sequence};
+use crate::types::{LwwMap, MapItem, OrSet, PnCounter, Tally};
+use crate::util::ordered::BTreeMap;
+use crate::util::{ordered, plain, KeyString};
+
+/// A container of the table. The document itself is number 0 and not listed; the first one listed is
+/// number 1.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct TableEntry {
+    /// The number of what it is in; lower than its own.
+    pub(crate) parent: u32,
+    pub(crate) segment: PathSegment,
+}
+
+/// The live part of a document's delta: what it says of each container.
+///
+/// The table is in the order of the containers' paths, so a container stands before those in it and
+/// equal items are equal tables. Every container in it has items, or one inside of it has. Of what is typed
+/// beside something the container is not named.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct DeltaPayload {
+    pub(crate) table: Vec<TableEntry>,
+    /// The items of containers by number, ascending; none is empty.
+    pub(crate) bodies: Vec<(u32, BodyPayload)>,
+    /// The dots that changes erased, by the change.
+    pub(crate) erasures: Vec<(Dot, Vec<DotRun>)>,
+}
+
+impl DeltaPayload {
+    /// The element that all hangs on, if its container is the one that is meant: then there is no table, and the items are
+    /// those of number 0.
+    pub(crate) fn beside(&self) -> Option<Dot> {
+        match &self.bodies[..] {
+            [(0, items)] if self.erasures.is_empty() => items.origin(),
+            _ => None,
+        }
+    }
+
+    /// Leaves out in which container it is, where that can be seen from what it hangs on.
+    pub(crate) fn omit_path(&mut self) {
+        if let [(number, items)] = &mut self.bodies[..] {
+            if self.erasures.is_empty() && items.origin().is_some() {
+                *number = 0;
+                self.table = Vec::new();
+            }
+        }
+    }
+
+    /// The items of all containers.
+    pub(crate) fn bodies(&self) -> impl Iterator<Item = &BodyPayload> + Clone {
+        plain(self.bodies.iter().map(|(_, items)| items))
+    }
+
+    /// The elements of each list, by its number, that came back, or that containers with something alive are in: the
+    /// list must know them, even deleted ones.
+    pub(crate) fn wanted(&self) -> BTreeMap<u32, Vec<Dot>> {
+        let mut wanted: BTreeMap<u32, Vec<Dot>> = BTreeMap::new();
+        for (number, items) in &self.bodies {
+            let again = items.restored_elements();
+            again.for_each(|dot| wanted.entry(*number).or_default().push(dot));
+        }
+        let is_inside = |place: &TableEntry| matches!(place.segment.key, Key::Element(_));
+        if !self.table.iter().any(is_inside) {
+            return wanted;
+        }
+        let mut lives = vec![false; self.table.len() + 1];
+        for (number, items) in &self.bodies {
+            lives[*number as usize] = items.has_live();
+        }
+        for (at, place) in self.table.iter().enumerate().rev() {
+            lives[place.parent as usize] |= lives[at + 1];
+        }
+        for (place, _) in self
+            .table
+            .iter()
+            .zip(&lives[1..])
+            .filter(|(_, lives)| **lives)
+        {
+            if let Key::Element(dot) = place.segment.key {
+                if self.kind(place.parent) == Kind::List {
+                    wanted.entry(place.parent).or_default().push(dot);
+                }
+            }
+        }
+        wanted
+    }
+
+    /// Whether nothing is said of a container itself.
+    pub(crate) fn is_silent(&self, number: u32) -> bool {
+        let found = self.bodies.binary_search_by_key(&number, |&(of, _)| of);
+        found.is_err()
+    }
+
+    /// Whether all that a container is in are maps.
+    pub(crate) fn is_in_maps(&self, mut number: u32) -> bool {
+        while let Some(at) = number.checked_sub(1) {
+            let TableEntry { parent, segment } = &self.table[at as usize];
+            if matches!(segment.key, Key::Element(_)) {
+                return false;
+            }
+            number = *parent;
+        }
+        true
+    }
+
+    /// What the container of this number is.
+    pub(crate) fn kind(&self, number: u32) -> Kind {
+        let place = (number as usize).checked_sub(1).map(|at| &self.table[at]);
+        place.map_or(Kind::Map, |place| place.segment.kind)
+    }
+
+    /// The dots of all elements of sequences, alive and deleted.
+    pub(crate) fn element_dots(&self) -> DotSet {
+        let mut dots = DotSet::new();
+        for items in self.bodies() {
+            items.for_each_element_run(|run| dots.insert_run(run));
+        }
+        dots
+    }
+
+    /// Drops what is empty, and the containers that are named for nothing then.
+    pub(crate) fn tidy(&mut self) {
+        self.bodies.retain(|(_, items)| !items.is_empty());
+        let mut used = vec![false; self.table.len() + 1];
+        for &(number, _) in &self.bodies {
+            used[number as usize] = true;
+        }
+        for (at, place) in self.table.iter().enumerate().rev() {
+            used[place.parent as usize] |= used[at + 1];
+        }
+        used[0] = true;
+        let mut numbers = vec![0; used.len()];
+        let kept = (0..used.len()).filter(|&number| used[number]);
+        for (new, old) in (0..).zip(kept) {
+            numbers[old] = new;
+        }
+        let mut at = 0;
+        self.table.retain_mut(|place| {
+            at += 1;
+            place.parent = numbers[place.parent as usize];
+            used[at]
+        });
+        for (number, _) in &mut self.bodies {
+            *number = numbers[*number as usize];
+        }
+    }
+}
+
+/// What a delta says of a container.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum BodyPayload {
+    Map {
+        values: Vec<MapItem<KeyString, Value>>,
+        children: Vec<MapItem<(KeyString, Kind), ()>>,
+    },
+    List(RunItems<Cells>),
+    Text(TextPayload),
+    Set(Vec<MapItem<Value, ()>>),
+    Counter(Vec<Tally>),
+    Tree(RunItems<Cells>),
+}
+
+impl BodyPayload {
+    /// Nothing about a container of this kind.
+    pub(crate) fn none(kind: Kind) -> Self {
+        match kind {
+            Kind::Map => Self::Map {
+                values: Vec::new(),
+                children: Vec::new(),
+            },
+            Kind::List => Self::List(RunItems::default()),
+            Kind::Text => Self::Text(TextPayload::default()),
+            Kind::Set => Self::Set(Vec::new()),
+            Kind::Counter => Self::Counter(Vec::new()),
+            Kind::Tree => Self::Tree(RunItems::default()),
+        }
+    }
+
+    /// What its only run hangs on, if it is one of a text or list and all that is said: where that is, this is too.
+    pub(crate) fn origin(&self) -> Option<Dot> {
+        match self {
+            Self::Text(text) if text.marks.is_empty() => text.runs.lone().first()?.parent,
+            Self::List(runs) => runs.lone().first()?.parent,
+            _ => None,
+        }
+    }
+
+    /// A copy of what [hangs on something](Self::origin).
+    pub(crate) fn lone(&self) -> Self {
+        match self {
+            Self::Text(text) => Self::Text(TextPayload {
+                runs: text.runs.item(0).into(),
+                marks: Vec::new(),
+            }),
+            Self::List(runs) => Self::List(runs.item(0).into()),
+            _ => unreachable!("only what is in a sequence hangs on something"),
+        }
+    }
+
+    /// Whether anything is alive.
+    pub(crate) fn has_live(&self) -> bool {
+        match self {
+            Self::List(runs) | Self::Tree(runs) => runs.has_live(),
+            Self::Text(text) => !text.marks.is_empty() || text.runs.has_live(),
+            Self::Map { .. } | Self::Set(_) | Self::Counter(_) => !self.is_empty(),
+        }
+    }
+
+    /// The elements of a list that are said to be there again.
+    pub(crate) fn restored_elements(&self) -> impl Iterator<Item = Dot> + '_ {
+        let runs = match self {
+            Self::List(runs) => Some(runs),
+            _ => None,
+        };
+        let cells = runs.into_iter().flat_map(RunItems::others);
+        plain(cells.filter_map(|cell| match cell {
+            Cell::Restore(again) => Some(again.of),
+            _ => None,
+        }))
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Self::Map { .. } => Kind::Map,
+            Self::List(_) => Kind::List,
+            Self::Text(_) => Kind::Text,
+            Self::Set(_) => Kind::Set,
+            Self::Counter(_) => Kind::Counter,
+            Self::Tree(_) => Kind::Tree,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        match self {
+            Self::Map { values, children } => values.is_empty() && children.is_empty(),
+            Self::List(runs) | Self::Tree(runs) => runs.is_empty(),
+            Self::Text(text) => text.runs.is_empty() && text.marks.is_empty(),
+            Self::Set(items) => items.is_empty(),
+            Self::Counter(tallies) => tallies.is_empty(),
+        }
+    }
+
+    /// The dots that are alive.
+    pub(crate) fn live(&self) -> DotSet {
+        match self {
+            Self::Map { values, children } => {
+                let mut live = LwwMap::dots_of(values);
+                live.extend(&LwwMap::dots_of(children));
+                live
+            }
+            Self::List(runs) | Self::Tree(runs) => Sequence::dots_of(runs),
+            Self::Text(text) => {
+                let mut live = Sequence::dots_of(&text.runs);
+                live.extend(&LwwMap::dots_of(&text.marks));
+                live
+            }
+            Self::Set(items) => OrSet::dots_of(items),
+            Self::Counter(tallies) => PnCounter::dots_of(tallies),
+        }
+    }
+
+    /// All dots that name something in the container, in the order of the items: those alive, and the
+    /// skeleton of a sequence.
+    pub(crate) fn for_each_run(&self, each: &mut dyn FnMut(DotRun)) {
+        let one = |start| DotRun { start, len: 1 };
+        match self {
+            Self::Map { values, children } => {
+                let (values, children) = (values.iter(), children.iter());
+                let dots = values.map(|item| item.sibling.dot);
+                dots.chain(children.map(|item| item.sibling.dot))
+                    .for_each(|dot| each(one(dot)));
+            }
+            Self::List(runs) | Self::Tree(runs) => runs.for_each_dots(each),
+            Self::Text(text) => {
+                text.runs.for_each_dots(&mut *each);
+                text.marks
+                    .iter()
+                    .for_each(|item| each(one(item.sibling.dot)));
+            }
+            Self::Set(items) => items.iter().for_each(|item| each(one(item.sibling.dot))),
+            Self::Counter(tallies) => tallies.iter().for_each(|tally| each(one(tally.dot))),
+        }
+    }
+
+    /// Those of them that are alive.
+    pub(crate) fn for_each_live(&self, each: &mut dyn FnMut(DotRun)) {
+        match self {
+            Self::List(runs) | Self::Tree(runs) => runs.live().for_each(each),
+            Self::Text(text) => {
+                text.runs.live().for_each(&mut *each);
+                let marks = text.marks.iter().map(|item| item.sibling.dot);
+                marks.for_each(|start| each(DotRun { start, len: 1 }));
+            }
+            Self::Map { .. } | Self::Set(_) | Self::Counter(_) => self.for_each_run(each),
+        }
+    }
+
+    /// The dots of the elements of a sequence, alive and deleted.
+    pub(crate) fn for_each_element_run(&self, each: impl FnMut(DotRun)) {
+        match self {
+            Self::List(runs) | Self::Tree(runs) => runs.for_each_dots(each),
+            Self::Text(text) => text.runs.for_each_dots(each),
+            Self::Map { .. } | Self::Set(_) | Self::Counter(_) => {}
+        }
+    }
+
+    /// Adds deleted elements that others hang on.
+    pub(crate) fn add_tombstones(&mut self, body: &Body, dots: &[Dot], from: &VersionVector) {
+        fn add<C: Content>(runs: &mut RunItems<C>, tombstones: Vec<RunItem<C>>) {
+            runs.change(|runs| {
+                runs.extend(tombstones);
+                ordered::sort_by_key(runs, |run| run.start);
+            });
+        }
+        match (self, body) {
+            (Self::List(runs), Body::List(list)) => add(runs, list.cells.tombstones_of(dots, from)),
+            (Self::Tree(runs), Body::Tree(tree)) => add(runs, tree.cells.tombstones_of(dots, from)),
+            (Self::Text(text), Body::Text(body)) => {
+                add(&mut text.runs, body.chars.tombstones_of(dots, from));
+            }
+            _ => {}
+        }
+    }
+
+    /// How many runs [`Self::for_each_run`] calls back with.
+    pub(crate) fn run_count(&self) -> usize {
+        match self {
+            Self::Map { values, children } => values.len() + children.len(),
+            Self::List(runs) | Self::Tree(runs) => runs.len(),
+            Self::Text(text) => text.runs.len() + text.marks.len(),
+            Self::Set(items) => items.len(),
+            Self::Counter(tallies) => tallies.len(),
+        }
+    }
+
+    /// Calls back with all dots that name something, sorted.
+    pub(crate) fn for_each_sorted_run(&self, each: &mut dyn FnMut(DotRun)) {
+        match self {
+            // They come in order of dot.
+            Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(each),
+            Self::Text(text) if text.marks.is_empty() => self.for_each_run(each),
+            _ => {
+                let mut all = Vec::with_capacity(self.run_count());
+                self.for_each_run(&mut |run| all.push(run));
+                dot::sort_dots(&mut all, |run| run.start);
+                all.into_iter().for_each(each);
+            }
+        }
+    }
+
+    pub(crate) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Timestamp> {
+        match self {
+            Self::Map { values, children } => {
+                LwwMap::max_stamp(values, of).max(LwwMap::max_stamp(children, of))
+            }
+            Self::Set(items) => OrSet::max_stamp(items, of),
+            Self::Text(text) => LwwMap::max_stamp(&text.marks, of),
+            Self::List(runs) | Self::Tree(runs) => runs.max_stamp(of),
+            Self::Counter(_) => None,
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! What is to be written of a container, wherever it lies: in a delta or in the store.
+//!
+//! The entries of a map or set, wherever they lie: in a delta or in the store.
+
+use std::borrow::Cow;
+
+use super::cell::Cells;
+use super::payload::BodyPayload;
+use super::text::TextPayload;
+use super::Body;
+use crate::causal::DotStore;
+use crate::model::{DotRun, Interval, Kind, MarkSpan, Minute, ReplicaId, Value};
+use crate::sequence::{Chars, Content, PackedRuns, Piece, RunHeader, RunItems, RunLink, RunSink};
+use crate::sequence::{RunStructure, Sequence, TableBuilder};
+use crate::types::{EntryRef, LwwMap, MapItem, Tally};
+use crate::util::{KeyPrefix, KeyString};
+
+/// What a delta says of a container, without a copy of what it says it of.
+pub(crate) enum PayloadView<'a> {
+    Map {
+        values: EntriesView<'a, KeyString, Value>,
+        children: EntriesView<'a, (KeyString, Kind), ()>,
+    },
+    List(RunsView<'a, Cells>),
+    Text {
+        runs: RunsView<'a, Chars>,
+        marks: EntriesView<'a, MarkSpan, Value>,
+    },
+    Set(EntriesView<'a, Value, ()>),
+    Counter(Cow<'a, [Tally]>),
+    Tree(RunsView<'a, Cells>),
+}
+
+/// The runs of a sequence, in order of dot.
+pub(crate) enum RunsView<'a, C: Content> {
+    /// At most one, of one piece, and what that holds if it is alive.
+    Lone(Option<(RunLink, Option<&'a C>)>),
+    /// With what is alive of them.
+    Many(&'a RunStructure, &'a C),
+    Dense(&'a PackedRuns, &'a C),
+    /// All of a sequence that is in the interval, which is all.
+    Stored(&'a Sequence<C>, Interval<'a>),
+}
+
+impl<'a, C: Content> From<&'a RunItems<C>> for RunsView<'a, C> {
+    fn from(runs: &'a RunItems<C>) -> Self {
+        match runs.many() {
+            Some(table) => Self::Many(table.frame(), table.content()),
+            None => Self::Lone(runs.lone().first().map(|run| (run.link(), run.lone()))),
+        }
+    }
+}
+
+impl<C: Content> From<&RunsView<'_, C>> for RunItems<C> {
+    fn from(runs: &RunsView<'_, C>) -> Self {
+        let mut table = TableBuilder::with_capacity(1);
+        runs.give(&mut table);
+        Self::from(table.finish())
+    }
+}
+
+impl<C: Content> RunsView<'_, C> {
+    /// Calls back with the dots of each.
+    pub(super) fn for_each_dots(&self, mut each: impl FnMut(DotRun)) {
+        match self {
+            Self::Lone(run) => run.iter().for_each(|(run, _)| each(run.dots)),
+            Self::Many(runs, _) => runs.heads().iter().for_each(|head| each(head.dots())),
+            Self::Dense(runs, _) => runs.each(|run| each(run.dots)),
+            Self::Stored(sequence, _) => sequence.known_runs().for_each(each),
+        }
+    }
+
+    /// Whether there are so many at least.
+    fn has(&self, count: usize) -> bool {
+        match self {
+            Self::Lone(run) => run.iter().len() >= count,
+            Self::Many(runs, _) => runs.heads().len() >= count,
+            Self::Dense(runs, _) => runs.has(count),
+            Self::Stored(sequence, _) => sequence.has_runs(count),
+        }
+    }
+
+    /// When the first was inserted.
+    pub(crate) fn first_minute(&self) -> Option<Minute> {
+        match self {
+            Self::Lone(run) => run.map(|(run, _)| run.minute),
+            Self::Many(runs, _) => runs.heads().iter().map(|head| head.minute).min(),
+            Self::Dense(runs, _) => {
+                let mut first: Option<Minute> = None;
+                runs.each(|run| {
+                    first = Some(first.map_or(run.minute, |first| first.min(run.minute)));
+                });
+                first
+            }
+            Self::Stored(sequence, _) => sequence.first_minute(),
+        }
+    }
+
+    /// Calls back with all replicas that they name, more than once.
+    pub(crate) fn for_each_replica(&self, mut each: impl FnMut(ReplicaId)) {
+        match self {
+            Self::Lone(run) => {
+                let dots = run.iter();
+                let dots = dots.flat_map(|(run, _)| [Some(run.dots.start), run.parent]);
+                dots.flatten().for_each(|dot| each(dot.replica));
+            }
+            Self::Many(runs, _) => {
+                let heads = runs.heads();
+                for head in heads {
+                    each(head.start.replica);
+                }
+                let parents = heads.iter().filter_map(RunHeader::parent);
+                parents.for_each(|parent| each(parent.replica));
+            }
+            // What hangs on what is all there.
+            Self::Dense(runs, _) => runs.each(|run| each(run.dots.start.replica)),
+            Self::Stored(sequence, _) => sequence.replicas().for_each(each),
+        }
+    }
+
+    /// Calls back with all that is alive.
+    pub(crate) fn for_each_content(&self, each: impl FnMut(&C)) {
+        match self {
+            Self::Lone(run) => run
+                .and_then(|(_, content)| content)
+                .into_iter()
+                .for_each(each),
+            Self::Many(_, content) | Self::Dense(_, content) => {
+                std::iter::once(*content).for_each(each);
+            }
+            Self::Stored(sequence, _) => sequence.all_contents().for_each(each),
+        }
+    }
+
+    /// Gives them out.
+    pub(crate) fn give(&self, sink: &mut dyn RunSink<C>) {
+        match self {
+            Self::Lone(None) => sink.content(&[]),
+            Self::Lone(Some((run, content))) => {
+                let len = run.dots.len;
+                sink.run(run, &[Piece::new(len, content.is_some())], 0);
+                let view = content.map(|all| all.view(0..len as usize));
+                sink.content(view.as_slice());
+            }
+            Self::Many(runs, content) => runs.give(*content, sink),
+            Self::Dense(runs, content) => runs.give(*content, sink),
+            Self::Stored(sequence, all) => sequence.give(*all, sink),
+        }
+    }
+}
+
+impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
+    fn from(items: &'a BodyPayload) -> Self {
+        match items {
+            BodyPayload::Map { values, children } => Self::Map {
+                values: EntriesView::Items(values),
+                children: EntriesView::Items(children),
+            },
+            BodyPayload::List(runs) => Self::List(runs.into()),
+            BodyPayload::Text(TextPayload { runs, marks }) => Self::Text {
+                runs: runs.into(),
+                marks: EntriesView::Items(marks),
+            },
+            BodyPayload::Set(items) => Self::Set(EntriesView::Items(items)),
+            BodyPayload::Counter(tallies) => Self::Counter(Cow::Borrowed(tallies)),
+            BodyPayload::Tree(runs) => Self::Tree(runs.into()),
+        }
+    }
+}
+
+impl Body {
+    /// Whether all of it is surely in an interval. Where containers are many they are maps and short texts, and only of those
+    /// it is found out.
+    pub(crate) fn is_in(&self, interval: Interval<'_>) -> bool {
+        match self {
+            Self::Map(map) => map.values.is_in(interval) && map.children.is_in(interval),
+            Self::Text(text) => matches!(text.runs_in(interval), Some((_, true))),
+            _ => false,
+        }
+    }
+
+    /// All of it.
+    pub(crate) fn payload<'a>(&'a self, all: Interval<'a>) -> PayloadView<'a> {
+        match self {
+            Self::Map(map) => PayloadView::Map {
+                values: EntriesView::Stored(&map.values),
+                children: EntriesView::Stored(&map.children),
+            },
+            Self::List(list) => PayloadView::List(RunsView::Stored(&list.cells, all)),
+            Self::Text(text) => match text.runs() {
+                Some(runs) => PayloadView::Text {
+                    runs,
+                    marks: EntriesView::Items(&[]),
+                },
+                None => PayloadView::Text {
+                    runs: RunsView::Stored(&text.chars, all),
+                    marks: EntriesView::Stored(&text.marks),
+                },
+            },
+            Self::Set(set) => PayloadView::Set(EntriesView::Stored(set.elements())),
+            Self::Counter(counter) => PayloadView::Counter(Cow::Owned(counter.collect(all))),
+            Self::Tree(tree) => PayloadView::Tree(RunsView::Stored(&tree.cells, all)),
+        }
+    }
+}
+
+impl PayloadView<'_> {
+    /// Whether it says so many things at least.
+    pub(crate) fn has(&self, count: usize) -> bool {
+        match self {
+            Self::Map { values, children } => values.len() + children.len() >= count,
+            Self::List(runs) | Self::Tree(runs) => runs.has(count),
+            Self::Text { runs, marks } => runs.has(count) || marks.len() >= count,
+            Self::Set(items) => items.len() >= count,
+            Self::Counter(tallies) => tallies.len() >= count,
+        }
+    }
+}
+
+/// Entries in order of key and dot.
+pub(crate) enum EntriesView<'a, K, V> {
+    Items(&'a [MapItem<K, V>]),
+    /// All of a map.
+    Stored(&'a LwwMap<K, V>),
+    /// Some of a map.
+    Listed(&'a [EntryRef<'a, K, V>]),
+}
+
+impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Items(items) => items.len(),
+            Self::Stored(map) => map.live_len(),
+            Self::Listed(entries) => entries.len(),
+        }
+    }
+
+    /// Calls back with each, in order.
+    #[inline]
+    pub(crate) fn for_each(&self, mut each: impl FnMut(EntryRef<'a, K, V>)) {
+        // In a browser one function for all that is done with them is less to load.
+        #[cfg(target_arch = "wasm32")]
+        let each: &mut dyn FnMut(EntryRef<'a, K, V>) = &mut each;
+        #[cfg(not(target_arch = "wasm32"))]
+        let each = &mut each;
+        self.give(each);
+    }
+
+    fn give<F: FnMut(EntryRef<'a, K, V>) + ?Sized>(&self, each: &mut F) {
+        match *self {
+            Self::Items(items) => items.iter().for_each(|item| each(EntryRef::from(item))),
+            Self::Stored(map) => map.iter().for_each(|(key, register)| {
+                let siblings = register.siblings().iter();
+                siblings.for_each(|sibling| each(EntryRef::new(key, sibling)));
+            }),
+            Self::Listed(entries) => entries.iter().for_each(|entry| each(*entry)),
+        }
+    }
+
+    /// The minute of the first that was written.
+    pub(crate) fn first_minute(&self) -> Option<Minute> {
+        let mut first = None;
+        match self {
+            // In a browser what is loaded counts more than what is computed.
+            Self::Stored(map) if !cfg!(target_arch = "wasm32") => first = map.first_stamp(),
+            _ => self.for_each(|entry| {
+                first = Some(first.map_or(entry.stamp, |first| entry.stamp.min(first)));
+            }),
+        }
+        first.map(Minute::from)
+    }
+}

@@ -1,0 +1,426 @@
+//! Which node of a tree is where: made out of its cells, and kept right when a few of them change.
+//!
+//! The nodes under one, in order, in one piece that grows at both ends.
+
+use std::cmp::Ordering;
+
+use super::TreeBody;
+use crate::container::cell::Cell;
+use crate::container::event::Touched;
+use crate::model::{Dot, Timestamp};
+use crate::util::ordered::{BTreeMap, BTreeSet};
+use crate::util::{chunked_vec, ordered};
+
+/// Of more nodes than these, and than that part of all, it is quicker to make out all; fewer in debug builds, so that small tests
+/// do both.
+const FEW: usize = if cfg!(debug_assertions) { 3 } else { 16 };
+
+const PART: usize = 32;
+
+/// So many siblings are looked at one by one.
+const NEAR: usize = if cfg!(debug_assertions) { 2 } else { 32 };
+
+/// Which node is where.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Hierarchy {
+    spots: BTreeMap<Dot, NodePosition>,
+    children: BTreeMap<Option<Dot>, ChildList>,
+    /// The nodes of cycles that a place would have closed, and those above them: a move of one may change what gives way. That of
+    /// another cannot, as each such cycle is still there.
+    contested: BTreeSet<Dot>,
+    /// Nodes that are at the top as what they were put under is gone, and what that is: if it came back, they would be under it.
+    waiting: BTreeMap<Dot, Dot>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct NodePosition {
+    under: Option<Dot>,
+    /// The cell that says so, and in which order; a node that was kept has none.
+    cell: Option<Dot>,
+}
+
+impl Hierarchy {
+    /// Whether each node is where it was put last.
+    pub(crate) fn has_no_overridden_moves(&self) -> bool {
+        self.contested.is_empty() && self.waiting.is_empty()
+    }
+
+    /// What a node was put under, if that is gone.
+    pub(crate) fn awaited_by(&self, node: Dot) -> Option<Dot> {
+        self.waiting.get(&node).copied()
+    }
+
+    /// Whether the node is in the tree.
+    pub(crate) fn has(&self, node: Dot) -> bool {
+        self.spots.contains_key(&node)
+    }
+
+    /// What the node is under; `None` at the top.
+    pub(crate) fn parent(&self, node: Dot) -> Option<Dot> {
+        self.spots.get(&node)?.under
+    }
+
+    /// The cell that says where a node is; one that is only kept has none.
+    pub(crate) fn cell_of(&self, node: Dot) -> Option<Dot> {
+        self.spots.get(&node)?.cell
+    }
+
+    /// The nodes under one, or at the top, in order.
+    pub(crate) fn children(&self, under: Option<Dot>) -> &[Dot] {
+        self.children.get(&under).map_or(&[], ChildList::as_slice)
+    }
+
+    /// A node and all under it, parents first.
+    pub(crate) fn subtree(&self, node: Dot) -> Vec<Dot> {
+        let mut all = vec![node];
+        let mut next = 0;
+        while next < all.len() {
+            all.extend(self.children(Some(all[next])));
+            next += 1;
+        }
+        all
+    }
+
+    /// Whether `node` is `above` or somewhere under it.
+    pub(crate) fn is_within(&self, node: Option<Dot>, above: Dot) -> bool {
+        if self.children(Some(above)).is_empty() {
+            return node == Some(above);
+        }
+        let mut at = node;
+        while let Some(node) = at {
+            if node == above {
+                return true;
+            }
+            at = self.parent(node);
+        }
+        false
+    }
+
+    /// What a node is under that was put under this one, which may be gone.
+    fn under(&mut self, node: Dot, put: Option<Dot>) -> Option<Dot> {
+        let there = put.filter(|&put| self.has(put));
+        match put {
+            Some(gone) if there.is_none() => self.waiting.insert(node, gone),
+            _ => self.waiting.remove(&node),
+        };
+        there
+    }
+
+    fn insert(&mut self, node: Dot, spot: NodePosition, index: usize) {
+        self.spots.insert(node, spot);
+        self.children
+            .entry(spot.under)
+            .or_default()
+            .insert(index, node);
+    }
+
+    /// Takes out a node that is at `index` of its siblings.
+    fn take(&mut self, node: Dot, index: usize) {
+        if let Some(spot) = self.spots.remove(&node) {
+            let siblings = self.children.get_mut(&spot.under);
+            siblings.expect("it is among them").remove(index);
+        }
+    }
+}
+
+/// For each node that is not at the top one that it is somewhere under; the ways up get shorter as
+/// they are walked, so that a walk takes O(log n) on the whole.
+#[derive(Default)]
+struct Roots(BTreeMap<Dot, Dot>);
+
+impl Roots {
+    /// The node at the top that a node is under, or is.
+    fn of(&mut self, node: Dot) -> Dot {
+        let mut root = node;
+        while let Some(&above) = self.0.get(&root) {
+            root = above;
+        }
+        let mut at = node;
+        while at != root {
+            let above = self.0.insert(at, root);
+            at = above.expect("the walk up came this way");
+        }
+        root
+    }
+}
+
+impl TreeBody {
+    /// O(n log n).
+    pub(super) fn compute(&self) -> Hierarchy {
+        let mut shape = Hierarchy::default();
+        // Moves count before what made a node once more, and that before what made it first.
+        let mut edges: Vec<(u8, Timestamp, Dot, Dot, Option<Dot>)> = Vec::new();
+        let nowhere = NodePosition {
+            under: None,
+            cell: None,
+        };
+        for (dot, cell) in self.living() {
+            let node = cell.about().unwrap_or(dot);
+            let (rank, stamp) = match cell {
+                Cell::Place(moved) => (2, moved.stamp),
+                _ => (u8::from(node != dot), Timestamp::default()),
+            };
+            if cell.made().is_some() {
+                shape.spots.insert(node, nowhere);
+            }
+            edges.push((rank, stamp, dot, node, cell.under()));
+        }
+        let kept = self.inside.iter().map(|&node| (node, nowhere));
+        shape.spots.extend(kept);
+        edges.retain(|(_, _, _, node, _)| shape.has(*node));
+        ordered::sort_unstable_by_key(&mut edges, |&(rank, stamp, cell, ..)| {
+            std::cmp::Reverse((rank, stamp, cell))
+        });
+        let (mut roots, mut refused) = (Roots::default(), Vec::new());
+        for (_, _, cell, node, under) in edges {
+            if shape.spots[&node].cell.is_some() {
+                continue;
+            }
+            let under = shape.under(node, under);
+            // It is at the top as yet: whatever is in it has it as its root.
+            if under.is_some_and(|under| roots.of(under) == node) {
+                refused.push(under);
+                continue;
+            }
+            if let Some(under) = under {
+                roots.0.insert(node, under);
+            }
+            let cell = Some(cell);
+            shape.spots.insert(node, NodePosition { under, cell });
+        }
+        for mut at in refused {
+            while let Some(node) = at.filter(|&node| shape.contested.insert(node)) {
+                at = shape.parent(node);
+            }
+        }
+        for (dot, cell) in self.living() {
+            let node = cell.about().unwrap_or(dot);
+            let spot = shape.spots.get(&node).filter(|spot| spot.cell == Some(dot));
+            if let Some(&NodePosition { under, .. }) = spot {
+                shape.children.entry(under).or_default().push(node);
+            }
+        }
+        let kept = shape.spots.iter().filter(|(_, spot)| spot.cell.is_none());
+        let kept: Vec<Dot> = kept.map(|(&node, _)| node).collect();
+        shape.children.entry(None).or_default().extend(kept);
+        shape
+    }
+
+    /// Keeps the shape right, if it is known, when these nodes have other cells than before; `index` is that of a lone one among its
+    /// siblings, where that is known. O(log n + depth + siblings) each; where more depends on them, all is made out when the tree
+    /// is read next.
+    pub(super) fn settle(&mut self, nodes: &Touched<Dot>, index: Option<usize>) {
+        if let Some(mut shape) = self.shape.take() {
+            let is_little = nodes.len() <= FEW + shape.spots.len() / PART;
+            let is_contested = nodes.iter().any(|node| shape.contested.contains(node));
+            if is_little && !is_contested && self.settle_in(&mut shape, nodes, index) {
+                self.shape = shape.into();
+                return;
+            }
+        }
+        self.rebuild_count = self.rebuild_count.wrapping_add(1);
+    }
+
+    /// `false` if it is not sure that all is right then.
+    fn settle_in(&self, shape: &mut Hierarchy, nodes: &Touched<Dot>, index: Option<usize>) -> bool {
+        let is_present = |node: &&Dot| self.inside.contains(node) || self.is_alive(**node);
+        for &node in nodes.iter().filter(|node| !is_present(node)) {
+            // What was under it and stays would be at the top.
+            let inside = shape.children(Some(node));
+            if !inside.iter().all(|child| nodes.contains(child)) {
+                return false;
+            }
+            self.take_out(shape, node);
+            shape.waiting.remove(&node);
+        }
+        let mut there = nodes.iter().filter(is_present);
+        if !there.all(|&node| self.put(shape, node, index)) {
+            return false;
+        }
+        for &node in nodes.iter().filter(|node| !is_present(node)) {
+            shape.children.remove(&Some(node));
+        }
+        true
+    }
+
+    /// Puts a node where its cells say. `false` if others may have to be put elsewhere then.
+    fn put(&self, shape: &mut Hierarchy, node: Dot, index: Option<usize>) -> bool {
+        if !shape.has(node) && shape.waiting.values().any(|&gone| gone == node) {
+            return false;
+        }
+        let cell = self.places.last_of(node).or_else(|| self.made(node).last());
+        let under = cell.and_then(|cell| self.cell(cell)?.under());
+        let under = shape.under(node, under);
+        if shape.is_within(under, node) {
+            return false;
+        }
+        self.take_out(shape, node);
+        let siblings = shape.children(under);
+        let cell_of = |at: usize| shape.spots[&siblings[at]].cell;
+        let index = match index {
+            // Those that are kept come last, whatever is put after them.
+            Some(mut index) if cell.is_some() => {
+                while index > 0 && cell_of(index - 1).is_none() {
+                    index -= 1;
+                }
+                index
+            }
+            _ => self.index_of(shape, siblings, (node, cell), siblings.len()),
+        };
+        shape.insert(node, NodePosition { under, cell }, index);
+        true
+    }
+
+    /// Where a node belongs that this cell speaks of, and where it is if it is there; it is looked for at `guess` first. O(log² n).
+    fn index_of(
+        &self,
+        shape: &Hierarchy,
+        siblings: &[Dot],
+        (node, cell): (Dot, Option<Dot>),
+        guess: usize,
+    ) -> usize {
+        chunked_vec::count_before(siblings.len(), guess, |at| {
+            match (shape.spots[&siblings[at]].cell, cell) {
+                (Some(other), Some(cell)) => {
+                    self.cells.compare(other, cell) == Some(Ordering::Less)
+                }
+                (None, None) => siblings[at] < node,
+                (other, _) => other.is_some(),
+            }
+        })
+    }
+
+    fn take_out(&self, shape: &mut Hierarchy, node: Dot) {
+        let Some(&NodePosition { under, cell }) = shape.spots.get(&node) else {
+            return;
+        };
+        let siblings = shape.children(under);
+        // To look at a few is quicker than to compare cells.
+        let first = siblings.iter().take(NEAR).position(|&other| other == node);
+        let index = first.unwrap_or_else(|| self.index_of(shape, siblings, (node, cell), NEAR));
+        debug_assert_eq!(siblings.get(index), Some(&node));
+        shape.take(node, index);
+    }
+
+    /// Checks that the shape was kept as it would be made out.
+    #[cfg(any(test, debug_assertions))]
+    pub(super) fn assert_shape(&self) {
+        let (kept, fresh) = (self.shape(), self.compute());
+        assert_eq!(
+            kept.children
+                .iter()
+                .map(|(under, siblings)| (under, siblings.as_slice()))
+                .filter(|(_, siblings)| !siblings.is_empty())
+                .collect::<Vec<_>>(),
+            fresh
+                .children
+                .iter()
+                .map(|(under, siblings)| (under, siblings.as_slice()))
+                .filter(|(_, siblings)| !siblings.is_empty())
+                .collect::<Vec<_>>(),
+            "the shape is kept right"
+        );
+        assert_eq!(kept.contested, fresh.contested);
+        let mut found = 0;
+        let mut open = vec![None];
+        while let Some(under) = open.pop() {
+            for &child in fresh.children(under) {
+                found += 1;
+                open.push(Some(child));
+            }
+        }
+        assert_eq!(found, fresh.spots.len(), "every node is found from the top");
+    }
+}
+
+/// Inserting and removing moves what is before the place or what is after it, whichever is less: many put what is new first. In a
+/// browser, where what is loaded counts more than what is computed, always the latter.
+#[derive(Clone, Default, Debug)]
+pub(super) struct ChildList {
+    /// Behind some room.
+    nodes: Vec<Dot>,
+    room: usize,
+}
+
+impl ChildList {
+    pub(super) fn as_slice(&self) -> &[Dot] {
+        &self.nodes[self.room..]
+    }
+
+    pub(super) fn push(&mut self, node: Dot) {
+        self.nodes.push(node);
+    }
+
+    pub(super) fn insert(&mut self, index: usize, node: Dot) {
+        let len = self.as_slice().len();
+        if index >= len.div_ceil(2) {
+            return self.nodes.insert(self.room + index, node);
+        }
+        if self.room == 0 {
+            // As much as there is, so that this is seldom.
+            self.nodes.extend_from_within(..);
+            self.room = len;
+        }
+        self.room -= 1;
+        let first = self.room;
+        self.nodes.copy_within(first + 1..=first + index, first);
+        self.nodes[first + index] = node;
+    }
+
+    pub(super) fn remove(&mut self, index: usize) {
+        let first = self.room;
+        if index >= self.as_slice().len() / 2 {
+            self.nodes.remove(first + index);
+            return;
+        }
+        self.nodes.copy_within(first..first + index, first + 1);
+        self.room += 1;
+        // What many were under may never have as many again.
+        if self.room > 2 * self.as_slice().len() + ROOM {
+            self.nodes.drain(..self.room);
+            self.nodes.shrink_to_fit();
+            self.room = 0;
+        }
+    }
+}
+
+/// Room that is never given back.
+const ROOM: usize = if cfg!(debug_assertions) { 4 } else { 64 };
+
+impl Extend<Dot> for ChildList {
+    fn extend<I: IntoIterator<Item = Dot>>(&mut self, nodes: I) {
+        self.nodes.extend(nodes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::ReplicaId;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn are_a_vector(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
+            let (mut siblings, mut model) = (ChildList::default(), Vec::new());
+            for (seq, (at, what)) in (1..).zip(steps) {
+                let node = Dot::new(ReplicaId::new(1), seq);
+                // Mostly at one of the ends.
+                let at = at.index(3 * model.len() + 1).saturating_sub(model.len()).min(model.len());
+                if what > 0 {
+                    siblings.insert(at, node);
+                    model.insert(at, node);
+                } else if at < model.len() {
+                    siblings.remove(at);
+                    model.remove(at);
+                }
+                prop_assert_eq!(siblings.as_slice(), &model);
+                prop_assert!(siblings.nodes.len() <= 4 * model.len() + 2 * ROOM);
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! What was there under another name before: replaced, or deleted and brought back by an undo.
+
+use super::Doc;
+use crate::container::{Body, Cells};
+use crate::model::{Dot, DotRun, DotSet, Interval, VersionVector};
+use crate::replica::Replicated;
+use crate::sequence::Sequence;
+use crate::state::DocState;
+
+impl Doc {
+    /// Whether anything was ever erased, here or elsewhere; O(1). If not, no delta of it [erases](crate::Delta::erases).
+    pub fn has_erasures(&self) -> bool {
+        self.inner.store().has_erasures()
+    }
+
+    /// What was erased after a version, and what that had been before, as far as is remembered.
+    pub(crate) fn erased_since(&self, from: &VersionVector) -> DotSet {
+        let (mut erased, to) = (DotSet::new(), self.version());
+        let records = self.inner.store().erased(Interval { from, to });
+        for &run in records.iter().flat_map(|(_, runs)| runs) {
+            erased.extend(&self.inner.with_aliases(&[run]));
+        }
+        erased
+    }
+
+    /// Whether what has this dot is there.
+    pub(crate) fn is_alive(&self, dot: Dot) -> bool {
+        let home = self.inner.store().body_of_dot(dot);
+        home.is_some_and(|body| !body.alive_of(&[dot].into_iter().collect()).is_empty())
+    }
+
+    /// Calls back with elements that were deleted and came back after `since`, and with what the first of them is called now,
+    /// as far as is remembered.
+    pub(crate) fn for_each_restored(
+        &self,
+        since: &VersionVector,
+        mut each: impl FnMut(DotRun, Dot),
+    ) {
+        let state = self.inner.store();
+        for (replica, last) in self.version().difference(since) {
+            let seen = since.get(replica);
+            let (start, len) = (Dot::new(replica, seen + 1), last - seen);
+            let removals = self.inner.removals();
+            removals.each_of(DotRun { start, len }, &mut |by, _, old| {
+                // A place replaces those before, whoever moved the element.
+                let is_element = |cells: &Sequence<Cells>| {
+                    let cell = cells.cell(by);
+                    cell.is_some_and(|cell| cell.place().is_none())
+                };
+                let is_back = match state.body_of_dot(by) {
+                    Some(Body::Text(text)) => text.chars.knows(by),
+                    Some(Body::List(list)) => is_element(&list.cells),
+                    Some(Body::Tree(tree)) => is_element(&tree.cells),
+                    _ => false,
+                };
+                if is_back {
+                    each(old, by);
+                }
+                true
+            });
+        }
+    }
+}
+
+impl Replicated<DocState> {
+    /// The dots and what they replaced, or were before they came back, as far as is remembered.
+    pub(crate) fn with_aliases(&self, runs: &[DotRun]) -> DotSet {
+        let is_element = |dot| self.store().is_element(dot);
+        self.removals().with_aliases(runs, is_element)
+    }
+}

@@ -1,0 +1,552 @@
+//! What happened since a version: who did what, and when.
+//!
+//! One thing that happened since a version.
+
+use super::read::{Item, NodeRef};
+use super::Doc;
+use crate::causal::{DotStore, Removal};
+use crate::container::{Body, DeletedItem, Element, LazyText, MapBody, MoveOp, RunsView};
+use crate::model::VersionVector;
+use crate::model::{Dot, DotRun, DotSet, Interval, Minute, Path, ReplicaId, Timestamp, Value};
+use crate::sequence::Extent;
+use crate::state::{ContainerId, DocState, ROOT};
+use crate::types::MapItem;
+use crate::util::ordered;
+use crate::util::ordered::BTreeMap;
+
+/// What happened to a document since a version, as far as its present state tells: what was written
+/// and overwritten since, or inserted and deleted, is not in it.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ChangesSince {
+    /// Whether all deletions are in it. They are remembered for a while only, and not saved; an erasure forgets the names of
+    /// what went before it.
+    pub complete: bool,
+    /// The containers in which something happened, in the order of their paths.
+    pub containers: Vec<(Path, Vec<Difference>)>,
+}
+
+impl Doc {
+    /// What happened since `since`, a version that this copy has held: who inserted, deleted and set
+    /// what, and when. It is the view of "what happened while I was away".
+    ///
+    /// O(replicas + what is new, and a logarithm for each piece).
+    ///
+    /// ```
+    /// use driftwood_crdt::{Difference, Doc, ReplicaId};
+    /// let (mut ann, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+    /// let mut edit = ann.edit(60_000);
+    /// edit.text("body").insert(0, "Pack the tent")?;
+    /// ben.merge(&edit.commit())?;
+    /// let left = ann.version().clone(); // Ann closes her laptop
+    ///
+    /// let mut edit = ben.edit(120_000);
+    /// edit.text("body").insert(9, "big ")?;
+    /// ann.merge(&edit.commit())?;
+    /// let news = ann.changes_since(&left);
+    /// let (path, what) = &news.containers[0];
+    /// assert_eq!(path.to_string(), "body");
+    /// assert!(matches!(&what[0], Difference::TextInserted { text, by, .. }
+    ///     if text == "big " && *by == ben.replica()));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn changes_since(&self, since: &VersionVector) -> ChangesSince {
+        let removals = self.inner.removals_since(since);
+        let state = self.inner.store();
+        let interval = Interval {
+            from: since,
+            to: self.version(),
+        };
+        let mut found: BTreeMap<ContainerId, Vec<Difference>> = BTreeMap::new();
+        for id in state.containers_in(interval) {
+            let differences = state.new_in(id, interval);
+            found.entry(id).or_default().extend(differences);
+        }
+        let mut counted = DotSet::new();
+        for (by, removal) in removals.iter().flatten() {
+            state.gone_by((*by, removal), since, &mut counted, &mut found);
+        }
+        self.gone_after_writes(removals.iter().flatten(), since, &mut found);
+        found.remove(&ROOT);
+        let mut containers: Vec<(Path, Vec<Difference>)> = found
+            .into_iter()
+            .filter(|(_, differences)| !differences.is_empty())
+            .map(|(id, differences)| (state.containers.path(id), differences))
+            .collect();
+        ordered::sort_by(&mut containers, |(a, _), (b, _)| a.cmp(b));
+        let is_forgotten = |run: &DotRun| {
+            state
+                .recent_deletes
+                .forgotten
+                .is_some_and(|dot| run.contains(dot))
+        };
+        let mut gone = removals
+            .iter()
+            .flatten()
+            .flat_map(|(_, removal)| &removal.runs);
+        ChangesSince {
+            complete: removals.is_some()
+                && since.includes(&self.recalled)
+                && !gone.any(is_forgotten),
+            containers,
+        }
+    }
+
+    /// What was there at `since`, was written over, and only then deleted: it went with what had come in its place.
+    fn gone_after_writes<'a>(
+        &self,
+        removals: impl Iterator<Item = (&'a Dot, &'a Removal)>,
+        since: &VersionVector,
+        found: &mut BTreeMap<ContainerId, Vec<Difference>>,
+    ) {
+        let state = self.inner.store();
+        let runs = removals.flat_map(|(by, removal)| {
+            removal
+                .runs
+                .iter()
+                .map(move |run| (by, removal.minute, run))
+        });
+        for (by, minute, run) in runs {
+            for (start, id, what) in state.recent_deletes.of(*run) {
+                let was_there = |dot| since.contains(dot);
+                if was_there(start) {
+                    continue;
+                }
+                let former = self.inner.with_aliases(&[DotRun { start, len: 1 }]);
+                if former.dots().any(was_there) {
+                    let gone = state.gone_name(id, what, by.replica, minute);
+                    tell(gone, found.entry(id).or_default());
+                }
+            }
+        }
+    }
+}
+
+/// A key with several values departs once.
+fn tell(gone: Option<Difference>, of_container: &mut Vec<Difference>) {
+    if gone
+        .as_ref()
+        .is_some_and(|gone| !of_container.contains(gone))
+    {
+        of_container.extend(gone);
+    }
+}
+
+impl DocState {
+    /// What is alive in a container and new.
+    fn new_in(&self, id: ContainerId, interval: Interval<'_>) -> Vec<Difference> {
+        match &self.get(id).body {
+            Body::Map(map) => self.new_keys(id, map, interval),
+            Body::Text(text) => new_in_text(text, interval),
+            Body::Set(set) => {
+                let new = set.collect(interval).into_iter();
+                let new = new.map(|MapItem { key, sibling }| Difference::Added {
+                    value: key,
+                    by: sibling.dot.replica,
+                    stamp: sibling.stamp,
+                });
+                new.collect()
+            }
+            Body::Counter(counter) => {
+                let new = counter.collect(interval).into_iter();
+                let new = new.map(|tally| Difference::Counted {
+                    by: tally.dot.replica,
+                    minute: tally.minute,
+                });
+                new.collect()
+            }
+            Body::List(list) => {
+                let cells = list.cells.collect(interval);
+                let new = cells.inserted_cells();
+                let new = new.filter_map(|(minute, (dot, cell))| {
+                    let by = dot.replica;
+                    if let Some(moved) = cell.place() {
+                        return Some(Difference::Moved {
+                            index: list.cells.offset_of(dot)?.chars,
+                            by,
+                            stamp: moved.stamp,
+                        });
+                    }
+                    Some(Difference::Inserted {
+                        index: list.index_of(cell.about().unwrap_or(dot))?,
+                        item: Element::of(cell)?.into(),
+                        by,
+                        minute,
+                    })
+                });
+                new.collect()
+            }
+            Body::Tree(tree) => {
+                let cells = tree.cells.collect(interval);
+                let new = cells.inserted_cells();
+                let new = new.filter_map(|(minute, (dot, cell))| {
+                    let by = dot.replica;
+                    let node = cell.about().unwrap_or(dot);
+                    if let Some(&MoveOp { stamp, .. }) = cell.place() {
+                        let is_present = tree.shape().has(node);
+                        return is_present.then_some(Difference::NodeMoved { node, by, stamp });
+                    }
+                    Some(Difference::NodeCreated { node, by, minute })
+                });
+                new.collect()
+            }
+        }
+    }
+
+    fn new_keys(&self, id: ContainerId, map: &MapBody, interval: Interval<'_>) -> Vec<Difference> {
+        let shown = |key: &str, item: &Item| {
+            let node = NodeRef::at_id(self, Some(id));
+            node.as_map().get(key).as_ref() == Some(item)
+        };
+        let values = map.values.collect(interval).into_iter();
+        let values = values.map(|MapItem { key, sibling }| {
+            (key, Item::Value(sibling.value), sibling.dot, sibling.stamp)
+        });
+        let children = map.children.collect(interval).into_iter();
+        let children = children.map(
+            |MapItem {
+                 key: (key, kind),
+                 sibling,
+             }| { (key, Item::Container(kind), sibling.dot, sibling.stamp) },
+        );
+        let new = values.chain(children);
+        new.map(|(key, item, dot, stamp)| Difference::Set {
+            shown: shown(&key, &item),
+            key: String::from(&key),
+            item,
+            by: dot.replica,
+            stamp,
+        })
+        .collect()
+    }
+
+    /// What one change removed of what was there at `since`.
+    fn gone_by(
+        &self,
+        (by, removal): (Dot, &Removal),
+        since: &VersionVector,
+        counted: &mut DotSet,
+        found: &mut BTreeMap<ContainerId, Vec<Difference>>,
+    ) {
+        // An element that removed something is that which came again, and was gone before.
+        let record_restored = self.is_element(by);
+        let (by, minute) = (by.replica, removal.minute);
+        for run in &removal.runs {
+            let seen = since.get(run.start.replica);
+            let Some(len) = (seen + 1).checked_sub(run.start.seq).filter(|&len| len > 0) else {
+                continue;
+            };
+            let run = DotRun {
+                len: run.len.min(len),
+                ..*run
+            };
+            let mut event = DotSet::new();
+            for (dot, id, what) in self.recent_deletes.of(run) {
+                event.insert(dot);
+                if let DeletedItem::Moved(start) = *what {
+                    // A place that was there then is told for itself.
+                    let list = NodeRef::at_id(self, Some(id)).as_list();
+                    if !since.contains(start) && list.index_of(dot).is_none() {
+                        let gone = self.gone_elements(id, DotRun { start, len: 1 }, by, minute);
+                        found.entry(id).or_default().extend(gone);
+                    }
+                    continue;
+                }
+                let gone = self.gone_name(id, what, by, minute);
+                tell(gone, found.entry(id).or_default());
+                debug_assert!(run.contains(dot), "only what was asked for is found");
+            }
+            if record_restored {
+                continue;
+            }
+            // Several may have deleted the same.
+            let rest: DotSet = [run].into_iter().collect();
+            let rest = rest.difference(&event).difference(counted);
+            counted.extend(&rest);
+            for (part, id) in rest.runs().flat_map(|run| self.dot_index.of(run)) {
+                let gone = self.gone_elements(id, part, by, minute);
+                found.entry(id).or_default().extend(gone);
+            }
+        }
+    }
+
+    fn gone_name(
+        &self,
+        id: ContainerId,
+        what: &DeletedItem,
+        by: ReplicaId,
+        minute: Minute,
+    ) -> Option<Difference> {
+        let node = NodeRef::at_id(self, Some(id));
+        match what {
+            DeletedItem::Key(key) if !node.as_map().has(key) => Some(Difference::Deleted {
+                key: key.clone(),
+                by,
+                minute,
+            }),
+            DeletedItem::Element(value) if !node.as_set().has(value) => {
+                Some(Difference::TakenOut {
+                    value: value.clone(),
+                    by,
+                    minute,
+                })
+            }
+            DeletedItem::Node(gone) if !node.as_tree().has(*gone) => {
+                Some(Difference::NodeDeleted {
+                    node: *gone,
+                    by,
+                    minute,
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Deleted elements of a sequence, in pieces that stood in one gap.
+    fn gone_elements(
+        &self,
+        id: ContainerId,
+        run: DotRun,
+        by: ReplicaId,
+        minute: Minute,
+    ) -> Vec<Difference> {
+        let mut gone: Vec<Difference> = Vec::new();
+        let mut add = |at: Option<Extent>, len: u64| {
+            let Some(at) = at else { return };
+            match gone.last_mut() {
+                Some(Difference::Removed {
+                    at: last, count, ..
+                }) if *last == at => *count += len,
+                _ => gone.push(Difference::Removed {
+                    at,
+                    count: len,
+                    by,
+                    minute,
+                }),
+            }
+        };
+        match &self.get(id).body {
+            Body::Text(text) => {
+                for part in text.chars.dead_in(run) {
+                    add(text.chars.span_of(part.start).map(|(at, _)| at), part.len);
+                }
+            }
+            Body::List(list) => {
+                for part in list.cells.dead_in(run) {
+                    add(list.cells.span_of(part.start).map(|(at, _)| at), part.len);
+                }
+            }
+            Body::Tree(tree) => {
+                let dead = tree.cells.dead_in(run).into_iter().flat_map(DotRun::dots);
+                let dead = dead.filter(|&node| !tree.shape().has(node));
+                return dead
+                    .map(|node| Difference::NodeDeleted { node, by, minute })
+                    .collect();
+            }
+            Body::Map(_) | Body::Set(_) | Body::Counter(_) => {}
+        }
+        gone
+    }
+}
+
+fn new_in_text(text: &LazyText, interval: Interval<'_>) -> Vec<Difference> {
+    match text.runs_in(interval) {
+        Some((_, false)) => return Vec::new(),
+        Some((RunsView::Lone(Some((run, Some(chars)))), true)) => {
+            return vec![Difference::TextInserted {
+                start: Extent::default(),
+                text: chars.as_str().to_owned(),
+                by: run.dots.start.replica,
+                minute: run.minute,
+            }];
+        }
+        _ => {}
+    }
+    let mut new = Vec::new();
+    for run in text.chars.live_in(interval).runs() {
+        for (start, piece) in text.chars.shown_in(run) {
+            let at = text.chars.offset_of(start);
+            let minute = text.chars.minute_of(start);
+            let (at, minute) = at.zip(minute).expect("what is shown has a place");
+            new.push(Difference::TextInserted {
+                start: at,
+                text: piece.to_owned(),
+                by: start.replica,
+                minute,
+            });
+        }
+    }
+    ordered::sort_by_key(&mut new, |difference| match difference {
+        Difference::TextInserted { start, .. } => *start,
+        _ => Extent::default(),
+    });
+    let mut marks = text.marks.iter().filter(|(_, register)| {
+        let mut siblings = register.siblings().iter();
+        siblings.any(|sibling| interval.contains(sibling.dot))
+    });
+    for mark in text.placed_marks(&mut marks) {
+        let (_, stamp, dot) = mark.rank;
+        if interval.contains(dot) {
+            new.push(Difference::Marked {
+                start: mark.start,
+                end: mark.end,
+                name: mark.name.to_owned(),
+                value: mark.value.clone(),
+                by: dot.replica,
+                stamp,
+            });
+        }
+    }
+    new
+}
+
+impl ChangesSince {
+    /// Whether nothing happened.
+    pub fn is_empty(&self) -> bool {
+        self.containers.is_empty()
+    }
+
+    /// What happened in one container.
+    pub fn of(&self, path: &Path) -> &[Difference] {
+        let place = self
+            .containers
+            .binary_search_by(|(other, _)| other.cmp(path));
+        place.map_or(&[], |place| self.containers[place].1.as_slice())
+    }
+}
+
+/// One thing that happened in a container. Offsets and indexes are those of now.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub enum Difference {
+    /// Map: something was written to a key.
+    Set {
+        /// The key.
+        key: String,
+        /// What.
+        item: Item,
+        /// Whether it is what a read shows; else it is a conflict that lost.
+        shown: bool,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        stamp: Timestamp,
+    },
+    /// Map: a key was deleted, and nothing is there now.
+    Deleted {
+        /// The key.
+        key: String,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+    /// Text: characters were inserted and are still there.
+    TextInserted {
+        /// Where they start.
+        start: Extent,
+        /// What.
+        text: String,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+    /// Text or list: what was there at that version was deleted.
+    Removed {
+        /// Where it was: the gap that it left.
+        at: Extent,
+        /// How many characters or elements.
+        count: u64,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+    /// Text: a range was marked, or, with [`Value::Null`], a mark taken away.
+    Marked {
+        /// Where it starts.
+        start: Extent,
+        /// Where it ends.
+        end: Extent,
+        /// The mark.
+        name: String,
+        /// What it says.
+        value: Value,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        stamp: Timestamp,
+    },
+    /// List: an element was inserted and is still there.
+    Inserted {
+        /// Where.
+        index: usize,
+        /// What.
+        item: Item,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+    /// List: an element was moved to where it is.
+    Moved {
+        /// Where it is.
+        index: usize,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        stamp: Timestamp,
+    },
+    /// Set: an element was added, or added again.
+    Added {
+        /// Which.
+        value: Value,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        stamp: Timestamp,
+    },
+    /// Set: an element was taken out, and is not in it now.
+    TakenOut {
+        /// Which.
+        value: Value,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+    /// Counter: somebody added to it.
+    Counted {
+        /// Who.
+        by: ReplicaId,
+        /// When, the last time.
+        minute: Minute,
+    },
+    /// Tree: a node was made and is still there.
+    NodeCreated {
+        /// Which.
+        node: Dot,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+    /// Tree: a node was moved.
+    NodeMoved {
+        /// Which.
+        node: Dot,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        stamp: Timestamp,
+    },
+    /// Tree: a node was deleted.
+    NodeDeleted {
+        /// Which.
+        node: Dot,
+        /// Who.
+        by: ReplicaId,
+        /// When.
+        minute: Minute,
+    },
+}

@@ -1,0 +1,660 @@
+//! Changing a document.
+//!
+//! One write to a container of any kind, and all that follows from it: who is told, what undoes it, where its dots are, and
+//! that what it is in is there.
+
+mod erase;
+mod inverse;
+pub(super) mod list;
+mod revert;
+pub(super) mod text;
+pub(super) mod tree;
+pub(super) mod unordered;
+
+use super::undo::UndoManager;
+use crate::causal::Change;
+use crate::codec;
+use crate::container::{Body, ChangeKind, Changes, Touched};
+use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Key, KeyRef, Kind, Path};
+use crate::model::{PathSegment, VersionVector};
+use crate::replica::{Delta, Replicated};
+use crate::state::{Ancestors, ContainerId, ContainerWrite, DocState, EventLog, RecordedWrite};
+use crate::state::{RemovedContent, UndoRecord};
+use crate::types::MapItem;
+use list::ListEdit;
+use text::TextEdit;
+use tree::TreeEdit;
+use unordered::{CounterEdit, MapEdit, SetEdit};
+
+/// An edit of a document: what is written between [`Doc::edit`](crate::Doc::edit) and
+/// [`commit`](Self::commit) travels as one delta, with one stamp.
+///
+/// Each call takes effect at once. An edit that is dropped without a commit stays in the document,
+/// and its delta comes with the next commit.
+#[derive(Debug)]
+#[must_use = "commit gives the delta to send"]
+pub struct Edit<'a> {
+    inner: &'a mut Replicated<DocState>,
+    has_ended: bool,
+    events: EventLog,
+    /// Who remembers the edit once it ends, so that it can be undone.
+    undo: Option<(&'a mut UndoManager, u64)>,
+}
+
+impl<'a> Edit<'a> {
+    #[inline]
+    pub(crate) fn new(inner: &'a mut Replicated<DocState>, now_ms: u64) -> Self {
+        inner.begin(now_ms);
+        Self {
+            inner,
+            has_ended: false,
+            // Nobody has said yet that they want to know.
+            events: EventLog::silent(),
+            undo: None,
+        }
+    }
+
+    pub(super) fn recorded(mut self, now_ms: u64, undo: &'a mut UndoManager) -> Self {
+        self.undo = Some((undo, now_ms));
+        self.record();
+        self
+    }
+
+    /// From here on, what is written is remembered, until the edit ends.
+    pub(crate) fn record(&mut self) {
+        self.inner.store_mut().record = Some(Box::default());
+        self.inner.change().dropped_marks = Some(Vec::new());
+    }
+
+    /// The map of this name.
+    pub fn map(&mut self, name: &str) -> MapEdit<'_> {
+        MapEdit(self.root(name, Kind::Map))
+    }
+
+    /// The list of this name.
+    pub fn list(&mut self, name: &str) -> ListEdit<'_> {
+        ListEdit(self.root(name, Kind::List))
+    }
+
+    /// The text of this name.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn text(&mut self, name: &str) -> TextEdit<'_> {
+        TextEdit(self.root(name, Kind::Text))
+    }
+
+    /// The set of this name.
+    pub fn set(&mut self, name: &str) -> SetEdit<'_> {
+        SetEdit(self.root(name, Kind::Set))
+    }
+
+    /// The counter of this name.
+    pub fn counter(&mut self, name: &str) -> CounterEdit<'_> {
+        CounterEdit(self.root(name, Kind::Counter))
+    }
+
+    /// The tree of this name.
+    pub fn tree(&mut self, name: &str) -> TreeEdit<'_> {
+        TreeEdit(self.root(name, Kind::Tree))
+    }
+
+    /// Any container, to be turned into the edit of its kind by `into()`.
+    #[inline(always)]
+    pub fn at(&mut self, path: &Path) -> NodeEdit<'_> {
+        self.node(|state| state.containers.ensure_path(path.segments()))
+    }
+
+    #[inline]
+    fn root(&mut self, name: &str, kind: Kind) -> NodeEdit<'_> {
+        self.node(|state| state.containers.ensure_root(name, kind))
+    }
+
+    #[inline]
+    fn node(&mut self, find: impl FnOnce(&mut DocState) -> ContainerId) -> NodeEdit<'_> {
+        let (state, change) = self.inner.editing();
+        let at = find(state);
+        NodeEdit {
+            state,
+            change,
+            events: &mut self.events,
+            at,
+        }
+    }
+
+    /// Ends the edit and gives the delta to send. It is empty if nothing was written.
+    pub fn commit(mut self) -> Delta {
+        self.end();
+        self.inner.commit()
+    }
+
+    /// As [`Self::commit`], as the bytes of [`Delta::encode`]: for a keystroke in a fraction of the time.
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    pub fn commit_encoded(self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(codec::KEYSTROKE_BYTES);
+        self.commit_into(&mut out);
+        out
+    }
+
+    /// Appends what [`Self::commit_encoded`] gives, so that a buffer can be used again; O(log n) for a
+    /// keystroke.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub fn commit_into(mut self, out: &mut Vec<u8>) {
+        self.end();
+        self.inner.commit_into(out);
+    }
+
+    /// From here on, a write in a container is refused with [`EditError::ValueThere`](crate::EditError::ValueThere) where it would take away a plain value,
+    /// at the container's key or at that of one around it.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, EditError, ReplicaId};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// let mut edit = doc.edit(0);
+    /// edit.map("todos").set("a", "Milk")?;
+    /// edit.keep_values();
+    /// assert_eq!(edit.map("todos").map("a").set("done", true), Err(EditError::ValueThere));
+    /// edit.map("todos").delete("a")?;
+    /// edit.map("todos").map("a").set("done", true)?;
+    /// # Ok::<(), EditError>(())
+    /// ```
+    #[inline(always)]
+    pub fn keep_values(&mut self) {
+        self.inner.change().keeps_values = true;
+    }
+
+    /// From here on, what changes for a reader is gathered, for [`Self::commit_with_changes`].
+    pub fn watch(mut self) -> Self {
+        self.events = EventLog::default();
+        self
+    }
+
+    /// As [`Self::commit`], and what changed for a reader since [`Self::watch`].
+    pub fn commit_with_changes(mut self) -> (Delta, Changes) {
+        self.close();
+        let events = std::mem::replace(&mut self.events, EventLog::silent());
+        let changes = self.inner.store().containers.report(events);
+        self.inner.store_mut().sweep();
+        (self.inner.commit(), changes)
+    }
+
+    /// Ends the edit, once.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn end(&mut self) {
+        if !self.has_ended {
+            self.finish();
+        }
+    }
+
+    #[inline(always)]
+    fn finish(&mut self) {
+        self.close();
+        self.inner.store_mut().sweep();
+    }
+
+    /// As [`Self::end`], but containers that are of no use now are still there, to be told of.
+    #[inline(always)]
+    fn close(&mut self) {
+        self.has_ended = true;
+        if self.inner.store().record.is_some() {
+            self.remember();
+        }
+        if self.inner.store().has_erasures() {
+            return self.close_erasing();
+        }
+        self.inner.end();
+    }
+
+    #[inline(never)]
+    fn remember(&mut self) {
+        let record = self.inner.store_mut().record.take();
+        self.inner.change().dropped_marks = None;
+        if let Some(((undo, now_ms), record)) = self.undo.take().zip(record) {
+            undo.remember(record.writes, now_ms);
+        }
+    }
+
+    /// What the edit erased takes with it what that replaced.
+    #[cold]
+    fn close_erasing(&mut self) {
+        let own = self.inner.replica();
+        let first = Dot::new(own, self.inner.version().get(own) + 1);
+        self.inner.end();
+        for (by, runs) in self.inner.store().erased_after(first) {
+            let runs = self.inner.with_aliases(&runs).runs().collect();
+            self.inner.store_mut().erase(by, runs);
+        }
+    }
+}
+
+impl Drop for Edit<'_> {
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// A container that is being edited.
+#[derive(Debug)]
+pub struct NodeEdit<'e> {
+    pub(super) state: &'e mut DocState,
+    change: &'e mut Change,
+    events: &'e mut EventLog,
+    pub(super) at: ContainerId,
+}
+
+macro_rules! from_node {
+    ($($edit:ident: $kind:ident),*) => {
+        $(impl<'e> From<NodeEdit<'e>> for $edit<'e> {
+            /// # Panics
+            /// When the container is of another kind.
+            #[track_caller]
+            fn from(node: NodeEdit<'e>) -> Self {
+                let kind = node.state.get(node.at).body.kind();
+                assert_eq!(kind, Kind::$kind, "the path names a container of another kind");
+                Self(node)
+            }
+        })*
+    };
+}
+
+from_node!(MapEdit: Map, ListEdit: List, TextEdit: Text, SetEdit: Set, CounterEdit: Counter, TreeEdit: Tree);
+
+impl NodeEdit<'_> {
+    pub(super) fn child(&mut self, key: KeyRef<'_>, kind: Kind) -> NodeEdit<'_> {
+        let at = self.state.containers.ensure_child_at(self.at, key, kind);
+        NodeEdit {
+            state: self.state,
+            change: self.change,
+            events: self.events,
+            at,
+        }
+    }
+
+    /// Makes sure that the container can be written to.
+    pub(super) fn check_writable(&self) -> Result<(), EditError> {
+        self.checked_ancestors().map(drop)
+    }
+
+    /// The same; gives the way up that had to be looked at for it.
+    fn checked_ancestors(&self) -> Result<Ancestors, EditError> {
+        self.change.check_room()?;
+        let (state, chain) = (
+            &*self.state,
+            self.state.containers.unchecked_ancestors(self.at),
+        );
+        if self.change.keeps_values && state.containers.hides_value(chain) {
+            return Err(EditError::ValueThere);
+        }
+        let checked = state.containers.check_writable(chain);
+        debug_assert_eq!(
+            checked,
+            state
+                .containers
+                .check_writable(state.containers.all_ancestors(self.at))
+        );
+        checked.map(|()| chain)
+    }
+
+    /// Whether a reader finds the container.
+    pub(super) fn is_found(&self) -> bool {
+        let chain = self.state.containers.all_ancestors(self.at);
+        self.state.containers.check_writable(chain).is_ok()
+            && self.state.containers.is_present(self.at)
+    }
+
+    pub(super) fn again(&mut self) -> NodeEdit<'_> {
+        NodeEdit {
+            state: self.state,
+            change: self.change,
+            events: self.events,
+            at: self.at,
+        }
+    }
+
+    /// That something goes at a key of a map, for whoever wants to know.
+    pub(super) fn changes_at(&mut self, map: ContainerId, key: &str) -> ChangeKind {
+        if self.events.is_silent() {
+            self.state.containers.queue_gc_at(map, key);
+        }
+        self.event_at(key)
+    }
+
+    /// That something is new at a key of a map, for whoever wants to know.
+    fn event_at(&self, key: &str) -> ChangeKind {
+        if self.events.is_silent() {
+            ChangeKind::none(Kind::Map)
+        } else {
+            key_changed(key)
+        }
+    }
+
+    /// Does one thing to the container: `write` changes it or refuses, leaving it as it was.
+    pub(super) fn write<R>(
+        &mut self,
+        write: impl FnOnce(&mut Body, &mut Change) -> Result<(R, ChangeKind), EditError>,
+    ) -> Result<R, EditError> {
+        let (mut write, mut result) = (Some(write), None);
+        self.write_general(&mut |body, change| {
+            let write = write.take().expect("it is called once");
+            let (done, changed) = write(body, change)?;
+            result = Some(done);
+            Ok(changed)
+        })?;
+        Ok(result.expect("what was written gave it"))
+    }
+
+    /// Whether nobody wants to know what is written here, for a reader or to undo it, and the container
+    /// can be written to without a look at what it is in.
+    #[inline(always)]
+    pub(super) fn is_plain(&self) -> bool {
+        self.state.containers.is_ready(self.at)
+            && self.events.is_silent()
+            && self.state.record.is_none()
+            && self.change.full.is_none()
+    }
+
+    /// As [`Self::write`], of what comes most: `write` says what it made, and `event` what a reader is told.
+    pub(super) fn write_made<R>(
+        &mut self,
+        write: impl FnOnce(&mut Body, &mut Change) -> Result<R, EditError>,
+        event: impl FnOnce(&R) -> ChangeKind,
+    ) -> Result<R, EditError> {
+        if !self.is_plain() {
+            let is_silent = self.events.is_silent();
+            return self.write(|body, change| {
+                let result = write(body, change)?;
+                let event = if is_silent {
+                    ChangeKind::none(body.kind())
+                } else {
+                    event(&result)
+                };
+                Ok((result, event))
+            });
+        }
+        let before = self.before(self.at);
+        let result = write(self.state.body_mut(self.at), self.change)?;
+        self.settle(self.at, &before);
+        Ok(result)
+    }
+
+    /// As [`Self::write`], once for all that is written.
+    fn write_general(
+        &mut self,
+        write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<ChangeKind, EditError>,
+    ) -> Result<(), EditError> {
+        let chain = self.checked_ancestors();
+        let written = chain.and_then(|chain| Ok((chain, self.write_at(self.at, write)?)));
+        let (chain, (change, made)) = match written {
+            Ok(written) => written,
+            Err(refused) => {
+                self.with_record(|record, _| record.abort_write());
+                return Err(refused);
+            }
+        };
+        self.state.containers.note(self.at, change, self.events);
+        let part = self.with_record(|record, path| record.take_part(path, made.into()));
+        let mut marks: Vec<RecordedWrite> = Vec::new();
+        if !self.state.containers.is_ready(self.at) {
+            let unmarked = self.state.containers.unmarked(chain);
+            debug_assert_eq!(
+                unmarked,
+                self.state
+                    .containers
+                    .unmarked(self.state.containers.all_ancestors(self.at))
+            );
+            for (parent, segment) in unmarked {
+                marks.extend(self.mark(parent, segment).map(RecordedWrite::from));
+            }
+            // What it is in may be there only for what was in it.
+            if self.state.containers.has_live_dots(self.at) {
+                self.state.containers.set_ready(self.at);
+            }
+        }
+        let has_lost = part.as_ref().is_some_and(|part| !part.lost.is_empty());
+        let vanished = has_lost && !self.is_found();
+        self.with_record(|record, _| {
+            // What the container is in was there first, and goes last when this is undone.
+            record.writes.extend(marks.into_iter().rev());
+            let inside = std::mem::take(&mut record.inside);
+            record.writes.extend(part.map(|part| {
+                let part = ContainerWrite { vanished, ..part };
+                RecordedWrite {
+                    parts: std::iter::once(part).chain(inside).collect(),
+                }
+            }));
+        });
+        Ok(())
+    }
+
+    /// Does something with the record, if there is one; it also gets the container's path.
+    pub(super) fn with_record<R>(
+        &mut self,
+        take: impl FnOnce(&mut UndoRecord, Path) -> R,
+    ) -> Option<R> {
+        let record = self.state.record.as_mut()?;
+        for (key, sibling) in std::mem::take(self.change.dropped_marks.as_mut()?) {
+            record.marks.push(MapItem { key, sibling });
+        }
+        Some(take(record, self.state.containers.path(self.at)))
+    }
+
+    /// Before a write: says which dots of the container it is about to remove.
+    pub(super) fn record_removal(&mut self, dots: impl FnOnce(&Body) -> DotSet) {
+        if let Some(record) = &mut self.state.record {
+            let body = &self.state.containers.get(self.at).body;
+            record.lost = RemovedContent::capture(body, &dots(body));
+        }
+    }
+
+    /// Changes a container; gives the living dots that this made, too.
+    pub(super) fn write_at<R>(
+        &mut self,
+        at: ContainerId,
+        write: impl FnOnce(&mut Body, &mut Change) -> Result<R, EditError>,
+    ) -> Result<(R, CreatedDots), EditError> {
+        let (mut write, mut result) = (Some(write), None);
+        let made = self.write_any(at, &mut |body, change| {
+            let write = write.take().expect("it is called once");
+            result = Some(write(body, change)?);
+            Ok(())
+        })?;
+        Ok((result.expect("what was written gave it"), made))
+    }
+
+    /// As [`Self::write_at`], once for all that is written.
+    fn write_any(
+        &mut self,
+        at: ContainerId,
+        write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<(), EditError>,
+    ) -> Result<CreatedDots, EditError> {
+        let before = self.before(at);
+        write(self.state.body_mut(at), self.change)?;
+        Ok(self.settle(at, &before))
+    }
+
+    fn before(&self, at: ContainerId) -> WriteStart {
+        let body = &self.state.get(at).body;
+        WriteStart {
+            last: self.change.last(),
+            removed: self.change.removed_len(),
+            live: body.live_len(),
+            keeps_deleted_ids: body.keeps_deleted_ids(),
+        }
+    }
+
+    /// Brings what is known of all containers up to date after one was written to; gives the living dots
+    /// that this made.
+    fn settle(&mut self, at: ContainerId, before: &WriteStart) -> CreatedDots {
+        let made = match self.change.made.take() {
+            Some(run) => {
+                debug_assert_eq!(DotSet::from_iter([run]), self.made_since(at, before.last));
+                CreatedDots::Run(run)
+            }
+            None => CreatedDots::Set(self.made_since(at, before.last)),
+        };
+        if !before.keeps_deleted_ids {
+            let removed = self.change.removed_after(before.removed, before.last);
+            self.state.unindex(removed, None);
+        }
+        match &made {
+            CreatedDots::Run(run) => self.state.dot_index.insert(at, Some(*run)),
+            CreatedDots::Set(set) => self.state.dot_index.insert(at, set.runs()),
+        }
+        self.state.recount(at, before.live, self.events);
+        made
+    }
+
+    /// The living dots of a container that the edit took after the one with this seq.
+    fn made_since(&self, at: ContainerId, seq: u64) -> DotSet {
+        let of = |seq| VersionVector::from_iter([(self.change.replica(), seq)]);
+        self.state.get(at).body.live_in(Interval {
+            from: &of(seq),
+            to: &of(self.change.last()),
+        })
+    }
+
+    /// Makes a map say that a container is there, in place of the plain value that was.
+    pub(super) fn mark(
+        &mut self,
+        parent: ContainerId,
+        PathSegment { key, kind }: PathSegment,
+    ) -> Option<ContainerWrite> {
+        let Key::Name(name) = key else { return None };
+        let lost = self.state.record.is_some().then(|| {
+            let body = &self.state.get(parent).body;
+            let slot = ((*name).into(), kind);
+            let replaced = body.as_map().map(|map| {
+                let values = map.values.dots_at(&*name);
+                values.chain(map.children.dots_at(&slot)).collect()
+            });
+            RemovedContent::capture(body, &replaced.unwrap_or_default())
+        });
+        let marked = self.write_at(parent, |body, change| {
+            let Body::Map(map) = body else {
+                unreachable!("only maps have names for containers")
+            };
+            let by = map.children.set(((*name).into(), kind), (), change);
+            change.removed(by, map.values.take(&*name));
+            change.made = Some(DotRun { start: by, len: 1 });
+            Ok(())
+        });
+        let Ok(((), made)) = marked else {
+            unreachable!("setting a mark is never refused")
+        };
+        let change = self.event_at(&name);
+        self.state.containers.note(parent, change, self.events);
+        lost.map(|lost| ContainerWrite::new(self.state.containers.path(parent), made.into(), lost))
+    }
+
+    /// The containers in these elements or nodes.
+    fn subtrees_of(&self, dots: Vec<&Dot>) -> Vec<ContainerId> {
+        let inside = dots.into_iter();
+        inside
+            .flat_map(|&dot| self.state.containers.subtrees_at(self.at, dot))
+            .collect()
+    }
+
+    /// Removes what is in these containers, as part of the change `by`.
+    fn clear(&mut self, containers: Vec<ContainerId>, by: Dot) {
+        if let Some(record) = &mut self.state.record {
+            let parts = containers.iter().map(|&id| {
+                let body = &self.state.containers.get(id).body;
+                let lost = RemovedContent::capture(body, &body.live());
+                let kept = self.state.containers.kept_below(id, self.at);
+                let part = ContainerWrite::new(self.state.containers.path(id), DotSet::new(), lost);
+                ContainerWrite { kept, ..part }
+            });
+            record.inside.extend(parts);
+        }
+        // What is inside goes first, or it would keep what it is in for a moment.
+        for id in containers.into_iter().rev() {
+            let live = self.state.get(id).body.live();
+            self.change.removed(by, live.runs());
+            self.state.remove_from(id, &live, self.events);
+        }
+    }
+}
+
+impl NodeEdit<'_> {
+    /// Deletes elements of a list or nodes of a tree with what is in them, as one change: `remove` takes the cells. Those of `kept` were
+    /// deleted before, and are only in sight for what is in them. That may be all for which this container is, so it is written to first.
+    pub(super) fn delete_cells(
+        &mut self,
+        cells: &DotSet,
+        alive: Vec<&Dot>,
+        kept: Vec<&Dot>,
+        remove: impl FnOnce(&mut Body) -> ChangeKind,
+    ) -> Result<(), EditError> {
+        let [alive, kept] = [alive, kept].map(|dots| self.subtrees_of(dots));
+        let by = if cells.is_empty() {
+            let none = ChangeKind::none(self.state.get(self.at).body.kind());
+            self.write(|_, change| Ok((change.dot(), none)))?
+        } else {
+            self.record_removal(|_| cells.clone());
+            self.state.record_deletes(self.at, cells);
+            let by = self.change.dot();
+            self.clear(alive, by);
+            self.write(|body, change| {
+                change.removed(by, cells.runs());
+                Ok((by, remove(body)))
+            })?
+        };
+        self.clear_with(kept, by, true);
+        Ok(())
+    }
+
+    /// Removes what is in these containers, as part of the change `by` that is written already.
+    pub(super) fn clear_after(&mut self, containers: Vec<ContainerId>, by: Dot) {
+        let record = self.state.record.as_ref();
+        let write = record.and_then(|record| record.writes.last());
+        // Where nothing said that they were there, what was in them was all that showed them.
+        let were_kept = write.is_some_and(|write| write.parts[0].lost.is_empty());
+        self.clear_with(containers, by, were_kept);
+    }
+
+    /// The same; `were_kept` if they were only in sight for what is in them.
+    fn clear_with(&mut self, containers: Vec<ContainerId>, by: Dot, were_kept: bool) {
+        self.clear(containers, by);
+        let vanished = self.state.record.is_some() && !self.is_found();
+        self.with_record(|record, _| {
+            let inside = std::mem::take(&mut record.inside);
+            let parts = &mut record.writes.last_mut()?.parts;
+            parts[0].vanished |= vanished;
+            parts.extend(inside.into_iter().map(|part| ContainerWrite {
+                vanished: were_kept,
+                ..part
+            }));
+            Some(())
+        });
+    }
+}
+
+/// What was before a write.
+struct WriteStart {
+    /// The seq of the last dot that was taken.
+    last: u64,
+    /// How many runs were said to be removed.
+    removed: usize,
+    /// How many dots were alive in the container, and whether it keeps the names of those that are not.
+    live: usize,
+    keeps_deleted_ids: bool,
+}
+
+/// The living dots that a write made.
+pub(super) enum CreatedDots {
+    /// What its change said: nearly always.
+    Run(DotRun),
+    Set(DotSet),
+}
+
+impl From<CreatedDots> for DotSet {
+    fn from(made: CreatedDots) -> Self {
+        match made {
+            CreatedDots::Run(run) => [run].into_iter().collect(),
+            CreatedDots::Set(set) => set,
+        }
+    }
+}
+
+pub(super) fn key_changed(key: &str) -> ChangeKind {
+    ChangeKind::Map(Touched::one(key.to_owned()))
+}

@@ -1,0 +1,714 @@
+//! Taking writes back.
+//!
+//! Every write makes dots and removes some. It is taken back by a new write that removes those of its
+//! dots that are still alive, and brings back, under new dots, what it removed. That is a write like
+//! any other: to take it back is to redo the first. What somebody else has written since is no part of
+//! it and stays.
+//!
+//! Bringing back what was removed from a container, kind by kind.
+//!
+//! Taking back an addition to a counter, or the deletion of one.
+//!
+//! A replica has one tally in a counter, in which all that it added is summed up. So an addition is
+//! taken back from whatever that tally has become, and what was deleted comes on top of it.
+
+use super::{Edit, NodeEdit};
+use crate::causal::Change;
+use crate::container::{Body, Cell, ChangeKind, ListBody, ListPatch, MapBody, MoveOp, RestoreOp};
+use crate::container::{TextBody, TextPatch, Touched, TreeBody};
+use crate::doc::undo::Aliases;
+use crate::limits::COUNTER_MAX;
+use crate::model::{Anchor, Dot, DotRun, DotSet, MarkSpan, ReplicaId, Value};
+use crate::sequence::{Chars, Content, Extent, RestorePoint};
+use crate::state::Visible;
+use crate::state::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent, RemovedEntry};
+use crate::types::{MapItem, OrSet, PnCounter, Tally};
+use crate::util::ordered::{BTreeMap, BTreeSet};
+
+/// What came of bringing back what a write removed.
+struct Restored {
+    /// The dots under which it came.
+    new: DotSet,
+    /// The dots of the write that are to go now.
+    gone: DotSet,
+    /// Of a counter: what this replaced.
+    replaced: RemovedContent,
+}
+
+impl Edit<'_> {
+    /// Takes a write back and gives the write that this was; `None` if there is nothing left of it.
+    pub(crate) fn reverse(
+        &mut self,
+        write: &RecordedWrite,
+        names: &mut Aliases,
+    ) -> Option<RecordedWrite> {
+        // What things are in comes before them, and goes after them.
+        let mut done: Vec<Option<Restored>> = Vec::new();
+        let with_contents = write.parts.len() > 1;
+        for part in &write.parts {
+            let mut node = self.at(&names.path(&part.at));
+            let restored = node.reinsert(part, with_contents, names);
+            if restored.is_none() && done.is_empty() {
+                return None;
+            }
+            done.push(restored);
+        }
+        let mut parts: Vec<ContainerWrite> = Vec::new();
+        for (part, restored) in write.parts.iter().zip(done).rev() {
+            let at = names.path(&part.at);
+            let Some(Restored {
+                new,
+                gone,
+                replaced,
+            }) = restored
+            else {
+                continue;
+            };
+            let taken = self.at(&at).remove_created(&gone);
+            let lost = if replaced.is_empty() { taken } else { replaced };
+            let made = new;
+            parts.push(ContainerWrite::new(at, made, lost));
+        }
+        parts.reverse();
+        for part in &mut parts {
+            let node = self.at(&part.at);
+            part.vanished = !node.is_found();
+        }
+        let done = parts.iter().any(|part| !part.is_empty());
+        done.then_some(RecordedWrite { parts })
+    }
+
+    /// Whether a write removed nothing but what said that containers are there, and they are seen.
+    pub(crate) fn has_marked(&self, write: &RecordedWrite, names: &Aliases) -> bool {
+        let [ContainerWrite { at, lost, .. }] = &write.parts[..] else {
+            return false;
+        };
+        let state = self.inner.store();
+        let (RemovedContent::Map(entries), Some(map)) =
+            (lost, state.containers.find(names.path(at).segments()))
+        else {
+            return false;
+        };
+        entries
+            .iter()
+            .all(|entry| match state.containers.visible_at(map, &entry.key) {
+                Some(Visible::Container(id)) => {
+                    matches!(entry.what, EntryContent::Child(kind) if kind == state.get(id).body.kind())
+                }
+                _ => false,
+            })
+    }
+
+    /// Says of what came again that it replaced what it was, so that who erases it erases that too, and nobody else brings that
+    /// back: see [`RemovalLog::with_aliases`](crate::causal::removal_log::RemovalLog::with_aliases).
+    pub(crate) fn record_restored(&mut self, news: Vec<(Dot, DotRun)>) {
+        for (new, old) in news {
+            if self.inner.store().is_element(new) {
+                self.inner.change().removed(new, [old]);
+                continue;
+            }
+            for (i, start) in (0..).zip(old.dots()) {
+                self.inner
+                    .change()
+                    .removed(new.plus(i), [DotRun { start, len: 1 }]);
+            }
+        }
+    }
+}
+
+impl NodeEdit<'_> {
+    /// Brings back what a write removed. `None` if somebody else has written over what was written
+    /// then, or the container is gone.
+    fn reinsert(
+        &mut self,
+        part: &ContainerWrite,
+        with_contents: bool,
+        names: &mut Aliases,
+    ) -> Option<Restored> {
+        self.change.check_room().ok()?;
+        let may_be_filled = part.vanished || part.kept > 0 && self.above(part.kept).is_found();
+        if !(may_be_filled && self.state.containers.is_known(self.at) || self.is_found()) {
+            return None;
+        }
+        let replica = self.change.replica();
+        let body = &self.state.get(self.at).body;
+        if let Body::Counter(counter) = body {
+            let plan = CounterUndo::new(counter, part, replica, names)?;
+            return Some(self.reinsert_in_counter(plan, names));
+        }
+        let mut gone = body.alive_of(&names.dots(&part.made));
+        let overwritten = gone.is_empty() && !part.made.is_empty();
+        match (body, &part.lost) {
+            (Body::Map(_) | Body::Set(_), _) if overwritten => return None,
+            (Body::Text(_), RemovedContent::Text { pieces, marks, .. })
+                if overwritten && pieces.is_empty() && !marks.is_empty() =>
+            {
+                return None;
+            }
+            (Body::List(list), _) => gone = list.movable_back(&gone),
+            (Body::Tree(tree), _) => gone = tree.movable_back(&gone),
+            _ => {}
+        }
+        let written = self.write_at(self.at, |body, change| {
+            Ok(back(body, (part, with_contents), &gone, names, change))
+        });
+        let Ok((seen, new)) = written else {
+            unreachable!("what was there once can be there again")
+        };
+        self.state.containers.note(self.at, seen, self.events);
+        match &part.lost {
+            RemovedContent::Text { pieces, .. } => self.move_marks(pieces, names),
+            RemovedContent::Map(entries) => self.ensure_children(entries),
+            _ => {}
+        }
+        Some(Restored {
+            new: new.into(),
+            gone,
+            replaced: RemovedContent::Nothing,
+        })
+    }
+
+    /// The container so many levels further up.
+    fn above(&mut self, levels: u8) -> NodeEdit<'_> {
+        let at = (0..levels).fold(self.at, |id, _| self.state.get(id).parent);
+        NodeEdit { at, ..self.again() }
+    }
+
+    fn reinsert_in_counter(&mut self, plan: CounterUndo, names: &mut Aliases) -> Restored {
+        let written = self.write_at(self.at, |body, change| {
+            let Body::Counter(counter) = body else {
+                unreachable!("this is a counter")
+            };
+            plan.write(counter, names, change);
+            Ok(ChangeKind::Counter)
+        });
+        let Ok((seen, new)) = written else {
+            unreachable!("a tally can be written anew")
+        };
+        self.state.containers.note(self.at, seen, self.events);
+        Restored {
+            new: new.into(),
+            gone: plan.gone,
+            replaced: plan.replaced,
+        }
+    }
+
+    /// Names the containers that are there again, even those that stay empty.
+    fn ensure_children(&mut self, entries: &[RemovedEntry]) {
+        for entry in entries {
+            if let EntryContent::Child(kind) = entry.what {
+                self.state
+                    .containers
+                    .ensure_child_at(self.at, entry.key.as_str().into(), kind);
+            }
+        }
+    }
+
+    /// Moves the ends of marks from characters that came back to where these are now.
+    fn move_marks(&mut self, pieces: &[(RestorePoint, Chars)], names: &mut Aliases) {
+        let Body::Text(text) = &self.state.get(self.at).body else {
+            return;
+        };
+        let chars = pieces
+            .iter()
+            .flat_map(|(spot, chars)| (0..chars.extent().chars as u64).map(|i| spot.dot.plus(i)));
+        let old = text.marks_beside(chars);
+        if old.is_empty() {
+            return;
+        }
+        let marks = text.marks.items_of(&old);
+        let moved = self.write_at(self.at, |body, change| {
+            let Body::Text(text) = body else {
+                unreachable!("this is a text")
+            };
+            reinsert_marks(text, &marks, &[], names, change);
+            let by = change.dot();
+            change.removed(by, old.runs());
+            text.remove(&old);
+            Ok(ChangeKind::Text(TextPatch::of_marks(text.whole()).into()))
+        });
+        let Ok((seen, _)) = moved else {
+            unreachable!("marks can be moved")
+        };
+        self.state.containers.note(self.at, seen, self.events);
+    }
+
+    /// Removes what a write made and gives it.
+    fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
+        let body = &self.state.get(self.at).body;
+        let mut dots = body.alive_of(made);
+        match body {
+            Body::List(list) => dots.extend(&list.places_with(&dots)),
+            Body::Tree(tree) => dots.extend(&tree.places_with(&dots)),
+            _ => {}
+        }
+        let lost = RemovedContent::capture(body, &dots);
+        if dots.is_empty() {
+            return lost;
+        }
+        self.state.record_deletes(self.at, &dots);
+        let written = self.write_at(self.at, |body, change| {
+            let by = change.dot();
+            change.removed(by, dots.runs());
+            Ok(body.remove(&dots))
+        });
+        let Ok((seen, _)) = written else {
+            unreachable!("what is there can be removed")
+        };
+        self.state.containers.note(self.at, seen, self.events);
+        lost
+    }
+}
+
+/// So many values that were concurrent may come back at one key; of more, the one that was shown.
+const SIBLINGS_MAX: usize = 16;
+
+/// Brings back what a write removed; `made` is what is alive of what it made. `with_contents` says
+/// whether it removed what was in that too. Gives what a reader sees of it.
+pub(super) fn back(
+    body: &mut Body,
+    (part, with_contents): (&ContainerWrite, bool),
+    made: &DotSet,
+    names: &mut Aliases,
+    change: &mut Change,
+) -> ChangeKind {
+    match (body, &part.lost) {
+        (Body::Map(map), RemovedContent::Map(entries)) => ChangeKind::Map(
+            reinsert_entries(map, entries, made, names, change)
+                .into_iter()
+                .collect(),
+        ),
+        (Body::List(list), RemovedContent::Cells { cells, beside }) => {
+            let moves = Moves::new(made, beside, with_contents, names);
+            ChangeKind::List(reinsert_elements(list, cells, &moves, names, change))
+        }
+        (Body::Tree(tree), RemovedContent::Cells { cells, beside }) => {
+            let moves = Moves::new(made, beside, with_contents, names);
+            ChangeKind::Tree(reinsert_nodes(tree, cells, &moves, names, change))
+        }
+        (
+            Body::Text(text),
+            RemovedContent::Text {
+                pieces,
+                marks,
+                inner,
+            },
+        ) => {
+            let mut patches = reinsert_pieces(text, pieces, names, change);
+            if !marks.is_empty() {
+                patches.extend(TextPatch::of_marks(text.whole()));
+            }
+            reinsert_marks(text, marks, inner, names, change);
+            ChangeKind::Text(patches)
+        }
+        (Body::Set(set), RemovedContent::Set(values)) => {
+            reinsert_values(set, values, made, names, change);
+            ChangeKind::Set
+        }
+        (body, _) => ChangeKind::none(body.kind()),
+    }
+}
+
+/// Where nothing is but what the write itself put there.
+fn reinsert_entries(
+    map: &mut MapBody,
+    entries: &[RemovedEntry],
+    made: &DotSet,
+    names: &mut Aliases,
+    change: &mut Change,
+) -> BTreeSet<String> {
+    let mut by_key: BTreeMap<&str, Vec<&RemovedEntry>> = BTreeMap::new();
+    for entry in entries.iter().filter(|entry| !names.has(entry.dot)) {
+        by_key.entry(&entry.key).or_default().push(entry);
+    }
+    let mut keys = BTreeSet::new();
+    for (key, entries) in by_key {
+        // To take a write back is to replace it, beside what others wrote concurrently; to take a
+        // deletion back is to write where nothing has been written since.
+        let beside = entries.iter().flat_map(|entry| &entry.beside);
+        let beside: BTreeSet<Dot> = beside.map(|&dot| names.now(dot)).collect();
+        let is_new = |dot: Dot| !beside.contains(&dot);
+        if made.is_empty() && map.dots_at(key).any(is_new) {
+            continue;
+        }
+        let first = entries.len().saturating_sub(SIBLINGS_MAX);
+        for RemovedEntry {
+            dot, what, stamp, ..
+        } in &entries[first..]
+        {
+            let new = match what {
+                EntryContent::Value(value) => {
+                    map.values.add(key.into(), value.clone(), *stamp, change)
+                }
+                EntryContent::Child(kind) => {
+                    map.children.add((key.into(), *kind), (), *stamp, change)
+                }
+            };
+            names.add(*dot, new);
+        }
+        keys.insert(key.to_owned());
+    }
+    keys
+}
+
+fn reinsert_values(
+    set: &mut OrSet<Value>,
+    values: &[(Dot, Value)],
+    made: &DotSet,
+    names: &mut Aliases,
+    change: &mut Change,
+) {
+    for (dot, value) in values {
+        let there = set.elements().dots_at(value).any(|dot| !made.contains(dot));
+        if !there && !names.has(*dot) {
+            names.add(*dot, set.add_beside(value, change));
+        }
+    }
+}
+
+fn reinsert_pieces(
+    text: &mut TextBody,
+    pieces: &[(RestorePoint, Chars)],
+    names: &mut Aliases,
+    change: &mut Change,
+) -> Vec<TextPatch> {
+    let (mut patches, mut before) = (Vec::new(), None);
+    for (spot, piece) in pieces {
+        let mut spot = named(spot, names);
+        let mut chars = piece.as_str().chars();
+        let end = spot.dot.plus(piece.extent().chars as u64);
+        while spot.dot != end {
+            // What somebody else typed between the characters stays between them, and what came again is there.
+            let start = spot.dot;
+            let len = end.seq - start.seq;
+            let len = text.chars.side_by_side(DotRun { start, len });
+            let run = DotRun { start, len };
+            let len = run.dots().take_while(|&dot| !names.has(dot)).count() as u64;
+            let inserted: String = chars.by_ref().take(len.max(1) as usize).collect();
+            if len > 0 {
+                let new = (text.chars).restore_element(
+                    spot,
+                    inserted.as_str().into(),
+                    &mut before,
+                    change,
+                );
+                (0..len).for_each(|i| names.add(spot.dot.plus(i), new.plus(i)));
+                spot.left = Some(new.plus(len - 1));
+                let at = text.chars.offset_of(new);
+                patches.push(TextPatch {
+                    at: at.expect("the characters were just put there"),
+                    deleted: Extent::default(),
+                    inserted,
+                });
+            }
+            spot.dot = spot.dot.plus(len.max(1));
+        }
+    }
+    patches
+}
+
+/// Where something was, as what is beside it is named now.
+fn named(spot: &RestorePoint, names: &Aliases) -> RestorePoint {
+    let now = |dot: Option<Dot>| dot.map(|dot| names.now(dot));
+    RestorePoint {
+        dot: spot.dot,
+        left: now(spot.left),
+        right: now(spot.right),
+    }
+}
+
+/// Puts marks again, between the characters as they are named now; `inner` has where else they may end, in order.
+fn reinsert_marks(
+    text: &mut TextBody,
+    marks: &[MapItem<MarkSpan, Value>],
+    inner: &[(Anchor, Anchor)],
+    names: &mut Aliases,
+    change: &mut Change,
+) {
+    for MapItem { key, sibling } in marks {
+        if names.has(sibling.dot) {
+            continue;
+        }
+        let renamed = |anchor: Anchor| {
+            let at = anchor.at.map(|dot| names.now(dot));
+            let now = Anchor { at, ..anchor };
+            // What came again and is gone once more may have stood elsewhere.
+            let visibility = at.and_then(|dot| text.chars.visibility_of(dot));
+            let is_gone = visibility.is_some_and(|visibility| !visibility.is_alive());
+            let old = text.resolve(anchor).filter(|_| is_gone);
+            if old.is_some() && old != text.resolve(now) {
+                anchor
+            } else {
+                now
+            }
+        };
+        let now = |anchor: Anchor| {
+            let now = renamed(anchor);
+            if now.at.is_none_or(|dot| text.chars.knows(dot)) {
+                return now;
+            }
+            let place = inner.binary_search_by(|(end, _)| end.cmp(&anchor));
+            place.map_or(now, |place| renamed(inner[place].1))
+        };
+        let span = MarkSpan {
+            start: now(key.start),
+            end: now(key.end),
+            ..key.clone()
+        };
+        let ends = [span.start.at, span.end.at];
+        if ends.into_iter().flatten().all(|dot| text.chars.knows(dot)) {
+            let new = text.put_mark(&span, sibling.value.clone(), sibling.stamp, change);
+            names.add(sibling.dot, new);
+        }
+    }
+}
+
+/// Which elements or nodes may have a place again that they lost.
+struct Moves {
+    /// The places that the write knew of. Who has another was moved since.
+    known: DotSet,
+    /// Whether one that is gone may: it was only in sight for what was in it, which is about to come back.
+    of_gone: bool,
+}
+
+impl Moves {
+    fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Aliases) -> Self {
+        let mut known = made.clone();
+        for &dot in beside {
+            known.insert(names.now(dot));
+        }
+        Self { known, of_gone }
+    }
+
+    fn allow(&self, is_present: bool, places: &DotSet) -> bool {
+        (is_present || self.of_gone) && places.dots().all(|dot| self.known.contains(dot))
+    }
+}
+
+/// The cells as they are to come again: as what makes the elements or nodes once more, which keep their names. What is alive has
+/// come back already; what is only in sight for what somebody else wrote in it comes back too. An element of a list that is not
+/// known any more comes as a new one.
+fn restore_cells<'a>(
+    cells: &'a [(RestorePoint, Cell)],
+    is_alive: &dyn Fn(Dot) -> bool,
+    is_known: &dyn Fn(Dot) -> bool,
+    may_move: &dyn Fn(Dot, &MoveOp) -> bool,
+    names: &mut Aliases,
+    change: &Change,
+) -> Vec<(&'a RestorePoint, Cell)> {
+    let lost = cells.iter().filter(|(spot, _)| !names.has(spot.dot));
+    let element =
+        |spot: &RestorePoint, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
+    let lost = lost.map(|(spot, cell)| (element(spot, cell), spot, cell));
+    let lost: Vec<(Dot, &RestorePoint, &Cell)> = lost.collect();
+    // Several cells may have made one once more: that which counted does again.
+    let mut makers = BTreeMap::new();
+    for &(element, spot, cell) in &lost {
+        if cell.made().is_some() && !is_alive(element) {
+            let maker = makers.entry(element).or_insert(spot.dot);
+            *maker = spot.dot.max(*maker);
+        }
+    }
+    let comes =
+        |&(element, spot, cell): &(Dot, &RestorePoint, &Cell)| match (cell, makers.get(&element)) {
+            (Cell::Place(moved), None) => may_move(element, moved),
+            (Cell::Place(_), Some(_)) => true,
+            (_, maker) => maker == Some(&spot.dot),
+        };
+    // One dot each: their names are known before they are there, for those that speak of them.
+    let next = Dot::new(change.replica(), change.last() + 1);
+    let dots = (0..).map(|i| next.plus(i));
+    let again: Vec<_> = lost.into_iter().filter(comes).zip(dots).collect();
+    for &((element, spot, cell), new) in &again {
+        names.add(spot.dot, new);
+        if cell.made().is_some() && !is_known(element) {
+            names.add_element(element, new);
+        }
+    }
+    let again = again.into_iter().map(|((element, spot, cell), new)| {
+        let of = names.element(element);
+        let cell = match (cell, cell.made()) {
+            (Cell::Place(moved), _) => Cell::Place(Box::new(MoveOp {
+                of,
+                under: moved.under,
+                // Of several places of one that which counted counts again.
+                stamp: moved.stamp.min(change.stamp()),
+            })),
+            (_, Some(made)) if of != new => {
+                let cell = made.clone();
+                Cell::Restore(Box::new(RestoreOp { of, cell }))
+            }
+            (_, made) => made.unwrap_or(cell).clone(),
+        };
+        (spot, cell)
+    });
+    again.collect()
+}
+
+fn reinsert_elements(
+    list: &mut ListBody,
+    cells: &[(RestorePoint, Cell)],
+    moves: &Moves,
+    names: &mut Aliases,
+    change: &mut Change,
+) -> Vec<ListPatch> {
+    let is_alive = |element| list.is_alive(element);
+    let is_known = |element| list.cells.knows(element);
+    let may_move = |element, _: &MoveOp| {
+        let is_present = list.by_dot(element).is_some();
+        is_known(element) && moves.allow(is_present, &list.places_of(Some(element)))
+    };
+    let again = restore_cells(cells, &is_alive, &is_known, &may_move, names, change);
+    let (mut patches, mut before) = (Vec::new(), None);
+    for (spot, cell) in again {
+        patches.extend(list.restore_element(named(spot, names), &cell, &mut before, change));
+    }
+    patches
+}
+
+fn reinsert_nodes(
+    tree: &mut TreeBody,
+    cells: &[(RestorePoint, Cell)],
+    moves: &Moves,
+    names: &mut Aliases,
+    change: &mut Change,
+) -> Touched<Dot> {
+    let shape = tree.shape();
+    let may_move = |node, place: &MoveOp| {
+        moves.allow(shape.has(node), &tree.places_of(node)) && tree.may_put(node, place)
+    };
+    let is_alive = |node| tree.is_alive(node);
+    let again = restore_cells(cells, &is_alive, &|_| true, &may_move, names, change);
+    let (mut nodes, mut before) = (Touched::default(), None);
+    for (spot, cell) in again {
+        nodes.extend(tree.restore_element(named(spot, names), &cell, &mut before, change));
+    }
+    nodes
+}
+
+/// What takes a write to a counter back.
+pub(super) struct CounterUndo {
+    /// What the tally of this replica will say, if it is written anew.
+    says: Option<Sums>,
+    /// The dots of the lost tallies that it stands for then.
+    again: Vec<Dot>,
+    /// Of what the write made: what is to go.
+    pub(super) gone: DotSet,
+    /// What goes, and by how much that changes the sum.
+    pub(super) replaced: RemovedContent,
+}
+
+/// What was added, and what was taken away.
+#[derive(Clone, Copy, Default)]
+struct Sums {
+    up: u64,
+    down: u64,
+}
+
+impl From<Tally> for Sums {
+    fn from(Tally { up, down, .. }: Tally) -> Self {
+        Self { up, down }
+    }
+}
+
+impl Sums {
+    /// As far as a tally goes.
+    fn plus(self, other: Self) -> Self {
+        Self {
+            up: self.up.saturating_add(other.up).min(COUNTER_MAX),
+            down: self.down.saturating_add(other.down).min(COUNTER_MAX),
+        }
+    }
+
+    fn value(self) -> i64 {
+        self.up.cast_signed() - self.down.cast_signed()
+    }
+
+    /// As if a number had not been added.
+    fn without(self, added: i64) -> Self {
+        let by = added.unsigned_abs();
+        let less = |with: u64, against: u64| {
+            let against = against.saturating_add(by.saturating_sub(with));
+            (with.saturating_sub(by), against.min(COUNTER_MAX))
+        };
+        if added < 0 {
+            let (down, up) = less(self.down, self.up);
+            Self { up, down }
+        } else {
+            let (up, down) = less(self.up, self.down);
+            Self { up, down }
+        }
+    }
+}
+
+impl CounterUndo {
+    /// `None` if nothing is left of the write, or the counter was deleted since.
+    pub(super) fn new(
+        counter: &PnCounter,
+        part: &ContainerWrite,
+        replica: ReplicaId,
+        names: &Aliases,
+    ) -> Option<Self> {
+        let (tallies, added) = match &part.lost {
+            RemovedContent::Counter { tallies, added } => (&tallies[..], *added),
+            _ => (&[][..], 0),
+        };
+        let own = counter.tally_of(replica);
+        let says = own.map(Sums::from).unwrap_or_default();
+        let lost = tallies.iter().filter(|tally| !names.has(tally.dot));
+        let lost: Vec<Tally> = lost.copied().collect();
+        let again: Vec<Dot> = lost.iter().map(|tally| tally.dot).collect();
+        let Some(made) = part.made.dots().next().map(|dot| names.now(dot)) else {
+            let sums = lost.into_iter().map(Sums::from).reduce(Sums::plus)?;
+            let on_top = says.plus(sums);
+            return Some(Self {
+                says: Some(on_top),
+                again,
+                gone: DotSet::new(),
+                replaced: RemovedContent::Counter {
+                    tallies: own.into_iter().collect(),
+                    added: on_top.value() - says.value(),
+                },
+            });
+        };
+        let there = counter.tally_of(made.replica)?;
+        let opposite = added.saturating_neg();
+        if there.dot != made {
+            // This replica went on adding from there.
+            return (added != 0).then(|| Self {
+                says: Some(says.without(added)),
+                again,
+                gone: DotSet::new(),
+                replaced: RemovedContent::Counter {
+                    tallies: own.into_iter().collect(),
+                    added: opposite,
+                },
+            });
+        }
+        let rest = Sums::from(there).without(added);
+        let other = own.filter(|own| own.dot != made);
+        let is_first = tallies.is_empty() && rest.up == rest.down;
+        Some(Self {
+            says: (!is_first).then(|| other.map_or(rest, |own| rest.plus(own.into()))),
+            again,
+            gone: [made].into_iter().collect(),
+            replaced: RemovedContent::Counter {
+                tallies: [there]
+                    .into_iter()
+                    .chain(other.filter(|_| !is_first))
+                    .collect(),
+                added: opposite,
+            },
+        })
+    }
+
+    /// Writes what the tally of this replica says now.
+    pub(super) fn write(&self, counter: &mut PnCounter, names: &mut Aliases, change: &mut Change) {
+        if let Some(Sums { up, down }) = self.says {
+            let new = counter.put(up, down, change);
+            for &dot in &self.again {
+                names.add(dot, new);
+            }
+        }
+    }
+}

@@ -1,0 +1,839 @@
+//! Making a document what an older state of it was, by as little as it takes.
+//!
+//! What is alive in both states stays untouched: it is told by its dots. What came since then is
+//! deleted; what went is written again, under new dots, at its place. Elements and nodes keep their names.
+//!
+//! Bringing back the characters and the marks of a text.
+//!
+//! Bringing back the elements of a list and their order.
+//!
+//! Bringing back the nodes of a tree, where they were.
+
+use super::list::ListEdit;
+use super::text::{text, TextEdit};
+use super::tree::TreeEdit;
+use super::unordered::{CounterEdit, MapEdit, SetEdit};
+use super::{Edit, NodeEdit};
+use crate::container::{Body, Cell, ChangeKind, Element, Expand, Hierarchy, ListBody, ListPatch};
+use crate::container::{RestoreOp, Segment, TextBody, TextPatch, TreeBody, EMBED};
+use crate::doc::read::NodeRef;
+use crate::doc::Doc;
+use crate::limits::Limit;
+use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Path, PathSegment, Value};
+use crate::replica::Delta;
+use crate::sequence::content::part;
+use crate::sequence::Unit;
+use crate::state::{ContainerId, DocState, RecordedWrite, Visible, ROOT};
+use crate::util::ordered::{BTreeMap, BTreeSet};
+use crate::util::plain;
+
+impl Doc {
+    /// Makes the content equal to that of an older state of this document, from a
+    /// [`Journal`](crate::Journal) or a copy, as one new change; gives the delta to send. Elements of
+    /// lists and nodes of trees that had been deleted come back under the names that they had. Costs a walk over
+    /// both; only what differs takes dots.
+    ///
+    /// # Errors
+    /// [`EditError::Limit`] where a counter's sum would go too far. What was brought back before that
+    /// stays, and its delta comes with the next commit.
+    pub fn revert_to(&mut self, old: &Doc, now_ms: u64) -> Result<Delta, EditError> {
+        let mut edit = self.edit(now_ms);
+        edit.restore(old)?;
+        Ok(edit.commit())
+    }
+}
+
+impl Edit<'_> {
+    /// As [`Doc::revert_to`], as a part of an edit.
+    ///
+    /// # Errors
+    /// As [`Doc::revert_to`].
+    pub fn restore(&mut self, old: &Doc) -> Result<(), EditError> {
+        let then = PastContainer {
+            state: old.inner.store(),
+            at: Some(ROOT),
+        };
+        self.at(&Path::top()).restore(then)
+    }
+}
+
+/// How far to look for an equal element or node under another name.
+const LOOK_AHEAD: usize = 16;
+
+/// A container as it was; one that was not there was empty.
+#[derive(Clone, Copy)]
+struct PastContainer<'a> {
+    state: &'a DocState,
+    at: Option<ContainerId>,
+}
+
+impl<'a> PastContainer<'a> {
+    fn body(self) -> Option<&'a Body> {
+        Some(&self.state.get(self.at?).body)
+    }
+
+    fn child(self, segment: &PathSegment) -> Self {
+        let at = self
+            .at
+            .and_then(|at| self.state.containers.child(at, segment));
+        Self { at, ..self }
+    }
+
+    fn visible_at(self, key: &str) -> Option<Visible<'a>> {
+        self.state.containers.visible_at(self.at?, key)
+    }
+
+    fn has(self, segment: &PathSegment) -> bool {
+        self.at
+            .is_some_and(|at| self.state.containers.has_slot(at, segment))
+    }
+
+    fn to_value(self) -> Value {
+        NodeRef::at_id(self.state, self.at).to_value()
+    }
+}
+
+impl NodeEdit<'_> {
+    /// As deep as containers may be.
+    fn restore(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        match self.state.get(self.at).body.kind() {
+            Kind::Map => self.restore_map(then),
+            Kind::List => self.restore_list(then),
+            Kind::Text => self.restore_text(then),
+            Kind::Set => self.restore_set(then),
+            Kind::Counter => self.restore_counter(then),
+            Kind::Tree => self.restore_tree(then),
+        }
+    }
+
+    /// Removes the places of deleted elements or nodes that are to come back. Whoever moved them meanwhile left these, and they
+    /// would count again.
+    fn drop_places(&mut self, places: &DotSet) -> Result<(), EditError> {
+        if places.is_empty() {
+            return Ok(());
+        }
+        self.delete_cells(places, Vec::new(), Vec::new(), |body| body.remove(places))
+    }
+
+    fn now(&self) -> PastContainer<'_> {
+        PastContainer {
+            state: self.state,
+            at: Some(self.at),
+        }
+    }
+
+    fn restore_map(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let seen = then
+            .at
+            .map(|at| then.state.containers.seen(at))
+            .unwrap_or_default();
+        let seen = seen.into_iter().chain(self.state.containers.seen(self.at));
+        let keys: BTreeSet<String> = seen.map(|(key, _)| key.to_owned()).collect();
+        keys.iter().try_for_each(|key| self.restore_key(key, then))
+    }
+
+    fn restore_key(&mut self, key: &str, then: PastContainer<'_>) -> Result<(), EditError> {
+        let wanted = match then.visible_at(key) {
+            None => {
+                let there = self.now().visible_at(key).is_some();
+                return if there {
+                    MapEdit(self.again()).delete(key).map(drop)
+                } else {
+                    Ok(())
+                };
+            }
+            Some(Visible::Value(value)) => {
+                let same =
+                    matches!(self.now().visible_at(key), Some(Visible::Value(now)) if now == value);
+                return if same {
+                    Ok(())
+                } else {
+                    MapEdit(self.again()).set(key, value.clone())
+                };
+            }
+            Some(Visible::Container(id)) => then.state.get(id).body.kind(),
+        };
+        for kind in Kind::ALL {
+            let segment = PathSegment {
+                key: key.into(),
+                kind,
+            };
+            if then.has(&segment) {
+                self.child(key.into(), kind).restore(then.child(&segment))?;
+                if !self.now().has(&segment) {
+                    MapEdit(self.again()).create(key, kind)?;
+                }
+            } else if self.now().has(&segment) {
+                self.delete_slot(key, kind)?;
+            }
+        }
+        self.show(key, wanted);
+        Ok(())
+    }
+
+    /// Makes sure that of all that is at a key the container of this kind is seen.
+    fn show(&mut self, key: &str, wanted: Kind) {
+        let steps = Kind::ALL.map(|kind| PathSegment {
+            key: key.into(),
+            kind,
+        });
+        let (wanted, others): (Vec<PathSegment>, _) = steps
+            .into_iter()
+            .partition(|segment| segment.kind == wanted);
+        let is_seen = |node: &Self| match node.now().visible_at(key) {
+            Some(Visible::Container(id)) => node.state.get(id).segment.as_ref() == wanted.first(),
+            _ => false,
+        };
+        if is_seen(self) {
+            return;
+        }
+        for segment in &wanted {
+            self.relink(segment.clone());
+        }
+        if is_seen(self) {
+            return;
+        }
+        // Another one has a stamp from a clock that is ahead: all get new ones, this one the last.
+        let marked = others.into_iter().filter(|segment| self.now().has(segment));
+        let marked: Vec<PathSegment> = marked.collect();
+        for segment in marked.into_iter().chain(wanted) {
+            self.relink(segment);
+        }
+    }
+
+    fn relink(&mut self, segment: PathSegment) {
+        let marked = self.mark(self.at, segment);
+        self.with_record(|record, _| record.writes.extend(marked.map(RecordedWrite::from)));
+    }
+
+    fn restore_set(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        fn values(of: PastContainer<'_>) -> BTreeSet<Value> {
+            match of.body() {
+                Some(Body::Set(set)) => set.iter().cloned().collect(),
+                _ => BTreeSet::new(),
+            }
+        }
+        let (now, then) = (values(self.now()), values(then));
+        let mut set = SetEdit(self.again());
+        for value in now.difference(&then) {
+            set.delete(value)?;
+        }
+        for value in then.difference(&now) {
+            set.add(value.clone())?;
+        }
+        Ok(())
+    }
+
+    fn restore_counter(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let sum = |of: PastContainer<'_>| match of.body() {
+            Some(Body::Counter(counter)) => counter.value(),
+            _ => 0,
+        };
+        match i64::try_from(sum(then) - sum(self.now())) {
+            Ok(0) => Ok(()),
+            Ok(by) => CounterEdit(self.again()).add(by),
+            Err(_) => Err(Limit::Counter.edit_error()),
+        }
+    }
+
+    fn restore_text(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let nothing = TextBody::default();
+        let then = match then.body() {
+            Some(Body::Text(text)) => text,
+            _ => &nothing,
+        };
+        self.restore_chars(then)?;
+        for (name, ranges) in self.unlike(then) {
+            self.restore_marks(then, &name, ranges)?;
+        }
+        Ok(())
+    }
+
+    fn restore_chars(&mut self, then: &TextBody) -> Result<(), EditError> {
+        let now = &text(self).chars;
+        // What is in both: where it was, where it is, how much.
+        let mut both = Vec::new();
+        let mut was_at = 0;
+        for (start, chars) in then.chars.shown() {
+            let len = chars.chars().count();
+            let piece = DotRun {
+                start,
+                len: len as u64,
+            };
+            for run in now.alive_in(piece) {
+                let is_at = now.offset_of(run.start).map_or(0, |at| at.chars);
+                let within = (run.start.seq - start.seq) as usize;
+                both.push((was_at + within, is_at, run.len as usize));
+            }
+            was_at += len;
+        }
+        both.push((was_at, now.extent().chars, 0));
+        let mut differ = Vec::new();
+        let (mut was, mut is) = (0, 0);
+        for (was_at, is_at, len) in both {
+            if was < was_at || is < is_at {
+                differ.push((was..was_at, is..is_at));
+            }
+            (was, is) = (was_at + len, is_at + len);
+        }
+        for (was, is) in differ.into_iter().rev() {
+            let (start, end) = then.chars.resolve_range(Unit::Chars, was)?;
+            let old = then.chars.slice(start, end);
+            let now = &text(self).chars;
+            let (start, end) = now.resolve_range(Unit::Chars, is.clone())?;
+            // It may have been brought back before, under other dots.
+            let (old, at, end) = unlike(&old, &now.slice(start, end));
+            TextEdit(self.again()).replace(is.start + at..is.start + end, old)?;
+        }
+        Ok(())
+    }
+
+    /// Where the marks do not say what they said then.
+    fn unlike(&self, then: &TextBody) -> MarkDiff {
+        let (was, is) = (then.segments(), text(self).segments());
+        let mut differences = MarkDiff::new();
+        let (was, is) = (ends(&was), ends(&is));
+        let (mut was_next, mut is_next, mut start) = (0, 0, 0);
+        while let (Some(&(was_end, was_segment)), Some(&(is_end, is_segment))) =
+            (was.get(was_next), is.get(is_next))
+        {
+            let end = was_end.min(is_end);
+            let names = names_of(was_segment).chain(names_of(is_segment));
+            for name in names.collect::<BTreeSet<&str>>() {
+                let value = says(was_segment, name);
+                if value != says(is_segment, name) {
+                    add(&mut differences, name, (start, end), value);
+                }
+            }
+            was_next += usize::from(was_end == end);
+            is_next += usize::from(is_end == end);
+            start = end;
+        }
+        differences
+    }
+
+    fn restore_marks(
+        &mut self,
+        then: &TextBody,
+        name: &str,
+        ranges: Vec<(usize, usize, Value)>,
+    ) -> Result<(), EditError> {
+        let expands = then.expands(name);
+        let usual = if name == EMBED {
+            Expand::None
+        } else {
+            Expand::usual(name)
+        };
+        self.write(|body, change| {
+            let Body::Text(text) = body else {
+                unreachable!("this is a text")
+            };
+            let mut places = text.places_of(name);
+            for (start, end, value) in ranges {
+                let range = text.chars.resolve_range(Unit::Chars, start..end)?;
+                let expand = expands.get(&(start, end)).copied().unwrap_or(usual);
+                text.mark(&mut places, range, name, (value, expand), change);
+            }
+            Ok((
+                (),
+                ChangeKind::Text(TextPatch::of_marks(text.whole()).into()),
+            ))
+        })
+    }
+
+    fn restore_list(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let mut wanted = self.wanted(then);
+        self.find_equal(then, &mut wanted);
+        self.delete_unwanted(&wanted)?;
+        let mut left = DotSet::new();
+        if let Some(list) = list(self.now()) {
+            for gone in wanted.iter().filter(|wanted| wanted.now.is_none()) {
+                left.extend(&list.places_of(Some(gone.then)));
+            }
+        }
+        self.drop_places(&left)?;
+        let list = list(self.now());
+        let places = wanted
+            .iter()
+            .filter_map(|wanted| list?.index_of(wanted.now?));
+        let stay = longest_increasing(&places.collect::<Vec<_>>());
+        let there = wanted.iter_mut().filter(|wanted| wanted.now.is_some());
+        there
+            .zip(stay)
+            .for_each(|(wanted, stays)| wanted.stays = stays);
+        self.put_in_order(&mut wanted)?;
+        for wanted in wanted {
+            let (Cell::Child(kind), Some(now)) = (wanted.cell, wanted.now) else {
+                continue;
+            };
+            let key = wanted.then.into();
+            self.child(now.into(), kind)
+                .restore(then.child(&PathSegment { key, kind }))?;
+        }
+        Ok(())
+    }
+
+    fn wanted(&self, then: PastContainer<'_>) -> Vec<TargetElement> {
+        let elements = |of| list(of).into_iter().flat_map(ListBody::elements);
+        // If it is as it was, each is what stands in its place, whatever its name.
+        let mut pairs = elements(then).zip(elements(self.now()));
+        let is_same = pairs.all(|((_, then), (_, now))| kind_of(then) == kind_of(now))
+            && then.to_value() == self.now().to_value();
+        let mut here = elements(self.now());
+        let wanted = elements(then).map(|(dot, element)| {
+            let kind = kind_of(element);
+            let now = if is_same {
+                here.next().map(|(now, _)| now)
+            } else {
+                Some(dot).filter(|_| self.is_same(then, dot, kind))
+            };
+            TargetElement {
+                then: dot,
+                cell: element.to_cell(),
+                now: now.filter(|&now| self.is_of(now, kind)),
+                stays: false,
+            }
+        });
+        wanted.collect()
+    }
+
+    /// What was brought back before, under another name, is there as well.
+    fn find_equal(&self, then: PastContainer<'_>, wanted: &mut [TargetElement]) {
+        let kept: BTreeSet<Dot> = wanted.iter().filter_map(|wanted| wanted.now).collect();
+        let Some(list) = list(self.now()) else {
+            return;
+        };
+        let others = list.elements().filter(|(dot, _)| !kept.contains(dot));
+        let others: Vec<_> = others.filter(|(dot, _)| list.is_alive(*dot)).collect();
+        let mut others = others.as_slice();
+        for wanted in wanted.iter_mut().filter(|wanted| wanted.now.is_none()) {
+            let equal = |&(dot, element): &(Dot, Element<'_>)| match (element, &wanted.cell) {
+                (Element::Int(now), Cell::Value(then)) => Value::Int(now) == *then,
+                (Element::Value(now), Cell::Value(then)) => now == then,
+                (Element::Child(kind), Cell::Child(then_kind)) if kind == *then_kind => {
+                    let segment = |key: Dot| PathSegment {
+                        key: key.into(),
+                        kind,
+                    };
+                    let was = then.child(&segment(wanted.then)).to_value();
+                    self.now().child(&segment(dot)).to_value() == was
+                }
+                _ => false,
+            };
+            // Only the next few are looked at: this is to spare, not to be the shortest way.
+            let found = others.iter().take(LOOK_AHEAD).position(equal);
+            if let Some(found) = found {
+                wanted.now = Some(others[found].0);
+                others = &others[found + 1..];
+            }
+        }
+    }
+
+    /// Whether an element is a container of this kind, or a plain value.
+    fn is_of(&self, element: Dot, kind: Option<Kind>) -> bool {
+        let element = list(self.now()).and_then(|list| list.by_dot(element));
+        element.map(kind_of) == Some(kind)
+    }
+
+    /// Whether the element is there and can be made what it was. One that is only shown for what
+    /// survived in it cannot be changed: it would go from sight.
+    fn is_same(&self, then: PastContainer<'_>, element: Dot, kind: Option<Kind>) -> bool {
+        let Some(now) = list(self.now()) else {
+            return false;
+        };
+        let there = now.index_of(element).is_some();
+        let kept = |kind| {
+            let key = element.into();
+            let segment = PathSegment { key, kind };
+            let was_kept = list(then).is_some_and(|list| list.is_kept(element));
+            was_kept && self.now().child(&segment).to_value() == then.child(&segment).to_value()
+        };
+        there && (now.is_alive(element) || kind.is_some_and(kept))
+    }
+
+    fn delete_unwanted(&mut self, wanted: &[TargetElement]) -> Result<(), EditError> {
+        let kept: BTreeSet<Dot> = wanted.iter().filter_map(|wanted| wanted.now).collect();
+        let Some(list) = list(self.now()) else {
+            return Ok(());
+        };
+        let elements = list.elements().map(|(dot, _)| kept.contains(&dot));
+        let elements: Vec<bool> = elements.collect();
+        let mut edit = ListEdit(self.again());
+        let mut end = elements.len();
+        while let Some(last) = elements[..end].iter().rposition(|keep| !keep) {
+            let start = elements[..last].iter().rposition(|keep| *keep);
+            let start = start.map_or(0, |keep| keep + 1);
+            edit.delete(start..last + 1)?;
+            end = start;
+        }
+        Ok(())
+    }
+
+    /// From the last to the first, each before the one that follows.
+    fn put_in_order(&mut self, wanted: &mut [TargetElement]) -> Result<(), EditError> {
+        let mut next: Option<Dot> = None;
+        let mut end = wanted.len();
+        while let Some(last) = end.checked_sub(1) {
+            let place = |node: &Self, dot: Option<Dot>| {
+                let list = list(node.now());
+                list.map_or(0, |list| {
+                    dot.and_then(|dot| list.index_of(dot)).unwrap_or(list.len())
+                })
+            };
+            let before = place(self, next);
+            match wanted[last].now {
+                Some(_) if wanted[last].stays => {}
+                Some(dot) => {
+                    let from = place(self, Some(dot));
+                    let to = if from < before { before - 1 } else { before };
+                    ListEdit(self.again()).move_to(from, to)?;
+                }
+                None => {
+                    let start = wanted[..end]
+                        .iter()
+                        .rposition(|wanted| wanted.now.is_some());
+                    let start = start.map_or(0, |there| there + 1);
+                    self.insert_all(before, &mut wanted[start..end])?;
+                    end = start + 1;
+                }
+            }
+            end -= 1;
+            next = wanted[end].now;
+        }
+        Ok(())
+    }
+
+    fn insert_all(&mut self, at: usize, wanted: &mut [TargetElement]) -> Result<(), EditError> {
+        let list = list(self.now());
+        let is_known = |dot: &Dot| list.is_some_and(|list| list.cells.knows(*dot));
+        for wanted in &mut *wanted {
+            wanted.now = Some(wanted.then).filter(is_known);
+        }
+        let cells = wanted.iter().map(|wanted| {
+            let cell = wanted.cell.clone();
+            match wanted.now {
+                Some(of) => Cell::Restore(Box::new(RestoreOp { of, cell })),
+                None => cell,
+            }
+        });
+        let cells: Vec<Cell> = cells.collect();
+        let patch = ListPatch {
+            at,
+            deleted: 0,
+            inserted: cells.len(),
+        };
+        self.write(|body, change| {
+            let Body::List(list) = body else {
+                unreachable!("this is a list")
+            };
+            let first = list.insert(at, cells, change);
+            for (wanted, i) in wanted.iter_mut().zip(0..) {
+                let new = first.plus(i);
+                match wanted.now {
+                    Some(of) => list.show_restored(new, of),
+                    None => wanted.now = Some(new),
+                }
+            }
+            Ok(((), ChangeKind::List(vec![patch])))
+        })
+    }
+
+    fn restore_tree(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let nothing = TreeBody::default();
+        let was = tree(then).unwrap_or(&nothing);
+        let mut names = self.names_now(then, was);
+        self.find_equal_nodes(then, was, &mut names);
+        let (now, mut left) = (tree(self.now()).expect("this is a tree"), DotSet::new());
+        for node in all_nodes(was.shape()) {
+            if !names.contains_key(&node) {
+                left.extend(&now.places_of(node));
+            }
+        }
+        self.drop_places(&left)?;
+        for _ in 0..TURNS_MAX {
+            let before = self.change.last();
+            self.place_nodes(was.shape(), &mut names)?;
+            self.delete_others(&names)?;
+            if self.change.last() == before {
+                break;
+            }
+        }
+        for (then_node, now_node) in names {
+            let data = then.child(&data_of(then_node));
+            self.child(now_node.into(), Kind::Map).restore(data)?;
+        }
+        Ok(())
+    }
+
+    fn shape(&self) -> &Hierarchy {
+        tree(self.now()).expect("this is a tree").shape()
+    }
+
+    /// What was brought back before, under other names, is there as well: nodes with the same data, in the same order
+    /// under the same ones.
+    fn find_equal_nodes(&self, then: PastContainer<'_>, was: &TreeBody, names: &mut NodeAliases) {
+        let taken: BTreeSet<Dot> = names.values().copied().collect();
+        let mut open = vec![None];
+        while let Some(parent) = open.pop() {
+            let under = parent.map(|parent: Dot| names[&parent]);
+            let here = self.shape().children(under).iter();
+            let others: Vec<Dot> = here.copied().filter(|node| !taken.contains(node)).collect();
+            let mut others = &others[..];
+            for &node in was.shape().children(parent) {
+                let is_known = names.contains_key(&node);
+                if !is_known {
+                    let data = then.child(&data_of(node)).to_value();
+                    let equal = |&now: &Dot| self.now().child(&data_of(now)).to_value() == data;
+                    let Some(found) = others.iter().take(LOOK_AHEAD).position(equal) else {
+                        continue;
+                    };
+                    names.insert(node, others[found]);
+                    others = &others[found + 1..];
+                }
+                open.push(Some(node));
+            }
+        }
+    }
+
+    /// The nodes that are there still. One that is only there for what survived in its data stays if
+    /// it was so then, with the same data: it would go from sight when that is changed.
+    fn names_now(&self, then: PastContainer<'_>, was: &TreeBody) -> NodeAliases {
+        let now = tree(self.now()).expect("this is a tree");
+        let same = |node: Dot| {
+            let data = data_of(node);
+            let now = self.now().child(&data).to_value();
+            !was.is_alive(node) && now == then.child(&data).to_value()
+        };
+        let nodes = all_nodes(was.shape()).into_iter();
+        let there = nodes.filter(|&node| now.is_alive(node) || now.shape().has(node) && same(node));
+        there.map(|node| (node, node)).collect()
+    }
+
+    /// From the top down, so that no node is ever put under itself.
+    fn place_nodes(&mut self, was: &Hierarchy, names: &mut NodeAliases) -> Result<(), EditError> {
+        let mut open = vec![None];
+        while let Some(parent) = open.pop() {
+            let wanted = was.children(parent);
+            let under = parent.map(|parent| names[&parent]);
+            let stays = self.staying(was, wanted, under, names);
+            let mut next: Option<Dot> = None;
+            let mut end = wanted.len();
+            while let Some(last) = end.checked_sub(1) {
+                end = if let Some(&node) = names.get(&wanted[last]) {
+                    if !stays.contains(&node) {
+                        let index = self.index_before(next, under, Some(node));
+                        TreeEdit(self.again()).move_to(node, under, index)?;
+                    }
+                    last
+                } else {
+                    let there = |node: &Dot| names.contains_key(node);
+                    let start = wanted[..last].iter().rposition(there);
+                    let start = start.map_or(0, |there| there + 1);
+                    let mut index = self.index_before(next, under, None);
+                    for &node in &wanted[start..end] {
+                        // One that is only in sight for what is in it may be among them.
+                        if self.shape().has(node) {
+                            index = self.index_before(next, under, Some(node));
+                        }
+                        let len = self.len_without(under, Some(node));
+                        let made = TreeEdit(self.again()).create_as(Some(node), under, index)?;
+                        names.insert(node, made);
+                        index += 1;
+                        // What was at the top as this was gone is under it now.
+                        if self.shape().children(under).len() != len + 1 {
+                            index = self.index_before(next, under, None);
+                        }
+                    }
+                    start
+                };
+                next = Some(names[&wanted[end]]);
+            }
+            open.extend(wanted.iter().copied().map(Some));
+        }
+        Ok(())
+    }
+
+    /// The nodes that others are moved around.
+    fn staying(
+        &self,
+        was: &Hierarchy,
+        wanted: &[Dot],
+        under: Option<Dot>,
+        names: &NodeAliases,
+    ) -> BTreeSet<Dot> {
+        let now = tree(self.now()).expect("this is a tree");
+        let here = now.shape().children(under).iter().enumerate();
+        let here: BTreeMap<Dot, usize> = here.map(|(at, &node)| (node, at)).collect();
+        let mut there: Vec<(Dot, usize)> = Vec::new();
+        // Nodes that are deleted and kept stand at the end, and nothing can be put after them.
+        let mut at_end = true;
+        for node in wanted.iter().rev() {
+            let found = names
+                .get(node)
+                .and_then(|node| Some((*node, *here.get(node)?)));
+            let kept = found.is_some_and(|(node, _)| !now.has_cell(node));
+            at_end &= kept;
+            // It would go under what comes back.
+            let awaited = found.and_then(|(node, _)| now.shape().awaited_by(node));
+            let leaves = awaited.is_some_and(|gone| was.has(gone));
+            if let Some((node, at)) = found.filter(|_| (!kept || at_end) && !leaves) {
+                there.push((node, at));
+            }
+        }
+        there.reverse();
+        let places: Vec<usize> = there.iter().map(|&(_, at)| at).collect();
+        let stay = there.iter().zip(longest_increasing(&places));
+        stay.filter(|(_, stays)| *stays)
+            .map(|(&(node, _), _)| node)
+            .collect()
+    }
+
+    /// The index of the child `next`, or of the end, as if `node` were not there.
+    fn index_before(&self, next: Option<Dot>, under: Option<Dot>, node: Option<Dot>) -> usize {
+        let others = self.shape().children(under).iter();
+        let mut others = others.filter(|&&other| Some(other) != node);
+        let found = next.and_then(|next| others.position(|&other| other == next));
+        found.unwrap_or_else(|| self.len_without(under, node))
+    }
+
+    fn len_without(&self, under: Option<Dot>, node: Option<Dot>) -> usize {
+        let shape = self.shape();
+        let inside = node.is_some_and(|node| shape.has(node) && shape.parent(node) == under);
+        shape.children(under).len() - usize::from(inside)
+    }
+
+    fn delete_others(&mut self, names: &NodeAliases) -> Result<(), EditError> {
+        let wanted: BTreeSet<Dot> = names.values().copied().collect();
+        let mut others = all_nodes(self.shape());
+        others.retain(|node| !wanted.contains(node));
+        if others.is_empty() {
+            return Ok(());
+        }
+        TreeEdit(self.again()).delete_all(&others)
+    }
+}
+
+/// Which of the numbers to leave where they are, so that the fewest are to be moved to bring them in
+/// rising order; O(n log n).
+fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
+    // The last of the best chain of each length, and what comes before each number in its chain.
+    let mut ends: Vec<usize> = Vec::new();
+    let mut before: Vec<Option<usize>> = Vec::with_capacity(numbers.len());
+    for (at, &number) in numbers.iter().enumerate() {
+        let len = ends.partition_point(|&end| numbers[end] < number);
+        before.push(len.checked_sub(1).map(|last| ends[last]));
+        match ends.get_mut(len) {
+            Some(end) => *end = at,
+            None => ends.push(at),
+        }
+    }
+    let mut stay = vec![false; numbers.len()];
+    let mut next = ends.last().copied();
+    while let Some(at) = next {
+        stay[at] = true;
+        next = before[at];
+    }
+    stay
+}
+
+/// Where a mark is to say something, by its name: start, end, what.
+type MarkDiff = BTreeMap<String, Vec<(usize, usize, Value)>>;
+
+/// Of the first text, without what both begin and end with, what is unlike the second, and where in
+/// the second, in characters, that belongs.
+fn unlike<'a>(then: &'a str, now: &str) -> (&'a str, usize, usize) {
+    let same = then.chars().zip(now.chars()).take_while(|(a, b)| a == b);
+    let (start, bytes) = same.fold((0, 0), |(n, bytes), (c, _)| (n + 1, bytes + c.len_utf8()));
+    let (then, now) = (part(then, bytes..), part(now, bytes..));
+    let same = then.chars().rev().zip(now.chars().rev());
+    let same = same.take_while(|(a, b)| a == b);
+    let (end, bytes) = same.fold((0, 0), |(n, bytes), (c, _)| (n + 1, bytes + c.len_utf8()));
+    let then = part(then, ..then.len() - bytes);
+    (then, start, start + now.chars().count() - end)
+}
+
+/// The segments with where each ends.
+fn ends(segments: &[Segment]) -> Vec<(usize, &Segment)> {
+    let mut end = 0;
+    let ends = segments.iter().map(|segment| {
+        end += segment.text.chars().count();
+        (end, segment)
+    });
+    ends.collect()
+}
+
+fn names_of(segment: &Segment) -> impl Iterator<Item = &str> {
+    let embed = segment.embed.as_ref().map(|_| EMBED);
+    plain(segment.marks.keys().map(String::as_str).chain(embed))
+}
+
+fn says(segment: &Segment, name: &str) -> Value {
+    let value = if name == EMBED {
+        segment.embed.as_ref()
+    } else {
+        segment.marks.get(name)
+    };
+    value.cloned().unwrap_or(Value::Null)
+}
+
+/// Adds a range, or makes the one before it longer.
+fn add(differences: &mut MarkDiff, name: &str, (start, end): (usize, usize), value: Value) {
+    let ranges = differences.entry(name.to_owned()).or_default();
+    match ranges.last_mut() {
+        // Embeds are one character each, and each has its own.
+        Some((_, last_end, last)) if *last_end == start && *last == value && name != EMBED => {
+            *last_end = end;
+        }
+        _ => ranges.push((start, end, value)),
+    }
+}
+
+/// An element that is to be there, and whether it is.
+struct TargetElement {
+    then: Dot,
+    cell: Cell,
+    now: Option<Dot>,
+    /// Whether others are to be moved, not this one.
+    stays: bool,
+}
+
+/// Of a container; a plain value has none.
+fn kind_of(element: Element<'_>) -> Option<Kind> {
+    match element {
+        Element::Child(kind) => Some(kind),
+        Element::Int(_) | Element::Value(_) => None,
+    }
+}
+
+fn list(of: PastContainer<'_>) -> Option<&ListBody> {
+    match of.body()? {
+        Body::List(list) => Some(list),
+        _ => None,
+    }
+}
+
+/// Taking away a place that counted can make one count that did not: then it takes another turn.
+const TURNS_MAX: usize = 8;
+
+/// The nodes that were there, and which they are now.
+type NodeAliases = BTreeMap<Dot, Dot>;
+
+fn tree(of: PastContainer<'_>) -> Option<&TreeBody> {
+    match of.body()? {
+        Body::Tree(tree) => Some(tree),
+        _ => None,
+    }
+}
+
+fn data_of(node: Dot) -> PathSegment {
+    PathSegment {
+        key: node.into(),
+        kind: Kind::Map,
+    }
+}
+
+/// Every node, those above before those below.
+fn all_nodes(shape: &Hierarchy) -> Vec<Dot> {
+    let tops = shape.children(None).iter();
+    tops.flat_map(|&top| shape.subtree(top)).collect()
+}

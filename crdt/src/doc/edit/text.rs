@@ -1,0 +1,285 @@
+//! Changing a text.
+
+use std::ops::Range;
+
+use super::NodeEdit;
+use crate::container::{Body, ChangeKind, Expand, LazyText, MarkPositions, TextBody, TextPatch};
+use crate::container::{EMBED, EMBED_CHAR};
+use crate::model::{DotSet, EditError, Marks, Value};
+use crate::sequence::{Extent, Unit};
+use crate::state::{check_key, LastTextEdit};
+
+/// A text that is being edited.
+#[derive(Debug)]
+pub struct TextEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
+
+impl TextEdit<'_> {
+    /// Inserts text at an offset in Unicode scalar values.
+    ///
+    /// # Errors
+    /// Past the end; as [`MapEdit::set`](crate::MapEdit::set).
+    pub fn insert(&mut self, offset: usize, text: &str) -> Result<(), EditError> {
+        self.replace_in(Unit::Chars, offset..offset, text)
+    }
+
+    /// Deletes a range, in Unicode scalar values.
+    ///
+    /// # Errors
+    /// Past the end, and where the range ends before it starts; as [`MapEdit::set`](crate::MapEdit::set).
+    pub fn delete(&mut self, range: Range<usize>) -> Result<(), EditError> {
+        self.replace_in(Unit::Chars, range, "")
+    }
+
+    /// Deletes a range, in Unicode scalar values, and inserts text there.
+    ///
+    /// # Errors
+    /// As [`Self::delete`].
+    pub fn replace(&mut self, range: Range<usize>, text: &str) -> Result<(), EditError> {
+        self.replace_in(Unit::Chars, range, text)
+    }
+
+    /// Inserts text at an offset in UTF-16 code units.
+    ///
+    /// # Errors
+    /// Past the end and inside of a character; as [`MapEdit::set`](crate::MapEdit::set).
+    pub fn insert_utf16(&mut self, offset: usize, text: &str) -> Result<(), EditError> {
+        self.replace_in(Unit::Utf16, offset..offset, text)
+    }
+
+    /// Deletes a range, in UTF-16 code units.
+    ///
+    /// # Errors
+    /// As [`Self::delete`] and [`Self::insert_utf16`].
+    pub fn delete_utf16(&mut self, range: Range<usize>) -> Result<(), EditError> {
+        self.replace_in(Unit::Utf16, range, "")
+    }
+
+    /// Deletes a range, in UTF-16 code units, and inserts text there.
+    ///
+    /// # Errors
+    /// As [`Self::delete_utf16`].
+    #[inline(always)]
+    pub fn replace_utf16(&mut self, range: Range<usize>, text: &str) -> Result<(), EditError> {
+        self.replace_in(Unit::Utf16, range, text)
+    }
+
+    /// Marks a range: `value` is what the mark says, [`Value::Null`] takes it away. Gives nothing
+    /// to send where nothing would change by it. `expand` says at which ends the mark takes in what
+    /// is typed there later; [`Expand::usual`] gives what is usual for a name.
+    ///
+    /// # Errors
+    /// As [`Self::delete`]; [`EditError::BadMark`] for an empty name, [`EditError::Limit`] for a name
+    /// or value that is too large.
+    pub fn mark(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        name: &str,
+        value: impl Into<Value>,
+        expand: Expand,
+    ) -> Result<(), EditError> {
+        let value = value.into();
+        value.check()?;
+        check_key(name)?;
+        if name == EMBED {
+            return Err(EditError::BadMark);
+        }
+        let (start, end) = text(&self.0).chars.resolve_range(unit, range)?;
+        if start == end {
+            return self.0.check_writable();
+        }
+        self.put_mark((start, end), name, (value, expand))
+    }
+
+    fn put_mark(
+        &mut self,
+        range: (Extent, Extent),
+        name: &str,
+        says: (Value, Expand),
+    ) -> Result<(), EditError> {
+        let mut places = self.places();
+        self.0.write(|body, change| {
+            text_mut(body).mark(&mut places, range, name, says, change);
+            Ok(((), ChangeKind::Text(TextPatch::of_marks(range).into())))
+        })?;
+        self.0.state.mark_cache.put(self.0.at, places);
+        Ok(())
+    }
+
+    /// Where all marks of the text are, to be remembered again.
+    fn places(&self) -> MarkPositions {
+        self.0
+            .state
+            .mark_cache
+            .take_or_compute(self.0.at, self.body())
+    }
+
+    /// The marks of the character after an offset, which is inside of the text.
+    pub(crate) fn marks_at(&mut self, unit: Unit, offset: usize) -> Result<Marks, EditError> {
+        let places = self.places();
+        let at = self.body().chars.resolve(unit, offset)?;
+        let marks = self.body().marks_at(&places, at.chars);
+        self.0.state.mark_cache.put(self.0.at, places);
+        Ok(marks)
+    }
+
+    /// Takes a mark away from a range.
+    ///
+    /// # Errors
+    /// As [`Self::mark`].
+    pub fn unmark(&mut self, unit: Unit, range: Range<usize>, name: &str) -> Result<(), EditError> {
+        self.mark(unit, range, name, Value::Null, Expand::usual(name))
+    }
+
+    /// Inserts an embed, an image say: one character that holds a value.
+    ///
+    /// # Errors
+    /// As [`Self::insert`] and [`Self::mark`].
+    pub fn embed(
+        &mut self,
+        unit: Unit,
+        offset: usize,
+        value: impl Into<Value>,
+    ) -> Result<(), EditError> {
+        let value = value.into();
+        value.check()?;
+        self.replace_in(unit, offset..offset, EMBED_CHAR)?;
+        self.hold(unit, offset, value)
+    }
+
+    /// Has the character at an offset, which stands for an embed, hold this value.
+    pub(crate) fn hold(
+        &mut self,
+        unit: Unit,
+        offset: usize,
+        value: Value,
+    ) -> Result<(), EditError> {
+        let place = self.body().chars.resolve_range(unit, offset..offset + 1)?;
+        self.put_mark(place, EMBED, (value, Expand::None))
+    }
+
+    pub(crate) fn replace_in(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        new: &str,
+    ) -> Result<(), EditError> {
+        if range.start == range.end && new.is_empty() {
+            return text(&self.0).chars.resolve(unit, range.start).map(drop);
+        }
+        if self.0.is_plain() && !self.0.state.mark_cache.contains(self.0.at) {
+            if let Some(replaced) = self.0.replace_fast(unit, &range, new) {
+                return replaced;
+            }
+        }
+        self.replace_general(unit, range, new)
+    }
+
+    /// As [`Self::replace_in`], where there are marks, or somebody wants to know.
+    #[inline(never)]
+    fn replace_general(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        new: &str,
+    ) -> Result<(), EditError> {
+        let places = self.0.state.mark_cache.take(self.0.at);
+        let mut replaced = None;
+        self.0.record_removal(|body| match body {
+            Body::Text(text) => text.dots_in(unit, range.clone()),
+            _ => DotSet::new(),
+        });
+        let (at, deleted) = self.0.write_made(
+            |body, change| {
+                let before = change.last();
+                let (at, deleted) = part_mut(body).replace(unit, range, new, change)?;
+                change.made = Some(
+                    replaced
+                        .insert(LastTextEdit::since(before, change, deleted))
+                        .made,
+                );
+                Ok((at, deleted))
+            },
+            |&(at, deleted)| {
+                ChangeKind::Text(vec![TextPatch {
+                    at,
+                    deleted,
+                    inserted: new.to_owned(),
+                }])
+            },
+        )?;
+        self.0.state.replaced = replaced;
+        if let Some(mut places) = places {
+            let inserted = new.chars().count();
+            self.body()
+                .shift(&mut places, (at.chars, deleted.chars), inserted);
+            self.0.state.mark_cache.put(self.0.at, places);
+        }
+        Ok(())
+    }
+
+    /// The text as it is now.
+    pub(crate) fn body(&self) -> &TextBody {
+        text(&self.0)
+    }
+
+    /// How long the text is, in both units.
+    pub fn extent(&self) -> Extent {
+        text(&self.0).extent()
+    }
+}
+
+impl NodeEdit<'_> {
+    /// Puts text in the place of a range of a text [without marks](TextBody::unmarked), where
+    /// [nothing else is to be done](NodeEdit::is_plain); `None` if it has some.
+    #[inline(always)]
+    fn replace_fast(
+        &mut self,
+        unit: Unit,
+        range: &Range<usize>,
+        new: &str,
+    ) -> Option<Result<(), EditError>> {
+        let chars = text_mut(self.state.body_mut(self.at)).unmarked()?;
+        let before = self.change.last();
+        let is_appended = range.start == range.end
+            && chars
+                .type_text(unit, range.start, new, self.change)
+                .is_some();
+        let (replaced, deleted) = if is_appended {
+            (LastTextEdit::appended(before, self.change, new), 0)
+        } else {
+            match chars.replace_found(unit, range.clone(), new, self.change) {
+                Ok((_, deleted)) => (
+                    LastTextEdit::since(before, self.change, deleted),
+                    deleted.chars,
+                ),
+                Err(refused) => return Some(Err(refused)),
+            }
+        };
+        self.state.replaced = Some(replaced);
+        self.state.dot_index.insert(self.at, Some(replaced.made));
+        self.state
+            .count(self.at, (replaced.made.len as usize, deleted), self.events);
+        Some(Ok(()))
+    }
+}
+
+pub(in crate::doc) fn text<'a>(node: &'a NodeEdit<'_>) -> &'a LazyText {
+    match &node.state.get(node.at).body {
+        Body::Text(text) => text,
+        _ => unreachable!("this is a text"),
+    }
+}
+
+#[inline(always)]
+fn text_mut(body: &mut Body) -> &mut TextBody {
+    part_mut(body)
+}
+
+#[inline(always)]
+fn part_mut(body: &mut Body) -> &mut LazyText {
+    match body {
+        Body::Text(text) => text,
+        _ => unreachable!("this is a text"),
+    }
+}

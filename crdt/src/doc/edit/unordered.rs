@@ -1,0 +1,228 @@
+//! Changing a map.
+//!
+//! Changing a set or a counter.
+
+use super::list::ListEdit;
+use super::text::TextEdit;
+use super::tree::TreeEdit;
+use super::NodeEdit;
+use crate::container::{Body, ChangeKind, MapBody};
+use crate::model::{DotRun, DotSet, EditError, Kind, Value};
+use crate::state::{check_key, RemovedContent};
+use crate::types::Tally;
+
+/// A map that is being edited.
+#[derive(Debug)]
+pub struct MapEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
+
+impl MapEdit<'_> {
+    /// Writes a value in place of all that is seen at this key, containers included.
+    ///
+    /// # Errors
+    /// [`EditError::Limit`] for a key or value that is too large, [`EditError::Deleted`] when this
+    /// map is gone. Nothing was changed; so it is with every edit below.
+    pub fn set(&mut self, key: &str, value: impl Into<Value>) -> Result<(), EditError> {
+        let value = value.into();
+        value.check()?;
+        check_key(key)?;
+        self.0.record_removal(|body| dots_at(body, key));
+        let changes = self.0.changes_at(self.0.at, key);
+        let by = self.0.write_made(
+            |body, change| {
+                let map = map(body);
+                let by = map.values.write(key, value, change);
+                change.made = Some(DotRun { start: by, len: 1 });
+                if !map.children.is_empty() {
+                    change.removed(by, map.take_marks(key));
+                }
+                Ok(by)
+            },
+            |_| changes,
+        )?;
+        if self.0.state.containers.has_children(self.0.at) {
+            let inside = self.0.state.containers.subtrees_at(self.0.at, key);
+            self.0.clear_after(inside, by);
+        }
+        Ok(())
+    }
+
+    /// Removes a key with all that is seen there; whether there was anything.
+    ///
+    /// # Errors
+    /// As [`Self::set`].
+    pub fn delete(&mut self, key: &str) -> Result<bool, EditError> {
+        self.0.check_writable()?;
+        if self.0.state.containers.visible_at(self.0.at, key).is_none() {
+            return Ok(false);
+        }
+        let dots = dots_at(&self.0.state.get(self.0.at).body, key);
+        self.0.state.record_deletes(self.0.at, &dots);
+        self.0.record_removal(|_| dots);
+        let changes = self.0.changes_at(self.0.at, key);
+        let by = self.0.write(|body, change| {
+            let by = change.dot();
+            change.removed(by, map(body).values.take(key));
+            change.removed(by, map(body).take_marks(key));
+            Ok((by, changes))
+        })?;
+        let inside = self.0.state.containers.subtrees_at(self.0.at, key);
+        self.0.clear_after(inside, by);
+        Ok(true)
+    }
+
+    /// The container of any kind at a key. It is there once it is written to.
+    pub fn child(&mut self, key: &str, kind: Kind) -> NodeEdit<'_> {
+        self.0.child(key.into(), kind)
+    }
+
+    /// Makes sure that a container is at a key, even if it stays empty.
+    ///
+    /// # Errors
+    /// As [`Self::set`].
+    pub fn create(&mut self, key: &str, kind: Kind) -> Result<(), EditError> {
+        self.0
+            .child(key.into(), kind)
+            .write(|_, _| Ok(((), ChangeKind::none(kind))))
+    }
+
+    /// The map at a key.
+    pub fn map(&mut self, key: &str) -> MapEdit<'_> {
+        MapEdit(self.child(key, Kind::Map))
+    }
+
+    /// The list at a key.
+    pub fn list(&mut self, key: &str) -> ListEdit<'_> {
+        ListEdit(self.child(key, Kind::List))
+    }
+
+    /// The text at a key.
+    pub fn text(&mut self, key: &str) -> TextEdit<'_> {
+        TextEdit(self.child(key, Kind::Text))
+    }
+
+    /// The set at a key.
+    pub fn set_at(&mut self, key: &str) -> SetEdit<'_> {
+        SetEdit(self.child(key, Kind::Set))
+    }
+
+    /// The tree at a key.
+    pub fn tree(&mut self, key: &str) -> TreeEdit<'_> {
+        TreeEdit(self.child(key, Kind::Tree))
+    }
+
+    /// The counter at a key.
+    pub fn counter(&mut self, key: &str) -> CounterEdit<'_> {
+        CounterEdit(self.child(key, Kind::Counter))
+    }
+}
+
+/// The dots of all that is written at a key.
+fn dots_at(body: &Body, key: &str) -> DotSet {
+    match body {
+        Body::Map(map) => map.dots_at(key).collect(),
+        _ => DotSet::new(),
+    }
+}
+
+fn map(body: &mut Body) -> &mut MapBody {
+    match body {
+        Body::Map(map) => map,
+        _ => unreachable!("this is a map"),
+    }
+}
+
+/// A set that is being edited.
+#[derive(Debug)]
+pub struct SetEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
+
+impl SetEdit<'_> {
+    /// Adds a value, or adds it again.
+    ///
+    /// # Errors
+    /// As [`MapEdit::set`](MapEdit::set).
+    pub fn add(&mut self, value: impl Into<Value>) -> Result<(), EditError> {
+        let value = value.into();
+        value.check()?;
+        self.0.record_removal(|body| dots_of(body, &value));
+        self.0.write(|body, change| {
+            let Body::Set(set) = body else {
+                unreachable!("this is a set")
+            };
+            let start = set.add(value, change);
+            change.made = Some(DotRun { start, len: 1 });
+            Ok(((), ChangeKind::Set))
+        })
+    }
+
+    /// Removes a value; whether it was there.
+    ///
+    /// # Errors
+    /// As [`MapEdit::set`](MapEdit::set).
+    pub fn delete(&mut self, value: &Value) -> Result<bool, EditError> {
+        let Body::Set(set) = &self.0.state.get(self.0.at).body else {
+            return Ok(false);
+        };
+        if !set.has(value) {
+            return Ok(false);
+        }
+        self.0.check_writable()?;
+        let dots = dots_of(&self.0.state.get(self.0.at).body, value);
+        self.0.state.record_deletes(self.0.at, &dots);
+        self.0.record_removal(|_| dots);
+        self.0.write(|body, change| {
+            let Body::Set(set) = body else {
+                unreachable!("this is a set")
+            };
+            Ok((set.delete(value, change), ChangeKind::Set))
+        })
+    }
+}
+
+fn dots_of(body: &Body, value: &Value) -> DotSet {
+    match body {
+        Body::Set(set) => set.elements().dots_at(value).collect(),
+        _ => DotSet::new(),
+    }
+}
+
+/// A counter that is being edited.
+#[derive(Debug)]
+pub struct CounterEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
+
+impl NodeEdit<'_> {
+    /// Before adding to a counter: says what this replica had added until then.
+    fn record_addition(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
+        if let Some(record) = &mut self.state.record {
+            let own = own(&self.state.containers.get(self.at).body);
+            let tallies = own.into_iter().collect();
+            record.lost = RemovedContent::Counter { tallies, added };
+        }
+    }
+}
+
+impl CounterEdit<'_> {
+    /// Adds a number, which may be negative.
+    ///
+    /// # Errors
+    /// [`EditError::Limit`] when this replica's sum would pass
+    /// [`COUNTER_MAX`](crate::limits::COUNTER_MAX); as [`MapEdit::set`](MapEdit::set).
+    pub fn add(&mut self, by: i64) -> Result<(), EditError> {
+        let replica = self.0.change.replica();
+        let own = |body: &Body| match body {
+            Body::Counter(counter) => counter.tally_of(replica),
+            _ => None,
+        };
+        self.0.record_addition(by, own);
+        self.0.write_made(
+            |body, change| {
+                let Body::Counter(counter) = body else {
+                    unreachable!("this is a counter")
+                };
+                let start = counter.add(by, change)?;
+                change.made = Some(DotRun { start, len: 1 });
+                Ok(())
+            },
+            |()| ChangeKind::Counter,
+        )
+    }
+}

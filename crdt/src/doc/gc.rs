@@ -1,0 +1,189 @@
+//! Dropping what is left of deleted elements: tier T1 of the sequence's tombstones.
+//!
+//! A deleted element keeps its place only for what may hang on it. When nothing alive does, no mark is
+//! anchored on it and nobody holds a cursor on it, it can go, without asking anyone: its place is a
+//! function of its path, and whoever still knows something that hangs on it knows the path and can be
+//! asked for it. Kept for a while, it saves the asking.
+
+use super::cursor::Cursor;
+use super::{snapshot, Doc};
+use crate::bytes::{DecodeError, Reader, Writer};
+use crate::limits::SEQ_MAX;
+use crate::model::{Dot, DotRun, DotSet, MergeError, ReplicaId};
+use crate::replica::Delta;
+
+/// The unneeded elements that were found by earlier calls, and when, oldest first.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct GcQueue {
+    since_ms: Vec<(u64, DotSet)>,
+}
+
+impl GcQueue {
+    /// Takes note of what is unneeded now; gives what has been so for `grace_ms`.
+    fn note(&mut self, unneeded: &DotSet, now_ms: u64, grace_ms: u64) -> DotSet {
+        let mut known = DotSet::new();
+        for (_, dots) in &mut self.since_ms {
+            *dots = dots.intersection(unneeded);
+            known.extend(dots);
+        }
+        self.since_ms.push((now_ms, unneeded.difference(&known)));
+        self.since_ms.retain(|(_, dots)| !dots.is_empty());
+        let old = self.since_ms.iter();
+        let old = old.filter(|(since, _)| since.saturating_add(grace_ms) <= now_ms);
+        old.fold(DotSet::new(), |mut all, (_, dots)| {
+            all.extend(dots);
+            all
+        })
+    }
+
+    fn forget(&mut self, dropped: &DotSet) {
+        for (_, dots) in &mut self.since_ms {
+            *dots = dots.difference(dropped);
+        }
+        self.since_ms.retain(|(_, dots)| !dots.is_empty());
+    }
+}
+
+impl Doc {
+    /// Drops the deleted elements of texts, lists and trees that nothing has needed for `grace_ms`:
+    /// nothing alive hangs on them, no mark is anchored on them, none of the cursors `gc_roots` is beside
+    /// them, among which those of an [`UndoManager`](crate::UndoManager::held) should be. Gives how many. Content is freed at
+    /// once when it is deleted; this frees the ids.
+    ///
+    /// It is no change: versions, and what others see, stay as they are. A delta of somebody who was
+    /// away may hang on what was dropped: merging it fails with
+    /// [`MergeError::MissingAnchors`](crate::MergeError::MissingAnchors), and
+    /// [`Self::delta_with_anchors`] of its sender makes one that can be merged. The longer the grace,
+    /// the rarer that is; a week is a good one. Call it now and then, once a day say: how long
+    /// something has been unneeded is counted from the first call that found it so, and anew in a copy that was loaded
+    /// without [`Self::set_tombstone_ages`].
+    ///
+    /// O(document).
+    pub fn collect_garbage(&mut self, now_ms: u64, grace_ms: u64, held: &[Cursor]) -> u64 {
+        let pins: DotSet = held.iter().filter_map(Cursor::dot).collect();
+        let unneeded = self.unneeded(&pins);
+        let old = self.waiting.note(&unneeded, now_ms, grace_ms);
+        if old.is_empty() {
+            return 0;
+        }
+        // What is kept needs what it hangs on.
+        let mut pins = pins;
+        pins.extend(&unneeded.difference(&old));
+        let dropped = self.unneeded(&pins);
+        self.inner.store_mut().drop_elements(&dropped);
+        self.waiting.forget(&dropped);
+        dropped.len()
+    }
+
+    /// Encodes when [`Self::collect_garbage`] first found each tombstone unreferenced. The result is empty if none is waiting.
+    ///
+    /// Store it next to the saved document to let the grace period span restarts. It holds IDs and times, no content.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// doc.edit(0).text("t").insert(0, "abc")?;
+    /// doc.edit(0).text("t").delete(1..3)?;
+    /// assert_eq!(doc.collect_garbage(0, 1_000, &[]), 0);
+    ///
+    /// let mut loaded = Doc::load(ReplicaId::new(1), &doc.save())?;
+    /// loaded.set_tombstone_ages(&doc.tombstone_ages())?;
+    /// assert_eq!(loaded.collect_garbage(1_000, 1_000, &[]), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn tombstone_ages(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        for (since_ms, dots) in &self.waiting.since_ms {
+            out.varint(*since_ms);
+            out.varint(dots.run_count() as u64);
+            let mut end: Option<Dot> = None;
+            for DotRun { start, len } in dots.runs() {
+                // Runs of one replica never touch, so a gap of zero can announce the next replica.
+                if let Some(end) = end.filter(|end| end.replica == start.replica) {
+                    out.varint(start.seq - end.seq);
+                } else {
+                    out.varint(0);
+                    out.u64_le(start.replica.get());
+                    out.varint(start.seq);
+                }
+                out.varint(len);
+                end = Some(start.plus(len));
+            }
+        }
+        out.into_vec()
+    }
+
+    /// Restores the result of [`Self::tombstone_ages`]. Stale ages are harmless, because [`Self::collect_garbage`] checks again
+    /// that each tombstone is unreferenced.
+    ///
+    /// # Errors
+    /// If the bytes are malformed. The document is then unchanged.
+    pub fn set_tombstone_ages(&mut self, ages: &[u8]) -> Result<(), DecodeError> {
+        let mut input = Reader::new(ages);
+        let mut waiting = GcQueue::default();
+        while input.remaining() > 0 {
+            let (since_ms, mut dots) = (input.varint()?, DotSet::new());
+            let mut end = Dot::new(ReplicaId::new(0), 0);
+            for _ in 0..input.varint()? {
+                let start = match input.varint()? {
+                    0 => Dot::new(ReplicaId::new(input.u64_le()?), input.seq()?),
+                    gap => end.plus(gap.min(SEQ_MAX)),
+                };
+                let len = input.seq()?;
+                if start <= end || start.seq + len - 1 > SEQ_MAX {
+                    return Err(input.error("invalid run"));
+                }
+                dots.insert_run(DotRun { start, len });
+                end = start.plus(len);
+            }
+            waiting.since_ms.push((since_ms, dots));
+        }
+        self.waiting = waiting;
+        Ok(())
+    }
+
+    /// Reverses [`Self::collect_garbage`] for the elements of an already merged delta, and returns whether any was missing.
+    /// Content and version do not change.
+    ///
+    /// [`Self::merge`] restores only the tombstones that the delta itself references. A store with several writers
+    /// needs the others too, because a writer's next delta may reference any tombstone that the writer holds.
+    ///
+    /// # Errors
+    /// [`MergeError::Gap`] if the delta has not been merged. [`MergeError::MissingAnchors`] if its elements descend from
+    /// collected elements that it does not contain. Other containers are still restored in that case.
+    pub fn restore_tombstones(&mut self, delta: &Delta) -> Result<bool, MergeError> {
+        let have = self.version().clone();
+        if !have.includes(&delta.to) || !have.includes(&delta.from) {
+            return Err(MergeError::Gap { have });
+        }
+        self.inner
+            .store_mut()
+            .restore_tombstones(&delta.items, &have)
+    }
+
+    /// The elements that nothing needs, and that nothing of `pins` needs.
+    fn unneeded(&self, pins: &DotSet) -> DotSet {
+        let whole = self.whole();
+        let all = whole.items.element_dots();
+        all.difference(&snapshot::prune(whole, pins).items.element_dots())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::ReplicaId;
+
+    #[test]
+    fn to_look_again_and_again_takes_no_memory() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        doc.edit(0).text("t").insert(0, "abc").expect("the start");
+        doc.edit(0).text("t").delete(2..3).expect("it is there");
+        (0..100).for_each(|now| assert_eq!(doc.collect_garbage(now, 100, &[]), 0));
+        assert_eq!(doc.waiting.since_ms.len(), 1);
+        assert_eq!(doc.collect_garbage(100, 100, &[]), 1);
+        assert!(doc.waiting.since_ms.is_empty());
+    }
+}

@@ -1,0 +1,420 @@
+//! Making a container equal to a Rust value, by as little as it takes.
+//!
+//! What two sequences have in common.
+
+use serde::ser::Error;
+use serde::Serialize;
+
+use super::ser::Shape;
+use super::AssignError;
+use crate::doc::edit::list::ListEdit;
+use crate::doc::edit::text::TextEdit;
+use crate::doc::edit::unordered::{CounterEdit, MapEdit, SetEdit};
+use crate::doc::edit::NodeEdit;
+use crate::doc::read::{ItemRef, NodeRef};
+use crate::limits::Limit;
+use crate::model::{EditError, Kind, Value};
+use crate::util::ordered::{BTreeMap, BTreeSet};
+
+impl NodeEdit<'_> {
+    /// Makes the container equal to a Rust value and writes only what differs; see
+    /// [`serde`](crate::serde). `None` empties it.
+    ///
+    /// In a list, elements that are equal stay (beyond some hundred changes: those at its start and
+    /// end). Between them, elements are paired in their order, and changed in place where both are
+    /// containers of a kind. Nothing is moved: what others write meanwhile in an element that comes to stand elsewhere does not
+    /// go along, so reorder with [`ListEdit::move_to`]. In a text, words that are equal stay in the same way, with their
+    /// marks. Costs a walk over the container.
+    ///
+    /// # Errors
+    /// [`AssignError::Unsupported`] for a value that a container of this kind cannot hold,
+    /// [`AssignError::Refused`] when it is beyond a limit or the container is gone. Nothing was
+    /// changed then, unless it was a counter's sum or a set's value that went too far, or a list that is not what
+    /// the tree in its place reads as.
+    pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        let mut shape = Shape::of(value)?;
+        if shape == Shape::Absent {
+            shape = Shape::empty(self.kind());
+        }
+        self.check_writable()?;
+        shape.check(self.state.containers.path(self.at).segments().len())?;
+        assign(self.again(), shape)
+    }
+
+    fn kind(&self) -> Kind {
+        let segment = &self.state.get(self.at).segment;
+        segment.as_ref().map_or(Kind::Map, |segment| segment.kind)
+    }
+
+    fn found(&self) -> NodeRef<'_> {
+        NodeRef::at_id(self.state, Some(self.at))
+    }
+}
+
+impl MapEdit<'_> {
+    /// Makes the map equal to a Rust value, a struct or a map, and writes only what differs.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// # use std::collections::BTreeMap;
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// let mut prices = BTreeMap::from([("tent", 120), ("rope", 15)]);
+    /// doc.edit(0).map("prices").assign(&prices)?;
+    /// prices.insert("rope", 18);
+    /// let mut edit = doc.edit(0);
+    /// edit.map("prices").assign(&prices)?; // writes the key `rope` and no other
+    /// # Ok::<(), driftwood_crdt::serde::AssignError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`NodeEdit::assign`].
+    pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        self.0.assign(value)
+    }
+}
+
+impl ListEdit<'_> {
+    /// Makes the list equal to a Rust value, a sequence, and writes only what differs.
+    ///
+    /// # Errors
+    /// As [`NodeEdit::assign`].
+    pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        self.0.assign(value)
+    }
+}
+
+/// As deep as the shape, which was checked.
+fn assign(node: NodeEdit<'_>, shape: Shape) -> Result<(), AssignError> {
+    match (node.kind(), shape) {
+        (Kind::Map, Shape::Map(fields)) => assign_map(node.into(), fields),
+        (Kind::List, Shape::List(items)) => assign_list(node.into(), items),
+        (Kind::Text, Shape::Text(text) | Shape::Plain(Value::String(text))) => {
+            Ok(assign_text(&mut node.into(), &text)?)
+        }
+        (Kind::Set, Shape::Set(values)) => Ok(assign_set(&mut node.into(), values)?),
+        (Kind::Set, Shape::List(items)) => {
+            let values = items.into_iter().map(Shape::into_value).collect();
+            Ok(assign_set(&mut node.into(), values)?)
+        }
+        (Kind::Counter, Shape::Counter(sum) | Shape::Plain(Value::Int(sum))) => {
+            Ok(assign_counter(&mut node.into(), sum)?)
+        }
+        (kind, _) => Err(AssignError::custom(format_args!(
+            "a {kind:?} cannot hold this value"
+        ))),
+    }
+}
+
+fn assign_map(mut map: MapEdit<'_>, fields: BTreeMap<String, Shape>) -> Result<(), AssignError> {
+    let keys = map.0.found().as_map().keys();
+    for key in keys.iter().filter(|key| !fields.contains_key(*key)) {
+        map.delete(key)?;
+    }
+    for (key, field) in fields {
+        assign_key(&mut map, &key, field).map_err(|error| error.within(&key))?;
+    }
+    Ok(())
+}
+
+fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), AssignError> {
+    let there = match map.0.found().as_map().item(key) {
+        Some(ItemRef::Container(_, kind)) if shape.fits(kind) => {
+            return assign(map.child(key, kind), shape);
+        }
+        Some(ItemRef::Value(value)) if shape.is_value(value) => return Ok(()),
+        Some(tree @ ItemRef::Container(_, Kind::Tree)) if shape.fits(Kind::List) => {
+            return keep_tree(tree, &shape);
+        }
+        found => found.is_some(),
+    };
+    let Some(kind) = shape.kind() else {
+        return Ok(map.set(key, shape.into_value())?);
+    };
+    // What is seen here now could be newer than the container, and would be seen instead of it.
+    if there {
+        map.delete(key)?;
+    }
+    map.create(key, kind)?;
+    assign(map.child(key, kind), shape)
+}
+
+/// A list would take the place of a tree, and lose which node is which.
+fn keep_tree(tree: ItemRef<'_>, list: &Shape) -> Result<(), AssignError> {
+    let advice =
+        "this is a tree, which cannot be assigned to; leave it as it is, or delete it first";
+    let is_same = list.is(&Shape::found(tree));
+    is_same
+        .then_some(())
+        .ok_or_else(|| AssignError::custom(advice))
+}
+
+fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignError> {
+    let old: Vec<_> = list.0.found().as_list().items().collect();
+    let lens = (old.len(), items.len());
+    // Each may be compared with thousands.
+    let found: Vec<Shape> = old.iter().copied().map(Shape::found).collect();
+    let mut kept = common(lens, |at, item| items[item].is(&found[at]));
+    drop(found);
+    kept.push(lens);
+    // An element that was deleted and of which only the content survived would be gone without it.
+    let now = list.0.found().as_list();
+    let old = old
+        .into_iter()
+        .enumerate()
+        .map(|(index, found)| match found {
+            ItemRef::Container(_, kind) if !now.is_kept(index) => Some(kind),
+            _ => None,
+        });
+    let old: Vec<Option<Kind>> = old.collect();
+
+    let mut items = items.into_iter();
+    let (mut old_at, mut at) = (0, 0);
+    for (old_end, end) in kept {
+        // Between two elements that stay, old and new ones are paired in their order.
+        let mut gone = old[old_at..old_end].iter();
+        for (index, item) in (at..end).zip(&mut items) {
+            let done = match gone.next() {
+                Some(kind) => assign_element(&mut list, index, *kind, item),
+                None => insert(&mut list, index, item),
+            };
+            done.map_err(|error| error.within(format_args!("[{index}]")))?;
+        }
+        if gone.len() > 0 {
+            list.delete(end..end + gone.len())?;
+        }
+        items.next();
+        (old_at, at) = (old_end + 1, end + 1);
+    }
+    Ok(())
+}
+
+/// Makes one element another: in place, where it is a container of a kind that can take it.
+fn assign_element(
+    list: &mut ListEdit<'_>,
+    index: usize,
+    kind: Option<Kind>,
+    item: Shape,
+) -> Result<(), AssignError> {
+    if let Some(kind) = kind.filter(|&kind| item.fits(kind)) {
+        return assign(list.child(index, kind)?, item);
+    }
+    let there = list.0.found().as_list().item(index);
+    if let Some(tree) = there.filter(|_| kind == Some(Kind::Tree) && item.fits(Kind::List)) {
+        return keep_tree(tree, &item);
+    }
+    // The new element comes first, while the old one is alive to hang on.
+    insert(list, index, item)?;
+    Ok(list.delete(index + 1..index + 2)?)
+}
+
+fn insert(list: &mut ListEdit<'_>, index: usize, item: Shape) -> Result<(), AssignError> {
+    match item.kind() {
+        Some(kind) => {
+            list.insert_child(index, kind)?;
+            assign(list.child(index, kind)?, item)
+        }
+        None => Ok(list.insert(index, item.into_value())?),
+    }
+}
+
+/// Replaces the words that differ, each with what follows it: letters and blanks that happen to be the same would be kept as crumbs.
+fn assign_text(edit: &mut TextEdit<'_>, text: &str) -> Result<(), EditError> {
+    let old: Vec<char> = edit.0.found().as_text().to_string().chars().collect();
+    let new: Vec<char> = text.chars().collect();
+    let [old, new] = [&old, &new].map(|chars| {
+        let words = chars.chunk_by(|a, b| a.is_alphanumeric() || !b.is_alphanumeric());
+        words.collect::<Vec<_>>()
+    });
+    let lens = (old.len(), new.len());
+    let (mut old_at, mut new_at, mut offset) = (0, 0, 0);
+    for (old_end, new_end) in common(lens, |a, b| old[a] == new[b])
+        .into_iter()
+        .chain([lens])
+    {
+        let (was, is) = (old[old_at..old_end].concat(), new[new_at..new_end].concat());
+        if was != is {
+            replace_unlike(edit, offset, &was, &is)?;
+        }
+        offset += is.len() + new.get(new_end).map_or(0, |word| word.len());
+        (old_at, new_at) = (old_end + 1, new_end + 1);
+    }
+    Ok(())
+}
+
+/// Of what stands at an offset, replaces what lies between the common start and the common end.
+fn replace_unlike(
+    edit: &mut TextEdit<'_>,
+    offset: usize,
+    old: &[char],
+    new: &[char],
+) -> Result<(), EditError> {
+    let start = old.iter().zip(new).take_while(|(a, b)| a == b).count();
+    let ends = old[start..].iter().rev().zip(new[start..].iter().rev());
+    let end = ends.take_while(|(a, b)| a == b).count();
+    let between: String = new[start..new.len() - end].iter().collect();
+    edit.replace(offset + start..offset + old.len() - end, &between)
+}
+
+fn assign_set(set: &mut SetEdit<'_>, values: BTreeSet<Value>) -> Result<(), EditError> {
+    let old: BTreeSet<Value> = set.0.found().as_set().iter().cloned().collect();
+    for value in old.difference(&values) {
+        set.delete(value)?;
+    }
+    values
+        .into_iter()
+        .filter(|value| !old.contains(value))
+        .try_for_each(|value| set.add(value))
+}
+
+fn assign_counter(counter: &mut CounterEdit<'_>, sum: i64) -> Result<(), EditError> {
+    let difference = i128::from(sum) - counter.0.found().as_counter().value();
+    match i64::try_from(difference) {
+        Ok(0) => Ok(()),
+        Ok(by) => counter.add(by),
+        Err(_) => Err(Limit::Counter.edit_error()),
+    }
+}
+
+/// What is between the common start and the common end is compared as a whole where it has no more pairs of elements.
+const COMPARISONS_MAX: usize = 1 << 14;
+
+/// Else, how far to look in the old and in the new sequence for how they go on: past a few that came and went, or many in a row.
+/// To compare two elements may mean to read much, so these are small.
+const WINDOWS: [(usize, usize); 3] = [(32, 32), (4, 256), (256, 4)];
+
+/// The places, in order, of elements that an old and a new sequence share: their common start and end, and between them a longest
+/// common subsequence, or where much is between, one after the other. Where they do not go on soon, the
+/// rest up to the end counts as replaced. O(n).
+pub(crate) fn common(
+    (old, new): (usize, usize),
+    same: impl Fn(usize, usize) -> bool,
+) -> Vec<(usize, usize)> {
+    let shorter = old.min(new);
+    let start = (0..shorter).take_while(|&at| same(at, at)).count();
+    let ends = 1..=shorter - start;
+    let end = ends.take_while(|at| same(old - at, new - at)).count();
+    let mut pairs: Vec<(usize, usize)> = (0..start).map(|at| (at, at)).collect();
+    let (mut row, mut column) = (start, start);
+    loop {
+        let (rows, columns) = (old - end - row, new - end - column);
+        let is_all = rows.saturating_mul(columns) <= COMPARISONS_MAX;
+        let windows = if is_all {
+            &[(rows, columns)]
+        } else {
+            &WINDOWS[..]
+        };
+        let found = windows.iter().find_map(|&(most, widest)| {
+            let window = (most.min(rows), widest.min(columns));
+            let found = longest(window, |a, b| same(row + a, column + b));
+            (!found.is_empty()).then_some(found)
+        });
+        let found = found.unwrap_or_default().into_iter();
+        let before = pairs.len();
+        pairs.extend(found.map(|(a, b)| (row + a, column + b)));
+        if is_all || pairs.len() == before {
+            break;
+        }
+        let (a, b) = pairs[pairs.len() - 1];
+        let rest = (old - end - a).min(new - end - b);
+        let more = (1..rest).take_while(|at| same(a + at, b + at)).count();
+        pairs.extend((1..=more).map(|at| (a + at, b + at)));
+        (row, column) = (a + more + 1, b + more + 1);
+    }
+    pairs.extend((0..end).map(|at| (old - end + at, new - end + at)));
+    pairs
+}
+
+/// A longest common subsequence, by the table of how long it is from each pair on (Wagner and
+/// Fischer 1974).
+fn longest(
+    (rows, columns): (usize, usize),
+    same: impl Fn(usize, usize) -> bool,
+) -> Vec<(usize, usize)> {
+    let mut table = vec![vec![0usize; columns + 1]; rows + 1];
+    for row in (0..rows).rev() {
+        for column in (0..columns).rev() {
+            table[row][column] = if same(row, column) {
+                table[row + 1][column + 1] + 1
+            } else {
+                table[row + 1][column].max(table[row][column + 1])
+            };
+        }
+    }
+    let (mut row, mut column) = (0, 0);
+    let mut pairs = Vec::with_capacity(table[0][0]);
+    while row < rows && column < columns {
+        if same(row, column) {
+            pairs.push((row, column));
+            (row, column) = (row + 1, column + 1);
+        } else if table[row + 1][column] >= table[row][column + 1] {
+            row += 1;
+        } else {
+            column += 1;
+        }
+    }
+    pairs
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use proptest::prelude::*;
+
+    /// How long the longest common subsequence is, by trying everything.
+    fn model(old: &[u8], new: &[u8]) -> usize {
+        match (old, new) {
+            ([a, old_rest @ ..], [b, new_rest @ ..]) => {
+                let skipped = model(old_rest, new).max(model(old, new_rest));
+                if a == b {
+                    skipped.max(1 + model(old_rest, new_rest))
+                } else {
+                    skipped
+                }
+            }
+            _ => 0,
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn is_as_long_as_can_be(
+            old in prop::collection::vec(0..4u8, 0..8),
+            new in prop::collection::vec(0..4u8, 0..8),
+        ) {
+            let pairs = common((old.len(), new.len()), |a, b| old[a] == new[b]);
+            prop_assert!(pairs.iter().all(|&(a, b)| old[a] == new[b]));
+            prop_assert!(pairs.windows(2).all(|w| w[0].0 < w[1].0 && w[0].1 < w[1].1));
+            prop_assert_eq!(pairs.len(), model(&old, &new));
+        }
+    }
+
+    /// Some come, some go, and two hundred at once do, anywhere in a long sequence.
+    #[test]
+    fn few_differences_are_found_wherever_they_are() {
+        let old: Vec<usize> = (0..10_000).collect();
+        let mut new = old.clone();
+        new.retain(|at| at % 1_000 != 5 && !(3_000..3_200).contains(at));
+        new.splice(7_000..7_000, 20_000..20_200);
+        new.insert(1, 30_000);
+        let pairs = common((old.len(), new.len()), |a, b| old[a] == new[b]);
+        assert!(pairs.iter().all(|&(a, b)| old[a] == new[b]));
+        assert!(pairs.windows(2).all(|w| w[0].0 < w[1].0 && w[0].1 < w[1].1));
+        assert_eq!(pairs.len(), new.len() - 201);
+    }
+
+    #[test]
+    fn of_what_is_too_long_only_the_ends_are_kept() {
+        let (old, new) = (10 + 200 + 10, 10 + 300 + 10);
+        // Both are alike at the ends, and at one place between.
+        let same = |a: usize, b: usize| {
+            (a < 10 && a == b) || (a >= 210 && a + 100 == b) || (a, b) == (190, 290)
+        };
+        let pairs = common((old, new), same);
+        assert_eq!(pairs.len(), 20);
+        assert!(!pairs.contains(&(190, 290)));
+        assert!(common((100, 100), |a, b| (a, b) == (50, 60)).contains(&(50, 60)));
+    }
+}

@@ -1,0 +1,524 @@
+//! [`Shape`]: a Rust value as the containers and plain values that it becomes.
+//!
+//! The serializer that makes a [`Shape`].
+
+use serde::ser;
+use serde::ser::{Error, Serialize, Serializer};
+use std::fmt::Display;
+
+use super::{AssignError, COUNTER, PLAIN, SET, TEXT};
+use crate::doc::read::ItemRef;
+use crate::limits::{self, Limit};
+use crate::model::{EditError, Kind, Value};
+use crate::state::check_key;
+use crate::util::ordered::{BTreeMap, BTreeSet};
+
+/// What a Rust value becomes in a document.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Shape {
+    /// `None`; nothing else has it inside.
+    Absent,
+    Plain(Value),
+    Map(BTreeMap<String, Shape>),
+    List(Vec<Shape>),
+    Text(String),
+    Set(BTreeSet<Value>),
+    Counter(i64),
+}
+
+impl Shape {
+    pub(crate) fn of<T: ::serde::Serialize + ?Sized>(value: &T) -> Result<Self, AssignError> {
+        value.serialize(ShapeSerializer::default())
+    }
+
+    /// What is in a document, for [`Self::is`]. A tree is its plain value, and a counter beyond `i64` like nothing.
+    pub(crate) fn found(item: ItemRef<'_>) -> Self {
+        match item {
+            ItemRef::Container(node, Kind::Map) => {
+                let fields = node.as_map().items().into_iter();
+                let field = |(key, item): (&str, _)| (key.to_owned(), Self::found(item));
+                Self::Map(fields.map(field).collect())
+            }
+            ItemRef::Container(node, Kind::List) => {
+                Self::List(node.as_list().items().map(Self::found).collect())
+            }
+            ItemRef::Container(node, Kind::Text) => Self::Text(node.as_text().to_string()),
+            ItemRef::Container(node, Kind::Set) => {
+                Self::Set(node.as_set().iter().cloned().collect())
+            }
+            ItemRef::Container(node, Kind::Counter) => {
+                i64::try_from(node.as_counter().value()).map_or(Self::Absent, Self::Counter)
+            }
+            _ => Self::Plain(item.to_value()),
+        }
+    }
+
+    /// What makes a container of this kind empty.
+    pub(crate) fn empty(kind: Kind) -> Self {
+        match kind {
+            Kind::Map => Self::Map(BTreeMap::new()),
+            Kind::List | Kind::Tree => Self::List(Vec::new()),
+            Kind::Text => Self::Text(String::new()),
+            Kind::Set => Self::Set(BTreeSet::new()),
+            Kind::Counter => Self::Counter(0),
+        }
+    }
+
+    /// As a plain value.
+    pub(crate) fn into_value(self) -> Value {
+        match self {
+            Self::Absent => Value::Null,
+            Self::Plain(value) => value,
+            Self::Map(fields) => {
+                let values = fields.into_iter();
+                Value::Map(
+                    values
+                        .map(|(key, field)| (key, field.into_value()))
+                        .collect(),
+                )
+            }
+            Self::List(items) => Value::List(items.into_iter().map(Self::into_value).collect()),
+            Self::Text(text) => Value::String(text),
+            Self::Set(values) => Value::List(values.into_iter().collect()),
+            Self::Counter(sum) => Value::Int(sum),
+        }
+    }
+
+    /// The container that this becomes where there is none that it [fits](Self::fits).
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        match self {
+            Self::Absent | Self::Plain(_) => None,
+            Self::Map(_) => Some(Kind::Map),
+            Self::List(_) => Some(Kind::List),
+            Self::Text(_) => Some(Kind::Text),
+            Self::Set(_) => Some(Kind::Set),
+            Self::Counter(_) => Some(Kind::Counter),
+        }
+    }
+
+    /// Whether a container of this kind can take it.
+    pub(crate) fn fits(&self, kind: Kind) -> bool {
+        match self {
+            Self::List(_) => matches!(kind, Kind::List | Kind::Set),
+            Self::Plain(Value::String(_)) => kind == Kind::Text,
+            Self::Plain(Value::Int(_)) => kind == Kind::Counter,
+            shape => shape.kind() == Some(kind),
+        }
+    }
+
+    /// Whether this plain value is all that would be written.
+    pub(crate) fn is_value(&self, value: &Value) -> bool {
+        match (self, value) {
+            (Self::Plain(plain), value) => plain == value,
+            (Self::List(items), Value::List(values)) => {
+                let mut pairs = items.iter().zip(values);
+                items.len() == values.len() && pairs.all(|(item, value)| item.is_value(value))
+            }
+            // So they are in JSON.
+            (Self::List(items), Value::Bytes(bytes)) => {
+                let mut pairs = items.iter().zip(bytes.iter());
+                items.len() == bytes.len()
+                    && pairs.all(|(item, &byte)| item.is_value(&Value::Int(byte.into())))
+            }
+            (Self::Map(fields), Value::Map(values)) => {
+                let mut pairs = fields.iter().zip(values);
+                fields.len() == values.len()
+                    && pairs
+                        .all(|((name, field), (key, value))| name == key && field.is_value(value))
+            }
+            // The fields that ask for a container are not content with less.
+            _ => false,
+        }
+    }
+
+    /// Whether nothing would be written where this was [found](Self::found). Takes no longer than the smaller of both.
+    pub(crate) fn is(&self, found: &Self) -> bool {
+        match (self, found) {
+            (shape, Self::Plain(value)) => shape.is_value(value),
+            (Self::Map(fields), Self::Map(found)) => {
+                let mut pairs = fields.iter().zip(found);
+                fields.len() == found.len()
+                    && pairs.all(|((name, field), (key, found))| name == key && field.is(found))
+            }
+            (Self::List(items), Self::List(found)) => {
+                let mut pairs = items.iter().zip(found);
+                items.len() == found.len() && pairs.all(|(item, found)| item.is(found))
+            }
+            (Self::Text(text) | Self::Plain(Value::String(text)), Self::Text(found)) => {
+                text == found
+            }
+            (Self::Set(values), Self::Set(found)) => values == found,
+            (Self::List(items), Self::Set(found)) if items.len() == found.len() => {
+                let values: BTreeSet<Value> = items.iter().cloned().map(Self::into_value).collect();
+                values == *found
+            }
+            (Self::Counter(sum) | Self::Plain(Value::Int(sum)), Self::Counter(found)) => {
+                sum == found
+            }
+            _ => false,
+        }
+    }
+
+    /// Makes sure that this is within the limits in a container so deep.
+    pub(crate) fn check(&self, depth: usize) -> Result<(), AssignError> {
+        if self.kind().is_some() && depth > limits::DEPTH_MAX {
+            return Err(too_deep().into());
+        }
+        match self {
+            Self::Plain(value) => Ok(value.check()?),
+            Self::Set(values) => Ok(values.iter().try_for_each(Value::check)?),
+            Self::Map(fields) => fields.iter().try_for_each(|(key, field)| {
+                check_key(key)?;
+                field.check(depth + 1).map_err(|error| error.within(key))
+            }),
+            Self::List(items) => items.iter().enumerate().try_for_each(|(index, item)| {
+                let checked = item.check(depth + 1);
+                checked.map_err(|error| error.within(format_args!("[{index}]")))
+            }),
+            Self::Absent | Self::Text(_) | Self::Counter(_) => Ok(()),
+        }
+    }
+}
+
+fn too_deep() -> EditError {
+    Limit::ContainerDepth.edit_error()
+}
+
+/// Containers and the plain values in them are each at most [`limits::DEPTH_MAX`] deep, which is
+/// checked later; newtypes and options count here as well. This only keeps the stack small.
+const NESTING_MAX: usize = 4 * limits::DEPTH_MAX;
+
+/// Makes a shape, so many values down.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ShapeSerializer {
+    nesting: usize,
+    /// Whether it is for the key of a map, which is a string: no number is too large for that.
+    is_key: bool,
+}
+
+impl ShapeSerializer {
+    fn deeper(self) -> Result<Self, AssignError> {
+        let nesting = self.nesting + 1;
+        if nesting > NESTING_MAX {
+            return Err(too_deep().into());
+        }
+        Ok(Self { nesting, ..self })
+    }
+
+    fn integer<T: Copy + Display + TryInto<i64>>(self, value: T) -> Result<Shape, AssignError> {
+        match value.try_into() {
+            Ok(value) => Ok(Shape::Plain(Value::Int(value))),
+            Err(_) if self.is_key => Ok(Shape::Plain(Value::String(value.to_string()))),
+            Err(_) => Err(AssignError::custom(format_args!(
+                "{value} is out of range for i64"
+            ))),
+        }
+    }
+
+    fn items(self, end: End) -> Result<SeqSerializer, AssignError> {
+        Ok(SeqSerializer {
+            inside: self.deeper()?,
+            made: Vec::new(),
+            end,
+        })
+    }
+
+    fn fields(self, end: End) -> Result<MapSerializer, AssignError> {
+        Ok(MapSerializer {
+            inside: self.deeper()?,
+            made: BTreeMap::new(),
+            key: None,
+            end,
+        })
+    }
+}
+
+/// What becomes of a struct, map, tuple or sequence that is complete.
+enum End {
+    Container,
+    Plain,
+    Variant(&'static str),
+}
+
+impl End {
+    fn of(self, shape: Shape) -> Shape {
+        match self {
+            Self::Container => shape,
+            Self::Plain => Shape::Plain(shape.into_value()),
+            Self::Variant(name) => {
+                let content = (name.to_owned(), shape.into_value());
+                Shape::Plain(Value::Map([content].into_iter().collect()))
+            }
+        }
+    }
+}
+
+macro_rules! plain {
+    ($($method:ident: $from:ty => |$value:ident| $into:expr;)*) => {
+        $(fn $method(self, $value: $from) -> Result<Shape, AssignError> {
+            Ok(Shape::Plain($into))
+        })*
+    };
+}
+
+impl Serializer for ShapeSerializer {
+    type Ok = Shape;
+    type Error = AssignError;
+    type SerializeSeq = SeqSerializer;
+    type SerializeTuple = SeqSerializer;
+    type SerializeTupleStruct = SeqSerializer;
+    type SerializeTupleVariant = SeqSerializer;
+    type SerializeMap = MapSerializer;
+    type SerializeStruct = MapSerializer;
+    type SerializeStructVariant = MapSerializer;
+
+    plain! {
+        serialize_bool: bool => |value| Value::Bool(value);
+        serialize_i8: i8 => |value| Value::Int(value.into());
+        serialize_i16: i16 => |value| Value::Int(value.into());
+        serialize_i32: i32 => |value| Value::Int(value.into());
+        serialize_i64: i64 => |value| Value::Int(value);
+        serialize_u8: u8 => |value| Value::Int(value.into());
+        serialize_u16: u16 => |value| Value::Int(value.into());
+        serialize_u32: u32 => |value| Value::Int(value.into());
+        serialize_f32: f32 => |value| Value::Float(value.into());
+        serialize_f64: f64 => |value| Value::Float(value);
+        serialize_char: char => |value| Value::String(value.into());
+        serialize_str: &str => |value| Value::String(value.to_owned());
+        serialize_bytes: &[u8] => |value| Value::Bytes(value.to_vec());
+        serialize_unit_struct: &'static str => |_name| Value::Null;
+    }
+
+    fn serialize_u64(self, value: u64) -> Result<Shape, AssignError> {
+        self.integer(value)
+    }
+
+    fn serialize_i128(self, value: i128) -> Result<Shape, AssignError> {
+        self.integer(value)
+    }
+
+    fn serialize_u128(self, value: u128) -> Result<Shape, AssignError> {
+        self.integer(value)
+    }
+
+    fn serialize_none(self) -> Result<Shape, AssignError> {
+        Ok(Shape::Absent)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<Shape, AssignError> {
+        value.serialize(self.deeper()?)
+    }
+
+    fn serialize_unit(self) -> Result<Shape, AssignError> {
+        Ok(Shape::Plain(Value::Null))
+    }
+
+    fn serialize_unit_variant(
+        self,
+        _enum: &'static str,
+        _index: u32,
+        variant: &'static str,
+    ) -> Result<Shape, AssignError> {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<Shape, AssignError> {
+        let shape = value.serialize(self.deeper()?)?;
+        Ok(match (name, shape) {
+            (TEXT, Shape::Plain(Value::String(text))) => Shape::Text(text),
+            (COUNTER, Shape::Plain(Value::Int(sum))) => Shape::Counter(sum),
+            (SET, Shape::List(items)) => {
+                Shape::Set(items.into_iter().map(Shape::into_value).collect())
+            }
+            (PLAIN, Shape::Absent) => Shape::Absent,
+            (PLAIN, shape) => Shape::Plain(shape.into_value()),
+            // A key that is missing reads as `None`, but not as a type around that.
+            (_, Shape::Absent) => Shape::Plain(Value::Null),
+            (_, shape) => shape,
+        })
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _enum: &'static str,
+        _index: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result<Shape, AssignError> {
+        let shape = value.serialize(self.deeper()?)?;
+        Ok(End::Variant(variant).of(shape))
+    }
+
+    fn serialize_seq(self, _len: Option<usize>) -> Result<SeqSerializer, AssignError> {
+        self.items(End::Container)
+    }
+
+    fn serialize_tuple(self, _len: usize) -> Result<SeqSerializer, AssignError> {
+        self.items(End::Plain)
+    }
+
+    fn serialize_tuple_struct(
+        self,
+        _: &'static str,
+        _: usize,
+    ) -> Result<SeqSerializer, AssignError> {
+        self.items(End::Plain)
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        _enum: &'static str,
+        _index: u32,
+        variant: &'static str,
+        _len: usize,
+    ) -> Result<SeqSerializer, AssignError> {
+        self.items(End::Variant(variant))
+    }
+
+    fn serialize_map(self, _len: Option<usize>) -> Result<MapSerializer, AssignError> {
+        self.fields(End::Container)
+    }
+
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<MapSerializer, AssignError> {
+        self.fields(End::Container)
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _enum: &'static str,
+        _index: u32,
+        variant: &'static str,
+        _len: usize,
+    ) -> Result<MapSerializer, AssignError> {
+        self.fields(End::Variant(variant))
+    }
+}
+
+/// A sequence or tuple in the making.
+pub(super) struct SeqSerializer {
+    inside: ShapeSerializer,
+    made: Vec<Shape>,
+    end: End,
+}
+
+impl SeqSerializer {
+    fn add<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        let index = self.made.len();
+        let item = value.serialize(self.inside);
+        let item = item.map_err(|error| error.within(format_args!("[{index}]")))?;
+        // What is nothing has its place in a sequence all the same.
+        self.made.push(match item {
+            Shape::Absent => Shape::Plain(Value::Null),
+            item => item,
+        });
+        Ok(())
+    }
+
+    fn finish(self) -> Shape {
+        self.end.of(Shape::List(self.made))
+    }
+}
+
+macro_rules! items {
+    ($($part:ident: $method:ident;)*) => {
+        $(impl ser::$part for SeqSerializer {
+            type Ok = Shape;
+            type Error = AssignError;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+                self.add(value)
+            }
+
+            fn end(self) -> Result<Shape, AssignError> {
+                Ok(self.finish())
+            }
+        })*
+    };
+}
+
+items! {
+    SerializeSeq: serialize_element;
+    SerializeTuple: serialize_element;
+    SerializeTupleStruct: serialize_field;
+    SerializeTupleVariant: serialize_field;
+}
+
+/// A map or struct in the making.
+pub(super) struct MapSerializer {
+    inside: ShapeSerializer,
+    made: BTreeMap<String, Shape>,
+    /// A map's, whose value comes next.
+    key: Option<String>,
+    end: End,
+}
+
+impl MapSerializer {
+    fn add<T: Serialize + ?Sized>(&mut self, key: String, value: &T) -> Result<(), AssignError> {
+        let field = value.serialize(self.inside);
+        let field = field.map_err(|error| error.within(&key))?;
+        if field != Shape::Absent {
+            self.made.insert(key, field);
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Shape {
+        self.end.of(Shape::Map(self.made))
+    }
+}
+
+impl ser::SerializeMap for MapSerializer {
+    type Ok = Shape;
+    type Error = AssignError;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), AssignError> {
+        let builder = ShapeSerializer {
+            is_key: true,
+            ..self.inside
+        };
+        self.key = Some(match key.serialize(builder)? {
+            Shape::Plain(Value::String(key)) => key,
+            Shape::Plain(Value::Int(key)) => key.to_string(),
+            Shape::Plain(Value::Bool(key)) => key.to_string(),
+            _ => return Err(AssignError::custom("a key must be a string")),
+        });
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        let key = self.key.take();
+        let key = key.ok_or_else(|| AssignError::custom("a value came before its key"))?;
+        self.add(key, value)
+    }
+
+    fn end(self) -> Result<Shape, AssignError> {
+        Ok(self.finish())
+    }
+}
+
+macro_rules! fields {
+    ($($part:ident),*) => {
+        $(impl ser::$part for MapSerializer {
+            type Ok = Shape;
+            type Error = AssignError;
+
+            fn serialize_field<T: Serialize + ?Sized>(
+                &mut self,
+                key: &'static str,
+                value: &T,
+            ) -> Result<(), AssignError> {
+                self.add(key.to_owned(), value)
+            }
+
+            fn end(self) -> Result<Shape, AssignError> {
+                Ok(self.finish())
+            }
+        })*
+    };
+}
+
+fields!(SerializeStruct, SerializeStructVariant);

@@ -1,0 +1,243 @@
+//! Documents as bytes to keep. A large text without marks, or list of plain values, stands by itself in them, and is not
+//! looked at further before somebody does more than read it; so do the values of a large map, some keys at a time.
+//!
+//! What of a whole state is the same in every copy: see [`Doc::canonical`](crate::Doc::canonical).
+
+use super::Doc;
+use crate::bytes::{DecodeError, Reader};
+use crate::codec;
+use crate::codec::LoadedChunk;
+use crate::container::{BodyPayload, Changes};
+use crate::model::{Dot, DotSet, ImportError, LoadError, MergeError, ReplicaId, VersionVector};
+use crate::replica::Delta;
+use crate::sequence::{Content, RunItem, RunItems};
+use crate::state::EventLog;
+
+impl Doc {
+    /// The whole document as bytes with a checksum, for [`Self::load`]. Large texts and lists, parts of large maps, and where
+    /// containers are many also these, are not looked at again if they have not changed since the last time: what was written
+    /// of them then is remembered.
+    pub fn save(&self) -> Vec<u8> {
+        self.save_for(&VersionVector::new())
+    }
+
+    /// As [`Self::save`], for a copy that has yet to bring one at `behind` up to date: a server that it could not reach, say. What
+    /// was removed since then is saved too, in a few bytes for each run. Else who loads it cannot tell what the other still has,
+    /// and [`Self::delta_since`] is the whole state.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// let (mut doc, mut server) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+    /// doc.edit(0).text("body").insert(0, &"A long story. ".repeat(50))?;
+    /// server.merge(&doc.edit(0).commit())?;
+    /// doc.edit(0).text("body").replace(2..6, "short")?; // offline
+    ///
+    /// let doc = Doc::load(ReplicaId::new(3), &doc.save_for(server.version()))?;
+    /// let delta = doc.encode_since(server.version());
+    /// assert!(delta.len() < 50);
+    /// server.merge_without_events(&delta)?;
+    /// assert_eq!(server.canonical(), doc.canonical());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn save_for(&self, behind: &VersionVector) -> Vec<u8> {
+        let head = (!behind.is_empty()).then(|| self.inner.head_since(behind));
+        // Without a start it says nothing: they lack nothing, or all is sent to them anyway.
+        let removals = head.as_ref().filter(|head| !head.from.is_empty());
+        codec::save(removals, |out| {
+            self.encode_all(self.whole_head(), true, out);
+        })
+    }
+
+    /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
+    /// too if `all_kinds` says so.
+    pub(super) fn encode_all(&self, mut head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
+        let state = self.inner.store();
+        head.items.erasures = state.erased(head.interval());
+        state.encode_chunked(head, all_kinds, out);
+    }
+
+    /// Loads what [`Self::save`] or [`Self::save_for`] gave, and checks all of it. A large text without marks then takes no more than its
+    /// characters and the bytes that it came in, until it is edited, merged into, or asked for a cursor.
+    ///
+    /// Pass the id that the copy had only if `saved` has every change that was ever sent under it. After a restored backup, or a
+    /// crash between sending and saving, the next changes would get names that others know as something else: copies then
+    /// have equal versions and differ, and nothing says so. Save before you send, and take a new id where you cannot be sure:
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// let backup = doc.save();
+    /// let mut edit = doc.edit(0);
+    /// edit.counter("boots").add(1)?;
+    /// let mut other = Doc::new(ReplicaId::new(2));
+    /// other.merge(&edit.commit())?; // sent, and not in the backup
+    ///
+    /// let mut doc = Doc::load(ReplicaId::new(3), &backup)?;
+    /// doc.edit(0).counter("boots").add(1)?;
+    /// other.merge(&doc.delta_since(other.version()))?;
+    /// assert_eq!(other.counter("boots").value(), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// Ids stay in the version for good, and a document has room for [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX): do not take a new
+    /// one at every start.
+    ///
+    /// # Errors
+    /// When the bytes were damaged, are something else, or come from a newer version.
+    pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
+        let (parts, removals) = codec::load(saved)?;
+        let (mut doc, _) = Self::of_parts(replica, parts, EventLog::silent())?;
+        if let Some(head) = removals {
+            if !doc.inner.recall(&head) {
+                return Err(LoadError::Damaged);
+            }
+            doc.recalled = head.to;
+        }
+        Ok(doc)
+    }
+
+    /// The document that a delta from nothing makes, with what stands apart in it; and what came.
+    fn of_parts(
+        replica: ReplicaId,
+        (whole, chunks): (Delta, Vec<LoadedChunk>),
+        events: EventLog,
+    ) -> Result<(Self, Changes), MergeError> {
+        let mut doc = Self::new(replica);
+        doc.check_erased(&whole)?;
+        let table = if chunks.is_empty() {
+            Vec::new()
+        } else {
+            whole.items.table.clone()
+        };
+        let mut events = doc.inner.merge_owned(whole, events)?;
+        let stamps = chunks
+            .iter()
+            .map(|chunked| chunked.chunked.max_stamp(replica));
+        doc.inner.note_stamp(stamps.max().flatten());
+        let version = doc.inner.version().clone();
+        let state = doc.inner.store_mut();
+        state.load_chunks(&table, chunks, &version, &mut events)?;
+        let changes = doc.finish_merge(events);
+        Ok((doc, changes))
+    }
+
+    /// The same delta with all in its place.
+    fn whole_of(parts: (Delta, Vec<LoadedChunk>)) -> Result<Delta, MergeError> {
+        let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, EventLog::silent())?;
+        Ok(doc.delta_since(&VersionVector::new()))
+    }
+
+    /// Merges a delta from nothing with texts that stand apart into a document in which nothing is yet, and leaves them so.
+    pub(super) fn merge_chunked(
+        &mut self,
+        bytes: &[u8],
+        events: EventLog,
+    ) -> Result<Changes, ImportError> {
+        let (doc, changes) = Self::of_parts(self.replica(), codec::read_chunked(bytes)?, events)?;
+        *self = doc;
+        Ok(changes)
+    }
+}
+
+impl Delta {
+    /// Reads what [`Self::encode`], [`Self::canonical`] or [`Doc::encode_since`] gave, and checks all that can be checked
+    /// without the document.
+    ///
+    /// # Errors
+    /// When the bytes are anything else: cut off, in another order, over a limit, contradicting
+    /// themselves. The time and memory it takes are bounded by the number of bytes. In what is
+    /// compressed, the offset is that in the bytes that come out.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        if codec::is_chunked(bytes) {
+            let whole = Doc::whole_of(codec::read_chunked(bytes)?);
+            return whole.map_err(|_| Reader::new(bytes).error("invalid snapshot chunk"));
+        }
+        codec::read_unchunked(bytes, &[])
+    }
+}
+
+/// Drops the deleted elements that nothing needs: on which no living one hangs, no mark is anchored,
+/// in which nothing lives, and which are not pinned.
+pub(super) fn prune(mut whole: Delta, pins: &DotSet) -> Delta {
+    let mut kept = whole.items.wanted();
+    for (number, items) in &mut whole.items.bodies {
+        match items {
+            BodyPayload::Text(text) => {
+                let anchors: Vec<Dot> = text.anchors().collect();
+                prune_runs(&mut text.runs, anchors, pins);
+            }
+            BodyPayload::List(runs) => {
+                prune_runs(runs, kept.remove(number).unwrap_or_default(), pins);
+            }
+            BodyPayload::Tree(runs) => prune_runs(runs, [], pins),
+            BodyPayload::Map { .. } | BodyPayload::Set(_) | BodyPayload::Counter(_) => {}
+        }
+    }
+    whole.items.tidy();
+    whole
+}
+
+fn prune_runs<C: Content>(
+    runs: &mut RunItems<C>,
+    extra: impl IntoIterator<Item = Dot>,
+    pins: &DotSet,
+) {
+    runs.change(|runs| prune_each(runs, extra, pins));
+}
+
+fn prune_each<C: Content>(
+    runs: &mut Vec<RunItem<C>>,
+    extra: impl IntoIterator<Item = Dot>,
+    pins: &DotSet,
+) {
+    // How many elements of each run are needed; what hangs on one may need more of another.
+    let mut needed: Vec<u64> = runs.iter().map(living_prefix).collect();
+    let run_of = |dot: Dot| {
+        // They are in order of dot.
+        let after = runs.partition_point(|run| run.start <= dot);
+        let i = after.checked_sub(1)?;
+        let found = runs[i].dots().contains(dot);
+        found.then(|| (i, dot.seq - runs[i].start.seq + 1))
+    };
+    let pinned = runs
+        .iter()
+        .filter_map(|run| pins.parts_in(run.dots()).next_back());
+    let pinned = pinned.map(|part| part.start.plus(part.len - 1));
+    for (i, prefix) in extra.into_iter().chain(pinned).filter_map(run_of) {
+        needed[i] = needed[i].max(prefix);
+    }
+    let mut open: Vec<usize> = (0..runs.len()).filter(|&i| needed[i] > 0).collect();
+    while let Some(child) = open.pop() {
+        let Some(parent) = runs[child].parent else {
+            continue;
+        };
+        let (i, prefix) = run_of(parent).expect("what an element hangs on is in the state");
+        if prefix > needed[i] {
+            if needed[i] == 0 {
+                open.push(i);
+            }
+            needed[i] = prefix;
+        }
+    }
+    for (run, &needed) in runs.iter_mut().zip(&needed) {
+        let mut left = needed;
+        for piece in run.pieces.iter_mut() {
+            // Only the deleted end of a run is ever cut off.
+            piece.len = piece.len.min(left);
+            left -= piece.len;
+        }
+        let left = run.pieces.iter().take_while(|piece| piece.len > 0).count();
+        run.pieces.truncate(left);
+    }
+    runs.retain(|run| !run.pieces.is_empty());
+}
+
+/// The elements of a run up to its last living one.
+fn living_prefix<C: Content>(run: &RunItem<C>) -> u64 {
+    let dead_end = run
+        .pieces
+        .last()
+        .filter(|piece| piece.content.is_none())
+        .map_or(0, |p| p.len);
+    run.len() - dead_end
+}

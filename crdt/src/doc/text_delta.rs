@@ -1,0 +1,210 @@
+//! Rich text as a list of operations, the form in which editors say what was done (Quill's deltas).
+
+use std::ops::Range;
+
+use super::edit::text::TextEdit;
+use crate::container::{Expand, TextBody, EMBED, EMBED_CHAR};
+use crate::model::{EditError, Marks, Value};
+use crate::sequence::content::extent;
+use crate::sequence::Unit;
+use crate::state::check_key;
+use crate::util::ordered::BTreeMap;
+
+/// One step through a text: what to do with what follows.
+#[derive(Clone, PartialEq, Debug)]
+pub enum DeltaOp {
+    /// Goes over so much of the text and changes these marks of it, no others.
+    Retain(usize, Marks),
+    /// Inserts text with exactly these marks.
+    Insert(String, Marks),
+    /// Inserts an embed with exactly these marks.
+    Embed(Value, Marks),
+    /// Deletes so much of the text.
+    Delete(usize),
+}
+
+impl DeltaOp {
+    fn marks(&self) -> Option<&Marks> {
+        match self {
+            Self::Retain(_, marks) | Self::Insert(_, marks) | Self::Embed(_, marks) => Some(marks),
+            Self::Delete(_) => None,
+        }
+    }
+
+    /// The text that it inserts, if it inserts anything.
+    fn inserted(&self) -> Option<&str> {
+        match self {
+            Self::Insert(text, _) => Some(text),
+            Self::Embed(..) => Some(EMBED_CHAR),
+            Self::Retain(..) | Self::Delete(_) => None,
+        }
+    }
+
+    /// How much of the old text it goes over.
+    fn consumed(&self) -> usize {
+        match self {
+            Self::Retain(len, _) | Self::Delete(len) => *len,
+            Self::Insert(..) | Self::Embed(..) => 0,
+        }
+    }
+}
+
+/// A list of operations that was refused. The text is as it was.
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[error("operation {op}: {error}")]
+pub struct DeltaError {
+    /// Which operation is wrong, counted from 0.
+    pub op: usize,
+    /// What is wrong with it.
+    #[source]
+    pub error: EditError,
+}
+
+impl TextEdit<'_> {
+    /// Carries out operations from the start of the text on, all or none. What they do not reach
+    /// stays as it is. Lengths are in `unit`; those of [`DeltaOp::Retain`] and [`DeltaOp::Delete`]
+    /// count the text as it was. Each mark that is written grows as is usual for its name.
+    ///
+    /// Costs O(log n) for each operation, and a glance at every mark of the text for each that inserts or marks.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{DeltaOp, Doc, Marks, ReplicaId, Unit, Value};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// let mut edit = doc.edit(0);
+    /// let bold = Marks::from([("bold".to_owned(), Value::Bool(true))]);
+    /// let mut body = edit.text("body");
+    /// body.insert(0, "Hello world")?;
+    /// body.apply_delta(
+    ///     Unit::Chars,
+    ///     &[
+    ///         DeltaOp::Retain(6, Marks::new()),
+    ///         DeltaOp::Insert("new ".to_owned(), bold),
+    ///         DeltaOp::Delete(5),
+    ///     ],
+    /// )?;
+    /// drop(edit);
+    /// let segments = doc.text("body").segments();
+    /// assert_eq!(segments[1].text, "new ");
+    /// assert_eq!(segments[1].marks["bold"], Value::Bool(true));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`DeltaError`] with the first operation that goes past the end, into a character, or has a
+    /// mark or embed that is refused. Nothing was changed.
+    pub fn apply_delta(&mut self, unit: Unit, ops: &[DeltaOp]) -> Result<(), DeltaError> {
+        let mut at = 0;
+        for (op, step) in ops.iter().enumerate() {
+            let checked = check(self.body(), unit, at, step);
+            at = checked.map_err(|error| DeltaError { op, error })?;
+        }
+        let (mut at, mut op) = (0, 0);
+        while let Some(step) = ops.get(op) {
+            let inserts = ops[op..]
+                .iter()
+                .take_while(|step| step.inserted().is_some());
+            let inserts = &ops[op..op + inserts.count()];
+            let done = match step {
+                DeltaOp::Retain(len, marks) => self.retain(unit, at..at + len, marks),
+                DeltaOp::Delete(len) => self.replace_in(unit, at..at + len, "").map(|()| at),
+                DeltaOp::Insert(..) | DeltaOp::Embed(..) => self.insert_all(unit, at, inserts),
+            };
+            at = done.map_err(|error| DeltaError { op, error })?;
+            op += inserts.len().max(1);
+        }
+        Ok(())
+    }
+
+    /// Changes these marks of a range; gives its end.
+    fn retain(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        marks: &Marks,
+    ) -> Result<usize, EditError> {
+        for (name, value) in marks {
+            self.set_mark(unit, range.clone(), name, value)?;
+        }
+        Ok(range.end)
+    }
+
+    /// Inserts what these say, all at once, so that each mark ends beside the character that follows; gives where it ends.
+    fn insert_all(&mut self, unit: Unit, at: usize, ops: &[DeltaOp]) -> Result<usize, EditError> {
+        let text: String = ops.iter().filter_map(DeltaOp::inserted).collect();
+        self.replace_in(unit, at..at, &text)?;
+        if text.is_empty() {
+            return Ok(at);
+        }
+        // What is inserted at once lies between the same ends of marks.
+        let inherited = self.marks_at(unit, at)?;
+        let (mut end, nothing) = (at, Marks::new());
+        // Where what is said of a name begins, while it is another value than what is inherited.
+        let mut open: BTreeMap<&str, (usize, &Value)> = BTreeMap::new();
+        let mut changes = Vec::new();
+        for op in ops {
+            let start = end;
+            end += extent(op.inserted().unwrap_or_default()).get(unit);
+            if start == end {
+                continue;
+            }
+            if let DeltaOp::Embed(value, _) = op {
+                self.hold(unit, start, value.clone())?;
+            }
+            let marks = op.marks().unwrap_or(&nothing);
+            open.retain(|&name, &mut (from, value)| {
+                let is_continuation = says(marks, name) == value;
+                if !is_continuation {
+                    changes.push((from..start, name, value));
+                }
+                is_continuation
+            });
+            for name in inherited.keys().chain(marks.keys()) {
+                let value = says(marks, name);
+                if value != says(&inherited, name) {
+                    open.entry(name).or_insert((start, value));
+                }
+            }
+        }
+        changes.extend(
+            open.into_iter()
+                .map(|(name, (from, value))| (from..end, name, value)),
+        );
+        for (range, name, value) in changes {
+            self.set_mark(unit, range, name, value)?;
+        }
+        Ok(end)
+    }
+
+    fn set_mark(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        name: &str,
+        value: &Value,
+    ) -> Result<(), EditError> {
+        self.mark(unit, range, name, value.clone(), Expand::usual(name))
+    }
+}
+
+/// What marks say of a name; [`Value::Null`] where they say nothing.
+fn says<'a>(marks: &'a Marks, name: &str) -> &'a Value {
+    marks.get(name).unwrap_or(&Value::Null)
+}
+
+/// Whether an operation that begins at an offset of the old text can be carried out; gives where the
+/// next begins there.
+fn check(text: &TextBody, unit: Unit, at: usize, op: &DeltaOp) -> Result<usize, EditError> {
+    let end = at.saturating_add(op.consumed());
+    text.chars.resolve(unit, end)?;
+    for (name, value) in op.marks().into_iter().flatten() {
+        if name == EMBED {
+            return Err(EditError::BadMark);
+        }
+        check_key(name)?;
+        value.check()?;
+    }
+    if let DeltaOp::Embed(value, _) = op {
+        value.check()?;
+    }
+    Ok(end)
+}

@@ -1,0 +1,610 @@
+//! [`UndoManager`]: undo and redo of one's own changes.
+//!
+//! To undo is to make a new change that removes what one's own had made and is still there, and brings
+//! back what it had removed; to redo is to undo that. So others need not know of it, and what they have
+//! written stays: a key that somebody else has written to since is left alone, text that somebody typed
+//! in the middle of mine stays when mine goes.
+//!
+//! Stewen & Kleppmann, "Undo and Redo Support for Replicated Registers", `PaPoC` 2024, call it local undo
+//! and give operations like these for registers. One departure: there, undo brings back what was before
+//! one's own write even over what somebody else has written since; here theirs stays.
+//!
+//! What comes back has new dots, but at a key and among marks it ranks by the time that it had: what hid
+//! it before, or would have, still does. (A time that is yet to come, from a clock that was ahead, is
+//! taken for now, so that it spreads no further.) The manager keeps which is which, so that older steps still find theirs.
+//! Elements of lists and nodes of trees come back as what they were, under their old names: what others wrote in them
+//! meanwhile is in them, and if two bring back the same one it is there once.
+//!
+//! What came again under which other name, and what else undo needs to find again.
+
+use super::cursor::Cursor;
+use super::Doc;
+use crate::container::Changes;
+use crate::model::{Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
+use crate::replica::Delta;
+use crate::state::RecordedWrite;
+use crate::util::ordered::{BTreeMap, BTreeSet};
+
+/// What an [`UndoManager`] records, and how much.
+#[derive(Clone, PartialEq, Debug)]
+pub struct UndoOptions {
+    /// Only changes in these containers, or in what is in them, are recorded; empty for all. That a
+    /// container comes to be is a change of what it is in.
+    pub scopes: Vec<Path>,
+    /// Changes that follow each other within so many milliseconds are one step.
+    pub group_ms: u64,
+    /// How many steps are kept; the oldest go first.
+    pub depth: usize,
+}
+
+impl Default for UndoOptions {
+    fn default() -> Self {
+        Self {
+            scopes: Vec::new(),
+            group_ms: 500,
+            depth: 100,
+        }
+    }
+}
+
+/// What an undo or a redo did.
+#[derive(Clone, PartialEq, Debug)]
+#[must_use = "the delta is to be sent"]
+pub struct Undone {
+    /// What to send.
+    pub delta: Delta,
+    /// What changed for a reader.
+    pub changes: Changes,
+    /// What the app had [attached](UndoManager::attach) before the step, say its cursor.
+    pub data: Vec<u8>,
+}
+
+/// One step: what is undone at once.
+#[derive(Clone, Default, Debug)]
+struct UndoStep {
+    writes: Vec<RecordedWrite>,
+    data: Vec<u8>,
+}
+
+impl UndoStep {
+    /// Adds a write. One that only sets a key again takes the place of the one before: else what is dragged would be kept, and
+    /// taken back, frame by frame.
+    fn add(&mut self, write: RecordedWrite, setters: &mut BTreeMap<Dot, usize>) {
+        let Some(dot) = write.set() else {
+            return self.writes.push(write);
+        };
+        let earlier = write.replaced().and_then(|old| {
+            let index = setters.remove(&old)?;
+            (self.writes.get(index)?.set() == Some(old)).then_some(index)
+        });
+        setters.insert(dot, earlier.unwrap_or(self.writes.len()));
+        match earlier {
+            Some(index) => self.writes[index].parts[0].made = [dot].into_iter().collect(),
+            None => self.writes.push(write),
+        }
+    }
+
+    /// Forgets what was erased.
+    fn forget(&mut self, erased: &DotSet) {
+        if !erased.is_empty() {
+            self.writes
+                .iter_mut()
+                .for_each(|write| write.forget(erased));
+        }
+    }
+}
+
+/// Undo and redo of the changes of one copy of a document, made with
+/// [`Doc::edit_recorded`](crate::Doc::edit_recorded).
+///
+/// ```
+/// use driftwood_crdt::{Doc, ReplicaId, UndoManager};
+/// let (mut here, mut there) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+/// let mut undo = UndoManager::default();
+///
+/// let mut edit = here.edit_recorded(0, &mut undo);
+/// edit.text("body").insert(0, "Hello")?;
+/// there.merge(&edit.commit())?;
+///
+/// let mut edit = there.edit(1);
+/// edit.text("body").insert(5, " world")?;
+/// here.merge(&edit.commit())?;
+///
+/// let undone = undo.undo(&mut here, 2).expect("there is a step");
+/// assert_eq!(here.text("body").to_string(), " world"); // what others wrote stays
+/// there.merge(&undone.delta)?;
+/// let _ = undo.redo(&mut here, 3).expect("it was undone");
+/// assert_eq!(here.text("body").to_string(), "Hello world");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Default, Debug)]
+pub struct UndoManager {
+    options: UndoOptions,
+    undo: Vec<UndoStep>,
+    redo: Vec<UndoStep>,
+    names: Aliases,
+    data: Vec<u8>,
+    /// What was erased, as far as is known, and what that was called here by then.
+    erased: DotSet,
+    /// The version up to which that is known.
+    erased_by: VersionVector,
+    /// When the last change was, while others may join it.
+    open: Option<u64>,
+    /// Which write of the last step has set a key to this dot.
+    setters: BTreeMap<Dot, usize>,
+}
+
+impl UndoManager {
+    /// A manager that has recorded nothing yet.
+    pub fn new(options: UndoOptions) -> Self {
+        Self {
+            options,
+            ..Self::default()
+        }
+    }
+
+    /// Says what the app wants back when the next step is undone: its cursor, say. It holds until it
+    /// is said anew.
+    ///
+    /// ```
+    /// use driftwood_crdt::{Doc, ReplicaId, UndoManager};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// let mut undo = UndoManager::default();
+    /// undo.attach(b"at 0".to_vec());
+    /// let mut edit = doc.edit_recorded(0, &mut undo);
+    /// edit.text("body").insert(0, "Hello")?;
+    /// let _ = edit.commit();
+    /// undo.attach(b"at 5".to_vec());
+    /// let undone = undo.undo(&mut doc, 1).expect("there is a step");
+    /// assert_eq!(undone.data, b"at 0");
+    /// let redone = undo.redo(&mut doc, 2).expect("it was undone");
+    /// assert_eq!(redone.data, b"at 5");
+    /// # Ok::<(), driftwood_crdt::EditError>(())
+    /// ```
+    pub fn attach(&mut self, data: Vec<u8>) {
+        self.data = data;
+    }
+
+    /// Takes the last step back. `None` when there is none of which anything is left to take back:
+    /// what others have written over meanwhile is not touched. Costs what the step changed, and a look at what was
+    /// removed since the last time, as far as that is remembered.
+    pub fn undo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
+        self.reverse(doc, now_ms, |all| (&mut all.undo, &mut all.redo))
+    }
+
+    /// Does again what was undone last. `None` when there is nothing, and after any other recorded
+    /// change.
+    pub fn redo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
+        self.reverse(doc, now_ms, |all| (&mut all.redo, &mut all.undo))
+    }
+
+    /// Whether there is a step to undo. Others may have left nothing of it.
+    pub fn can_undo(&self) -> bool {
+        self.undo.last().is_some_and(|step| !step.writes.is_empty())
+    }
+
+    /// Whether there is a step to redo.
+    pub fn can_redo(&self) -> bool {
+        !self.redo.is_empty()
+    }
+
+    /// What the steps may bring back stands beside these deleted elements: to be held when the document
+    /// [reclaims](Doc::collect_garbage), or some of it may come back elsewhere. O(steps).
+    pub fn gc_roots(&self) -> Vec<Cursor> {
+        let steps = self.undo.iter().chain(&self.redo);
+        let lost = steps.flat_map(|step| step.writes.iter().flat_map(RecordedWrite::lost_dots));
+        let all = lost.flat_map(|dot| [dot, self.names.now(dot)]);
+        all.map(Cursor::beside).collect()
+    }
+
+    /// Forgets all steps. That is needed when the document is replaced by an earlier state of it.
+    pub fn clear(&mut self) {
+        self.undo.clear();
+        self.clear_redo();
+        self.open = None;
+    }
+
+    /// Forgets what could be redone.
+    pub fn clear_redo(&mut self) {
+        self.redo.clear();
+        self.tidy();
+    }
+
+    /// The next change starts a new step, however soon it comes.
+    pub fn stop_grouping(&mut self) {
+        self.open = None;
+    }
+
+    /// Forgets what was erased, here or elsewhere: no step brings that back in any case, but it would stay in memory. What
+    /// had been deleted at the same key before is not erased, and can still be brought back: see [`Self::forget`].
+    pub fn forget_erased(&mut self, doc: &Doc) {
+        self.learn_erased(doc);
+        let steps = self.undo.iter_mut().chain(&mut self.redo);
+        steps.for_each(|step| step.forget(&self.erased));
+    }
+
+    /// Learns what was erased. Somebody else may have erased what I had brought back and taken away again meanwhile: that is
+    /// gone under its new name too. What is there when I hear of it was written after all.
+    pub(crate) fn learn_erased(&mut self, doc: &Doc) {
+        if !doc.has_erasures() {
+            return;
+        }
+        let new = doc.erased_since(&self.erased_by).difference(&self.erased);
+        self.erased_by.clone_from(doc.version());
+        let again = new.dots().filter(|&dot| self.names.has(dot));
+        let again = again.map(|dot| self.names.now(dot));
+        let again: DotSet = again.filter(|&dot| !doc.is_alive(dot)).collect();
+        self.erased.extend(&new);
+        self.erased.extend(&again);
+    }
+
+    /// Forgets all steps that hold anything of a container or of what is in it.
+    pub fn forget(&mut self, container: &Path) {
+        let names = &self.names;
+        let now = names.path(container);
+        let holds = |write: &RecordedWrite| {
+            write
+                .parts
+                .iter()
+                .any(|part| container.contains(&part.at) || now.contains(&names.path(&part.at)))
+        };
+        let keep = |step: &UndoStep| !step.writes.iter().any(holds);
+        self.undo.retain(keep);
+        self.redo.retain(keep);
+        self.open = None;
+        self.tidy();
+    }
+
+    /// Adds what an edit wrote to the open step, or as a new one.
+    pub(crate) fn remember(&mut self, mut writes: Vec<RecordedWrite>, now_ms: u64) {
+        if !self.options.scopes.is_empty() {
+            let scopes = self.options.scopes.iter().map(|path| self.names.path(path));
+            let scopes: Vec<Path> = scopes.collect();
+            writes.retain(|write| {
+                let at = write.parts.first().map(|part| self.names.path(&part.at));
+                at.is_some_and(|at| scopes.iter().any(|scope| scope.contains(&at)))
+            });
+        }
+        writes.retain(|write| write.parts.iter().any(|part| !part.is_empty()));
+        if writes.is_empty() {
+            return;
+        }
+        self.redo.clear();
+        let near = |last: u64| now_ms.saturating_sub(last) < self.options.group_ms;
+        let grouped = self.open.replace(now_ms).is_some_and(near);
+        if !grouped || self.undo.is_empty() {
+            self.setters.clear();
+            self.undo.push(UndoStep {
+                writes: Vec::with_capacity(writes.len()),
+                data: self.data.clone(),
+            });
+        }
+        if let Some(step) = self.undo.last_mut() {
+            for write in writes {
+                step.add(write, &mut self.setters);
+            }
+        }
+        self.drop_oldest();
+        self.tidy();
+    }
+
+    /// Empties the oldest step where there are too many. Such go once there are as many of them as others: to move all with each
+    /// edit would take longer the more there are.
+    fn drop_oldest(&mut self) {
+        let over = self.undo.len().saturating_sub(self.options.depth);
+        if let Some(oldest) = over.checked_sub(1) {
+            self.undo[oldest] = UndoStep::default();
+        }
+        if over > self.options.depth {
+            self.undo.drain(..over);
+        }
+    }
+
+    /// Takes the last of some steps back, and puts what that was to others.
+    fn reverse(
+        &mut self,
+        doc: &mut Doc,
+        now_ms: u64,
+        steps: fn(&mut Self) -> (&mut Vec<UndoStep>, &mut Vec<UndoStep>),
+    ) -> Option<Undone> {
+        self.open = None;
+        self.names.learn_from(doc);
+        self.learn_erased(doc);
+        let mut edit = doc.edit(now_ms).watch();
+        let mut data = None;
+        while let Some(mut step) = steps(self).0.pop() {
+            step.forget(&self.erased);
+            // Where others have replaced what was written, that its container is there may be left of it: nobody sees that go.
+            let (mut writes, mut is_seen) = (Vec::new(), false);
+            for write in step.writes.iter().rev() {
+                let was_there = edit.has_marked(write, &self.names);
+                if let Some(back) = edit.reverse(write, &mut self.names) {
+                    is_seen |= !was_there && !edit.has_marked(&back, &self.names);
+                    writes.push(back);
+                }
+            }
+            if writes.is_empty() {
+                continue;
+            }
+            is_seen |= writes.len() == step.writes.len();
+            let back = UndoStep {
+                writes,
+                data: std::mem::replace(&mut self.data, step.data.clone()),
+            };
+            steps(self).1.push(back);
+            data = Some(step.data);
+            if is_seen {
+                break;
+            }
+        }
+        edit.record_restored(self.names.take_news());
+        let undone = data.map(|data| {
+            let (delta, changes) = edit.commit_with_changes();
+            Undone {
+                delta,
+                changes,
+                data,
+            }
+        });
+        self.tidy();
+        undone
+    }
+
+    /// Drops the names that no step speaks of, once there are many.
+    fn tidy(&mut self) {
+        if self.undo.is_empty() && self.redo.is_empty() {
+            self.names.clear();
+        } else if self.names.are_many() {
+            let steps = self.undo.iter().chain(&self.redo);
+            let dots = steps.flat_map(|step| step.writes.iter().flat_map(RecordedWrite::dots));
+            self.names.keep(&dots.collect());
+        }
+    }
+}
+
+/// So many names are never looked through for those of no use.
+const NAMES_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
+
+/// For each dot that came again: the dot that brought it back, which may be gone again too.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Aliases {
+    runs: BTreeMap<Dot, AliasRun>,
+    /// The elements of lists that came again as others: as a rule they keep their names, but only one that is known here can.
+    elements: BTreeMap<Dot, Dot>,
+    /// What has come again and was not told yet: the first of each run, and what it was.
+    news: Vec<(Dot, DotRun)>,
+    /// Up to here, what the document remembers to have come again is known.
+    pub(super) seen: VersionVector,
+    /// How many names there were when all of that was last learned, or those of no use were dropped.
+    then: usize,
+}
+
+/// So many neighbours that came again as neighbours.
+#[derive(Clone, Copy, Debug)]
+struct AliasRun {
+    len: u64,
+    now: Dot,
+}
+
+impl Aliases {
+    /// Notes that `old` came again as `new`.
+    pub(crate) fn add(&mut self, old: Dot, new: Dot) {
+        match self.news.last_mut() {
+            Some((start, run)) if run.start.plus(run.len) == old && start.plus(run.len) == new => {
+                run.len += 1;
+            }
+            _ => self.news.push((new, DotRun { start: old, len: 1 })),
+        }
+        self.link(old, new);
+    }
+
+    /// Learns what came again since this was last asked, as far as the document remembers it.
+    pub(crate) fn learn_from(&mut self, doc: &Doc) {
+        let seen = std::mem::replace(&mut self.seen, doc.version().clone());
+        doc.for_each_restored(&seen, |old, new| self.learn(old, new));
+        if seen.is_empty() {
+            self.then = self.len();
+        }
+    }
+
+    /// Notes that an element came again as another one.
+    pub(crate) fn add_element(&mut self, old: Dot, new: Dot) {
+        self.elements.insert(old, new);
+    }
+
+    /// What an element is called now.
+    pub(crate) fn element(&self, element: Dot) -> Dot {
+        let mut element = element;
+        while let Some(&now) = self.elements.get(&element) {
+            element = now;
+        }
+        element
+    }
+
+    /// Learns what came again by the undo of somebody else: what was mine is still that.
+    fn learn(&mut self, old: DotRun, new: Dot) {
+        if self.has(old.start) && self.has(old.start.plus(old.len - 1)) {
+            return;
+        }
+        for (i, dot) in (0..).zip(old.dots()) {
+            let new = new.plus(i);
+            // What is known already may have come again since; and whoever lies may say that two came again as each other.
+            if !self.has(dot) && self.now(new) != dot {
+                self.link(dot, new);
+            }
+        }
+    }
+
+    fn link(&mut self, old: Dot, now: Dot) {
+        let before = self.runs.range(..=old).next_back();
+        if let Some((&start, &run)) = before {
+            if [start, run.now].map(|dot| dot.plus(run.len)) == [old, now] {
+                let len = run.len + 1;
+                self.runs.insert(start, AliasRun { len, ..run });
+                return;
+            }
+        }
+        let len = 1;
+        self.runs.insert(old, AliasRun { len, now });
+    }
+
+    /// What the dot was called next, as far as is remembered.
+    fn next(&self, dot: Dot) -> Option<Dot> {
+        let (&start, &AliasRun { len, now }) = self.runs.range(..=dot).next_back()?;
+        let within = dot.seq.wrapping_sub(start.seq);
+        let run = DotRun { start, len };
+        run.contains(dot).then(|| now.plus(within))
+    }
+
+    /// Whether the dot came again.
+    pub(crate) fn has(&self, dot: Dot) -> bool {
+        self.next(dot).is_some()
+    }
+
+    /// What the dot is called now.
+    pub(crate) fn now(&self, dot: Dot) -> Dot {
+        let mut dot = dot;
+        while let Some(next) = self.next(dot) {
+            dot = next;
+        }
+        dot
+    }
+
+    pub(crate) fn dots(&self, dots: &DotSet) -> DotSet {
+        dots.dots().map(|dot| self.now(dot)).collect()
+    }
+
+    pub(crate) fn path(&self, path: &Path) -> Path {
+        let steps = path.segments().iter().map(|step| match step.key {
+            Key::Element(dot) => PathSegment {
+                key: Key::Element(self.element(dot)),
+                kind: step.kind,
+            },
+            Key::Name(_) => step.clone(),
+        });
+        Path::from_segments(steps.collect())
+    }
+
+    pub(crate) fn take_news(&mut self) -> Vec<(Dot, DotRun)> {
+        std::mem::take(&mut self.news)
+    }
+
+    fn len(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// Whether it is worth a look which of them are of use.
+    pub(crate) fn are_many(&self) -> bool {
+        self.len() > 2 * self.then + NAMES_MIN
+    }
+
+    /// Keeps only what these dots are called now, and elements. What else the document remembers is learned again when it is
+    /// needed.
+    pub(crate) fn keep(&mut self, dots: &BTreeSet<Dot>) {
+        let mut kept = Self::default();
+        for &dot in dots {
+            if self.has(dot) && !kept.has(dot) {
+                kept.link(dot, self.now(dot));
+            }
+        }
+        kept.elements = std::mem::take(&mut self.elements);
+        kept.then = kept.len();
+        *self = kept;
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::{ReplicaId, UndoManager, UndoOptions};
+
+    /// Else each edit would move all steps.
+    #[test]
+    fn old_steps_go_many_at_once() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut undo = UndoManager::new(UndoOptions {
+            depth: 10,
+            group_ms: 0,
+            ..UndoOptions::default()
+        });
+        let (mut moved, mut len) = (0, 0);
+        for n in 0..100 {
+            let mut edit = doc.edit_recorded(n, &mut undo);
+            edit.counter("c").add(1).expect("a small number");
+            drop(edit);
+            moved += usize::from(undo.undo.len() <= len);
+            len = undo.undo.len();
+        }
+        assert!(moved <= 10, "moved {moved} times");
+        let undone = (0..100).take_while(|_| undo.undo(&mut doc, 1_000).is_some());
+        assert_eq!(undone.count(), 10);
+        assert!(!undo.can_undo());
+    }
+
+    #[test]
+    fn of_a_drag_the_first_frame_and_the_last_are_kept() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut undo = UndoManager::default();
+        doc.edit(0).map("shape").set("x", -1).expect("a short key");
+        let before = doc.to_value();
+        for frame in 0..600u32 {
+            let mut edit = doc.edit_recorded(16 * u64::from(frame), &mut undo);
+            for key in ["x", "y"] {
+                edit.map("shape").set(key, frame).expect("a short key");
+            }
+        }
+        let after = doc.to_value();
+        assert_eq!(undo.undo[0].writes.len(), 2);
+        assert!(undo.undo(&mut doc, 10_000).is_some());
+        assert_eq!(doc.to_value(), before);
+        assert!(undo.redo(&mut doc, 10_001).is_some());
+        assert_eq!(doc.to_value(), after);
+    }
+
+    /// Else each undo would go through all that was removed lately, and through all steps.
+    #[test]
+    fn what_came_again_is_learned_once() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut undo = UndoManager::default();
+        let mut edit = doc.edit(0);
+        let mut list = edit.list("l");
+        (0..100).for_each(|at| list.insert(at, "a").expect("at the end"));
+        drop(edit);
+        // Every other one, so that each has a name of its own.
+        let mut edit = doc.edit_recorded(0, &mut undo);
+        let mut list = edit.list("l");
+        (0..50).for_each(|at| list.delete(at..at + 1).expect("it is there"));
+        drop(edit);
+        assert!(undo.undo(&mut doc, 1_000).is_some());
+        let mut came = 0;
+        for at in 2..10 {
+            let mut edit = doc.edit_recorded(1_000 * at, &mut undo);
+            edit.map("m").set("k", 1).expect("a short key");
+            drop(edit);
+            came = 0;
+            doc.for_each_restored(&undo.names.seen, |_, _| came += 1);
+            assert!(undo.undo(&mut doc, 1_000 * at).is_some());
+        }
+        assert_eq!(came, 0, "all was known");
+    }
+
+    #[test]
+    fn nothing_comes_again_as_itself_in_the_end() {
+        let dot = |replica| Dot::new(ReplicaId::new(replica), 5);
+        let mut names = Aliases::default();
+        for (old, new) in [(1, 2), (2, 3), (3, 1), (4, 4)] {
+            let start = dot(old);
+            names.learn(DotRun { start, len: 2 }, dot(new));
+        }
+        assert_eq!(
+            [1, 2, 3, 4].map(|it| names.now(dot(it))),
+            [3, 3, 3, 4].map(dot)
+        );
+    }
+}

@@ -1,0 +1,480 @@
+//! [`Journal`]: what a document was, for those who want to know.
+//!
+//! A journal as bytes.
+
+mod redact;
+
+use crate::bytes::{DecodeError, Reader, Writer};
+use crate::doc::Doc;
+use crate::limits;
+use crate::model::{DotSet, MergeError, Minute, Path, ReplicaId, Timestamp, VersionVector};
+use crate::replica::Delta;
+use crate::util::checksum::crc32;
+use crate::util::ordered::BTreeSet;
+use redact::Redaction;
+
+/// The past of a document, kept beside it by whoever wants it: a state to begin with and every delta
+/// since then. A [`Doc`] itself is only its present state.
+///
+/// ```
+/// use driftwood_crdt::{Doc, Journal, ReplicaId};
+/// let mut doc = Doc::new(ReplicaId::new(1));
+/// let mut journal = Journal::new(&doc);
+///
+/// let mut edit = doc.edit(0);
+/// edit.text("body").insert(0, "first draft")?;
+/// journal.record(&edit.commit())?;
+/// journal.name("draft", 0)?;
+///
+/// let mut edit = doc.edit(1);
+/// edit.text("body").delete(0..6)?;
+/// journal.record(&edit.commit())?;
+///
+/// let draft = journal.at(&journal.names()[0].version)?;
+/// assert_eq!(draft.text("body").to_string(), "first draft");
+/// let delta = doc.revert_to(&draft, 2)?; // a new change, to be sent
+/// journal.record(&delta)?;
+/// assert_eq!(doc.text("body").to_string(), "first draft");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// What is [erased](crate::Edit::erase) goes from the journal as soon as the change is recorded.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Journal {
+    /// The state that it begins with, as a delta from nothing.
+    base: JournalEntry,
+    entries: Vec<JournalEntry>,
+    version: VersionVector,
+    names: Vec<NamedVersion>,
+    /// All that was erased, as far as is known here.
+    erased: DotSet,
+}
+
+/// A delta, as bytes, and what it raises the version to.
+#[derive(Clone, PartialEq, Debug)]
+struct JournalEntry {
+    to: VersionVector,
+    bytes: Vec<u8>,
+}
+
+/// A version with a name.
+#[derive(Clone, PartialEq, Debug)]
+pub struct NamedVersion {
+    /// What it is called.
+    pub label: String,
+    /// The version, for [`Journal::at`].
+    pub version: VersionVector,
+    /// When it was named.
+    pub minute: Minute,
+}
+
+/// Something that a journal cannot do. It is as it was.
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum JournalError {
+    /// The version is none of those in the journal: its first, and one after each recorded delta.
+    #[error("this version was not recorded; the first is {first:?}, the last {last:?}")]
+    NotRecorded {
+        /// The oldest version that can be shown.
+        first: VersionVector,
+        /// The newest version that can be shown.
+        last: VersionVector,
+    },
+    /// The delta starts after what is recorded: what lies between must come first.
+    #[error("the delta depends on changes missing from the journal, which ends at {have:?}")]
+    Gap {
+        /// What is recorded.
+        have: VersionVector,
+    },
+    /// A label is longer than [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX).
+    #[error("a label is at most {max} bytes long")]
+    LongLabel {
+        /// The limit.
+        max: usize,
+    },
+    /// A recorded delta does not fit to those before it.
+    #[error("inconsistent journal: {0}")]
+    Merge(#[from] MergeError),
+    /// The bytes are not a saved journal.
+    #[error("this is not a saved Driftwood journal")]
+    NotAJournal,
+    /// A newer Driftwood wrote it.
+    #[error("the journal was saved in format {found}; this version reads up to {newest}")]
+    FormatTooNew {
+        /// Its format.
+        found: u8,
+        /// The newest one that can be read here.
+        newest: u8,
+    },
+    /// The checksum does not match: the bytes were damaged.
+    #[error("the saved journal is damaged: its checksum does not match")]
+    Damaged,
+    /// The bytes say something impossible.
+    #[error("the saved journal is damaged: {0}")]
+    Decode(#[from] DecodeError),
+}
+
+impl JournalEntry {
+    fn of(delta: &Delta) -> Self {
+        Self {
+            to: delta.to.clone(),
+            bytes: delta.encode(),
+        }
+    }
+
+    fn delta(&self) -> Delta {
+        let Ok(delta) = Delta::decode(&self.bytes) else {
+            unreachable!("an entry was encoded here, or checked when it was read")
+        };
+        delta
+    }
+}
+
+impl Journal {
+    /// A journal that begins with the present state of a document.
+    pub fn new(doc: &Doc) -> Self {
+        let whole = doc.whole();
+        Self {
+            base: JournalEntry::of(&whole),
+            entries: Vec::new(),
+            version: doc.version().clone(),
+            names: Vec::new(),
+            erased: erased_by(&whole),
+        }
+    }
+
+    /// Records a delta, a local one or one that was merged, in the order in which that happened;
+    /// whether it brought something new. O(delta); a delta that erases something costs a walk over
+    /// the journal.
+    ///
+    /// # Errors
+    /// [`JournalError::Gap`] when a delta before this one was not recorded.
+    pub fn record(&mut self, delta: &Delta) -> Result<bool, JournalError> {
+        if self.version.includes(&delta.to) {
+            return Ok(false);
+        }
+        if !self.version.includes(&delta.from) {
+            let have = self.version.clone();
+            return Err(JournalError::Gap { have });
+        }
+        let mut delta = delta.clone();
+        if !self.erased.is_empty() && self.overlaps(&delta) {
+            // It may have what was erased meanwhile; what is new is seen from the states.
+            let mut doc = self.state_after(self.entries.len())?;
+            doc.merge(&delta)?;
+            delta = self.news_of(&doc)?;
+        }
+        self.entries.push(JournalEntry::of(&delta));
+        let before = self.version.clone();
+        self.version.merge(&delta.to);
+        delta.items.erasures.retain(|(by, _)| !before.contains(*by));
+        let erased = erased_by(&delta);
+        if erased.is_empty() {
+            return Ok(true);
+        }
+        if let Err(error) = self.redact(erased) {
+            self.entries.pop();
+            self.version = before;
+            return Err(error);
+        }
+        Ok(true)
+    }
+
+    /// Records all that the document has and the journal has not, as one step. If there is something, this costs a walk over
+    /// the journal, which [`Self::record`] takes only where something was erased.
+    ///
+    /// # Errors
+    /// As [`Self::record`].
+    pub fn catch_up(&mut self, doc: &Doc) -> Result<bool, JournalError> {
+        if self.version.includes(doc.version()) {
+            return Ok(false);
+        }
+        self.record(&self.news_of(doc)?)
+    }
+
+    /// What a document has beyond the journal, with what that hangs on and is not here: it was erased, or had been reclaimed.
+    fn news_of(&self, doc: &Doc) -> Result<Delta, JournalError> {
+        let delta = doc.delta_since(&self.version);
+        Ok(match self.state_after(self.entries.len())?.merge(&delta) {
+            Err(MergeError::MissingAnchors { anchors }) => {
+                doc.delta_with_anchors(&self.version, &anchors)
+            }
+            _ => delta,
+        })
+    }
+
+    /// How far it has come.
+    pub fn version(&self) -> &VersionVector {
+        &self.version
+    }
+
+    /// The versions that can be shown, oldest first.
+    pub fn versions(&self) -> impl Iterator<Item = VersionVector> + '_ {
+        let mut version = self.base.to.clone();
+        let first = version.clone();
+        let rest = self.entries.iter().map(move |entry| {
+            version.merge(&entry.to);
+            version.clone()
+        });
+        std::iter::once(first).chain(rest)
+    }
+
+    /// Gives the present version a name; an older one of that name loses it.
+    ///
+    /// # Errors
+    /// [`JournalError::LongLabel`].
+    pub fn name(&mut self, label: &str, now_ms: u64) -> Result<(), JournalError> {
+        let max = limits::KEY_BYTES_MAX;
+        if label.len() > max {
+            return Err(JournalError::LongLabel { max });
+        }
+        self.names.retain(|named| named.label != label);
+        self.names.push(NamedVersion {
+            label: label.to_owned(),
+            version: self.version.clone(),
+            minute: Timestamp::new(now_ms, 0).into(),
+        });
+        Ok(())
+    }
+
+    /// The named versions, in the order in which they were named.
+    pub fn names(&self) -> &[NamedVersion] {
+        &self.names
+    }
+
+    /// The document as it was at a version. It bears the replica id 0 and is there to be read; to
+    /// bring it back see [`Doc::revert_to`]. O(journal up to there).
+    ///
+    /// # Errors
+    /// [`JournalError::NotRecorded`] when the version is not among [`Self::versions`].
+    pub fn at(&self, version: &VersionVector) -> Result<Doc, JournalError> {
+        let count = self.versions().position(|at| at == *version);
+        let count = count.ok_or_else(|| JournalError::NotRecorded {
+            first: self.base.to.clone(),
+            last: self.version.clone(),
+        })?;
+        let mut doc = self.state_after(count)?;
+        doc.keep_tombstones(false);
+        Ok(doc)
+    }
+
+    /// Whether the delta brings something that is recorded already.
+    fn overlaps(&self, delta: &Delta) -> bool {
+        let mut raised = delta.to.iter();
+        raised.any(|(replica, seq)| delta.from.get(replica) < seq.min(self.version.get(replica)))
+    }
+
+    fn state_after(&self, count: usize) -> Result<Doc, JournalError> {
+        let mut doc = Doc::new(ReplicaId::new(0));
+        // What follows was made by those who had them still.
+        doc.keep_tombstones(true);
+        for entry in std::iter::once(&self.base).chain(&self.entries[..count]) {
+            doc.merge(&entry.delta())?;
+        }
+        Ok(doc)
+    }
+
+    /// The dots of all that was ever recorded at a key of a map: values, and containers with all in
+    /// them; for [`Edit::erase_dots`](crate::Edit::erase_dots), when the key was deleted before. The
+    /// map of the names at the top is [`Path::top`]. O(journal).
+    pub fn dots_at(&self, map: &Path, key: &str) -> DotSet {
+        let mut dots = DotSet::new();
+        let tip = self.state_after(self.entries.len());
+        let deltas = tip.and_then(|tip| Ok(self.with_explicit_path(&tip)?));
+        for delta in deltas.iter().flatten() {
+            redact::dots_at(delta, map, key, &mut dots);
+        }
+        dots
+    }
+
+    /// Forgets the versions before the last one that `before` includes, and their names; how many.
+    ///
+    /// # Errors
+    /// [`JournalError::Merge`] when the journal contradicts itself.
+    pub fn compact(&mut self, before: &VersionVector) -> Result<usize, JournalError> {
+        let versions = self.versions().take_while(|at| before.includes(at));
+        let Some(count) = versions.count().checked_sub(1).filter(|&count| count > 0) else {
+            return Ok(0);
+        };
+        let doc = self.state_after(count)?;
+        self.base = JournalEntry::of(&doc.whole());
+        self.entries.drain(..count);
+        let first = &self.base.to;
+        self.names.retain(|named| named.version.includes(first));
+        self.erased = erased_by(&self.base.delta());
+        for entry in &self.entries {
+            self.erased.extend(&erased_by(&entry.delta()));
+        }
+        Ok(count)
+    }
+
+    /// How many bytes [`Self::to_bytes`] gives, but for some for each name.
+    pub fn len_bytes(&self) -> usize {
+        let entries = std::iter::once(&self.base).chain(&self.entries);
+        let names = self.names.iter();
+        let lens = entries.map(|entry| entry.bytes.len());
+        lens.map(|len| len + 1 + len.max(1).ilog2() as usize / 7)
+            .sum::<usize>()
+            + names
+                .map(|named| named.label.len() + 12 * named.version.len() + 8)
+                .sum::<usize>()
+    }
+
+    /// Takes what was erased out of all that is recorded.
+    fn redact(&mut self, dots: DotSet) -> Result<(), JournalError> {
+        let mut tip = self.state_after(self.entries.len())?;
+        let mut deltas = self.with_explicit_path(&tip)?;
+        tip.keep_tombstones(false);
+        let earlier = self.erased.clone();
+        self.erased.extend(&dots);
+        let mut redaction = Redaction::of(dots, earlier);
+        for delta in &deltas {
+            redaction.look_at(delta);
+        }
+        redaction.spare(&tip);
+        let entries = std::iter::once(&mut self.base).chain(&mut self.entries);
+        for (entry, delta) in entries.zip(&mut deltas) {
+            if redaction.redact(delta) {
+                delta.items.omit_path();
+                entry.bytes = delta.encode();
+            }
+        }
+        Ok(())
+    }
+
+    /// All that is recorded, with the containers named; `tip` is the state after that.
+    fn with_explicit_path(&self, tip: &Doc) -> Result<Vec<Delta>, MergeError> {
+        let mut deltas = Vec::with_capacity(self.entries.len() + 1);
+        for entry in std::iter::once(&self.base).chain(&self.entries) {
+            deltas.push(tip.with_explicit_path(entry.delta())?);
+        }
+        Ok(deltas)
+    }
+
+    /// The journal as bytes with a checksum, for [`Self::from_bytes`].
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.bytes(&self.base.bytes);
+        out.varint(self.entries.len() as u64);
+        self.entries
+            .iter()
+            .for_each(|entry| out.bytes(&entry.bytes));
+        out.varint(self.names.len() as u64);
+        for NamedVersion {
+            label,
+            version,
+            minute,
+        } in &self.names
+        {
+            out.str(label);
+            version.write(&mut out);
+            out.varint(u64::from(minute.get()));
+        }
+        let content = out.into_vec();
+        let mut bytes = Vec::with_capacity(content.len() + 9);
+        bytes.extend_from_slice(MAGIC);
+        bytes.push(FORMAT);
+        bytes.extend_from_slice(&crc32(&[&content]).to_le_bytes());
+        bytes.extend_from_slice(&content);
+        bytes
+    }
+
+    /// Reads what [`Self::to_bytes`] gave. The time and memory it takes are bounded by the number of
+    /// bytes.
+    ///
+    /// # Errors
+    /// When the bytes are anything else.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, JournalError> {
+        let rest = bytes.strip_prefix(MAGIC).ok_or(JournalError::NotAJournal)?;
+        let (&format, rest) = rest.split_first().ok_or(JournalError::Damaged)?;
+        if format > FORMAT {
+            return Err(JournalError::FormatTooNew {
+                found: format,
+                newest: FORMAT,
+            });
+        }
+        let (checksum, content) = rest.split_at_checked(4).ok_or(JournalError::Damaged)?;
+        if format != FORMAT || crc32(&[content]).to_le_bytes() != checksum {
+            return Err(JournalError::Damaged);
+        }
+        let mut input = Reader::new(content);
+        let journal = read(&mut input)?;
+        input.finish()?;
+        Ok(journal)
+    }
+}
+
+fn erased_by(delta: &Delta) -> DotSet {
+    let erasures = delta.items.erasures.iter();
+    erasures.flat_map(|(_, runs)| runs).copied().collect()
+}
+
+const MAGIC: &[u8; 4] = b"DWJ\x1a";
+
+const FORMAT: u8 = 1;
+
+/// The fewest bytes of a recorded delta with its length, and of a named version.
+const ENTRY_BYTES: usize = 8;
+
+const NAME_BYTES: usize = 3;
+
+fn read(input: &mut Reader<'_>) -> Result<Journal, DecodeError> {
+    let mut version = VersionVector::new();
+    let mut erased = DotSet::new();
+    let (base, _) = read_entry(input, &mut version, &mut erased)?;
+    let max = usize::MAX;
+    let entries = input.many(max, "too many deltas", ENTRY_BYTES, |input, _| {
+        let (entry, news) = read_entry(input, &mut version, &mut erased)?;
+        if !news {
+            return Err(input.error("redundant delta"));
+        }
+        Ok(entry)
+    })?;
+    let mut labels = BTreeSet::new();
+    let names = input.many(max, "too many names", NAME_BYTES, |input, _| {
+        let label = input.str()?;
+        if label.len() > limits::KEY_BYTES_MAX {
+            return Err(input.over("label too long", limits::KEY_BYTES_MAX));
+        }
+        if !labels.insert(label) {
+            return Err(input.error("duplicate label"));
+        }
+        let label = label.to_owned();
+        let version = VersionVector::read(input)?;
+        let minutes = u32::try_from(input.varint()?);
+        let minutes = minutes.map_err(|_| input.error("minute over 32 bits"))?;
+        Ok(NamedVersion {
+            label,
+            version,
+            minute: Minute::new(minutes),
+        })
+    })?;
+    Ok(Journal {
+        base,
+        entries,
+        version,
+        names,
+        erased,
+    })
+}
+
+/// A recorded delta, and whether it brings something new.
+fn read_entry(
+    input: &mut Reader<'_>,
+    version: &mut VersionVector,
+    erased: &mut DotSet,
+) -> Result<(JournalEntry, bool), DecodeError> {
+    let bytes = input.bytes()?;
+    let delta = Delta::decode(bytes)?;
+    if !version.includes(&delta.from) {
+        return Err(input.error("a delta is missing"));
+    }
+    let news = !version.includes(&delta.to);
+    version.merge(&delta.to);
+    erased.extend(&erased_by(&delta));
+    let entry = JournalEntry {
+        to: delta.to,
+        bytes: bytes.to_vec(),
+    };
+    Ok((entry, news))
+}

@@ -1,0 +1,224 @@
+//! Taking what was erased out of recorded deltas.
+
+use crate::causal::DotStore;
+use crate::container::{BodyPayload, DeltaPayload, TableEntry};
+use crate::doc::Doc;
+use crate::model::{Dot, DotRun, DotSet, Key, Kind, Path, Value};
+use crate::replica::Delta;
+use crate::sequence::{Content, RunItems};
+use crate::state::DocState;
+use crate::types::MapItem;
+use crate::util::ordered::BTreeSet;
+
+/// What is to go. An erasure names the dots that were known when it was made. Those of former values
+/// of an erased key are not among them, so for maps and sets it is the key or the value that goes.
+#[derive(Debug, Default)]
+pub(super) struct Redaction {
+    dots: DotSet,
+    /// What was erased before, but for elements in which something lives: what others wrote in one meanwhile may have been
+    /// deleted since, and no erasure names it again.
+    earlier: DotSet,
+    /// Keys of maps; `None` is everything at the key.
+    keys: BTreeSet<(Path, String, Option<Kind>)>,
+    /// Values of sets.
+    values: BTreeSet<(Path, Value)>,
+    /// What is alive now was written later, or by somebody who did not know, and stays.
+    alive: DotSet,
+    /// The containers that are there now, if only as what others may hang something on.
+    there: BTreeSet<Path>,
+}
+
+impl Redaction {
+    pub(super) fn of(dots: DotSet, earlier: DotSet) -> Self {
+        Self {
+            dots,
+            earlier,
+            ..Self::default()
+        }
+    }
+
+    /// Looks for the keys and values that the erased dots stand for.
+    pub(super) fn look_at(&mut self, delta: &Delta) {
+        let paths = paths(&delta.items);
+        for (number, body) in &delta.items.bodies {
+            let path = &paths[*number as usize];
+            match body {
+                BodyPayload::Map { values, children } => {
+                    let values = values.iter().filter(|item| self.is_erased(item));
+                    let values = values.map(|item| (path.clone(), String::from(&item.key), None));
+                    let marks = children.iter().filter(|item| self.is_erased(item));
+                    let marks = marks.map(|item| {
+                        let (name, kind) = (String::from(&item.key.0), item.key.1);
+                        // At the top, containers of one name have nothing to do with each other.
+                        (
+                            path.clone(),
+                            name,
+                            path.segments().is_empty().then_some(kind),
+                        )
+                    });
+                    let keys: Vec<_> = values.chain(marks).collect();
+                    self.keys.extend(keys);
+                }
+                BodyPayload::Set(items) => {
+                    let erased = items.iter().filter(|item| self.is_erased(item));
+                    let values: Vec<_> = erased
+                        .map(|item| (path.clone(), item.key.clone()))
+                        .collect();
+                    self.values.extend(values);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// What is alive in a document stays, even if it is at an erased key.
+    pub(super) fn spare(&mut self, now: &Doc) {
+        let whole = now.whole();
+        self.alive = DocState::dots_of(&whole.items);
+        let paths = paths(&whole.items);
+        let mut awake = DotSet::new();
+        for (number, body) in &whole.items.bodies {
+            let path = &paths[*number as usize];
+            if !body.live().is_empty() {
+                for segment in path.segments() {
+                    if let Key::Element(element) = segment.key {
+                        awake.insert(element);
+                    }
+                }
+            }
+            if let BodyPayload::Map { children, .. } = body {
+                let marked = children.iter().map(|item| {
+                    let (name, kind) = &item.key;
+                    path.key(name, *kind)
+                });
+                self.there.extend(marked);
+            }
+        }
+        self.there.extend(paths);
+        self.earlier = self.earlier.difference(&awake);
+    }
+
+    /// Takes what is to go out of a delta; whether there was anything.
+    pub(super) fn redact(&self, delta: &mut Delta) -> bool {
+        let before = delta.items.clone();
+        let paths = paths(&delta.items);
+        let gone = self.gone(&delta.items, &paths);
+        for (number, body) in &mut delta.items.bodies {
+            let (path, gone) = (&paths[*number as usize], gone[*number as usize]);
+            if gone && !self.there.contains(path) {
+                // Nothing hangs on its skeleton: the name need not stay.
+                *body = BodyPayload::none(body.kind());
+                continue;
+            }
+            let goes = |dot| self.dots.contains(dot) || gone && !self.alive.contains(dot);
+            match body {
+                BodyPayload::Map { values, children } => {
+                    values.retain(|MapItem { key, sibling }| {
+                        !goes(sibling.dot) && !self.is_key_gone(path, key, None, sibling.dot)
+                    });
+                    children.retain(
+                        |MapItem {
+                             key: (name, kind),
+                             sibling,
+                         }| {
+                            let dot = sibling.dot;
+                            !goes(dot) && !self.is_key_gone(path, name, Some(*kind), dot)
+                        },
+                    );
+                }
+                BodyPayload::Set(items) => items.retain(|MapItem { key, sibling }| {
+                    let former = self.values.contains(&(path.clone(), key.clone()));
+                    !goes(sibling.dot) && (!former || self.alive.contains(sibling.dot))
+                }),
+                BodyPayload::Counter(tallies) => tallies.retain(|tally| !goes(tally.dot)),
+                BodyPayload::List(runs) | BodyPayload::Tree(runs) => tombstone(runs, goes),
+                BodyPayload::Text(text) => {
+                    tombstone(&mut text.runs, goes);
+                    text.marks.retain(|MapItem { key, sibling }| {
+                        // Former marks of what was erased are about it.
+                        let former = key.anchors().any(|dot| self.dots.contains(dot));
+                        !goes(sibling.dot) && (!former || self.alive.contains(sibling.dot))
+                    });
+                }
+            }
+        }
+        delta.items.tidy();
+        delta.items != before
+    }
+
+    /// The containers, by number, that lie in something erased.
+    fn gone(&self, items: &DeltaPayload, paths: &[Path]) -> Vec<bool> {
+        let mut gone = vec![false];
+        for TableEntry { parent, segment } in &items.table {
+            let parent = *parent as usize;
+            let is_gone = match &segment.key {
+                Key::Name(name) => self.has_key(&paths[parent], name, Some(segment.kind)),
+                Key::Element(element) => {
+                    self.dots.contains(*element) || self.earlier.contains(*element)
+                }
+            };
+            gone.push(gone[parent] || is_gone);
+        }
+        gone
+    }
+
+    fn is_key_gone(&self, map: &Path, key: &str, kind: Option<Kind>, dot: Dot) -> bool {
+        !self.alive.contains(dot) && self.has_key(map, key, kind)
+    }
+
+    fn has_key(&self, map: &Path, key: &str, kind: Option<Kind>) -> bool {
+        !self.keys.is_empty()
+            && [None, kind]
+                .into_iter()
+                .any(|kind| self.keys.contains(&(map.clone(), key.to_owned(), kind)))
+    }
+
+    fn is_erased<K, V>(&self, item: &MapItem<K, V>) -> bool {
+        self.dots.contains(item.sibling.dot)
+    }
+}
+
+/// Adds the dots of what a delta has at a key.
+pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
+    let paths = paths(&delta.items);
+    for (number, body) in &delta.items.bodies {
+        let path = &paths[*number as usize];
+        let segment = path.segments().get(map.segments().len());
+        let inside =
+            segment.is_some_and(|segment| segment.key == Key::from(key)) && map.contains(path);
+        match body {
+            _ if inside => body.for_each_run(&mut |run| dots.insert_run(run)),
+            BodyPayload::Map { values, children } if path == map => {
+                let values = values.iter().filter(|item| item.key == key);
+                values.for_each(|item| dots.insert(item.sibling.dot));
+                let marks = children.iter().filter(|item| item.key.0 == key);
+                marks.for_each(|item| dots.insert(item.sibling.dot));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The paths of the containers, by number.
+fn paths(items: &DeltaPayload) -> Vec<Path> {
+    let mut paths = vec![Path::from_segments(Vec::new())];
+    for TableEntry { parent, segment } in &items.table {
+        paths.push(paths[*parent as usize].child(segment.clone()));
+    }
+    paths
+}
+
+/// Makes elements deleted ones.
+fn tombstone<C: Content>(runs: &mut RunItems<C>, goes: impl Fn(Dot) -> bool) {
+    let is_hit = |live: DotRun| live.dots().any(&goes);
+    if !runs.live().any(is_hit) {
+        return;
+    }
+    runs.change(|runs| {
+        for run in runs {
+            if run.live().any(is_hit) {
+                *run = run.without(&goes);
+            }
+        }
+    });
+}

@@ -1,0 +1,23 @@
+//! The model types.
+
+pub(crate) mod dot;
+mod dot_map;
+mod error;
+mod local_id;
+mod mark;
+mod path;
+mod timestamp;
+mod value;
+pub(crate) mod version_vector;
+
+pub use dot::{Dot, DotRun, DotSet, Interval, ReplicaId};
+pub(crate) use dot_map::{DotMap, Insert};
+pub use error::{EditError, ImportError, LoadError, MergeError};
+pub(crate) use local_id::{Agent, Agents, LocalId};
+pub(crate) use mark::{Anchor, MarkSpan};
+pub use mark::{Marks, Side};
+pub(crate) use path::KeyRef;
+pub use path::{Key, Kind, Path, PathSegment};
+pub use timestamp::{Minute, Timestamp};
+pub use value::{Value, ValueMap};
+pub use version_vector::VersionVector;

@@ -1,0 +1,580 @@
+//! What a number is known of for each of many dots, kept by runs.
+
+use std::iter;
+use std::ops::Range;
+
+use super::dot;
+use super::dot::{Dot, DotRun};
+use super::local_id::{Agent, Agents};
+use crate::limits;
+use crate::util::{ordered, plain, ChunkedVec, Position};
+
+/// Dots with numbers. Neighbours with equal numbers are one entry.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct DotMap {
+    agents: Agents,
+    runs: ChunkedVec<PackedRun>,
+    /// Where the last entry was written: the next dots mostly follow.
+    last: Position,
+    /// The dots by which that entry can be made longer, and its number; if that is known.
+    room: Option<(DotRun, u32)>,
+    /// Where dots were sought last.
+    near: Position,
+}
+
+/// What is told of runs of dots, some at a time with their number.
+pub(crate) type Insert<'a> = &'a mut dyn FnMut(&[DotRun], u32);
+
+/// The name of a dot in one map: its replica by number, and below that its seq.
+type PackedDot = u128;
+
+/// Dots, and their number. A document has some of these for each of its containers, so they are one number too: the
+/// name of the first dot, then its number, and in the lowest bits how many there are: a number, and above it how often
+/// that is to be made [`STEP`] bits longer. So a few are enough for any run, which takes but a few bytes of input.
+#[derive(Clone, Copy, Debug)]
+struct PackedRun(u128);
+
+const SEQ_BITS: u32 = limits::SEQ_MAX.count_ones();
+
+const LEN_BITS: u32 = u128::BITS - Agent::BITS - SEQ_BITS - u32::BITS;
+
+const COUNT_BITS: u32 = LEN_BITS - 2;
+
+const COUNT_MAX: u64 = (1 << COUNT_BITS) - 1;
+
+const STEP: u32 = if cfg!(debug_assertions) { 5 } else { 14 };
+
+/// What is longer is several entries, if it is not a multiple; small in debug builds, so that small tests have them.
+const LEN_MAX: u64 = if cfg!(debug_assertions) {
+    32
+} else {
+    COUNT_MAX
+};
+
+/// So many parts that are in order are merged; more are sorted by counting.
+const PARTS_MAX: usize = 4;
+
+/// So many entries are each put among others that are in order; more are sorted with them.
+const FEW: usize = 8;
+
+impl PackedRun {
+    /// So many dots, or as many of them as one entry can have.
+    fn new(start: PackedDot, number: u32, len: u64) -> Self {
+        let (mut steps, mut count) = (0, len);
+        while count > if steps == 0 { LEN_MAX } else { COUNT_MAX } && steps < 3 {
+            steps += 1;
+            count = len >> (steps * STEP);
+        }
+        let len = u64::from(steps) << COUNT_BITS | count.min(COUNT_MAX);
+        Self::short(start, number, len)
+    }
+
+    /// With a length that is written as it is.
+    fn short(start: PackedDot, number: u32, len: u64) -> Self {
+        Self(Self::before(start) | PackedDot::from(number) << LEN_BITS | PackedDot::from(len))
+    }
+
+    /// What is less than this starts before this dot.
+    fn before(dot: PackedDot) -> u128 {
+        dot << (u32::BITS + LEN_BITS)
+    }
+
+    /// Whether it is less than that. In halves, as for a comparison of 128 bits a search would take a branch at each step, and
+    /// guess half of them wrong.
+    fn is_below(self, limit: u128) -> bool {
+        let borrow = u64::from((self.0 as u64) < limit as u64);
+        ((self.0 >> 64) as u64) < (limit >> 64) as u64 + borrow
+    }
+
+    fn start(self) -> PackedDot {
+        self.0 >> (u32::BITS + LEN_BITS)
+    }
+
+    fn number(self) -> u32 {
+        (self.0 >> LEN_BITS) as u32
+    }
+
+    fn len(self) -> u64 {
+        let steps = (self.0 as u32 >> COUNT_BITS) % 4;
+        (self.0 as u64 & COUNT_MAX) << (steps * STEP)
+    }
+
+    /// One past the last dot.
+    fn end(self) -> PackedDot {
+        self.start() + PackedDot::from(self.len())
+    }
+
+    fn has(self, dot: PackedDot) -> bool {
+        let within = u64::try_from(dot.wrapping_sub(self.start()));
+        within.is_ok_and(|within| within < self.len())
+    }
+}
+
+fn seq(dot: PackedDot) -> u64 {
+    dot as u64 & limits::SEQ_MAX
+}
+
+impl DotMap {
+    /// Of dots in any order, each with its number.
+    pub(crate) fn of(mut dots: Vec<(Dot, u32)>) -> Self {
+        dot::sort_dots(&mut dots, |&(dot, _)| dot);
+        let mut map = Self::default();
+        map.insert_all(&mut |insert| {
+            for &(start, number) in &dots {
+                insert(&[DotRun { start, len: 1 }], number);
+            }
+        });
+        map
+    }
+
+    /// Whether no dot has a number.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    fn key(agent: Agent, seq: u64) -> PackedDot {
+        PackedDot::from(agent) << SEQ_BITS | PackedDot::from(seq)
+    }
+
+    /// These dots by their names; none of a replica that has none here.
+    fn keys(&self, run: DotRun) -> Range<PackedDot> {
+        let Some(agent) = self.agents.find(run.start.replica) else {
+            return 0..0;
+        };
+        let start = Self::key(agent, run.start.seq);
+        start..(start + PackedDot::from(run.len)).min(Self::key(agent, limits::SEQ_MAX) + 1)
+    }
+
+    fn entries_of(
+        mut start: PackedDot,
+        number: u32,
+        mut left: u64,
+    ) -> impl Iterator<Item = PackedRun> {
+        iter::from_fn(move || {
+            let entry = (left > 0).then(|| PackedRun::new(start, number, left))?;
+            (start, left) = (entry.end(), left - entry.len());
+            Some(entry)
+        })
+    }
+
+    /// Gives dots a number; those of one call are new, or were an entry before.
+    #[inline]
+    pub(crate) fn insert(&mut self, run: DotRun, number: u32) {
+        match &mut self.room {
+            Some((room, its))
+                if (room.start, *its) == (run.start, number) && run.len <= room.len =>
+            {
+                room.start.seq += run.len;
+                room.len -= run.len;
+                let last = self.runs.get_mut(self.last).expect("it has the room");
+                last.0 += PackedDot::from(run.len);
+            }
+            _ if run.len == 0 => {}
+            _ => self.insert_anywhere(run, number),
+        }
+    }
+
+    #[inline(never)]
+    fn insert_anywhere(&mut self, run: DotRun, number: u32) {
+        let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
+        let last = self.runs.last_mut().filter(|last| last.end() <= start);
+        // What is new mostly comes after all else.
+        if let Some(last) = last.filter(|_| run.len <= LEN_MAX) {
+            let mut entry = PackedRun::new(start, number, run.len);
+            self.last = if Self::extend(last, entry) {
+                entry = *last;
+                self.runs.last_place()
+            } else {
+                self.runs.push(entry)
+            };
+            let (start, len) = (run.start.plus(run.len), LEN_MAX - entry.len());
+            self.room = Some((DotRun { start, len }, number));
+            return;
+        }
+        for entry in Self::entries_of(start, number, run.len) {
+            let last = self.runs.get_mut(self.last);
+            if !last.is_some_and(|last| Self::extend(last, entry)) {
+                self.insert_apart(entry);
+            }
+        }
+        self.room = self.runs.get(self.last).map(|last| {
+            let (start, len) = (run.start.plus(run.len), LEN_MAX.saturating_sub(last.len()));
+            (DotRun { start, len }, number)
+        });
+    }
+
+    /// Gives many dots numbers at once, as `more` calls back with them; a dot that had one already, if any had.
+    pub(crate) fn insert_all(&mut self, more: &mut dyn FnMut(Insert<'_>)) -> Option<Dot> {
+        // Few are put in afterwards, so that replicas have their numbers in the order in which the many come.
+        let is_few = self.runs.len() <= FEW;
+        let few = is_few.then(|| std::mem::take(self));
+        let mut entries = Vec::new();
+        let (mut end, mut is_in_order) = (0, true);
+        more(&mut |mut runs, number| {
+            while let Some(first) = runs.first() {
+                let agent = self.agents.add(first.start.replica);
+                let key = |run: &DotRun| Self::key(agent, run.start.seq);
+                is_in_order &= end <= key(first);
+                // Most are one entry, and do not go on from the one before.
+                let plain = if end == key(first) {
+                    0
+                } else {
+                    Self::count_plain(runs)
+                };
+                if plain > 0 {
+                    let entry = |run: &DotRun| PackedRun::short(key(run), number, run.len);
+                    entries.extend(runs[..plain].iter().map(entry));
+                } else {
+                    for entry in Self::entries_of(key(first), number, first.len) {
+                        let last = entries.last_mut();
+                        if !last.is_some_and(|last| Self::extend(last, entry)) {
+                            entries.push(entry);
+                        }
+                    }
+                }
+                end = entries.last().map_or(0, |last: &PackedRun| last.end());
+                runs = &runs[plain.max(1)..];
+            }
+        });
+        let mut twice = None;
+        if !is_in_order || !is_few {
+            entries.extend(self.runs.iter());
+            twice = Self::sort(&mut entries);
+        }
+        if let Some(few) = &few {
+            for old in few.runs.iter() {
+                let agent = self.agents.add(few.dot(old.start()).replica);
+                let entry =
+                    PackedRun::new(Self::key(agent, seq(old.start())), old.number(), old.len());
+                twice = twice.or(Self::add_to(&mut entries, entry));
+            }
+        }
+        self.runs = ChunkedVec::copied(&entries);
+        (self.last, self.room, self.near) = Default::default();
+        twice.map(|dot| self.dot(dot))
+    }
+
+    /// How many of the first runs are short, of one replica, and each some way after the one before it.
+    fn count_plain(runs: &[DotRun]) -> usize {
+        let mut free = 0;
+        let is_plain = |run: &&DotRun| {
+            let is_apart = std::mem::replace(&mut free, run.end() + 1) <= run.start.seq;
+            is_apart
+                && run.start.replica == runs[0].start.replica
+                && (1..=LEN_MAX).contains(&run.len)
+        };
+        runs.iter().take_while(is_plain).count()
+    }
+
+    fn dot(&self, key: PackedDot) -> Dot {
+        Dot::new(self.agents.replica((key >> SEQ_BITS) as Agent), seq(key))
+    }
+
+    /// Puts an entry among others, which are in order; gives a dot that one of these has too, if any has.
+    fn add_to(entries: &mut Vec<PackedRun>, entry: PackedRun) -> Option<PackedDot> {
+        let at = entries.partition_point(|other| other.end() <= entry.start());
+        let next = entries.get(at).map(|next| next.start().max(entry.start()));
+        entries.insert(at, entry);
+        next.filter(|&dot| entry.has(dot))
+    }
+
+    /// Puts entries in order and joins neighbours; gives a dot that is in two, if any is.
+    fn sort(entries: &mut Vec<PackedRun>) -> Option<PackedDot> {
+        let parts = entries.chunk_by(|a, b| a.start() <= b.start());
+        if !cfg!(target_arch = "wasm32") && parts.take(PARTS_MAX + 1).count() > PARTS_MAX {
+            ordered::sort_bits(entries, |entry| seq(entry.start()));
+            ordered::sort_bits(entries, |entry| (entry.start() >> SEQ_BITS) as u64);
+        } else {
+            ordered::sort_by_key(entries, |entry| entry.start());
+        }
+        let mut twice = None;
+        entries.dedup_by(|next, before| {
+            if next.start() < before.end() {
+                twice = twice.or(Some(next.start()));
+            }
+            Self::extend(before, *next)
+        });
+        twice
+    }
+
+    fn insert_apart(&mut self, entry: PackedRun) {
+        let first = PackedRun::before(entry.start());
+        let place = self.runs.seek(|other| other.is_below(first));
+        if let Some(place) = place.before() {
+            let before = self.runs.get_mut(place);
+            if before.is_some_and(|before| Self::extend(before, entry)) {
+                self.last = place;
+                return;
+            }
+        }
+        self.last = match self.runs.get_mut(place) {
+            Some(same) if same.start() == entry.start() => {
+                *same = entry;
+                place
+            }
+            _ => self.runs.insert(place, entry),
+        };
+    }
+
+    /// Makes an entry longer by the next one, if that is what comes after it.
+    #[inline]
+    fn extend(entry: &mut PackedRun, next: PackedRun) -> bool {
+        let is_continuation = entry.end() == next.start()
+            && entry.number() == next.number()
+            && entry.len() + next.len() <= LEN_MAX;
+        if is_continuation {
+            entry.0 += PackedDot::from(next.len());
+        }
+        is_continuation
+    }
+
+    /// Forgets a run that lies in one entry.
+    pub(crate) fn remove(&mut self, run: DotRun) {
+        let gone = self.keys(run);
+        // A remembered place may be past the end of a chunk that was longer: nothing can be put there.
+        let place = self.runs.at(self.first_from(gone.start));
+        let Some(entry) = self.runs.get_mut(place) else {
+            return;
+        };
+        let whole = *entry;
+        if !whole.has(gone.start) {
+            return;
+        }
+        let skip = (gone.start - whole.start()) as u64;
+        let rest = whole.end().saturating_sub(gone.end) as u64;
+        // Where only the start of an entry goes, all end where they did.
+        if skip > 0 || rest == 0 || whole.len() > LEN_MAX {
+            self.room = None;
+        }
+        if whole.len() > LEN_MAX {
+            // What is left of it may be several.
+            self.runs.remove(place);
+            let before = Self::entries_of(whole.start(), whole.number(), skip);
+            let after = Self::entries_of(gone.end, whole.number(), rest);
+            return before
+                .chain(after)
+                .for_each(|entry| self.insert_apart(entry));
+        }
+        let after = PackedRun::new(gone.end, whole.number(), rest);
+        if skip > 0 {
+            *entry = PackedRun::new(whole.start(), whole.number(), skip);
+            if rest > 0 {
+                self.runs.insert(place.after(), after);
+            }
+        } else if rest > 0 {
+            *entry = after;
+        } else {
+            self.runs.remove(place);
+        }
+    }
+
+    /// The place of the first entry that starts after this dot.
+    fn seek_after(&self, dot: PackedDot) -> Position {
+        let next = PackedRun::before(dot + 1);
+        self.runs.seek(|entry| entry.is_below(next))
+    }
+
+    /// The number of a dot.
+    pub(crate) fn get(&self, dot: Dot) -> Option<u32> {
+        let run = DotRun { start: dot, len: 1 };
+        let dots = self.keys(run);
+        let entry = self.runs.get(self.seek_after(dots.start).before()?)?;
+        Some(Self::part_of(*entry, &dots, run)?.1)
+    }
+
+    /// The parts of a run that have numbers, in order, each with that number.
+    pub(crate) fn parts_in(&self, run: DotRun) -> impl Iterator<Item = (DotRun, u32)> + '_ {
+        let dots = self.keys(run);
+        let place = self.seek_after(dots.start);
+        let entries = self.runs.iter_from(place.before().unwrap_or(place));
+        let end = dots.end;
+        let entries = entries.take_while(move |entry| entry.start() < end);
+        plain(entries.filter_map(move |&entry| Self::part_of(entry, &dots, run)))
+    }
+
+    /// The first of these parts.
+    pub(crate) fn first_in(&self, run: DotRun) -> Option<(DotRun, u32)> {
+        let dots = self.keys(run);
+        let entry = self.runs.get(self.first_from(dots.start))?;
+        Self::part_of(*entry, &dots, run)
+    }
+
+    /// As [`Self::first_in`], and remembers where that was: what is removed next is mostly there, or beside it.
+    pub(crate) fn seek_in(&mut self, run: DotRun) -> Option<(DotRun, u32)> {
+        let dots = self.keys(run);
+        self.near = self.first_from(dots.start);
+        let entry = self.runs.get(self.near)?;
+        Self::part_of(*entry, &dots, run)
+    }
+
+    /// The place of the entry that has a dot, or of the next one.
+    fn first_from(&self, dot: PackedDot) -> Position {
+        // What was sought or written last is asked for most.
+        if self.has(self.near, dot) {
+            return self.near;
+        }
+        if self.has(self.last, dot) {
+            return self.last;
+        }
+        let next = self.seek_after(dot);
+        let before = next.before().filter(|&place| self.has(place, dot));
+        before.unwrap_or(next)
+    }
+
+    fn has(&self, place: Position, dot: PackedDot) -> bool {
+        let entry = self.runs.get(place);
+        entry.is_some_and(|entry| entry.has(dot))
+    }
+
+    /// What of a run, which are these dots, lies in an entry.
+    fn part_of(entry: PackedRun, dots: &Range<PackedDot>, run: DotRun) -> Option<(DotRun, u32)> {
+        let first = entry.start().max(dots.start);
+        let len = entry.end().min(dots.end).checked_sub(first)? as u64;
+        let start = run.start.plus((first - dots.start) as u64);
+        (len > 0).then_some((DotRun { start, len }, entry.number()))
+    }
+
+    /// The runs with their numbers, in order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (DotRun, u32)> + '_ {
+        let of_replica = |agent| {
+            let start = Dot::new(self.agents.replica(agent), 1);
+            let len = limits::SEQ_MAX;
+            self.parts_in(DotRun { start, len })
+        };
+        plain(self.agents.in_order().flat_map(of_replica))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use crate::ReplicaId;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    fn runs() -> impl Strategy<Value = Vec<(bool, u64, u64, u64, u32)>> {
+        let lens = prop_oneof![1..9u64, 1..3_000u64];
+        prop::collection::vec((any::<bool>(), 0..2u64, 1..60u64, lens, 0..9u32), 0..60)
+    }
+
+    fn is_a_map(steps: Vec<(bool, u64, u64, u64, u32)>) {
+        let (mut map, mut model) = (DotMap::default(), BTreeMap::new());
+        for (inserts, replica, seq, len, number) in steps {
+            let start = Dot::new(ReplicaId::new(replica), seq);
+            let run = DotRun { start, len };
+            let dots = (0..len).map(|i| (start.plus(i), number));
+            if inserts && run.dots().all(|dot| !model.contains_key(&dot)) {
+                map.insert(run, number);
+                model.extend(dots);
+            } else if inserts {
+                for (dot, number) in dots
+                    .filter(|(dot, _)| !model.contains_key(dot))
+                    .collect::<Vec<_>>()
+                {
+                    map.insert(DotRun { start: dot, len: 1 }, number);
+                    model.insert(dot, number);
+                }
+            } else {
+                let parts: Vec<_> = map.parts_in(run).collect();
+                for (part, _) in parts {
+                    map.remove(part);
+                }
+                for (dot, _) in dots {
+                    model.remove(&dot);
+                }
+            }
+            let all = |parts: Vec<(DotRun, u32)>| -> Vec<(Dot, u32)> {
+                let each = |(run, number): (DotRun, u32)| run.dots().map(move |dot| (dot, number));
+                parts.into_iter().flat_map(each).collect()
+            };
+            let expected: Vec<_> = model.iter().map(|(&dot, &number)| (dot, number)).collect();
+            assert_eq!(all(map.iter().collect()), expected);
+            let within: Vec<_> = expected
+                .iter()
+                .copied()
+                .filter(|&(dot, _)| run.contains(dot))
+                .collect();
+            assert_eq!(all(map.parts_in(run).collect()), within);
+            let first = map.first_in(run);
+            assert_eq!(first, map.parts_in(run).next());
+            assert_eq!(map.seek_in(run), first);
+            for dot in run.dots() {
+                assert_eq!(map.get(dot), model.get(&dot).copied());
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn knows_a_number_for_each_dot(steps in runs()) {
+            is_a_map(steps);
+        }
+
+        /// Each run is (replica, the dots left out before it, its length); those that are there already are few, or not.
+        #[test]
+        fn many_come_at_once(
+            old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * FEW),
+            new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
+            is_reversed: bool,
+        ) {
+            let chunked = |mut all: Vec<(u64, u64, u64)>| {
+                all.sort_by_key(|&(replica, ..)| replica);
+                let mut free = [1; 2];
+                let runs = all.into_iter().map(|(replica, gap, len)| {
+                    let start = Dot::new(ReplicaId::new(replica), free[replica as usize] + gap);
+                    free[replica as usize] = start.seq + len;
+                    DotRun { start, len }
+                });
+                runs.collect::<Vec<_>>()
+            };
+            let (old, mut new) = (chunked(old), chunked(new));
+            if is_reversed {
+                new.reverse();
+            }
+            let mut map = DotMap::default();
+            for &run in &old {
+                map.insert(run, 1);
+            }
+            let twice = map.insert_all(&mut |insert| new.chunks(7).for_each(|runs| insert(runs, 2)));
+            let has = |runs: &[DotRun], dot| runs.iter().any(|run| run.contains(dot));
+            if let Some(dot) = twice {
+                prop_assert!(has(&old, dot) && has(&new, dot));
+                return Ok(());
+            }
+            for (runs, number) in [(&old, 1), (&new, 2)] {
+                for dot in runs.iter().flat_map(|run| run.dots()) {
+                    prop_assert_eq!(map.get(dot), Some(number));
+                }
+            }
+        }
+    }
+
+    /// Those beside it were looked for last, and since then their chunk got shorter.
+    #[test]
+    fn a_dot_is_taken_out_of_the_first_run_of_a_chunk() {
+        let run = |number: u64| DotRun {
+            start: Dot::new(ReplicaId::new(1), 4 * number + 1),
+            len: 3,
+        };
+        for looked_for in 1..300 {
+            let mut map = DotMap::default();
+            (0..300).for_each(|number| map.insert(run(number), number as u32));
+            assert!(map.seek_in(run(looked_for - 1)).is_some());
+            map.remove(run(0));
+            let middle = run(looked_for).start.plus(1);
+            map.remove(DotRun {
+                start: middle,
+                len: 1,
+            });
+            let left: Vec<u64> = map
+                .parts_in(run(looked_for))
+                .map(|(part, _)| part.start.seq)
+                .collect();
+            assert_eq!(left, [middle.seq - 1, middle.seq + 1]);
+        }
+    }
+}

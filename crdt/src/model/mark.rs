@@ -1,0 +1,43 @@
+//! The mark types.
+
+use super::dot::Dot;
+use super::value::Value;
+use crate::util::ordered::BTreeMap;
+use crate::util::{plain, KeyPrefix};
+
+/// On which side of its parent an element hangs in the tree.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+pub enum Side {
+    /// Before the parent.
+    Left,
+    /// After the parent.
+    Right,
+}
+
+/// One end of a mark, or a place of a cursor: right before or right after a character.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+pub(crate) struct Anchor {
+    /// The character; `None` is the start of the text or, on the right, its end.
+    pub(crate) at: Option<Dot>,
+    pub(crate) side: Side,
+}
+
+/// What a mark says, but its value.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct MarkSpan {
+    pub(crate) name: String,
+    pub(crate) start: Anchor,
+    pub(crate) end: Anchor,
+    pub(crate) level: u32,
+}
+
+impl KeyPrefix for MarkSpan {}
+
+impl MarkSpan {
+    pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> {
+        plain(self.start.at.into_iter().chain(self.end.at))
+    }
+}
+
+/// Marks by name; [`Value::Null`] takes one away.
+pub type Marks = BTreeMap<String, Value>;

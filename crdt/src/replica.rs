@@ -1,0 +1,470 @@
+//! A store together with its version: a CRDT that can be used.
+
+mod delta;
+
+use crate::causal::{Change, DotStore, RemovalLog, Removals};
+use crate::limits::{self, Limit};
+use crate::model::VersionVector;
+use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
+pub use delta::Delta;
+
+/// One copy of a CRDT: a store of live dots and the version that it has reached.
+///
+/// [`Doc`](crate::Doc) is this around a tree of containers; the small CRDTs can be used alone just so:
+///
+/// ```
+/// use driftwood_crdt::{OrSet, ReplicaId, Replicated};
+///
+/// let mut here: Replicated<OrSet<&str>> = Replicated::new(ReplicaId::new(1));
+/// let mut there: Replicated<OrSet<&str>> = Replicated::new(ReplicaId::new(2));
+/// let (_, added) = here.edit(0, |set, change| set.add("milk", change));
+/// there.merge(&added)?;
+/// assert!(there.store().has(&"milk"));
+/// # Ok::<(), driftwood_crdt::MergeError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Replicated<S> {
+    replica: ReplicaId,
+    version: VersionVector,
+    store: S,
+    removals: RemovalLog,
+    /// The last stamp that this replica used.
+    stamp: Timestamp,
+    /// The last own change of which a delta was made: the next one starts there.
+    committed: u64,
+    /// What of others was seen here before the last own change and no own delta implies yet: the next one names it.
+    news: VersionVector,
+    /// What was seen after the last own change. The next delta names it too, but does not imply it.
+    late: VersionVector,
+    /// The edit in the making, or the last one: to make one for each keystroke, and drop it, was an eighth of its time.
+    change: Change,
+}
+
+/// More than one edit ever takes.
+const SEQ_ROOM: u64 = 1 << 40;
+
+impl<S: DotStore> Replicated<S> {
+    /// An empty copy whose changes are named after `replica`.
+    pub fn new(replica: ReplicaId) -> Self {
+        Self {
+            replica,
+            version: VersionVector::new(),
+            store: S::default(),
+            removals: RemovalLog::default(),
+            stamp: Timestamp::default(),
+            committed: 0,
+            news: VersionVector::new(),
+            late: VersionVector::new(),
+            change: Change::new(replica, 0, Timestamp::default()),
+        }
+    }
+
+    /// Whose name this copy's changes bear.
+    pub fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
+    /// Goes on under another name, when this one is no longer this copy's alone. Gives the delta of
+    /// what was still to be sent under the old one.
+    pub fn set_replica(&mut self, replica: ReplicaId) -> Delta<S::Items> {
+        let rest = self.commit();
+        self.replica = replica;
+        self.stamp = Timestamp::default();
+        self.committed = self.version.get(replica);
+        // Nothing is implied by a change before: the first one under a name says all it has seen.
+        let others = self.version.iter().filter(|&(other, _)| other != replica);
+        self.news = others.collect();
+        self.late = VersionVector::new();
+        rest
+    }
+
+    /// How far this copy has come.
+    pub fn version(&self) -> &VersionVector {
+        &self.version
+    }
+
+    /// What is in it.
+    pub fn store(&self) -> &S {
+        &self.store
+    }
+
+    /// The store for what is no state: handles, caches.
+    pub(crate) fn store_mut(&mut self) -> &mut S {
+        &mut self.store
+    }
+
+    /// Edits the store and gives the result with the delta to send. `now_ms` is the wall clock in
+    /// milliseconds since 1970; it only ranks concurrent writes.
+    pub fn edit<R>(
+        &mut self,
+        now_ms: u64,
+        edit: impl FnOnce(&mut S, &mut Change) -> R,
+    ) -> (R, Delta<S::Items>) {
+        self.begin(now_ms);
+        let result = edit(&mut self.store, &mut self.change);
+        self.end();
+        (result, self.commit())
+    }
+
+    /// Begins an edit, which lasts until [`Self::end`].
+    #[inline(always)]
+    pub(crate) fn begin(&mut self, now_ms: u64) {
+        self.stamp = self.stamp.next(now_ms);
+        let last = self.version.get(self.replica);
+        self.change.renew(self.replica, last, self.stamp);
+        if last == 0 || last > limits::SEQ_MAX - SEQ_ROOM {
+            self.change.full = self.full(last);
+        }
+    }
+
+    /// The store, and the edit that was begun.
+    #[inline]
+    pub(crate) fn editing(&mut self) -> (&mut S, &mut Change) {
+        (&mut self.store, &mut self.change)
+    }
+
+    /// That edit alone.
+    #[inline]
+    pub(crate) fn change(&mut self) -> &mut Change {
+        &mut self.change
+    }
+
+    /// Which limit leaves no room for more changes.
+    fn full(&self, last: u64) -> Option<Limit> {
+        if last > 0 {
+            return Some(Limit::Changes);
+        }
+        let is_full = self.version.len() >= limits::REPLICAS_MAX;
+        is_full.then_some(Limit::Replicas)
+    }
+
+    /// Ends the edit that was begun.
+    #[inline(always)]
+    pub(crate) fn end(&mut self) {
+        if !self.late.is_empty() {
+            self.imply_late();
+        }
+        self.version.advance(self.replica, self.change.last());
+        if self.change.removed_len() > 0 {
+            self.log();
+        }
+        self.trim();
+    }
+
+    /// If the edit made a change, what was seen before that is implied by it.
+    #[inline(never)]
+    fn imply_late(&mut self) {
+        if self.change.last() > self.version.get(self.replica) {
+            self.news.absorb(std::mem::take(&mut self.late));
+        }
+    }
+
+    #[inline(never)]
+    fn log(&mut self) {
+        let (log, minute) = (&mut self.removals, self.change.stamp().into());
+        self.change
+            .take_removals(|gone| log.push(self.replica, minute, gone.iter().copied()));
+    }
+
+    /// Forgets old removals, but for those that are still to be sent.
+    #[inline(always)]
+    fn trim(&mut self) {
+        self.removals.trim(Dot::new(self.replica, self.committed));
+    }
+
+    /// The delta of all local changes since the last one.
+    pub(crate) fn commit(&mut self) -> Delta<S::Items> {
+        let mut delta = self.commit_head();
+        if !delta.is_empty() {
+            delta.items = self.store.collect(delta.interval());
+        }
+        delta
+    }
+
+    /// The same without the items.
+    pub(crate) fn commit_head(&mut self) -> Delta<S::Items> {
+        let own = self.replica;
+        let (before, last) = (self.committed, self.version.get(own));
+        if before == last {
+            return Delta::empty();
+        }
+        // Of its own changes a delta follows on the one before. Of the others' it names what was
+        // seen since then; the rest is implied, so that a keystroke need not carry a whole vector.
+        let mut from = std::mem::take(&mut self.news);
+        from.merge(&self.late);
+        from.advance(own, before);
+        let to: VersionVector = [(own, last)].into_iter().collect();
+        self.committed = last;
+        let mut head = Delta {
+            items: S::Items::default(),
+            from,
+            to,
+            removals: self.removals.between(own, before, last),
+            complete: true,
+        };
+        head.omit_transient_removals(&self.version);
+        head
+    }
+
+    /// The changes of which [`Self::commit`] would make a delta, if there are any.
+    #[inline(always)]
+    pub(crate) fn to_commit(&self) -> Option<DotRun> {
+        let len = self.version.get(self.replica) - self.committed;
+        let start = Dot::new(self.replica, self.committed + 1);
+        (len > 0).then_some(DotRun { start, len })
+    }
+
+    /// What that delta would name of others, if all of it was seen before the last own change.
+    pub(crate) fn news(&self) -> Option<&VersionVector> {
+        self.late.is_empty().then_some(&self.news)
+    }
+
+    /// Whether there are changes of which no delta was made yet.
+    #[inline(always)]
+    pub(crate) fn has_uncommitted(&self) -> bool {
+        self.version.get(self.replica) > self.committed
+    }
+
+    /// Notes that the delta of [`Self::to_commit`] was made.
+    #[inline(always)]
+    pub(crate) fn set_committed(&mut self) {
+        self.committed = self.version.get(self.replica);
+        if !self.news.is_empty() {
+            self.news = VersionVector::new();
+        }
+    }
+
+    pub(crate) fn removals(&self) -> &RemovalLog {
+        &self.removals
+    }
+
+    /// What was removed by the changes after `since`, while that is remembered.
+    pub(crate) fn removals_since(&self, since: &VersionVector) -> Option<Removals> {
+        self.removals.since(since, &self.version)
+    }
+
+    /// Remembers no other removals than those of a [head](Self::head_since); `false` if that does not lead to this version.
+    pub(crate) fn recall(&mut self, head: &Delta<S::Items>) -> bool {
+        let mut end = head.from.clone();
+        end.merge(&head.to);
+        self.removals = RemovalLog::after(head.from.clone());
+        self.note_removals(head, Some(&head.from));
+        end == self.version
+    }
+
+    /// What a copy at `since` lacks of this one.
+    ///
+    /// O(replicas + result) while the removals since then are remembered; else the whole state, from
+    /// which the other copy sees for itself what is gone.
+    pub fn delta_since(&self, since: &VersionVector) -> Delta<S::Items> {
+        let mut delta = self.head_since(since);
+        if !delta.to.is_empty() {
+            delta.items = self.store.collect(delta.interval());
+        }
+        delta
+    }
+
+    /// The same without the items.
+    pub(crate) fn head_since(&self, since: &VersionVector) -> Delta<S::Items> {
+        if since.includes(&self.version) {
+            return Delta::empty();
+        }
+        // Who has nothing need not be told what went, so that is not looked for.
+        let silent = since.is_empty() && !self.removals.is_empty();
+        let removals = (!silent).then(|| self.removals.since(since, &self.version));
+        let (from, removals) = match removals.flatten() {
+            Some(removals) => {
+                let held = self
+                    .version
+                    .iter()
+                    .map(|(r, seq)| (r, seq.min(since.get(r))));
+                (held.collect(), Some(removals))
+            }
+            None => (VersionVector::new(), None),
+        };
+        let to: VersionVector = self
+            .version
+            .iter()
+            .filter(|&(replica, seq)| seq > from.get(replica))
+            .collect();
+        let mut head = Delta {
+            items: S::Items::default(),
+            from,
+            to,
+            complete: removals.is_some() && self.removals.has_all_since(since),
+            removals: removals.unwrap_or_default(),
+        };
+        head.omit_transient_removals(&self.version);
+        head
+    }
+
+    /// Joins a delta into this copy: idempotent, commutative and associative, whole or not at all.
+    ///
+    /// # Errors
+    /// [`MergeError::Gap`] when something before the delta is missing here; the others when it
+    /// contradicts itself or what is here. The copy is then unchanged.
+    pub fn merge(&mut self, delta: &Delta<S::Items>) -> Result<S::Effects, MergeError> {
+        self.merge_with_effects(delta, S::Effects::default())
+    }
+
+    /// As [`Self::merge`], with what takes up the effects.
+    pub(crate) fn merge_with_effects(
+        &mut self,
+        delta: &Delta<S::Items>,
+        mut effects: S::Effects,
+    ) -> Result<S::Effects, MergeError> {
+        if let Some(plan) = self.prepare(delta, &mut effects)? {
+            self.store
+                .join(&delta.items, plan, &self.version, &mut effects);
+            self.note_merged(delta);
+        }
+        Ok(effects)
+    }
+
+    /// As [`Self::merge_with_effects`], of a delta that nobody else needs.
+    pub(crate) fn merge_owned(
+        &mut self,
+        mut delta: Delta<S::Items>,
+        mut effects: S::Effects,
+    ) -> Result<S::Effects, MergeError> {
+        if let Some(plan) = self.prepare(&delta, &mut effects)? {
+            let stamp = self.own_stamp(&delta);
+            let items = std::mem::take(&mut delta.items);
+            self.store.take(items, plan, &self.version, &mut effects);
+            self.note_seen(&delta, stamp);
+        }
+        Ok(effects)
+    }
+
+    /// Makes sure that a delta can be joined, and removes what it removes; `None` if nothing is new.
+    fn prepare(
+        &mut self,
+        delta: &Delta<S::Items>,
+        effects: &mut S::Effects,
+    ) -> Result<Option<S::Plan>, MergeError> {
+        if self.version.includes(&delta.to) {
+            return Ok(None);
+        }
+        if !self.version.includes(&delta.from) {
+            return Err(MergeError::Gap {
+                have: self.version.clone(),
+            });
+        }
+        let new = delta.to.iter().filter(|&(r, _)| self.version.get(r) == 0);
+        if self.version.len() + new.count() > limits::REPLICAS_MAX {
+            return Err(Limit::Replicas.merge_error());
+        }
+        let mut removed = DotSet::new();
+        for run in delta.removals.values().flat_map(|removal| &removal.runs) {
+            // A deletion of what is yet to be written would swallow it when it comes.
+            let (replica, last) = (run.start.replica, run.start.seq + run.len - 1);
+            if last > self.version.get(replica).max(delta.to.get(replica)) {
+                return Err(MergeError::Gap {
+                    have: self.version.clone(),
+                });
+            }
+            removed.insert_run(*run);
+        }
+        let plan = self.store.check(&delta.items, &self.version)?;
+        self.add_missing_from(delta, &mut removed);
+        self.store.remove(&removed, effects);
+        Ok(Some(plan))
+    }
+
+    /// Whether a delta is of the very next changes of one other replica, and of those alone.
+    pub(crate) fn is_next(&self, delta: &Delta<S::Items>) -> bool {
+        let mut to = delta.to.iter();
+        let (Some((replica, _)), None) = (to.next(), to.next()) else {
+            return false;
+        };
+        self.accepts_replica(replica)
+            && delta.from.get(replica) == self.version.get(replica)
+            && self.version.includes(&delta.from)
+    }
+
+    /// Whether it is another replica, for whose changes there is room.
+    pub(crate) fn accepts_replica(&self, replica: ReplicaId) -> bool {
+        replica != self.replica
+            && (self.version.len() < limits::REPLICAS_MAX || self.version.get(replica) > 0)
+    }
+
+    /// Notes that the store has all of a delta.
+    pub(crate) fn note_merged(&mut self, delta: &Delta<S::Items>) {
+        self.note_seen(delta, self.own_stamp(delta));
+    }
+
+    /// The greatest stamp of this replica among what a delta brings; most have nothing of it.
+    fn own_stamp(&self, delta: &Delta<S::Items>) -> Option<Timestamp> {
+        if delta.to.get(self.replica) == 0 {
+            return None;
+        }
+        S::max_stamp(&delta.items, Some(self.replica))
+    }
+
+    /// As [`Self::note_merged`], with [that stamp](Self::own_stamp).
+    fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Timestamp>) {
+        let own = self.replica;
+        if self.committed == self.version.get(own) {
+            self.committed = self.committed.max(delta.to.get(own));
+        }
+        self.note_stamp(stamp);
+        for (replica, seq) in delta.to.iter().filter(|&(replica, _)| replica != own) {
+            if seq > self.version.get(replica) {
+                self.late.advance(replica, seq);
+            }
+        }
+        self.note_removals(delta, None);
+        self.version.merge(&delta.to);
+    }
+
+    /// Notes what a delta says was removed after `seen`, or after this copy's version.
+    fn note_removals(&mut self, delta: &Delta<S::Items>, seen: Option<&VersionVector>) {
+        let seen = seen.unwrap_or(&self.version);
+        self.removals.extend(&delta.removals, seen);
+        self.trim();
+        if !delta.complete {
+            self.removals.leave_gap(delta.interval());
+        }
+    }
+
+    /// Notes a stamp of this replica, if there is one.
+    pub(crate) fn note_stamp(&mut self, stamp: Option<Timestamp>) {
+        // After a reload its stamps go on from its own last one. Those of others are never taken over.
+        self.stamp = self.stamp.max(stamp.unwrap_or_default());
+    }
+
+    /// As [`Self::note_merged`], of a delta of the very next changes of another replica, up to
+    /// `last`, which may have removed runs; no stamp of this copy is in it.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn note_next(&mut self, last: Dot, minute: Minute, removed: &[DotRun]) {
+        let Dot { replica, seq } = last;
+        self.late.advance(replica, seq);
+        if !removed.is_empty() {
+            self.removals.push_of(last, minute, removed);
+            self.trim();
+        }
+        self.version.advance(replica, seq);
+    }
+
+    /// Adds the live dots that the delta speaks of and does not have: they were removed there.
+    fn add_missing_from(&self, delta: &Delta<S::Items>, removed: &mut DotSet) {
+        let overlap: VersionVector = delta
+            .to
+            .iter()
+            .map(|(r, seq)| (r, seq.min(self.version.get(r))))
+            .collect();
+        let overlap = Interval {
+            from: &delta.from,
+            to: &overlap,
+        };
+        if overlap.spans().next().is_none() {
+            return;
+        }
+        let alive_there = S::dots_of(&delta.items);
+        for dot in self.store.live_in(overlap).dots() {
+            if !alive_there.contains(dot) {
+                removed.insert(dot);
+            }
+        }
+    }
+}

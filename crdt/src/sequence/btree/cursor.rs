@@ -1,0 +1,469 @@
+//! Where something was found last: the next edit is mostly near.
+//!
+//! Where elements were typed last, at two places: the next one mostly follows.
+//!
+//! What the nodes do not know yet. Most edits are in the leaf of the last one: only that leaf and the whole are told of them, and
+//! the nodes above it catch up when another leaf is found. Who reads meanwhile makes up for the difference.
+
+use super::{Leaf, SpanPos, SpanTree, CONTENT_MAX};
+use crate::model::{Dot, DotRun, LocalId, Minute};
+use crate::sequence::content::{even, Content, Extent, Unit};
+use crate::sequence::span::Span;
+use crate::sequence::SPAN_MAX;
+
+/// The leaf in which something was found last, what is shown before it, and what of it comes before the span
+/// that was found: the next edit is mostly near.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Finger {
+    pub(super) leaf: u32,
+    pub(super) before: Extent,
+    pub(super) lead: LeafPrefix,
+}
+
+/// What of a leaf comes before one of its spans.
+#[derive(Clone, Copy, PartialEq, Default, Debug)]
+pub(super) struct LeafPrefix {
+    pub(super) slot: usize,
+    /// Elements of content.
+    pub(super) at: usize,
+    pub(super) shown: Extent,
+}
+
+impl Finger {
+    /// At the start of a leaf.
+    pub(super) fn at_start(leaf: u32, before: Extent) -> Self {
+        Self {
+            leaf,
+            before,
+            lead: LeafPrefix::default(),
+        }
+    }
+
+    /// Where that is.
+    pub(super) fn place(self) -> SpanPos {
+        SpanPos {
+            leaf: self.leaf,
+            slot: self.lead.slot,
+        }
+    }
+
+    /// The same, and what is shown before it.
+    fn found(self) -> (SpanPos, Extent) {
+        (self.place(), self.before + self.lead.shown)
+    }
+}
+
+impl<C: Content> SpanTree<C> {
+    /// Where an element is, and its number in its span, if that is the one that was found last or is beside it.
+    pub(in crate::sequence) fn finger(&self, id: LocalId) -> Option<(SpanPos, u64)> {
+        let (leaf, slot) = (self.finger.leaf, self.finger.lead.slot);
+        let spans = self.leaf(leaf);
+        let at = |slot: usize| Some((SpanPos { leaf, slot }, spans.get(slot)?.find(id)?));
+        at(slot)
+            .or_else(|| at(slot + 1))
+            .or_else(|| at(slot.checked_sub(1)?))
+            .or_else(|| at(slot + 2))
+    }
+
+    /// What in its leaf comes before a span; counted from the one that was found last, if it may be.
+    #[inline]
+    pub(super) fn lead(&self, place: SpanPos) -> LeafPrefix {
+        if self.finger.leaf == place.leaf && self.finger.lead.slot == place.slot {
+            return self.finger.lead;
+        }
+        self.count_lead(place)
+    }
+
+    #[inline(never)]
+    fn count_lead(&self, place: SpanPos) -> LeafPrefix {
+        let (leaf, from) = (&self.leaves[place.leaf as usize], self.finger.lead);
+        let is_near = self.finger.leaf == place.leaf;
+        if is_near && from.slot == place.slot + 1 {
+            return leaf.lead_before(from);
+        }
+        let is_continuation = is_near && from.slot < place.slot;
+        leaf.lead(
+            if is_continuation {
+                from
+            } else {
+                LeafPrefix::default()
+            },
+            place.slot,
+        )
+    }
+
+    /// As [`Self::before`], and remembers where that was.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn seek_before(&mut self, place: SpanPos) -> Extent {
+        if self.finger.place() != place {
+            self.go_to(place);
+        }
+        self.finger.before + self.finger.lead.shown
+    }
+
+    #[inline(never)]
+    fn go_to(&mut self, place: SpanPos) {
+        if self.finger.leaf != place.leaf {
+            self.catch_up();
+        }
+        self.finger = Finger {
+            leaf: place.leaf,
+            before: self.before_leaf(place.leaf),
+            lead: self.count_lead(place),
+        };
+    }
+
+    /// The start of the leaf in which the unit `offset` lies, which is not the one that was found last.
+    #[inline(never)]
+    fn find_leaf(&self, unit: Unit, offset: usize) -> Option<Finger> {
+        if offset >= self.extent.get(unit) {
+            return None;
+        }
+        let pending = self
+            .pending()
+            .filter(|_| offset >= self.finger.before.get(unit));
+        let pending = pending.unwrap_or_default();
+        if self.extent.chars == self.extent.utf16 {
+            let event = pending.behind(Unit::Chars, offset);
+            let (leaf, left) = self.descend(event, |left, child| left.checked_sub(child.chars));
+            return Some(Finger::at_start(leaf, even(offset - left)));
+        }
+        let event = pending.behind(unit, offset);
+        let (leaf, before) = self.descend(Extent::default(), |before, child| {
+            Some(before + child).filter(|after| after.get(unit) <= event)
+        });
+        Some(Finger::at_start(leaf, pending.ahead(before)))
+    }
+
+    /// Goes down to a leaf, past each child for which `pass` gives the next state.
+    #[inline(always)]
+    fn descend<S: Copy>(&self, mut state: S, pass: impl Fn(S, Extent) -> Option<S>) -> (u32, S) {
+        let mut id = self.root;
+        for _ in 0..self.height {
+            for child in &self.nodes[id as usize].children {
+                let Some(next) = pass(state, child.extent) else {
+                    id = child.id;
+                    break;
+                };
+                state = next;
+            }
+        }
+        (id, state)
+    }
+
+    /// The span in which the unit `offset` lies, and what is shown before that span; O(log n).
+    pub(in crate::sequence) fn find(&self, unit: Unit, offset: usize) -> Option<(SpanPos, Extent)> {
+        let finger = self.find_span(unit, offset)?;
+        Some(finger.found())
+    }
+
+    /// As [`Self::find`], and remembers where that was.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn seek(
+        &mut self,
+        unit: Unit,
+        offset: usize,
+    ) -> Option<(SpanPos, Extent)> {
+        let finger = self.find_span(unit, offset)?;
+        if finger.leaf != self.finger.leaf {
+            self.catch_up();
+        }
+        self.finger = finger;
+        Some(self.finger.found())
+    }
+
+    /// Goes to the span in which the unit `offset` lies: from the one that was found last, if it is in that leaf.
+    #[inline(always)]
+    fn find_span(&self, unit: Unit, offset: usize) -> Option<Finger> {
+        let mut finger = self.finger;
+        let within = offset.wrapping_sub(finger.before.get(unit));
+        if within >= self.leaves[finger.leaf as usize].extent.get(unit) {
+            finger = self.find_leaf(unit, offset)?;
+        }
+        let (leaf, within) = (
+            &self.leaves[finger.leaf as usize],
+            offset - finger.before.get(unit),
+        );
+        if !leaf.is_even() {
+            finger.lead = leaf.find_uneven(finger.lead, unit, within);
+            return Some(finger);
+        }
+        let LeafPrefix {
+            mut slot,
+            mut at,
+            shown,
+        } = finger.lead;
+        let mut shown = shown.chars;
+        while within < shown {
+            slot -= 1;
+            shown -= leaf.spans[slot].shown_len();
+            at -= leaf.spans[slot].content_len();
+        }
+        while within >= shown + leaf.spans[slot].shown_len() {
+            shown += leaf.spans[slot].shown_len();
+            at += leaf.spans[slot].content_len();
+            slot += 1;
+        }
+        let shown = even(shown);
+        finger.lead = LeafPrefix { slot, at, shown };
+        Some(finger)
+    }
+
+    /// The leaf of a span that is to be changed, and how much content comes before it.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(super) fn leaf_to_change(&mut self, place: SpanPos) -> (&mut Leaf<C>, usize) {
+        let at = self.lead(place).at;
+        self.cursors = InsertCursors::default();
+        self.step_back(place);
+        (&mut self.leaves[place.leaf as usize], at)
+    }
+
+    /// Before a span is changed: what comes before later ones is not known any more.
+    #[inline]
+    pub(super) fn step_back(&mut self, place: SpanPos) {
+        if self.finger.leaf == place.leaf && self.finger.lead.slot > place.slot {
+            self.finger.lead = self.count_lead(place);
+        }
+    }
+
+    /// Puts a pen at the end of a span that is shown, and is the last of its replica.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn set_cursor(&mut self, place: SpanPos, next: Dot, minute: Minute) {
+        if self
+            .cursors
+            .select_if(|cursor| cursor.place == place)
+            .is_some()
+        {
+            return;
+        }
+        // What is deleted next is mostly near, too.
+        self.seek_before(place);
+        let leaf = &self.leaves[place.leaf as usize];
+        let LeafPrefix { at, shown, .. } =
+            leaf.lead_after(self.finger.lead, leaf.spans[place.slot]);
+        let end = self.finger.before + shown;
+        self.cursors = InsertCursors {
+            held: Some(InsertCursor {
+                place,
+                end,
+                at,
+                next,
+                minute,
+            }),
+            other: self.cursors.held,
+        };
+    }
+
+    /// The content of these elements, if they were written last; and their minute, if that was after others of their span.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(in crate::sequence) fn last_appended(
+        &self,
+        dots: DotRun,
+    ) -> Option<(C::View<'_>, Option<Minute>)> {
+        let cursor = self.cursors.held.as_ref()?;
+        let leaf = &self.leaves[cursor.place.leaf as usize];
+        let len = leaf.spans[cursor.place.slot].len();
+        if cursor.next != dots.start.plus(dots.len) || len < dots.len {
+            return None;
+        }
+        let content = leaf.content.view(cursor.at - dots.len as usize..cursor.at);
+        Some((content, (len > dots.len).then_some(cursor.minute)))
+    }
+
+    /// What is shown before the pen whose run would go on with this element; it is held from now on.
+    #[inline(always)]
+    pub(in crate::sequence) fn cursor_before(
+        &mut self,
+        next: Dot,
+        minute: Minute,
+    ) -> Option<Extent> {
+        let cursor = self.cursors.select_if(|cursor| cursor.next == next)?;
+        (cursor.minute == minute).then_some(cursor.end)
+    }
+
+    /// Checks that the pens are where they are said to be.
+    #[cfg(any(test, debug_assertions))]
+    pub(super) fn assert_cursors(&self) {
+        let InsertCursors { held, other } = self.cursors;
+        assert!(held.is_some() || other.is_none(), "the other is the second");
+        for InsertCursor {
+            place,
+            end,
+            at,
+            next,
+            ..
+        } in held.into_iter().chain(other)
+        {
+            let leaf = &self.leaves[place.leaf as usize];
+            assert!(
+                self.span(place).visibility().is_shown(),
+                "a pen is at a span"
+            );
+            assert_eq!(self.span(place).end().seq, next.seq, "its next dot");
+            assert_eq!(end, self.before(place.next()), "what is before a pen");
+            assert_eq!(at, leaf.content_before(place.slot + 1), "its content");
+        }
+    }
+
+    /// Makes the span at the pen that is held longer, if it and its leaf have room. The caller puts the content in. O(height).
+    #[inline(always)]
+    pub(in crate::sequence) fn write(&mut self, by: Extent) -> Option<Reserved<'_, C>> {
+        let InsertCursors { held, other } = &mut self.cursors;
+        let cursor = held.as_mut()?;
+        let InsertCursor { place, at, end, .. } = *cursor;
+        let leaf = &mut self.leaves[place.leaf as usize];
+        let (span, len) = (&mut leaf.spans[place.slot], by.chars as u64);
+        if len == 0
+            || span.len() + len > SPAN_MAX
+            || leaf.content.extent().chars + by.chars > CONTENT_MAX
+        {
+            return None;
+        }
+        let start = span.end();
+        *span = span.longer(len);
+        cursor.next.seq += len;
+        cursor.at += by.chars;
+        cursor.end += by;
+        // Where both are in one leaf, what is shown later comes later there too.
+        if let Some(later) = other.as_mut().filter(|cursor| cursor.end.chars > end.chars) {
+            later.end += by;
+            if later.place.leaf == place.leaf {
+                later.at += by.chars;
+            }
+        }
+        if self.finger.leaf == place.leaf && self.finger.lead.slot > place.slot {
+            self.finger.lead.at += by.chars;
+            self.finger.lead.shown += by;
+        }
+        self.lengthen(place.leaf, by);
+        Some(Reserved {
+            start,
+            leaf: place.leaf,
+            content: &mut self.leaves[place.leaf as usize].content,
+            at,
+        })
+    }
+
+    /// By what the nodes are behind, if they are.
+    #[inline]
+    pub(super) fn pending(&self) -> Option<PendingLength> {
+        let leaf = &self.leaves[self.finger.leaf as usize];
+        let event = self.nodes.get(leaf.parent as usize)?.children[leaf.rank as usize].extent;
+        let is = leaf.extent;
+        (is != event).then_some(PendingLength { is, event })
+    }
+
+    /// Tells them; O(height).
+    pub(super) fn catch_up(&mut self) {
+        if let Some(pending) = self.pending() {
+            self.update_ancestors(self.finger.leaf, |event| *event = pending.ahead(*event));
+        }
+    }
+
+    /// Changes what each node above a leaf says of its child that has it.
+    #[inline]
+    pub(super) fn update_ancestors(&mut self, leaf: u32, change: impl Fn(&mut Extent)) {
+        let leaf = &self.leaves[leaf as usize];
+        let (mut rank, mut parent) = (leaf.rank, leaf.parent);
+        while let Some(node) = self.nodes.get_mut(parent as usize) {
+            change(&mut node.children[rank as usize].extent);
+            (rank, parent) = (node.rank, node.parent);
+        }
+    }
+}
+
+impl<C: Content> Leaf<C> {
+    /// What comes before the span after this one.
+    #[inline]
+    pub(super) fn lead_after(&self, lead: LeafPrefix, span: Span) -> LeafPrefix {
+        LeafPrefix {
+            slot: lead.slot + 1,
+            at: lead.at + span.content_len(),
+            shown: lead.shown + self.content.extent_of(lead.at..lead.at + span.shown_len()),
+        }
+    }
+
+    /// What comes before the span before one.
+    fn lead_before(&self, lead: LeafPrefix) -> LeafPrefix {
+        let (slot, span) = (lead.slot - 1, self.spans[lead.slot - 1]);
+        let at = lead.at - span.content_len();
+        let shown = lead.shown - self.content.extent_of(at..at + span.shown_len());
+        LeafPrefix { slot, at, shown }
+    }
+
+    /// Goes from one span to that in which the unit `offset` lies, where some characters are two units long.
+    #[inline(never)]
+    fn find_uneven(&self, mut lead: LeafPrefix, unit: Unit, offset: usize) -> LeafPrefix {
+        while offset < lead.shown.get(unit) {
+            lead = self.lead_before(lead);
+        }
+        loop {
+            let next = self.lead(lead, lead.slot + 1);
+            if offset < next.shown.get(unit) {
+                return lead;
+            }
+            lead = next;
+        }
+    }
+}
+
+/// The end of a span that was written last.
+#[derive(Clone, Copy, Debug)]
+struct InsertCursor {
+    place: SpanPos,
+    /// How much is shown up to there.
+    end: Extent,
+    /// How many elements of the leaf's content come up to there.
+    at: usize,
+    /// The dot with which the run there would go on, and in which minute.
+    next: Dot,
+    minute: Minute,
+}
+
+/// Two pens, the one that was used last first: two who write at two places take turns. Any other change of the index
+/// takes both away, so as long as there is one nothing was put between or hung on what it wrote.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct InsertCursors {
+    held: Option<InsertCursor>,
+    other: Option<InsertCursor>,
+}
+
+/// Elements that have their place, and no content yet.
+pub(crate) struct Reserved<'a, C> {
+    pub(in crate::sequence) start: LocalId,
+    pub(in crate::sequence) leaf: u32,
+    /// That of the leaf, and how many of its elements come before these.
+    pub(in crate::sequence) content: &'a mut C,
+    pub(in crate::sequence) at: usize,
+}
+
+impl InsertCursors {
+    /// The first pen of which this is so, which is held from now on.
+    #[inline(always)]
+    fn select_if(&mut self, is_it: impl Fn(&InsertCursor) -> bool) -> Option<&mut InsertCursor> {
+        if !self.held.as_ref().is_some_and(&is_it) {
+            self.other.as_ref().filter(|cursor| is_it(cursor))?;
+            std::mem::swap(&mut self.held, &mut self.other);
+        }
+        self.held.as_mut()
+    }
+}
+
+/// How much the leaf that was found last shows, and how much its parent takes that to be.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PendingLength {
+    is: Extent,
+    event: Extent,
+}
+
+impl PendingLength {
+    /// How much it is, of what the nodes say of something that has the leaf in it.
+    pub(super) fn ahead(self, event: Extent) -> Extent {
+        event + self.is - self.event
+    }
+
+    /// The other way round, of an offset after the leaf.
+    pub(super) fn behind(self, unit: Unit, offset: usize) -> usize {
+        offset + self.event.get(unit) - self.is.get(unit)
+    }
+}

@@ -1,0 +1,558 @@
+//! A sequence from nothing: all runs at once, in linear time but for sorting.
+//!
+//! The runs come in order of dot. What hangs on each is sorted out first; then one walk through the tree
+//! gives the elements in reading order, and leaves are filled one after the other. A run at a time would
+//! look for its place, cut a span in two, and move what is beside it.
+//!
+//! One walk through the tree of runs, in reading order.
+
+use std::borrow::Cow;
+
+use super::btree::insert::SpanTreeBuilder;
+use super::content::Content;
+use super::payload::{Piece, RunHeader, RunItems, RunTableView};
+use super::run::{ChildFlags, ChildSlot, Run};
+use super::run_store::RunStore;
+use super::span::{Span, Visibility};
+use super::{Sequence, SPAN_MAX};
+use crate::model::{Agent, Agents, LocalId, Side};
+use crate::util::ordered;
+
+/// A sequence that was built to be checked, and takes the place of an empty one.
+pub(crate) type Prebuilt<C> = Box<Sequence<C>>;
+
+/// The sequence of these runs; `None` when something hangs on what is not among them, or on itself. O(n log n).
+pub(super) fn build<C: Content>(items: &RunTableView<'_, C>) -> Option<Sequence<C>> {
+    let plan = BuildPlan::new(items)?;
+    let index = walk(items, &plan, None)?.leaves.finish();
+    Some(Sequence {
+        runs: plan.into_runs(),
+        index,
+        ..Sequence::default()
+    })
+}
+
+impl<C: Content> RunItems<C> {
+    /// What their sequence shows, without making it; `None` as with [`build`].
+    pub(crate) fn shown(&self) -> Option<C> {
+        let items = self.columns();
+        let plan = BuildPlan::new(&items)?;
+        let shown = walk(&items, &plan, Some(Vec::new()))?.shown?;
+        Some(C::concat(&shown))
+    }
+}
+
+impl<C: Content> Sequence<C> {
+    /// That of runs in order of dot, whose content lies in reading order; `None` as with [`build`].
+    pub(crate) fn in_reading_order(
+        heads: &[RunHeader],
+        pieces: &[Piece],
+        content: &C,
+    ) -> Option<Self> {
+        build(&RunTableView {
+            heads: Cow::Borrowed(heads),
+            pieces: Cow::Borrowed(pieces),
+            content: Cow::Borrowed(content),
+            is_in_order: true,
+        })
+    }
+}
+
+/// All runs of a sequence and what hangs on what, before its elements are in order.
+struct BuildPlan<'a> {
+    agents: Agents,
+    /// In order of dot. None is the rest of the one before.
+    heads: Cow<'a, [RunHeader]>,
+    /// What is looked at of each run on the way; and one after the last, which says where the kids of that end.
+    runs: Vec<PlannedRun>,
+    /// By slot, then by what they hang on: those that hang on the sequence itself come last.
+    child_runs: Vec<ChildRun>,
+    roots: ChildRange,
+}
+
+/// What is looked at of a run on the way through the tree, in as few bytes as can be: it is not in the order of
+/// the way that runs lie in memory.
+#[derive(Clone, Copy)]
+struct PlannedRun {
+    seq: u64,
+    len: u32,
+    /// The first of the kids of each slot; they end where those of the next run begin.
+    child_runs: [u32; 3],
+    /// Where the content begins of what is all alive.
+    at: u32,
+    agent: Agent,
+    shape: RunShape,
+    child_flags: ChildFlags,
+}
+
+/// What a run is made of.
+#[derive(Clone, Copy, PartialEq)]
+enum RunShape {
+    Alive,
+    Dead,
+    Pieces,
+}
+
+impl PlannedRun {
+    fn start(&self) -> LocalId {
+        LocalId {
+            agent: self.agent,
+            seq: self.seq,
+        }
+    }
+}
+
+/// A run as a child.
+#[derive(Clone, Copy)]
+struct ChildRun {
+    run: u32,
+    /// On which element of a run it hangs.
+    on: u32,
+}
+
+/// A run and what it hangs on, to be sorted by that.
+#[derive(Clone, Copy)]
+struct ParentEdge {
+    parent_seq: u64,
+    run: u32,
+    parent_agent: Agent,
+}
+
+/// Some of the kids, by number.
+#[derive(Clone, Copy, Default, Debug)]
+struct ChildRange {
+    start: u32,
+    end: u32,
+}
+
+impl ChildRange {
+    fn first(self) -> Option<u32> {
+        (self.start < self.end).then_some(self.start)
+    }
+
+    fn take_first(&mut self) -> Option<u32> {
+        let first = self.first()?;
+        self.start += 1;
+        Some(first)
+    }
+}
+
+/// Whether a run is the rest of the one before.
+fn is_continuation(before: &RunHeader, run: &RunHeader) -> bool {
+    let last = before.start.plus(before.len - 1);
+    run.parent() == Some(last)
+        && run.side == Side::Right
+        && run.start == last.plus(1)
+        && run.minute == before.minute
+}
+
+impl<'a> BuildPlan<'a> {
+    /// `None` when something hangs on nothing, and of a run that is longer than what bytes can hold of its elements.
+    fn new<C: Content>(items: &'a RunTableView<'_, C>) -> Option<Self> {
+        let heads = joined(&items.heads);
+        let mut agents = Agents::default();
+        let mut runs = Vec::with_capacity(heads.len() + 1);
+        for of_one in heads.chunk_by(|a, b| a.start.replica == b.start.replica) {
+            let agent = agents.add(of_one[0].start.replica);
+            for head in of_one {
+                let piece = items.pieces[head.piece as usize];
+                let shape = match piece.is_alive() {
+                    _ if piece.len() < head.len => RunShape::Pieces,
+                    true => RunShape::Alive,
+                    false => RunShape::Dead,
+                };
+                runs.push(PlannedRun {
+                    seq: head.start.seq,
+                    len: u32::try_from(head.len).ok()?,
+                    child_runs: [0; 3],
+                    at: head.at,
+                    agent,
+                    shape,
+                    child_flags: ChildFlags::default(),
+                });
+            }
+        }
+        let mut plan = Self {
+            agents,
+            heads,
+            runs,
+            child_runs: Vec::new(),
+            roots: ChildRange::default(),
+        };
+        plan.attach()?;
+        Some(plan)
+    }
+
+    /// Finds what hangs on each run, in one pass for each slot; `None` when something hangs on nothing.
+    fn attach(&mut self) -> Option<()> {
+        // Most hang on the left, where what is typed inside of a text does.
+        let mut edges = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
+        let mut roots = Vec::new();
+        for ((run, head), planned) in (0..).zip(&*self.heads).zip(&self.runs) {
+            let Some(parent) = head.parent() else {
+                roots.push(run);
+                continue;
+            };
+            let parent = self.agents.id(parent)?;
+            let slot = self
+                .agents
+                .slot_of(head.side, Some(parent), planned.start());
+            edges[slot as usize].push(ParentEdge {
+                parent_seq: parent.seq,
+                run,
+                parent_agent: parent.agent,
+            });
+        }
+        self.child_runs.reserve_exact(self.heads.len());
+        for slot in [ChildSlot::Left, ChildSlot::Before, ChildSlot::After] {
+            self.attach_in(slot, std::mem::take(&mut edges[slot as usize]))?;
+        }
+        let start = self.child_runs.len() as u32;
+        let roots = roots.into_iter().map(|run| ChildRun { run, on: 0 });
+        self.child_runs.extend(roots);
+        let end = self.child_runs.len() as u32;
+        self.roots = ChildRange { start, end };
+        // The kids of the last run end where the next slot begins.
+        let ends = [1, 2].map(|slot| self.runs.first().map_or(0, |run| run.child_runs[slot]));
+        self.runs.push(PlannedRun {
+            seq: 0,
+            len: 0,
+            child_runs: [ends[0], ends[1], start],
+            at: 0,
+            agent: Agent::MAX,
+            shape: RunShape::Dead,
+            child_flags: ChildFlags::default(),
+        });
+        Some(())
+    }
+
+    /// The same of one slot.
+    fn attach_in(&mut self, slot: ChildSlot, mut edges: Vec<ParentEdge>) -> Option<()> {
+        // What is equal keeps its order, which is that of the dots: so are the children of one element.
+        ordered::sort_bits(&mut edges, |edges| edges.parent_seq);
+        ordered::sort_bits(&mut edges, |edges| edges.parent_agent.into());
+        let mut rest = &edges[..];
+        for run in &mut self.runs {
+            let &mut PlannedRun {
+                seq, len, agent, ..
+            } = run;
+            let is_here = |edges: &&ParentEdge| {
+                edges.parent_seq.wrapping_sub(seq) < u64::from(len) && edges.parent_agent == agent
+            };
+            run.child_runs[slot as usize] = self.child_runs.len() as u32;
+            while let Some(edges) = rest.first().filter(is_here) {
+                rest = &rest[1..];
+                let on = (edges.parent_seq - seq) as u32;
+                self.child_runs.push(ChildRun { run: edges.run, on });
+                run.child_flags
+                    .add(slot != ChildSlot::Left && on + 1 == len);
+            }
+        }
+        // What is left hangs on what is between two runs, or before or after all.
+        rest.is_empty().then_some(())
+    }
+
+    fn children_of(&self, run: u32, slot: ChildSlot) -> ChildRange {
+        let (run, slot) = (run as usize, slot as usize);
+        ChildRange {
+            start: self.runs[run].child_runs[slot],
+            end: self.runs[run + 1].child_runs[slot],
+        }
+    }
+
+    /// What hangs on what.
+    fn into_runs(self) -> RunStore {
+        let agents = &self.agents;
+        let mut all = self.heads.iter().zip(&self.runs).map(|(head, planned)| {
+            let parent = head.parent().and_then(|parent| agents.id(parent));
+            let mut run = Run::new(head.start.seq, head.len, parent, head.side, head.minute);
+            run.child_flags = planned.child_flags;
+            run
+        });
+        let of_agents = self
+            .heads
+            .chunk_by(|a, b| a.start.replica == b.start.replica);
+        let of = of_agents.map(|heads| {
+            let runs = (0..heads.len()).map(|_| all.next().expect("a run for each head"));
+            runs.collect()
+        });
+        let mut of: Vec<_> = of.collect();
+        // Mostly there is one, and room for four was made.
+        of.shrink_to_fit();
+        RunStore::new(self.agents, of)
+    }
+}
+
+/// Whether runs are as long as they can be.
+pub(super) fn are_joined(heads: &[RunHeader]) -> bool {
+    !heads
+        .windows(2)
+        .any(|pair| is_continuation(&pair[0], &pair[1]))
+}
+
+/// Runs that are as long as they can be.
+fn joined(heads: &[RunHeader]) -> Cow<'_, [RunHeader]> {
+    if are_joined(heads) {
+        return Cow::Borrowed(heads);
+    }
+    let mut joined: Vec<RunHeader> = Vec::with_capacity(heads.len());
+    for head in heads {
+        match joined.last_mut() {
+            Some(last) if is_continuation(last, head) => last.len += head.len,
+            _ => joined.push(*head),
+        }
+    }
+    Cow::Owned(joined)
+}
+
+/// Goes through the elements in reading order, to fill leaves or, if there is a list for it, to see what is shown; `None` when
+/// some are not reached.
+fn walk<'a, C: Content>(
+    items: &'a RunTableView<'_, C>,
+    plan: &'a BuildPlan<'_>,
+    shown: Option<Vec<C::View<'a>>>,
+) -> Option<Traversal<'a, C>> {
+    let mut build = Traversal {
+        items,
+        plan,
+        leaves: SpanTreeBuilder::default(),
+        shown,
+        visited: 0,
+        read: 0,
+    };
+    build.walk();
+    // What is not reached hangs, in the end, on itself.
+    (build.visited == plan.heads.len()).then_some(build)
+}
+
+/// A run on the way through the tree.
+struct Visit {
+    /// Its number.
+    run: u32,
+    /// The next of its elements.
+    next: u32,
+    /// What hangs on the left of its elements; and on the right, before the next in the run.
+    left: ChildRange,
+    before: ChildRange,
+    /// What hangs on the right after the next in the run, which comes when the run is at its end: of the
+    /// last element first.
+    after: ChildRange,
+    /// Those of them that hang on one element.
+    group: ChildRange,
+    place: PayloadPos,
+}
+
+/// Where the next element of a run is in the items.
+#[derive(Clone, Copy)]
+struct PayloadPos {
+    piece: u32,
+    /// How many elements of the piece come before it.
+    skip: u32,
+    /// Where its content is.
+    at: usize,
+}
+
+/// The runs that are being visited, from the top. In chunks, since it may be as long as there are runs, and
+/// what grows in one piece takes thrice its room for a moment.
+#[derive(Default)]
+struct VisitStack {
+    chunks: Vec<Vec<Visit>>,
+}
+
+/// Runs of a chunk.
+const CHUNK: usize = 256;
+
+impl VisitStack {
+    fn push(&mut self, visit: Visit) {
+        if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
+            // Of a short text it is hardly ever longer.
+            self.chunks.push(Vec::with_capacity(4));
+        }
+        let last = self.chunks.last_mut();
+        last.expect("one was just added").push(visit);
+    }
+
+    fn last(&mut self) -> Option<&mut Visit> {
+        self.chunks.last_mut()?.last_mut()
+    }
+
+    fn pop(&mut self) {
+        if let Some(last) = self.chunks.last_mut() {
+            last.pop();
+            if last.is_empty() {
+                self.chunks.pop();
+            }
+        }
+    }
+}
+
+/// On the way through the tree, with what came so far.
+pub(super) struct Traversal<'a, C: Content> {
+    items: &'a RunTableView<'a, C>,
+    plan: &'a BuildPlan<'a>,
+    pub(super) leaves: SpanTreeBuilder<'a, C>,
+    /// What is shown, if that is all that is asked for.
+    pub(super) shown: Option<Vec<C::View<'a>>>,
+    /// How many runs were reached.
+    visited: usize,
+    /// Where the next content is, if that lies in reading order.
+    read: usize,
+}
+
+/// What comes next in reading order.
+enum NextVisit {
+    /// Elements of the run that is visited.
+    Elements {
+        upto: u32,
+    },
+    /// A run that hangs on it.
+    Run(u32),
+    Done,
+}
+
+impl<C: Content> Traversal<'_, C> {
+    /// Puts all elements into leaves, in reading order.
+    fn walk(&mut self) {
+        let plan = self.plan;
+        let mut way = VisitStack::default();
+        let mut roots = plan.roots;
+        while let Some(root) = roots.take_first() {
+            way.push(self.visit(root));
+            while let Some(visit) = way.last() {
+                match visit.step(plan) {
+                    NextVisit::Done => way.pop(),
+                    NextVisit::Run(child_run) => {
+                        let mut visit = self.visit(child_run);
+                        let run = &plan.runs[visit.run as usize];
+                        if run.child_flags.is_nothing() {
+                            self.put(&mut visit, run.len);
+                        } else {
+                            way.push(visit);
+                        }
+                    }
+                    NextVisit::Elements { upto } => self.put(visit, upto),
+                }
+            }
+        }
+    }
+
+    fn visit(&mut self, child_run: u32) -> Visit {
+        self.visited += 1;
+        let run = self.plan.child_runs[child_run as usize].run;
+        let planned = &self.plan.runs[run as usize];
+        let mut place = PayloadPos {
+            piece: 0,
+            skip: 0,
+            at: planned.at as usize,
+        };
+        if planned.shape == RunShape::Pieces {
+            place.piece = self.plan.heads[run as usize].piece;
+        }
+        let [left, before, after] = if planned.child_flags.is_nothing() {
+            [ChildRange::default(); 3]
+        } else {
+            [ChildSlot::Left, ChildSlot::Before, ChildSlot::After]
+                .map(|slot| self.plan.children_of(run, slot))
+        };
+        Visit {
+            run,
+            next: 0,
+            left,
+            before,
+            after,
+            group: ChildRange::default(),
+            place,
+        }
+    }
+
+    /// Puts elements of a run up to one, span by span.
+    fn put(&mut self, visit: &mut Visit, upto: u32) {
+        let run = self.plan.runs[visit.run as usize];
+        while visit.next < upto {
+            let place = &mut visit.place;
+            let (is_alive, left) = match run.shape {
+                RunShape::Alive => (true, upto - visit.next),
+                RunShape::Dead => (false, upto - visit.next),
+                RunShape::Pieces => {
+                    let piece = self.items.pieces[place.piece as usize];
+                    // A piece is no longer than its run.
+                    let left = piece.len() as u32 - place.skip;
+                    (piece.is_alive(), left.min(upto - visit.next))
+                }
+            };
+            let start = run.start().plus(visit.next.into());
+            let (len, visibility, max, view) = if is_alive {
+                // No further than a span goes, or all would be looked at for each.
+                let content = &*self.items.content;
+                let at = if self.items.is_in_order {
+                    &mut self.read
+                } else {
+                    &mut place.at
+                };
+                let (len, shown) = content.fate_from(*at, left.min(SPAN_MAX as u32) as usize);
+                let visibility = if shown {
+                    Visibility::Shown
+                } else {
+                    Visibility::Hidden
+                };
+                let view = content.view_from(*at, len);
+                *at += C::raw_len(view);
+                (len as u32, visibility, SPAN_MAX, Some(view))
+            } else {
+                (left, Visibility::Dead, Span::LEN_MAX, None)
+            };
+            if let Some(shown) = &mut self.shown {
+                shown.extend(view.filter(|_| visibility == Visibility::Shown));
+            } else {
+                // A span is of one run.
+                let max = if visit.next == 0 { 0 } else { max };
+                self.leaves
+                    .push(Span::new(start, len.into(), visibility), view, max);
+            }
+            visit.next += len;
+            place.skip += len;
+            if run.shape == RunShape::Pieces
+                && u64::from(place.skip) == self.items.pieces[place.piece as usize].len()
+            {
+                (place.piece, place.skip) = (place.piece + 1, 0);
+            }
+        }
+    }
+}
+
+impl Visit {
+    fn step(&mut self, plan: &BuildPlan<'_>) -> NextVisit {
+        if let Some(child_run) = self.group.take_first() {
+            return NextVisit::Run(child_run);
+        }
+        let on = |child_run: u32| plan.child_runs[child_run as usize].on;
+        let mut upto = plan.runs[self.run as usize].len;
+        if let Some(on) = self.before.first().map(on) {
+            if on < self.next {
+                return NextVisit::Run(self.before.take_first().expect("there is one"));
+            }
+            upto = on + 1;
+        }
+        if let Some(on) = self.left.first().map(on) {
+            if on == self.next {
+                return NextVisit::Run(self.left.take_first().expect("there is one"));
+            }
+            upto = upto.min(on);
+        }
+        if self.next < upto {
+            return NextVisit::Elements { upto };
+        }
+        // The run is at its end.
+        let ChildRange { start, end } = self.after;
+        let Some(last) = end.checked_sub(1).filter(|&last| last >= start) else {
+            return NextVisit::Done;
+        };
+        let on_it = (start..last).rev();
+        let on_it = on_it.take_while(|&child_run| on(child_run) == on(last));
+        let start = last - on_it.count() as u32;
+        self.group = ChildRange { start, end };
+        self.after.end = start;
+        let first = self.group.take_first();
+        NextVisit::Run(first.expect("an element that is named has children"))
+    }
+}

@@ -1,0 +1,163 @@
+//! The short way for a keystroke: a selection that goes and a run that comes, with nothing to look up but
+//! where they are.
+
+use super::btree::SpanPos;
+use super::content::{Content, Extent};
+use super::insert::NewContent;
+use super::run::RunLink;
+use super::span::Visibility;
+use super::{Sequence, SPAN_MAX};
+use crate::model::{Dot, DotRun, Side};
+
+/// A run that is new, all alive and shown.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NewRun<'a, C: Content + 'a> {
+    pub(crate) link: RunLink,
+    pub(crate) content: C::View<'a>,
+    /// How much it is.
+    pub(crate) extent: Extent,
+}
+
+/// What a keystroke did.
+#[derive(Debug)]
+pub(crate) struct Splice {
+    /// Where something went, and how much.
+    pub(crate) gone: Option<(Extent, Extent)>,
+    /// Where something came, after that.
+    pub(crate) came: Option<Extent>,
+}
+
+impl<C: Content> Sequence<C> {
+    /// That of one run, all shown, which hangs on nothing.
+    pub(crate) fn of_run(link: RunLink, content: &C) -> Self {
+        let extent = content.extent();
+        let mut sequence = Self::default();
+        sequence.put_new(&NewRun {
+            link,
+            content: content.view(0..extent.chars),
+            extent,
+        });
+        sequence
+    }
+
+    /// Where a run is, if all of it is shown and lies in one span; O(log n).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(super) fn whole(&self, run: DotRun) -> Option<(SpanPos, u64)> {
+        let id = self.id(run.start)?;
+        let (place, within) = self.locate_near(id)?;
+        let span = self.index.span(place);
+        let is_whole = span.visibility() == Visibility::Shown && within + run.len <= span.len();
+        is_whole.then_some((place, within))
+    }
+
+    /// The elements of these dots, if they are one run in one span, and all that is new of it; O(log n).
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
+        let Some((content, minute)) = self.index.last_appended(dots) else {
+            return self.typed_anywhere(dots);
+        };
+        let Some(minute) = minute else {
+            return Some((self.runs.part_of(dots)?, content));
+        };
+        let link = RunLink {
+            dots,
+            parent: Some(Dot::new(dots.start.replica, dots.start.seq - 1)),
+            side: Side::Right,
+            minute,
+        };
+        Some((link, content))
+    }
+
+    #[inline(never)]
+    fn typed_anywhere(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
+        // What is more lies in several spans.
+        let is_short = dots.len <= SPAN_MAX;
+        let (place, within) = is_short.then(|| self.whole(dots))??;
+        let run = self.runs.part_of(dots)?;
+        let range = within as usize..(within + dots.len) as usize;
+        Some((run, self.index.piece(place).view(range)))
+    }
+
+    /// Removes runs and adds another one: what [`DotStore`](crate::DotStore)'s `remove` and `join` would do. `None`, with
+    /// nothing done, if those are no [selection](Self::selection), or this hangs on nothing known. O(log n) for a few.
+    #[inline(always)]
+    pub(crate) fn try_apply(
+        &mut self,
+        removed: &[DotRun],
+        new: Option<&NewRun<'_, C>>,
+    ) -> Option<Splice> {
+        if let ([], Some(typed)) = (removed, new) {
+            if let came @ Some(_) = self.put_at_cursor(typed) {
+                return Some(Splice { gone: None, came });
+            }
+        }
+        self.splice_anywhere(removed, new)
+    }
+
+    /// Puts a run at a pen, if it goes on there; gives where that is. O(height).
+    #[inline(always)]
+    fn put_at_cursor(&mut self, typed: &NewRun<'_, C>) -> Option<Extent> {
+        let link = Some(&typed.link).filter(|link| is_continuation(link))?;
+        let at = self.index.cursor_before(link.dots.start, link.minute)?;
+        self.append_at_cursor(typed.content, typed.extent)
+            .map(|()| at)
+    }
+
+    #[inline(never)]
+    fn splice_anywhere(
+        &mut self,
+        removed: &[DotRun],
+        new: Option<&NewRun<'_, C>>,
+    ) -> Option<Splice> {
+        let gone = match removed {
+            [] => None,
+            runs => Some((self.selection(runs)?, runs.iter().map(|run| run.len).sum())),
+        };
+        if let Some(parent) = new.and_then(|typed| typed.link.parent) {
+            // Each is mostly beside the other, and is asked for again.
+            if let Some(((place, _), _)) = gone {
+                self.index.seek_before(place);
+            }
+            let (place, _) = self.locate_near(self.id(parent)?)?;
+            self.index.seek_before(place);
+        }
+        let gone = gone.map(|(place, len)| self.take_out(place, len));
+        let came = new.map(|typed| self.put_new(typed));
+        Some(Splice { gone, came })
+    }
+
+    /// Puts a run that is new and alive where it belongs; gives where that is.
+    fn put_new(&mut self, typed: &NewRun<'_, C>) -> Extent {
+        let &NewRun {
+            link,
+            content,
+            extent,
+        } = typed;
+        let start = link.dots.start;
+        let new = NewContent::Seen(content, extent);
+        if let Some(place) = self.typed_after(&link) {
+            let at = self.index.seek_before(place) + self.index.piece(place).extent();
+            self.extend_run(place, start, link.minute, new);
+            return at;
+        }
+        let (place, within) = self.attach(&link);
+        let at = self.index.seek_before(place) + self.index.shown_in(place, within);
+        self.put_run((place, within), start, link.minute, new);
+        at
+    }
+
+    /// The span after which the run goes on that its replica typed last.
+    fn typed_after(&self, run: &RunLink) -> Option<SpanPos> {
+        let parent = run.parent.filter(|_| is_continuation(run))?;
+        let (place, within) = self.locate_near(self.id(parent)?)?;
+        let span = self.index.span(place);
+        let is_last = within + 1 == span.len();
+        (is_last && self.extends_run(span, run.dots.start, run.minute)).then_some(place)
+    }
+}
+
+/// Whether a run hangs on the element before it, as what is typed on does.
+fn is_continuation(run: &RunLink) -> bool {
+    let parent = run.parent.filter(|_| run.side == Side::Right);
+    parent.is_some_and(|parent| parent.plus(1) == run.dots.start)
+}

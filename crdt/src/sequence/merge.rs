@@ -1,0 +1,231 @@
+//! A sequence as a store of dots: what it gives out and takes in.
+
+use std::borrow::Cow;
+
+use super::bulk_load::{build, Prebuilt};
+use super::causal_order::Incoming;
+use super::content::{Content, Extent};
+use super::integrate::PatchBuilder;
+use super::payload::{RunCollector, RunItems, RunSink, TableBuilder};
+use super::run::{RunItem, RunLink};
+use super::{Patch, Sequence};
+use crate::causal::DotStore;
+use crate::model::VersionVector;
+use crate::model::{Dot, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
+
+/// Where there are more runs than so many for each leaf, it is quicker to sort all spans than to find those
+/// of each run.
+const RUNS_A_LEAF: usize = 4;
+
+impl<C: Content> DotStore for Sequence<C> {
+    type Items = RunItems<C>;
+    type Effects = Vec<Patch<C>>;
+    /// All of it, built at once, if nothing is here yet.
+    type Plan = Option<Prebuilt<C>>;
+
+    fn collect(&self, interval: Interval<'_>) -> Self::Items {
+        let mut table = TableBuilder::with_capacity(self.count_in(interval));
+        self.give(interval, &mut table);
+        RunItems::from(table.finish())
+    }
+
+    fn live_in(&self, interval: Interval<'_>) -> DotSet {
+        let mut live = DotSet::new();
+        for (replica, first, last) in interval.spans() {
+            for (part, piece, _) in self.spans_between(replica, first, last) {
+                if piece.span.visibility().is_alive() {
+                    live.insert_run(part);
+                }
+            }
+        }
+        live
+    }
+
+    fn dots_of(items: &Self::Items) -> DotSet {
+        let mut live = DotSet::new();
+        items.live().for_each(|run| live.insert_run(run));
+        live
+    }
+
+    fn max_stamp(_: &Self::Items, _: Option<ReplicaId>) -> Option<Timestamp> {
+        None
+    }
+
+    fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<Self::Plan, MergeError> {
+        self.check_with(items, [], seen)
+    }
+
+    fn join(
+        &mut self,
+        items: &Self::Items,
+        plan: Self::Plan,
+        seen: &VersionVector,
+        patches: &mut Vec<Patch<C>>,
+    ) {
+        self.join_with(items, plan, [], seen, Some(patches));
+    }
+
+    fn remove(&mut self, dots: &DotSet, patches: &mut Vec<Patch<C>>) {
+        self.remove_runs(&dots.runs().collect::<Vec<_>>(), patches);
+    }
+}
+
+impl<C: Content> Sequence<C> {
+    /// How many runs have dots in an interval.
+    fn count_in(&self, interval: Interval<'_>) -> usize {
+        let spans = interval.spans();
+        let runs =
+            spans.map(|(replica, first, last)| self.runs.between(replica, first, last).count());
+        runs.sum()
+    }
+
+    /// Gives out all runs with dots in an interval, and what is alive of them.
+    pub(crate) fn give(&self, interval: Interval<'_>, sink: &mut dyn RunSink<C>) {
+        let count = self.count_in(interval);
+        // Of many runs the spans are found all at once, of few for each by itself.
+        let many = count / RUNS_A_LEAF >= self.index.leaf_count();
+        let copied = if many { self.index.copied() } else { None };
+        let mut all = many.then(|| self.in_order(copied.as_ref()));
+        let mut parts = RunCollector::with_capacity(count);
+        let spans = interval.spans();
+        let links =
+            spans.flat_map(|(replica, first, last)| self.runs.between(replica, first, last));
+        for link in links {
+            match &mut all {
+                Some(all) => all.each_part(&link, |len, is_alive, view| {
+                    parts.push(len, is_alive, view);
+                }),
+                None => {
+                    for (part, piece, skip) in self.spans_of(link.dots) {
+                        let content = || piece.view(skip..skip + part.len as usize);
+                        let is_alive = piece.span.visibility().is_alive();
+                        parts.push(part.len, is_alive, is_alive.then(content));
+                    }
+                }
+            }
+            parts.close(&link, sink);
+        }
+        parts.finish(sink);
+    }
+
+    /// When the first of its runs were inserted.
+    pub(crate) fn first_minute(&self) -> Option<Minute> {
+        self.runs.first_minute()
+    }
+
+    /// Whose elements it has.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        let agents = &self.runs.agents;
+        agents.in_order().map(|agent| agents.replica(agent))
+    }
+
+    /// What it holds, shown or not, in any order.
+    pub(crate) fn all_contents(&self) -> impl Iterator<Item = &C> {
+        self.index.all_contents()
+    }
+
+    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones. `seen` covers all items.
+    pub(crate) fn restore_tombstones(
+        &mut self,
+        items: &RunItems<C>,
+        wanted: &[Dot],
+        seen: &VersionVector,
+    ) -> Result<(), MergeError> {
+        self.incoming(items, wanted.iter().copied(), seen)?;
+        self.join_with(items, None, wanted.iter().copied(), seen, None);
+        Ok(())
+    }
+
+    /// As [`DotStore::check`]; the elements `wanted` must be here too.
+    pub(crate) fn check_with(
+        &self,
+        items: &RunItems<C>,
+        wanted: impl IntoIterator<Item = Dot>,
+        seen: &VersionVector,
+    ) -> Result<Option<Prebuilt<C>>, MergeError> {
+        let wanted: Vec<Dot> = wanted.into_iter().collect();
+        let built = self.built(items, &wanted, seen);
+        if built.is_none() {
+            self.incoming(items, wanted, seen)?;
+        }
+        Ok(built)
+    }
+
+    /// The sequence of the items, if nothing is here yet, and they are all of it.
+    pub(crate) fn built(
+        &self,
+        items: &RunItems<C>,
+        wanted: &[Dot],
+        seen: &VersionVector,
+    ) -> Option<Prebuilt<C>> {
+        let is_new = |run: RunLink| seen.get(run.dots.start.replica) < run.dots.start.seq;
+        if !self.runs.is_empty() || !items.links().all(is_new) {
+            return None;
+        }
+        let built = build(&items.columns())?;
+        let is_whole = wanted.iter().all(|&dot| built.knows(dot));
+        is_whole.then(|| Box::new(built))
+    }
+
+    /// As [`DotStore::join`]; of the elements `wanted` those that were dropped here come back as
+    /// deleted ones. Patches are made if there is who takes them.
+    pub(crate) fn join_with(
+        &mut self,
+        items: &RunItems<C>,
+        built: Option<Prebuilt<C>>,
+        wanted: impl IntoIterator<Item = Dot>,
+        seen: &VersionVector,
+        patches: Option<&mut Vec<Patch<C>>>,
+    ) {
+        let wanted: Vec<Dot> = wanted.into_iter().collect();
+        if let Some(built) = built.or_else(|| self.built(items, &wanted, seen)) {
+            *self = *built;
+            if let Some(patches) = patches.filter(|_| self.extent() != Extent::default()) {
+                let mut all = C::Told::default();
+                self.contents().for_each(|part| C::tell(part, &mut all));
+                patches.reserve_exact(1);
+                patches.push(Patch {
+                    at: Extent::default(),
+                    deleted: Extent::default(),
+                    inserted: Some(all),
+                });
+            }
+            return;
+        }
+        let union = items.many().and_then(|items| self.bulk_merged(items, seen));
+        if let Some(union) = union.filter(|union| wanted.iter().all(|&dot| union.knows(dot))) {
+            *self = *union;
+            if let Some(patches) = patches {
+                self.patches_after(seen, patches);
+            }
+            return;
+        }
+        let mut none = Vec::new();
+        let patches = patches.unwrap_or(&mut none);
+        let incoming = self.incoming(items, wanted, seen);
+        let Ok(Incoming { restored, new }) = incoming else {
+            unreachable!("the items were checked")
+        };
+        self.restored = restored.iter().map(RunItem::dots).collect();
+        for run in &restored {
+            self.absorb(run, patches);
+        }
+        for run in new {
+            // Of the only one, which may be what was typed, no copy is made.
+            let lone = items.lone().first().map(Cow::Borrowed);
+            let whole = lone.unwrap_or_else(|| Cow::Owned(items.item(run as usize)));
+            let run = whole.after(seen.get(whole.start.replica));
+            let run = run.expect("the items in order are those with something new");
+            self.absorb(&run, patches);
+        }
+    }
+
+    /// Takes in a run of which all is new.
+    fn absorb(&mut self, run: &RunItem<C>, patches: &mut Vec<Patch<C>>) {
+        let mut builder = PatchBuilder::new(patches);
+        self.integrate_copy(run, &mut |at, content| {
+            let all = content.extent();
+            builder.came(at, all, content.view(0..all.chars));
+        });
+    }
+}

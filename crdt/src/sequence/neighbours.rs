@@ -1,0 +1,221 @@
+//! Where a new run belongs, seen from the spans beside what it hangs on: mostly that spares the list of what hangs on what.
+
+use super::btree::SpanPos;
+use super::content::{Content, Unit};
+use super::span::Span;
+use super::Sequence;
+use crate::model::{LocalId, Side};
+
+/// How many steps are taken to see where a new run belongs: over the spans beside what it hangs on, and up the tree from
+/// each. Few in debug builds, so that small tests go on from there.
+const fn reach(steps: usize) -> usize {
+    if cfg!(debug_assertions) {
+        return 4;
+    }
+    steps
+}
+
+/// For what is typed here.
+const OWN: usize = reach(256);
+
+/// How many more for each run that was typed here since names were looked up. What that takes is made for the whole
+/// sequence and then kept up to date, so now and then it pays to look over thousands of deleted spans; but not each time.
+const SAVED: usize = reach(8);
+
+/// For what others typed, who choose how deep that lies.
+const OTHERS: usize = reach(64);
+
+impl<C: Content> Sequence<C> {
+    /// What an element hangs on that is new at an offset, right after `left`, which ends at this place; and where it
+    /// belongs, if a look at the spans there tells.
+    pub(super) fn gap(
+        &mut self,
+        (place, within): (SpanPos, u64),
+        left: Option<LocalId>,
+        offset: usize,
+        start: LocalId,
+    ) -> (Option<LocalId>, Side, Option<(SpanPos, u64)>) {
+        let here = Some((place, within));
+        let next = match left {
+            Some(left) if within < self.index.span(place).len() => {
+                return (Some(left.plus(1)), Side::Left, here);
+            }
+            Some(_) => place.next(),
+            None => place,
+        };
+        let next_span = self.index.span_from(next);
+        // Right after the left neighbour is the place whenever nothing hangs on that or the right neighbour is the
+        // very next element.
+        let is_continuation =
+            |span: Span| span.is_inner() && left.map(|id| id.plus(1)) == Some(span.start());
+        if !next_span.is_some_and(is_continuation) {
+            if let Some(left) = left {
+                self.runs.seek(left);
+            }
+            if !self.runs.has_right(left) {
+                return (left, Side::Right, here);
+            }
+        }
+        let next_id = next_span.map(Span::start);
+        if next_span.is_some_and(|span| span.visibility().is_shown()) {
+            return (next_id, Side::Left, here);
+        }
+        let right = self.index.find(Unit::Chars, offset);
+        let right = right.map(|(place, _)| self.index.span(place).start());
+        let (parent, side) = self.anchor(left, next_id, right, start);
+        let saved = self.idle * SAVED;
+        let mut steps = OWN + saved;
+        let place = match (parent, side) {
+            (_, Side::Left) if parent == next_id => here,
+            (Some(parent), Side::Left) => self.before_tree(next, parent, start, &mut steps),
+            _ => self.after_tree(parent, (next, None), start, &mut steps),
+        };
+        self.idle = steps.min(saved) / SAVED;
+        (parent, side, place)
+    }
+
+    /// Where a new run belongs, and after how many elements of the span there, if a look at a few spans beside what it
+    /// hangs on tells. O(log n).
+    pub(super) fn beside(
+        &mut self,
+        parent: LocalId,
+        side: Side,
+        start: LocalId,
+    ) -> Option<(SpanPos, u64)> {
+        let (place, within) = self.locate_near(parent)?;
+        if side == Side::Left {
+            let is_here = within > 0
+                || match self.index.span_before(place) {
+                    Some(before) => self.comes_after(before, parent, start, &mut { OTHERS })?,
+                    None => true,
+                };
+            return is_here.then_some((place, within));
+        }
+        self.runs.seek(parent);
+        let next = parent.plus(1);
+        let is_in_span = within + 1 < self.index.span(place).len();
+        if !self.runs.has_right(Some(parent)) || is_in_span && !self.is_before(next, start) {
+            return Some((place, within + 1));
+        }
+        let rest = is_in_span.then(|| self.index.span(place).from(within + 1));
+        self.after_tree(Some(parent), (place.next(), rest), start, &mut { OTHERS })
+    }
+
+    fn is_before(&self, a: LocalId, b: LocalId) -> bool {
+        self.runs.agents.compare(a, b).is_lt()
+    }
+
+    /// Whether a new run that hangs on the left of `parent` belongs right before that, after this span, which is there.
+    fn comes_after(
+        &self,
+        before: Span,
+        parent: LocalId,
+        start: LocalId,
+        steps: &mut usize,
+    ) -> Option<bool> {
+        // If anything hangs on the left of `parent`, this ends the last of that: only right children lead to it, and it has none.
+        let last = before.last();
+        if self.runs.has_right(Some(last)) {
+            return Some(true);
+        }
+        let (sibling, above) = self.runs.turn(last, Side::Left, steps)?;
+        Some(above != Some(parent) || self.is_before(sibling, start))
+    }
+
+    /// Where a new run belongs that hangs on the left of `parent`, which comes after this place, behind deleted elements;
+    /// if a look at the spans there tells.
+    fn before_tree(
+        &self,
+        mut place: SpanPos,
+        parent: LocalId,
+        start: LocalId,
+        steps: &mut usize,
+    ) -> Option<(SpanPos, u64)> {
+        let mut before = None;
+        loop {
+            *steps = steps.checked_sub(1)?;
+            let (at, span) = self.index.span_at(place)?;
+            if let Some(within) = span.find(parent) {
+                let is_here = within > 0 || self.comes_after(before?, parent, start, steps)?;
+                return is_here.then_some((at, within));
+            }
+            (before, place) = (Some(span), at.next());
+        }
+    }
+
+    /// Where a new run belongs that hangs on the right of `top`, if a look at the spans after that tells. They begin at `from`;
+    /// `rest` is what follows `top` in its own span, which the new run comes after.
+    ///
+    /// Every element has a nearest ancestor that is read before it. If that is `top`, the order of siblings says whether the new
+    /// run passes the element; if it comes before `top`, it does not; and else it passes both or neither, with all between them.
+    /// So nothing above `top` is looked at, however deep that lies.
+    fn after_tree(
+        &self,
+        top: Option<LocalId>,
+        (from, rest): (SpanPos, Option<Span>),
+        start: LocalId,
+        steps: &mut usize,
+    ) -> Option<(SpanPos, u64)> {
+        let mut place = from;
+        while let Some((at, _)) = self.index.span_at(place) {
+            // As a rule it ends before the next that is shown.
+            let spans = &self.index.leaf(at.leaf)[at.slot..];
+            let unseen = spans
+                .iter()
+                .take_while(|span| !span.visibility().is_shown());
+            let all = unseen.count().max(1);
+            // It may pass so many; of the last of them holds what holds of the one that is asked.
+            let (mut count, mut asked) = (all, all);
+            while count > 0 {
+                let (span, before) = (spans[asked - 1], &spans[..asked - 1]);
+                let (child, above) = self.runs.turn_right(span, steps)?;
+                let has_it = |span: &Span| above.is_some_and(|above| span.find(above).is_some());
+                let passes = if above == top {
+                    self.is_before(child, start)
+                } else if let Some(slot) = before.iter().rposition(has_it) {
+                    asked = slot + 1;
+                    continue;
+                } else {
+                    rest.iter().any(has_it) || self.is_between(from, at, has_it, steps)?
+                };
+                if passes {
+                    break;
+                }
+                asked -= 1;
+                count = asked;
+            }
+            place = SpanPos {
+                slot: at.slot + count,
+                ..at
+            };
+            if count < all {
+                break;
+            }
+        }
+        Some((place, 0))
+    }
+
+    /// Whether there is such a span from one place on and before another; each further leaf is a step.
+    fn is_between(
+        &self,
+        mut from: SpanPos,
+        to: SpanPos,
+        is_it: impl Fn(&Span) -> bool,
+        steps: &mut usize,
+    ) -> Option<bool> {
+        loop {
+            let spans = self.index.leaf(from.leaf);
+            let slot = if from.leaf == to.leaf {
+                to.slot
+            } else {
+                spans.len()
+            };
+            let is_present = spans[from.slot..slot].iter().any(&is_it);
+            if is_present || from.leaf == to.leaf {
+                return Some(is_present);
+            }
+            *steps = steps.checked_sub(1)?;
+            (from, _) = self.index.span_at(SpanPos { slot, ..from })?;
+        }
+    }
+}

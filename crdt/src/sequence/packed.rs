@@ -1,0 +1,254 @@
+//! What hangs on what in a short text, as it lies in memory while nobody asks: a run takes a few bytes so, where a list of them
+//! has sixty for each.
+
+use super::bulk_load::build;
+use super::content::Content;
+use super::payload::{Piece, RunSink, RunStructure, TableBuilder};
+use super::run::RunLink;
+use super::Sequence;
+use crate::bytes::{DecodeError, Reader, Writer};
+use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
+
+/// The runs of a [`RunStructure`]. How they stand here is nobody else's business: it is neither sent nor saved.
+#[derive(Clone, Debug)]
+pub(crate) struct PackedRuns(Box<[u8]>);
+
+/// In the first number of a run, below that of its pieces: whether the first of these is alive,
+const ALIVE: u64 = 1;
+
+/// whether it is of the replica of the run before,
+const SAME: u64 = 2;
+
+/// and what it hangs on: on the last element of the run before, on nothing, or on the left or right of one that is named.
+const PLACE: u64 = 0x0c;
+
+const NEXT: u64 = 0;
+
+const TOP: u64 = 0x04;
+
+const LEFT: u64 = 0x08;
+
+const RIGHT: u64 = 0x0c;
+
+const PIECES: u32 = 4;
+
+/// Mostly the first run takes no more than the sum of these bytes, and another no more than the second.
+const FIRST: usize = 16;
+
+const EACH: usize = 6;
+
+/// What a run is written from.
+#[derive(Clone, Copy)]
+struct PreviousRun {
+    /// The last element of the run before.
+    last: Dot,
+    minute: Minute,
+}
+
+impl PreviousRun {
+    const NOTHING: Self = Self {
+        last: Dot::new(ReplicaId::new(0), 0),
+        minute: Minute::new(0),
+    };
+}
+
+impl From<&RunLink> for PreviousRun {
+    fn from(run: &RunLink) -> Self {
+        Self {
+            last: run.dots.start.plus(run.dots.len - 1),
+            minute: run.minute,
+        }
+    }
+}
+
+impl From<&RunStructure> for PackedRuns {
+    fn from(frame: &RunStructure) -> Self {
+        let mut out = Writer::after(Vec::with_capacity(FIRST + EACH * frame.heads().len()));
+        let mut before = PreviousRun::NOTHING;
+        for (number, head) in frame.heads().iter().enumerate() {
+            let (run, pieces) = (head.link(), frame.pieces_of(number));
+            write(&mut out, &run, pieces, before);
+            before = PreviousRun::from(&run);
+        }
+        Self(out.into_vec().into())
+    }
+}
+
+fn write(
+    out: &mut Writer,
+    run: &RunLink,
+    pieces: &[Piece],
+    PreviousRun { last, minute }: PreviousRun,
+) {
+    let start = run.dots.start;
+    let place = match (run.parent, run.side) {
+        (None, _) => TOP,
+        (Some(parent), Side::Right) if parent == last => NEXT,
+        (Some(_), Side::Right) => RIGHT,
+        (Some(_), Side::Left) => LEFT,
+    };
+    let is_same = last.replica == start.replica && last.seq > 0;
+    let is_alive = pieces.first().is_some_and(|piece| piece.is_alive());
+    let flag = |flag, is_set| if is_set { flag } else { 0 };
+    let flags = place | flag(SAME, is_same) | flag(ALIVE, is_alive);
+    out.varint(((pieces.len() as u64) << PIECES) | flags);
+    if is_same {
+        out.varint(start.seq - last.seq);
+    } else {
+        out.u64_le(start.replica.get());
+        out.varint(start.seq);
+    }
+    let later = run.minute.get().wrapping_sub(minute.get());
+    out.signed(later.cast_signed().into());
+    if let Some(parent) = run.parent.filter(|_| place != NEXT) {
+        // Mostly it is an older one of the same replica.
+        if parent.replica == start.replica && parent.seq < start.seq {
+            out.varint(start.seq - parent.seq);
+        } else {
+            out.varint(0);
+            out.u64_le(parent.replica.get());
+            out.varint(parent.seq);
+        }
+    }
+    for piece in pieces {
+        out.varint(piece.len());
+    }
+}
+
+/// The next run; its pieces are added to a list, if there is one.
+fn read(
+    input: &mut Reader<'_>,
+    mut pieces: Option<&mut Vec<Piece>>,
+    PreviousRun { last, minute }: PreviousRun,
+) -> Result<RunLink, DecodeError> {
+    let flags = input.varint()?;
+    let start = if flags & SAME > 0 {
+        last.plus(input.varint()?)
+    } else {
+        Dot::new(ReplicaId::new(input.u64_le()?), input.varint()?)
+    };
+    let later = i32::try_from(input.signed()?).unwrap_or_default();
+    let minute = minute.get().wrapping_add_signed(later);
+    let place = flags & PLACE;
+    let parent = match place {
+        NEXT => Some(last),
+        TOP => None,
+        _ => Some(match input.varint()? {
+            0 => Dot::new(ReplicaId::new(input.u64_le()?), input.varint()?),
+            older => Dot::new(start.replica, start.seq - older),
+        }),
+    };
+    let side = match place {
+        LEFT => Side::Left,
+        _ => Side::Right,
+    };
+    let (mut len, mut is_alive) = (0, flags & ALIVE > 0);
+    for _ in 0..flags >> PIECES {
+        let piece = Piece::new(input.varint()?, is_alive);
+        len += piece.len();
+        is_alive = !is_alive;
+        if let Some(pieces) = &mut pieces {
+            pieces.push(piece);
+        }
+    }
+    Ok(RunLink {
+        dots: DotRun { start, len },
+        parent,
+        side,
+        minute: Minute::new(minute),
+    })
+}
+
+impl PackedRuns {
+    /// Calls back with each run, in order of dot.
+    pub(crate) fn each(&self, mut each: impl FnMut(&RunLink)) {
+        self.each_with(None, &mut |run, _| each(run));
+    }
+
+    /// The same, and with what is alive and deleted of it if there is room for that.
+    fn each_with(&self, mut room: Option<Vec<Piece>>, each: &mut dyn FnMut(&RunLink, &[Piece])) {
+        let (mut input, mut before) = (Reader::new(&self.0), PreviousRun::NOTHING);
+        while input.remaining() > 0 {
+            let run = read(&mut input, room.as_mut(), before).expect("it is as it was written");
+            each(&run, room.as_deref().unwrap_or_default());
+            room.iter_mut().for_each(Vec::clear);
+            before = PreviousRun::from(&run);
+        }
+    }
+
+    /// How many there are.
+    pub(crate) fn len(&self) -> usize {
+        let mut len = 0;
+        self.each(|_| len += 1);
+        len
+    }
+
+    /// Whether there are so many at least; O(1) of one.
+    pub(crate) fn has(&self, count: usize) -> bool {
+        count <= usize::from(!self.0.is_empty()) || self.len() >= count
+    }
+
+    /// Gives out all runs, and what is alive of them, which lies in their order.
+    pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn RunSink<C>) {
+        let mut at = 0;
+        self.each_with(Some(Vec::new()), &mut |run, pieces| {
+            let living = pieces.iter().filter(|piece| piece.is_alive());
+            let living = living.map(|piece| piece.len() as usize).sum();
+            let raw = content.raw_len_from(at, living);
+            sink.run(run, pieces, raw);
+            at += raw;
+        });
+        sink.content(&[content.view(0..content.extent().chars)]);
+    }
+}
+
+impl<C: Content> Sequence<C> {
+    /// That of runs which are known to be one, and of what is alive of them.
+    pub(crate) fn from_packed(runs: &PackedRuns, content: &C) -> Self {
+        let mut table = TableBuilder::with_capacity(runs.len());
+        runs.give(content, &mut table);
+        let table = table.finish();
+        let built = build(&table.frame().columns(table.content()));
+        built.expect("all hang on something")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::sequence::validate::linear_tests::{made, runs};
+    use crate::testing::test;
+    use crate::{Chars, PieceItem, RunItems};
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn dense_runs_are_as_they_were(of in made(), minutes in prop::collection::vec(any::<u32>(), 12)) {
+            let mut items = runs(&of);
+            for (item, minute) in items.iter_mut().zip(minutes) {
+                item.minute = Minute::new(minute);
+                let piece = |len, text: Option<&str>| PieceItem { len, content: text.map(Chars::from) };
+                // Some are dead, all of them or the first.
+                let len = item.len();
+                if len < 3 {
+                    item.pieces = piece(1, None).into();
+                }
+                if len == 2 {
+                    item.pieces.push(piece(1, Some("é")));
+                }
+            }
+            let items = RunItems::from(items);
+            let Some(many) = items.many() else {
+                return Ok(());
+            };
+            let dense = PackedRuns::from(many.frame());
+            prop_assert_eq!(dense.len(), items.len());
+            let mut table = TableBuilder::with_capacity(0);
+            dense.give(many.content(), &mut table);
+            prop_assert_eq!(RunItems::from(table.finish()), items);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Where elements that were deleted stand when they come again, under other dots.
+
+use super::content::{Content, Unit};
+use super::Sequence;
+use crate::causal::Change;
+use crate::model::{Dot, DotRun};
+
+/// Where an element was: its own dot, and the needed ones beside it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RestorePoint {
+    pub(crate) dot: Dot,
+    pub(crate) left: Option<Dot>,
+    pub(crate) right: Option<Dot>,
+}
+
+/// What came again last: what its last element had been, and is now.
+pub(crate) type LastRestored = Option<(Dot, Dot)>;
+
+impl<C: Content> Sequence<C> {
+    /// The last needed element before a known one; O(log n) and what is not shown between.
+    pub(crate) fn needed_before(&self, dot: Dot) -> Option<Dot> {
+        let (place, within) = self.locate(self.id(dot)?)?;
+        let own = self.index.span(place);
+        if within > 0 && own.visibility().has_content() {
+            return Some(self.dot_of(own.start().plus(within - 1)));
+        }
+        let shown = self.index.before(place).chars.checked_sub(1);
+        let shown = shown.and_then(|offset| self.index.find(Unit::Chars, offset));
+        let from = shown.map_or(self.index.first(), |(place, _)| place);
+        let before = self.index.spans_between(from, place);
+        let span = before
+            .filter(|span| span.visibility().has_content())
+            .last()?;
+        Some(self.dot_of(span.start().plus(span.len() - 1)))
+    }
+
+    /// The first needed element after this one, or of all.
+    pub(crate) fn needed_after(&self, left: Option<Dot>) -> Option<Dot> {
+        let mut from = self.index.first();
+        if let Some((place, within)) = left.and_then(|left| self.locate(self.id(left)?)) {
+            let span = self.index.span(place);
+            if span.visibility().has_content() && within + 1 < span.len() {
+                return Some(self.dot_of(span.start().plus(within + 1)));
+            }
+            from = place.next();
+        }
+        let mut after = self.index.spans_between(from, self.index.last());
+        let span = after.find(|span| span.visibility().has_content())?;
+        Some(self.dot_of(span.start()))
+    }
+
+    /// How many elements of a run lie side by side, from the first on; all where they are not known.
+    pub(crate) fn side_by_side(&self, run: DotRun) -> u64 {
+        let found = self.id(run.start).and_then(|id| self.locate(id));
+        let Some((mut place, within)) = found else {
+            return run.len;
+        };
+        let span = self.index.span(place);
+        let (mut end, mut len) = (span.end(), span.len() - within);
+        while len < run.len {
+            match self.index.span_at(place.next()) {
+                Some((next, span)) if span.start() == end => {
+                    (place, end, len) = (next, span.end(), len + span.len());
+                }
+                _ => return len,
+            }
+        }
+        run.len
+    }
+
+    /// Puts elements where others stood that lay side by side, deleted or not: right before them, so that all that comes again
+    /// has the order that it had, whoever brings it back. Where they are not known, as all of this came anew or they were
+    /// dropped, beside what they were beside. What came right before goes on, if it stood there as well. Gives the first one's
+    /// dot.
+    pub(crate) fn restore_element(
+        &mut self,
+        spot: RestorePoint,
+        content: C,
+        before: &mut LastRestored,
+        change: &mut Change,
+    ) -> Dot {
+        let len = content.extent().chars as u64;
+        let is_known = self.knows(spot.dot);
+        let is_continuation = before.filter(|&(old, _)| {
+            is_known && self.knows(old) && self.next_to(self.id(old)) == self.id(spot.dot)
+        });
+        let new = if let Some((_, last)) = is_continuation {
+            self.insert_between(Some(last), None, content, change)
+        } else if is_known {
+            self.insert_before(spot.dot, content, change)
+        } else {
+            let left = spot.left.filter(|&left| self.knows(left));
+            let left = left.or_else(|| match spot.right.filter(|&right| self.knows(right)) {
+                Some(right) => self.needed_before(right),
+                None => self.dot_at(self.extent().chars.checked_sub(1)?),
+            });
+            self.insert_between(left, self.needed_after(left), content, change)
+        };
+        *before = Some((spot.dot.plus(len - 1), new.plus(len - 1)));
+        new
+    }
+}

@@ -1,0 +1,463 @@
+//! Whether runs hang together, without making a sequence of them.
+//!
+//! Whether runs are read as they were typed.
+
+use super::bulk_load::are_joined;
+use super::payload::{RunHeader, RunStructure};
+use super::run::RunLink;
+use crate::model::{Dot, DotRun, ReplicaId, Side};
+
+/// The elements of runs that come in order of dot.
+pub(crate) struct KnownElements {
+    /// The last ones, as far as they are neighbours; none before the first run.
+    open: DotRun,
+    /// All before these, neighbours as one run.
+    closed: Vec<DotRun>,
+}
+
+impl KnownElements {
+    /// With room for so many runs.
+    pub(crate) fn of(runs: usize) -> Self {
+        let start = Dot::new(ReplicaId::new(0), 0);
+        Self {
+            open: DotRun { start, len: 0 },
+            closed: Vec::with_capacity(runs),
+        }
+    }
+
+    /// Adds the next run.
+    #[inline(always)]
+    pub(crate) fn add(&mut self, run: DotRun) {
+        if self.open.start.plus(self.open.len) == run.start {
+            self.open.len += run.len;
+        } else {
+            self.close();
+            self.open = run;
+        }
+    }
+
+    #[inline(always)]
+    fn close(&mut self) {
+        if self.open.len > 0 {
+            self.closed.push(self.open);
+        }
+    }
+}
+
+/// What runs hang on.
+///
+/// A run hangs on what its replica had seen. So there is an order in which each comes after what it hangs on:
+/// each replica's own, as far as that waits for no other. Where there is one, nothing hangs on itself.
+pub(crate) struct ParentGraph {
+    /// All elements, neighbours as one run.
+    known: Vec<DotRun>,
+    /// The same as a bit for each seq; none where that takes much more than the runs.
+    bits: Vec<u64>,
+    /// Whose they are, in order.
+    owners: Vec<Owner>,
+    /// That of the run which was added last.
+    own: Owner,
+    /// What hangs on elements of others.
+    across: Vec<CrossEdge>,
+}
+
+/// A replica, its number, and where its bits are.
+#[derive(Clone, Copy)]
+struct Owner {
+    replica: ReplicaId,
+    number: usize,
+    first_word: usize,
+    words: u64,
+}
+
+/// Words of bits for each run, and for nothing; beyond that runs are searched.
+const WORDS: u64 = 8;
+
+const WORDS_FREE: u64 = 1_024;
+
+/// How often a replica may wait for another, for each time that one hangs on another's.
+const WAITS: usize = 8;
+
+/// So few runs are searched in any case; fewer in debug builds, so that small tests have both.
+const FEW: usize = if cfg!(debug_assertions) { 3 } else { 32 };
+
+impl ParentGraph {
+    /// Among these elements. O(runs).
+    pub(crate) fn of(mut known: KnownElements) -> Self {
+        let most = WORDS_FREE + WORDS * known.closed.capacity() as u64;
+        known.close();
+        let known = known.closed;
+        let (mut owners, mut all_words) = (Vec::new(), 0u64);
+        let mut rest = &known[..];
+        while let Some(first) = rest.first() {
+            let replica = first.start.replica;
+            let count = DotRun::count_of_first(rest);
+            let words = rest[count - 1].end() / 64 + 1;
+            owners.push(Owner {
+                replica,
+                number: owners.len(),
+                first_word: all_words as usize,
+                words,
+            });
+            all_words = all_words.saturating_add(words);
+            rest = &rest[count..];
+        }
+        let is_dense = known.len() > FEW && all_words <= most;
+        let bits = if is_dense {
+            bits_of(&known, &owners, all_words as usize)
+        } else {
+            Vec::new()
+        };
+        Self {
+            own: owners.first().copied().unwrap_or(Owner {
+                replica: ReplicaId::new(0),
+                number: 0,
+                first_word: 0,
+                words: 0,
+            }),
+            known,
+            bits,
+            owners,
+            across: Vec::new(),
+        }
+    }
+
+    /// Those of so many runs, which `links` gives in order of dot; `None` if one hangs on nothing.
+    pub(crate) fn among<I: Iterator<Item = RunLink>>(
+        runs: usize,
+        links: impl Fn() -> I,
+    ) -> Option<Self> {
+        let mut known = KnownElements::of(runs);
+        links().for_each(|run| known.add(run.dots));
+        let mut parent_graph = Self::of(known);
+        let hangs = |run: RunLink| {
+            run.parent
+                .is_none_or(|parent| parent_graph.add(run.dots.start, parent))
+        };
+        links().all(hangs).then_some(parent_graph)
+    }
+
+    /// Notes that the run from `start` on hangs on an element; whether that may be. In its replica it is an older one. Runs
+    /// come in order of dot.
+    #[inline(always)]
+    pub(crate) fn add(&mut self, start: Dot, parent: Dot) -> bool {
+        if start.replica == self.own.replica && parent.replica == start.replica {
+            return parent.seq < start.seq && self.knows(&self.own, parent.seq);
+        }
+        self.add_any(start, parent).is_some()
+    }
+
+    #[inline(never)]
+    fn add_any(&mut self, start: Dot, parent: Dot) -> Option<()> {
+        let owner = |replica| {
+            let number = self
+                .owners
+                .binary_search_by_key(&replica, |owner| owner.replica);
+            Some(self.owners[number.ok()?])
+        };
+        let (own, other) = (owner(start.replica)?, owner(parent.replica)?);
+        self.own = own;
+        if own.number != other.number {
+            self.across.push(CrossEdge {
+                replica: own.number,
+                seq: start.seq,
+                other: other.number,
+                on: parent.seq,
+            });
+        } else if parent.seq >= start.seq {
+            return None;
+        }
+        self.knows(&other, parent.seq).then_some(())
+    }
+
+    #[inline(always)]
+    fn knows(&self, owner: &Owner, seq: u64) -> bool {
+        if seq / 64 >= owner.words {
+            return false;
+        }
+        match self
+            .bits
+            .get(owner.first_word.wrapping_add((seq / 64) as usize))
+        {
+            Some(word) => word >> (seq % 64) & 1 == 1,
+            None => self.finds(Dot::new(owner.replica, seq)),
+        }
+    }
+
+    #[inline(never)]
+    fn finds(&self, dot: Dot) -> bool {
+        let after = self.known.partition_point(|run| run.start <= dot);
+        after > 0 && self.known[after - 1].contains(dot)
+    }
+
+    /// All elements, neighbours as one run; and whether it is known that nothing hangs on itself.
+    pub(crate) fn finish(self) -> (Vec<DotRun>, bool) {
+        let holds = is_acyclic(&self.across, self.owners.len());
+        (self.known, holds)
+    }
+}
+
+/// A bit for each seq of each owner, set for those of these runs.
+fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
+    let mut all = vec![0u64; words];
+    let (bits, mut rest) = (&mut all[..], known);
+    // First all from a run's start up to the end of that word are turned, and all from its end.
+    for owner in owners {
+        let runs;
+        (runs, rest) = rest.split_at(DotRun::count_of_first(rest));
+        let own = &mut bits[owner.first_word..];
+        for run in runs {
+            own[(run.start.seq / 64) as usize] ^= u64::MAX << (run.start.seq % 64);
+            own[(run.end() / 64) as usize] ^= u64::MAX << (run.end() % 64);
+        }
+    }
+    // Where a word ends inside of a run, all of the next are turned too.
+    let mut inside = 0;
+    for word in bits {
+        *word ^= inside;
+        inside = (*word >> 63).wrapping_neg();
+    }
+    all
+}
+
+/// That a run of a replica hangs on an element of another.
+struct CrossEdge {
+    replica: usize,
+    seq: u64,
+    other: usize,
+    on: u64,
+}
+
+/// Whether an order was found in which each run comes after what it hangs on. They are in order of dot.
+fn is_acyclic(parent_graph: &[CrossEdge], replicas: usize) -> bool {
+    if parent_graph.is_empty() {
+        return true;
+    }
+    // The next of the ties of each replica, and where they end.
+    let mut next: Vec<(usize, usize)> = vec![(0, 0); replicas];
+    let mut from = 0;
+    for of_one in parent_graph.chunk_by(|a, b| a.replica == b.replica) {
+        next[of_one[0].replica] = (from, from + of_one.len());
+        from += of_one.len();
+    }
+    // Who waits for whom, and who may go on.
+    let mut waiting: Vec<Vec<usize>> = vec![Vec::new(); replicas];
+    let mut open: Vec<usize> = (0..replicas).collect();
+    let mut left = parent_graph.len();
+    let mut waits = replicas + WAITS * parent_graph.len();
+    while let Some(replica) = open.pop() {
+        let (first, end) = next[replica];
+        let is_present = |tie: &&CrossEdge| {
+            let (at, end) = next[tie.other];
+            at == end || tie.on < parent_graph[at].seq
+        };
+        let count = parent_graph[first..end]
+            .iter()
+            .take_while(is_present)
+            .count();
+        next[replica].0 += count;
+        left -= count;
+        if let Some(tie) = parent_graph[first + count..end].first() {
+            waiting[tie.other].push(replica);
+        }
+        if count > 0 {
+            open.append(&mut waiting[replica]);
+        }
+        if waits == 0 {
+            break;
+        }
+        waits -= 1;
+    }
+    left == 0
+}
+
+impl RunStructure {
+    /// Whether each is as long as it can be, as those of a sequence are.
+    pub(crate) fn is_joined(&self) -> bool {
+        are_joined(self.heads())
+    }
+
+    /// Whether its elements are read in the order of their dots, as is what was typed from the start to the end. O(n).
+    pub(crate) fn is_linear(&self) -> bool {
+        // Mostly each goes on where the one before ended.
+        let mut end = None;
+        let mut is_continuation = |head: &RunHeader| {
+            let DotRun { start, len } = head.dots();
+            let is_next = head.side == Side::Right && head.parent() == end;
+            end = Some(start.plus(len - 1));
+            is_next
+        };
+        if self.heads().iter().all(&mut is_continuation) {
+            return true;
+        }
+        // What lies on the right edge of the tree, from the top: each of these hangs on the last element of the one before.
+        // Only there is something last.
+        let mut edge: Vec<DotRun> = Vec::new();
+        self.heads().iter().all(|head| {
+            let on = head.parent().map(|parent| {
+                let on = edge.iter().rposition(|run| run.contains(parent));
+                on.map(|on| (on, parent.seq + 1))
+            });
+            match on {
+                None => edge.clear(),
+                Some(Some((on, end))) if head.side == Side::Right => {
+                    edge.truncate(on + 1);
+                    edge[on].len = end - edge[on].start.seq;
+                }
+                Some(_) => return false,
+            }
+            edge.push(head.dots());
+            true
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::sequence::payload::{Piece, RunHeader};
+    use crate::testing::test;
+    use crate::{Chars, Minute, Side, Text};
+    use proptest::prelude::*;
+
+    /// A gap before a run, how long it is, and what it hangs on: of which replica, how far from its start.
+    type Made = (u64, u64, Option<(usize, u64)>, bool);
+
+    /// Mostly little: where there is much, bits are too many.
+    fn gap() -> impl Strategy<Value = u64> {
+        prop_oneof![40 => 0..3u64, 1 => Just(1u64 << 40)]
+    }
+
+    fn runs(of: &[Vec<Made>]) -> Vec<RunLink> {
+        let replica = |number: usize| ReplicaId::new(number as u64 + 1);
+        let mut runs = Vec::new();
+        for (number, made) in of.iter().enumerate() {
+            let mut seq = 1;
+            for &(gap, len, parent, is_left) in made {
+                let start = Dot::new(replica(number), seq + gap);
+                let parent = parent.map(|(other, at)| {
+                    let other = other % of.len();
+                    // In its own replica it mostly hangs on what is older.
+                    let seq = if other == number {
+                        start.seq.saturating_sub(at)
+                    } else {
+                        at
+                    };
+                    Dot::new(replica(other), seq.max(1))
+                });
+                let dots = DotRun { start, len };
+                let side = if is_left { Side::Left } else { Side::Right };
+                let minute = Minute::default();
+                runs.push(RunLink {
+                    dots,
+                    parent,
+                    side,
+                    minute,
+                });
+                seq = dots.end();
+            }
+        }
+        runs
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn what_hangs_together_is_a_sequence(
+            of in prop::collection::vec(
+                prop::collection::vec(
+                    (gap(), 1..4u64, prop::option::weighted(0.9, (0..3usize, 0..9u64)), any::<bool>()),
+                    1..12,
+                ),
+                1..4,
+            ),
+        ) {
+            let runs = runs(&of);
+            let found = ParentGraph::among(runs.len(), || runs.iter().copied()).map(ParentGraph::finish);
+            let heads: Vec<RunHeader> = (0..).zip(&runs).map(|(at, run)| RunHeader::new(run, at, 0)).collect();
+            let pieces: Vec<Piece> = runs.iter().map(|run| Piece::new(run.dots.len, false)).collect();
+            let built = Text::in_reading_order(&heads, &pieces, &Chars::default());
+            match found {
+                None => prop_assert!(built.is_none()),
+                Some((known, holds)) => {
+                    prop_assert!(!holds || built.is_some());
+                    // Where nobody waits for somebody who waits, an order is found.
+                    prop_assert!(holds || of.len() > 1);
+                    let count = |runs: &[DotRun]| runs.iter().map(|run| run.len).sum::<u64>();
+                    let all: Vec<DotRun> = runs.iter().map(|run| run.dots).collect();
+                    prop_assert_eq!(count(&known), count(&all));
+                    let chunked = known.windows(2).all(|pair| {
+                        pair[0].start.replica != pair[1].start.replica
+                            || pair[0].end() < pair[1].start.seq
+                    });
+                    prop_assert!(chunked);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod linear_tests {
+    use crate::sequence::bulk_load::build;
+    use crate::testing::test;
+    use crate::{Chars, Dot, Minute, PieceItem, ReplicaId, RunItem, RunItems, Side};
+    use proptest::prelude::*;
+
+    /// A gap before a run, how long it is, and on which of the elements before it it hangs, from the last one.
+    type Made = (u64, u64, prop::sample::Index, bool);
+
+    /// The runs of some replicas.
+    pub(crate) fn made() -> impl Strategy<Value = Vec<Vec<Made>>> {
+        let on = any::<prop::sample::Index>();
+        let run = (0..3u64, 1..4u64, on, prop::bool::weighted(0.1));
+        prop::collection::vec(prop::collection::vec(run, 1..5), 1..4)
+    }
+
+    pub(crate) fn runs(of: &[Vec<Made>]) -> Vec<RunItem<Chars>> {
+        let mut runs = Vec::new();
+        let mut before: Vec<Option<Dot>> = vec![None];
+        for (number, made) in (1..).zip(of) {
+            let mut free = 1;
+            for &(gap, len, on, is_left) in made {
+                let start = Dot::new(ReplicaId::new(number), free + gap);
+                // Mostly on one of the last: else hardly any would be read in order.
+                let far = on.index(before.len().min(4));
+                let parent = before[before.len() - 1 - far];
+                let is_left = is_left && parent.is_some();
+                let content = Some(Chars::from("x".repeat(len as usize)));
+                runs.push(RunItem {
+                    start,
+                    parent,
+                    side: if is_left { Side::Left } else { Side::Right },
+                    minute: Minute::default(),
+                    pieces: PieceItem { len, content }.into(),
+                });
+                before.extend((0..len).map(|i| Some(start.plus(i))));
+                free = start.seq + len;
+            }
+        }
+        runs
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn linear_is_what_is_read_in_order_of_dot(of in made()) {
+            let mut items = runs(&of);
+            if let [one] = &items[..] {
+                // Of one there is no table.
+                let start = one.start.plus(one.len());
+                items.push(RunItem { start, parent: Some(one.start), ..one.clone() });
+            }
+            let items = RunItems::from(items);
+            let table = items.many().expect("there are several");
+            let text = build(&table.frame().columns(table.content())).expect("all hang on something");
+            let read = text.shown().flat_map(|(dot, part)| (0..part.len() as u64).map(move |i| dot.plus(i)));
+            prop_assert_eq!(table.frame().is_linear(), read.is_sorted());
+        }
+    }
+}

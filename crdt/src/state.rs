@@ -1,0 +1,312 @@
+//! The containers of a document and where each dot is.
+
+mod arena;
+mod chunk_cache;
+mod chunks;
+mod container_tree;
+mod dot_index;
+mod erasures;
+mod events;
+mod export;
+pub(crate) mod fast_path;
+mod gc;
+mod hot_texts;
+mod mark_cache;
+mod merge;
+mod recent_deletes;
+mod undo_record;
+
+use crate::container::{Body, ChangeKind, Touched};
+use crate::limits::{self, Limit};
+use crate::model::{Dot, DotRun, DotSet, EditError, Key, Kind, PathSegment};
+use crate::util::ordered::BTreeSet;
+use arena::Children;
+use chunk_cache::ChunkCache;
+use container_tree::ContainerTree;
+pub(crate) use container_tree::{Ancestors, ChildCursor, Visible};
+use dot_index::DotIndex;
+use erasures::Erasures;
+pub(crate) use events::EventLog;
+pub(crate) use fast_path::{LastTextEdit, SingleOp};
+use hot_texts::HotTexts;
+use mark_cache::MarkCache;
+use recent_deletes::RecentDeletes;
+pub(crate) use undo_record::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent};
+pub(crate) use undo_record::{RemovedEntry, UndoRecord};
+
+/// The number of a container in this copy. That of one that was let go is given again: nobody holds
+/// a number beyond an edit or a merge.
+pub(crate) type ContainerId = u32;
+
+/// The top of the document: a map, whose keys are the names of the root containers.
+pub(crate) const ROOT: ContainerId = 0;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Container {
+    pub(crate) parent: ContainerId,
+    /// `None` for the top.
+    pub(crate) segment: Option<PathSegment>,
+    pub(crate) body: Body,
+    /// The containers that are named in this one, in the order of their steps.
+    children: Children,
+    /// How many dots are alive in this container, and how many of those right inside of it have something alive.
+    live: usize,
+}
+
+/// All containers of a document.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct DocState {
+    pub(crate) containers: ContainerTree,
+    pub(crate) dot_index: DotIndex,
+    pub(crate) recent_deletes: RecentDeletes,
+    erasures: Erasures,
+    /// Whether the skeletons of what was erased stay, for older changes that may hang on them.
+    keeps_tombstones: bool,
+    chunk_cache: ChunkCache,
+    pub(crate) mark_cache: MarkCache,
+    /// The texts that are ready to be written in.
+    hot_texts: HotTexts,
+    /// The last write to a text, so that its delta is made without a search.
+    pub(crate) replaced: Option<LastTextEdit>,
+    /// The undo record of the current edit, if it is recorded.
+    pub(crate) record: Option<Box<UndoRecord>>,
+}
+
+impl Container {
+    fn top() -> Self {
+        Self {
+            parent: ROOT,
+            segment: None,
+            body: Body::new(Kind::Map),
+            children: Children::default(),
+            live: 0,
+        }
+    }
+}
+
+impl DocState {
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn get(&self, id: ContainerId) -> &Container {
+        &self.containers.arena[id]
+    }
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[cfg_attr(target_arch = "wasm32", inline)]
+    pub(crate) fn body_mut(&mut self, id: ContainerId) -> &mut Body {
+        if self.containers.ready != Some(id) {
+            self.containers.ready = None;
+        }
+        if self.hot_texts.last != id
+            || !self.mark_cache.is_empty()
+            || !self.chunk_cache.is_invalidated(id)
+        {
+            self.invalidate_caches(id);
+        }
+        &mut self.containers.arena[id].body
+    }
+
+    /// Returns the most recently changed container, if it is a hydrated, non-empty text.
+    #[inline]
+    pub(crate) fn written_text(&self) -> Option<ContainerId> {
+        self.hot_texts.last_text(&self.containers.arena)
+    }
+
+    /// Lets go of what was derived from a container that is about to change.
+    #[inline(never)]
+    fn invalidate_caches(&mut self, id: ContainerId) {
+        self.chunk_cache.invalidate(id);
+        self.mark_cache.take(id);
+        if self.hot_texts.last != id {
+            self.hot_texts.switch_to(id, &mut self.containers.arena);
+        }
+    }
+
+    /// The container in which an element is, if something lives there: then all that this is in is there too.
+    #[inline]
+    fn live_container_of(&mut self, element: Dot) -> Option<ContainerId> {
+        let one = DotRun {
+            start: element,
+            len: 1,
+        };
+        let (_, id) = self.dot_index.seek(one)?;
+        self.containers.has_live_dots(id).then_some(id)
+    }
+
+    /// Removes dots from one container and notes what happened.
+    pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, events: &mut EventLog) {
+        let before = self.get(id).body.live_len();
+        self.record_deletes(id, dots);
+        let places = self.mark_cache.take(id);
+        let change = self.body_mut(id).remove(dots);
+        if let Some(places) = places {
+            self.mark_cache
+                .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
+        }
+        self.containers.note(id, change, events);
+        self.unindex(dots.runs(), Some(id));
+        self.recount(id, before, events);
+    }
+
+    /// Remembers the names of what is about to be deleted.
+    pub(crate) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
+        for (dot, what) in self.get(id).body.names_of(dots) {
+            self.containers
+                .gc_candidates
+                .extend(self.recent_deletes.note(dot, id, what));
+        }
+    }
+
+    /// Brings the live counts up to date after a container's own went from `before` to what it is.
+    /// What lives in an element or node keeps it in sight.
+    pub(crate) fn recount(&mut self, id: ContainerId, before: usize, events: &mut EventLog) {
+        let after = self.get(id).body.live_len();
+        self.count(id, (after, before), events);
+    }
+
+    /// As [`Self::recount`], where it is known how many dots came and went.
+    #[inline]
+    pub(crate) fn count(
+        &mut self,
+        id: ContainerId,
+        (came, went): (usize, usize),
+        events: &mut EventLog,
+    ) {
+        let container = &mut self.containers.arena[id];
+        let before = container.live;
+        container.live = before + came - went;
+        let lives = container.live > 0;
+        if lives != (before > 0) {
+            self.propagate_liveness(id, lives, events);
+        }
+    }
+
+    /// Notes that something lives in a container now, or nothing any more.
+    #[inline(never)]
+    fn propagate_liveness(&mut self, id: ContainerId, lives: bool, events: &mut EventLog) {
+        if !lives {
+            self.containers.gc_candidates.push(id);
+        }
+        if self.containers.defer_liveness(id, lives, events) {
+            return;
+        }
+        let Container {
+            parent,
+            ref segment,
+            ..
+        } = *self.get(id);
+        let change = match segment.as_ref().map(|segment| (&segment.key, segment)) {
+            Some((&Key::Element(element), &PathSegment { kind, .. })) => {
+                self.body_mut(parent).keep(element, kind, lives)
+            }
+            // Nothing else says that it is there: the key comes and goes with what lives in it.
+            Some((Key::Name(name), segment))
+                if !events.is_silent() && !self.containers.is_linked(parent, segment) =>
+            {
+                Some(ChangeKind::Map(Touched::one(String::from(&**name))))
+            }
+            _ => None,
+        };
+        if let Some(change) = change {
+            self.containers.note(parent, change, events);
+        }
+        if id != ROOT {
+            self.count(parent, (lives.into(), (!lives).into()), events);
+        }
+    }
+
+    /// Lets go of the elements in which nothing lives after all.
+    fn flush_deferred(&mut self, events: &mut EventLog) {
+        for id in events.deferred_empty.take().into_iter().flatten() {
+            self.propagate_liveness(id, false, events);
+        }
+    }
+
+    /// Forgets where removed dots are that name nothing any more, in one container or anywhere.
+    pub(crate) fn unindex(
+        &mut self,
+        removed: impl Iterator<Item = DotRun>,
+        only: Option<ContainerId>,
+    ) {
+        for mut rest in removed {
+            while let Some((part, home)) = self.dot_index.seek(rest) {
+                rest.len = rest.end() - part.end();
+                rest.start = part.start.plus(part.len);
+                if only.is_some_and(|id| id != home) {
+                    continue;
+                }
+                let body = &self.containers.arena[home].body;
+                if body.is_sequence() {
+                    for gone in body.forgotten_in(part) {
+                        self.dot_index.remove(gone);
+                    }
+                } else {
+                    self.dot_index.remove(part);
+                }
+            }
+        }
+    }
+
+    /// Checks what must hold between the parts.
+    #[cfg(any(test, debug_assertions))]
+    pub(crate) fn assert_invariants(&self) {
+        for (id, container) in self.containers.arena.iter().enumerate() {
+            match &container.body {
+                Body::Text(text) => text.assert_invariants(),
+                Body::List(list) => list.assert_invariants(),
+                Body::Tree(tree) => tree.assert_invariants(),
+                _ => {}
+            }
+            let children = self.containers.children(id as ContainerId);
+            let below = children.filter(|&child| self.get(child).live > 0);
+            assert!(
+                !self.containers.arena.free.contains(&(id as ContainerId))
+                    || container.segment.is_none()
+            );
+            assert_eq!(
+                container.live,
+                container.body.live_len() + below.count(),
+                "live count"
+            );
+            for run in container.body.live().runs() {
+                for (part, home) in self.dot_index.of(run) {
+                    assert_eq!(home as usize, id, "{part:?} is where it is alive");
+                }
+                let known: u64 = self
+                    .dot_index
+                    .of(run)
+                    .iter()
+                    .map(|(part, _)| part.len)
+                    .sum();
+                assert_eq!(known, run.len, "every live dot of {run:?} has a home");
+            }
+            if !container.body.is_sequence() {
+                let known = self.dot_index.count(id as ContainerId);
+                assert_eq!(
+                    known,
+                    container.body.live_len() as u64,
+                    "no dead dot has a home"
+                );
+            }
+        }
+    }
+
+    /// Whether the dot is that of an element of a sequence, or of a place of one.
+    pub(crate) fn is_element(&self, dot: Dot) -> bool {
+        self.body_of_dot(dot).is_some_and(|body| match body {
+            Body::Text(text) => text.chars.knows(dot),
+            body => body.is_sequence(),
+        })
+    }
+
+    pub(crate) fn body_of_dot(&self, dot: Dot) -> Option<&Body> {
+        let (_, id) = self.dot_index.first_of(DotRun { start: dot, len: 1 })?;
+        Some(&self.get(id).body)
+    }
+}
+
+pub(crate) fn check_key(key: &str) -> Result<(), EditError> {
+    if key.len() > limits::KEY_BYTES_MAX {
+        return Err(Limit::KeyBytes.edit_error());
+    }
+    Ok(())
+}

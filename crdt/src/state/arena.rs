@@ -1,0 +1,272 @@
+//! The containers by their numbers.
+//!
+//! The containers that are right inside of one.
+
+use std::ops::{Index, IndexMut};
+
+use super::{Container, ContainerId};
+use crate::util::ordered::BTreeSet;
+use crate::util::{plain, ChunkedVec, Position};
+
+/// Containers of a chunk: growing moves no more than these.
+const CHUNK: usize = 256;
+
+/// Containers, numbered from 0 on. In chunks, so that growing leaves little room unused.
+#[derive(Clone, Debug)]
+pub(super) struct Arena {
+    /// The first chunk, which is reached with one step less: most documents have no other.
+    first: Vec<Container>,
+    /// All before the last are full, and none is empty.
+    chunks: Vec<Vec<Container>>,
+    /// Vacant slots.
+    pub(super) free: BTreeSet<ContainerId>,
+}
+
+impl Arena {
+    pub(super) fn len(&self) -> usize {
+        self.chunks.len() * CHUNK + self.chunks.last().unwrap_or(&self.first).len()
+    }
+
+    #[inline]
+    pub(super) fn get(&self, id: ContainerId) -> Option<&Container> {
+        let id = id as usize;
+        let later = || {
+            self.chunks
+                .get(id.checked_sub(CHUNK)? / CHUNK)?
+                .get(id % CHUNK)
+        };
+        self.first.get(id).or_else(later)
+    }
+
+    /// Stores a container in the lowest vacant slot.
+    pub(super) fn insert(&mut self, container: Container) -> ContainerId {
+        if let Some(id) = self.free.pop_first() {
+            self[id] = container;
+            return id;
+        }
+        let id = self.len() as ContainerId;
+        match self.chunks.last_mut().unwrap_or(&mut self.first) {
+            last if last.len() < CHUNK => last.push(container),
+            _ => self.chunks.push(vec![container]),
+        }
+        id
+    }
+
+    /// Vacates a slot.
+    pub(super) fn remove(&mut self, id: ContainerId) {
+        self[id] = Container::top();
+        self.free.insert(id);
+    }
+
+    /// Releases the vacant slots at the end.
+    pub(super) fn trim(&mut self) {
+        while self.free.last().map(|&id| id as usize + 1) == Some(self.len()) {
+            self.free.pop_last();
+            let last = self.chunks.last_mut().unwrap_or(&mut self.first);
+            last.pop();
+            if last.is_empty() {
+                self.chunks.pop();
+            }
+        }
+    }
+
+    /// All of them, in order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Container> {
+        (0..self.len() as ContainerId).map(|id| &self[id])
+    }
+}
+
+impl Index<ContainerId> for Arena {
+    type Output = Container;
+
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    fn index(&self, id: ContainerId) -> &Container {
+        let id = id as usize;
+        match self.first.get(id) {
+            Some(early) => early,
+            None => &self.chunks[id / CHUNK - 1][id % CHUNK],
+        }
+    }
+}
+
+impl IndexMut<ContainerId> for Arena {
+    #[inline]
+    fn index_mut(&mut self, id: ContainerId) -> &mut Container {
+        let id = id as usize;
+        match self.first.get_mut(id) {
+            Some(early) => early,
+            None => &mut self.chunks[id / CHUNK - 1][id % CHUNK],
+        }
+    }
+}
+
+impl Default for Arena {
+    fn default() -> Self {
+        Self {
+            first: vec![Container::top()],
+            chunks: Vec::new(),
+            free: BTreeSet::new(),
+        }
+    }
+}
+
+/// So many take no memory of their own.
+const FEW: usize = 3;
+
+/// Containers in an order that the caller knows. A document can have a hundred thousand with one or two in each, and one list
+/// with all of these in it.
+#[derive(Clone, Debug)]
+pub(super) enum Children {
+    Few { len: u8, ids: [ContainerId; FEW] },
+    Many(Box<ManyChildren>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ManyChildren {
+    ids: ChunkedVec<ContainerId>,
+    /// Where one was named last: mostly it is the next one too. Only a guess.
+    last: Position,
+}
+
+impl Default for Children {
+    fn default() -> Self {
+        let (len, ids) = Default::default();
+        Self::Few { len, ids }
+    }
+}
+
+impl Children {
+    pub(super) fn is_empty(&self) -> bool {
+        self.get(Position::default()).is_none()
+    }
+
+    /// The one at a place.
+    #[inline]
+    pub(super) fn get(&self, place: Position) -> Option<ContainerId> {
+        match self {
+            Self::Few { len, ids } => ids[..usize::from(*len)].get(place.index()).copied(),
+            Self::Many(many) => many.ids.get(place).copied(),
+        }
+    }
+
+    /// Those from a place on.
+    pub(super) fn iter_from(&self, mut place: Position) -> impl Iterator<Item = ContainerId> + '_ {
+        plain(std::iter::from_fn(move || {
+            let id = self.get(place)?;
+            place = self.after(place);
+            Some(id)
+        }))
+    }
+
+    /// The place after that of one of them.
+    pub(super) fn after(&self, place: Position) -> Position {
+        match self {
+            Self::Few { .. } => place.after(),
+            Self::Many(many) => many.ids.at(place).after(),
+        }
+    }
+
+    /// The place of the first that is not before what is looked for; O(log n).
+    pub(super) fn seek(&self, is_before: impl Fn(ContainerId) -> bool) -> Position {
+        match self {
+            Self::Few { len, ids } => {
+                let ids = ids[..usize::from(*len)].iter();
+                Position::of(ids.take_while(|&&id| is_before(id)).count())
+            }
+            Self::Many(many) => many.ids.seek(|&id| is_before(id)),
+        }
+    }
+
+    /// Where to look first.
+    pub(super) fn likely(&self) -> Position {
+        match self {
+            Self::Few { .. } => Position::default(),
+            Self::Many(many) => many.last,
+        }
+    }
+
+    /// Notes that the one at a place was named.
+    pub(super) fn remember(&mut self, place: Position) {
+        if let Self::Many(many) = self {
+            many.last = place;
+        }
+    }
+
+    /// Puts one in at a place that [`Self::seek`] gave.
+    pub(super) fn insert(&mut self, place: Position, id: ContainerId) {
+        match self {
+            Self::Few { len, ids } if usize::from(*len) < FEW => {
+                let mut next = id;
+                for slot in &mut ids[place.index()..] {
+                    std::mem::swap(slot, &mut next);
+                }
+                *len += 1;
+            }
+            Self::Few { ids, .. } => {
+                let (ids, last) = (ChunkedVec::copied(ids), place);
+                *self = Self::Many(Box::new(ManyChildren { ids, last }));
+                self.insert(place, id);
+            }
+            Self::Many(many) => many.last = many.ids.insert(place, id),
+        }
+    }
+
+    /// Puts one in after all others.
+    pub(super) fn push(&mut self, id: ContainerId) {
+        match self {
+            Self::Few { len, .. } => {
+                let place = Position::of(usize::from(*len));
+                self.insert(place, id);
+            }
+            Self::Many(many) => many.last = many.ids.push(id),
+        }
+    }
+
+    /// Takes out the one at a place; there is one.
+    pub(super) fn remove(&mut self, place: Position) {
+        match self {
+            Self::Few { len, ids } => {
+                ids.copy_within(place.index() + 1.., place.index());
+                *len -= 1;
+            }
+            Self::Many(many) if many.ids.len() == 1 => *self = Self::default(),
+            Self::Many(many) => drop(many.ids.remove(place)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+
+    /// Puts in every number below `count` and takes each out again, in an order that jumps about.
+    fn against_a_vector(count: ContainerId) {
+        let (mut children, mut model) = (Children::default(), Vec::new());
+        for id in (0..2 * count).map(|turn| turn * 7_919 % count) {
+            let place = children.seek(|other| other < id);
+            match model.binary_search(&id) {
+                Ok(at) => {
+                    assert_eq!(children.get(place), Some(model.remove(at)));
+                    children.remove(place);
+                }
+                Err(at) => {
+                    model.insert(at, id);
+                    children.insert(place, id);
+                }
+            }
+            let all = children.iter_from(Position::default());
+            assert!(all.eq(model.iter().copied()), "{id} of {count}");
+            assert_eq!(children.is_empty(), model.is_empty());
+        }
+        assert!(matches!(children, Children::Few { len: 0, .. }));
+    }
+
+    #[test]
+    fn they_stay_in_order_as_they_become_many_and_none() {
+        for count in (1..9).chain([1_100]) {
+            against_a_vector(count);
+        }
+    }
+}

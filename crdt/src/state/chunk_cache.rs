@@ -1,0 +1,256 @@
+//! What containers were saved as, until they change.
+//!
+//! What the values of a large map were saved as, some keys a page: of a map that changed a little, little is written
+//! anew.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::ContainerId;
+use crate::codec;
+use crate::container::{Chunk, MapChunk};
+use crate::model::{Interval, Value, VersionVector};
+use crate::types::LwwMap;
+use crate::util::KeyString;
+
+/// Pages by container, as of the last time that the document was saved.
+#[derive(Default, Debug)]
+pub(super) struct ChunkCache(Mutex<CachedChunks>);
+
+#[derive(Clone, Default, Debug)]
+struct CachedChunks {
+    /// Those of texts and lists, which have one each.
+    lone: Vec<(ContainerId, Arc<Chunk>)>,
+    /// The container that was written to last, of which there is none: mostly it is the next one too.
+    written: Option<ContainerId>,
+    /// Those of maps tell by themselves what changed.
+    maps: Vec<(ContainerId, MapChunks)>,
+}
+
+impl Clone for ChunkCache {
+    fn clone(&self) -> Self {
+        Self(Mutex::new(self.with(|chunks| chunks.clone())))
+    }
+}
+
+impl ChunkCache {
+    fn with<T>(&self, call: impl FnOnce(&mut CachedChunks) -> T) -> T {
+        // Nothing here can be half done.
+        call(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn get(&self, id: ContainerId) -> Option<Arc<Chunk>> {
+        self.with(|kept| {
+            let mut chunks = kept.lone.iter();
+            let (_, chunk) = chunks.find(|(other, _)| *other == id)?;
+            Some(chunk.clone())
+        })
+    }
+
+    /// Remembers the page of a container of which none is here.
+    pub(super) fn add(&self, id: ContainerId, chunk: &Arc<Chunk>) {
+        self.with(|kept| {
+            kept.written = None;
+            kept.lone.push((id, chunk.clone()));
+        });
+    }
+
+    /// Looks at the pages of a map, which may be none, and changes them.
+    pub(super) fn of_map<T>(&self, id: ContainerId, call: impl FnOnce(&mut MapChunks) -> T) -> T {
+        self.with(|kept| {
+            let place = kept.maps.iter().position(|(other, _)| *other == id);
+            let place = place.unwrap_or_else(|| {
+                kept.maps.push((id, MapChunks::default()));
+                kept.maps.len() - 1
+            });
+            call(&mut kept.maps[place].1)
+        })
+    }
+
+    /// Forgets a container.
+    pub(super) fn release(&mut self, id: ContainerId) {
+        self.invalidate(id);
+        self.with(|kept| kept.maps.retain(|(other, _)| *other != id));
+    }
+
+    /// Whether [`Self::invalidate`] has nothing to do.
+    #[inline]
+    pub(super) fn is_invalidated(&mut self, id: ContainerId) -> bool {
+        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        kept.written == Some(id)
+    }
+
+    /// Notes that a container may be changed now.
+    pub(super) fn invalidate(&mut self, id: ContainerId) {
+        let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if kept.written != Some(id) {
+            kept.invalidate(id);
+        }
+    }
+}
+
+impl CachedChunks {
+    #[inline(never)]
+    fn invalidate(&mut self, id: ContainerId) {
+        self.lone.retain(|(other, _)| *other != id);
+        self.written = Some(id);
+    }
+}
+
+/// The most keys of a page; fewer where everything is tested, so that small maps have some.
+const KEYS_MAX: usize = if cfg!(debug_assertions) { 12 } else { 2_048 };
+
+/// The pages of a map, in the order of its keys.
+#[derive(Clone, Default, Debug)]
+pub(super) struct MapChunks {
+    /// The version that they are of.
+    version: VersionVector,
+    chunks: Vec<MapChunk>,
+}
+
+impl MapChunks {
+    /// Whether a map is large enough.
+    pub(super) fn has_some(map: &LwwMap<KeyString, Value>) -> bool {
+        map.len() > KEYS_MAX
+    }
+
+    /// Those that a map was loaded from, at this version.
+    pub(super) fn loaded(chunks: Vec<MapChunk>, version: &VersionVector) -> Self {
+        let version = version.clone();
+        Self { version, chunks }
+    }
+
+    /// Writes what changed since, and gives all pages.
+    ///
+    /// Nothing changes without a dot. So a page is as it was if nothing that is alive at its keys is new, and there is
+    /// as much as there was.
+    pub(super) fn renew(
+        &mut self,
+        map: &LwwMap<KeyString, Value>,
+        version: &VersionVector,
+    ) -> Vec<Arc<Chunk>> {
+        if self.version != *version {
+            self.write_changed(map, version);
+            self.version = version.clone();
+        }
+        self.chunks
+            .iter()
+            .map(|chunk| chunk.chunk.clone())
+            .collect()
+    }
+
+    fn write_changed(&mut self, map: &LwwMap<KeyString, Value>, version: &VersionVector) {
+        let before = std::mem::take(&mut self.chunks);
+        if before.is_empty() {
+            // To ask what is new would make the map list where its dots are.
+            return self.write(map, 0..map.len());
+        }
+        let mut is_new = vec![false; before.len()];
+        let since = Interval {
+            from: &self.version,
+            to: version,
+        };
+        for key in map.written_in(since) {
+            let after = before.partition_point(|chunk| chunk.first <= *key);
+            is_new[after.saturating_sub(1)] = true;
+        }
+        let starts = before.iter().skip(1);
+        let starts = starts.map(|chunk| map.count_before(&chunk.first));
+        let mut ends: Vec<usize> = starts.collect();
+        ends.push(map.len());
+        // What is to be written ends before the next page that stays.
+        let mut open = 0..0;
+        for ((chunk, is_new), end) in before.into_iter().zip(is_new).zip(&ends) {
+            let keys = open.end..*end;
+            let is_same = !is_new
+                && keys.len() == chunk.keys
+                && (chunk.values == chunk.keys
+                    || map.entries_in(keys.clone()).count() == chunk.values);
+            // Few keys go with their neighbours.
+            if is_same && (open.is_empty() || open.len() >= KEYS_MAX / 4) {
+                self.write(map, open);
+                self.chunks.push(chunk);
+                open = *end..*end;
+            } else {
+                open.end = *end;
+            }
+        }
+        open.end = map.len();
+        self.write(map, open);
+    }
+
+    /// Adds pages of these keys, all of about one size.
+    fn write(&mut self, map: &LwwMap<KeyString, Value>, keys: Range<usize>) {
+        let count = keys.len().div_ceil(KEYS_MAX);
+        for number in 0..count {
+            let at = |number: usize| keys.start + keys.len() * number / count;
+            let keys = at(number)..at(number + 1);
+            let entries: Vec<_> = map.entries_in(keys.clone()).collect();
+            self.chunks
+                .push(codec::write_map_chunk(keys.len(), &entries));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::{ReplicaId, Replicated};
+
+    type Values = Replicated<LwwMap<KeyString, Value>>;
+
+    const KEYS: usize = 20 * KEYS_MAX;
+
+    fn set(map: &mut Values, key: usize) {
+        map.edit(1, |map, change| {
+            map.set(format!("{key:09}").into(), Value::Int(1), change);
+        });
+    }
+
+    fn delete(map: &mut Values, key: usize) {
+        map.edit(1, |map, change| {
+            assert!(map.delete(format!("{key:09}").as_str(), change));
+        });
+    }
+
+    /// How many pages there are now, and how many of them were not there before.
+    fn renewed(chunks: &mut MapChunks, map: &Values) -> (usize, usize) {
+        let before: Vec<_> = chunks
+            .chunks
+            .iter()
+            .map(|chunk| chunk.chunk.clone())
+            .collect();
+        let now = chunks.renew(map.store(), map.version());
+        let is_new = |chunk: &&Arc<Chunk>| !before.iter().any(|other| Arc::ptr_eq(chunk, other));
+        (now.len(), now.iter().filter(is_new).count())
+    }
+
+    #[test]
+    fn only_chunks_with_a_change_are_written_anew() {
+        let mut map = Values::new(ReplicaId::new(1));
+        (0..KEYS).for_each(|key| set(&mut map, 2 * key));
+        let mut chunks = MapChunks::default();
+        assert_eq!(renewed(&mut chunks, &map), (20, 20));
+        assert_eq!(renewed(&mut chunks, &map), (20, 0));
+        set(&mut map, KEYS);
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "an old key");
+        delete(&mut map, KEYS);
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "a key less");
+        delete(&mut map, 0);
+        set(&mut map, 1);
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "one for another");
+        set(&mut map, 2 * KEYS);
+        assert_eq!(
+            renewed(&mut chunks, &map),
+            (21, 2),
+            "one too many at the end"
+        );
+        (0..KEYS / 2)
+            .filter(|key| key % KEYS != 0 && 2 * key != KEYS)
+            .for_each(|key| delete(&mut map, 2 * key));
+        let (count, new) = renewed(&mut chunks, &map);
+        assert!(count <= 12 && new <= 2, "{new} of {count}");
+        assert!(chunks.chunks.iter().all(|chunk| chunk.keys <= KEYS_MAX));
+    }
+}

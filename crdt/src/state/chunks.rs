@@ -1,0 +1,239 @@
+//! Texts, lists, and values of maps, that stand by themselves in a saved document.
+
+use std::sync::Arc;
+
+use super::chunk_cache::MapChunks;
+use super::events::EventLog;
+use super::export::Tabulated;
+use super::{Container, ContainerId, DocState};
+use crate::codec;
+use crate::codec::{ChunkBody, FullDelta, LoadedChunk};
+use crate::container::{Body, CellsView, ChangeKind, Chunk, EntriesView, LazyList, LazyText};
+use crate::container::{PayloadView, TableEntry, TextPatch, CHUNK_MIN};
+use crate::model::{DotRun, Interval, Key, MergeError, Value, VersionVector};
+use crate::replica::Delta;
+use crate::sequence::Extent;
+use crate::types::LwwMap;
+use crate::util::KeyString;
+
+/// Whether lists and values of maps are written by themselves. In a browser, where what is loaded counts more than what is
+/// computed, they are only read so.
+const WRITES_ALL: bool = !cfg!(target_arch = "wasm32");
+
+/// The table of containers, what is said of some, and the pages of others, by number.
+type SnapshotParts<'a> = (Tabulated<PayloadView<'a>>, Vec<(u32, Arc<Chunk>)>);
+
+impl DocState {
+    /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
+    /// too if `all_kinds` says so.
+    pub(crate) fn encode_chunked(&self, head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
+        let Some(((table, bodies), chunks)) = self.chunked(head.interval(), all_kinds) else {
+            return self.encode_with(head, out);
+        };
+        let rest = FullDelta {
+            head: &head,
+            table: &table,
+            bodies,
+        };
+        codec::write_chunks(out, &chunks, rest.head);
+        rest.encode_into(out);
+    }
+
+    /// All that there is, if some of it is large enough for a page. `all_kinds` says whether there may be pages of lists and maps.
+    fn chunked<'a>(&'a self, all: Interval<'a>, all_kinds: bool) -> Option<SnapshotParts<'a>> {
+        let ids = || 0..self.containers.arena.len() as ContainerId;
+        if !ids().any(|id| self.may_have_chunks(all_kinds, id)) {
+            return None;
+        }
+        let (mut found, mut chunked) = (Vec::new(), Vec::new());
+        for id in ids() {
+            let chunks = self.chunks_if_any(id, all_kinds, all);
+            if !chunks.is_empty() || self.get(id).body.payload(all).has(1) {
+                found.push(id);
+                chunked.push(chunks);
+            }
+        }
+        let (table, numbers) = self.tabulate(&found);
+        let (mut bodies, mut chunks) = (Vec::new(), Vec::new());
+        for (number, at) in numbers {
+            let payload = self.unchunked_payload(found[at], !chunked[at].is_empty(), all);
+            bodies.extend(payload.map(|payload| (number, payload)));
+            chunks.extend(chunked[at].drain(..).map(|chunk| (number, chunk)));
+        }
+        (!chunks.is_empty()).then_some(((table, bodies), chunks))
+    }
+
+    /// Whether a container may have pages, if there may be any but those of texts.
+    fn may_have_chunks(&self, all_kinds: bool, id: ContainerId) -> bool {
+        (all_kinds || matches!(self.get(id).body, Body::Text(_))) && self.has_chunks(id)
+    }
+
+    /// The pages of a container, if it has some.
+    fn chunks_if_any(
+        &self,
+        id: ContainerId,
+        all_kinds: bool,
+        all: Interval<'_>,
+    ) -> Vec<Arc<Chunk>> {
+        if self.may_have_chunks(all_kinds, id) {
+            self.chunks_of(id, all)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// What else is to be said of a container, if it has pages or none.
+    fn unchunked_payload<'a>(
+        &'a self,
+        id: ContainerId,
+        has_chunks: bool,
+        all: Interval<'a>,
+    ) -> Option<PayloadView<'a>> {
+        let payload = match &self.get(id).body {
+            body if !has_chunks => body.payload(all),
+            Body::Map(map) => PayloadView::Map {
+                values: EntriesView::Items(&[]),
+                children: EntriesView::Stored(&map.children),
+            },
+            _ => return None,
+        };
+        payload.has(1).then_some(payload)
+    }
+
+    /// Whether a container may be a large text without marks, a large list of plain values, or a map of many, in nothing but
+    /// maps: what is in a list or tree says there whether an element is shown.
+    fn has_chunks(&self, id: ContainerId) -> bool {
+        let container = self.get(id);
+        let is_large = match &container.body {
+            Body::Text(text) => {
+                text.extent().chars >= CHUNK_MIN
+                    && (text.chunk().is_some() || text.marks.is_empty())
+            }
+            Body::List(list) => {
+                WRITES_ALL
+                    && list.len() >= CHUNK_MIN
+                    && container.children.is_empty()
+                    && (list.chunk().is_some() || list.is_plain())
+            }
+            Body::Map(map) => WRITES_ALL && MapChunks::has_some(&map.values),
+            _ => false,
+        };
+        let in_maps = |container: &Container| {
+            let segment = container.segment.as_ref();
+            segment.is_none_or(|segment| matches!(segment.key, Key::Name(_)))
+        };
+        is_large && self.containers.ancestors(id).all(in_maps)
+    }
+
+    fn chunks_of(&self, id: ContainerId, all: Interval<'_>) -> Vec<Arc<Chunk>> {
+        match &self.get(id).body {
+            Body::Text(text) => {
+                let known = text.chunk().cloned();
+                let write = || codec::write_chunk(&text.chars);
+                self.chunk_of(id, known, write)
+            }
+            Body::List(list) if WRITES_ALL => {
+                let known = list.chunk().cloned();
+                let is_plain = || list.cells.contents().all(CellsView::are_values);
+                let write = || codec::write_chunk(&list.cells);
+                self.chunk_of(id, known, || is_plain().then(write).flatten())
+            }
+            Body::Map(map) if WRITES_ALL => {
+                let renew = |chunks: &mut MapChunks| chunks.renew(&map.values, all.to);
+                self.chunk_cache.of_map(id, renew)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The page that a sequence came in, that it was last written to, or that is written now.
+    fn chunk_of(
+        &self,
+        id: ContainerId,
+        known: Option<Arc<Chunk>>,
+        write: impl FnOnce() -> Option<Chunk>,
+    ) -> Vec<Arc<Chunk>> {
+        let chunk = known.or_else(|| self.chunk_cache.get(id));
+        let chunk = chunk.or_else(|| {
+            let chunk = Arc::new(write()?);
+            self.chunk_cache.add(id, &chunk);
+            Some(chunk)
+        });
+        chunk.into_iter().collect()
+    }
+
+    /// Takes in texts, lists and values of maps that nothing is here of but what they are in; `table` has their places.
+    pub(crate) fn load_chunks(
+        &mut self,
+        table: &[TableEntry],
+        chunks: Vec<LoadedChunk>,
+        version: &VersionVector,
+        events: &mut EventLog,
+    ) -> Result<(), MergeError> {
+        let mut settled = Vec::with_capacity(chunks.len());
+        for LoadedChunk { container, chunked } in chunks {
+            let mut steps = Vec::new();
+            let mut number = container;
+            while let Some(at) = number.checked_sub(1) {
+                steps.push(table[at as usize].segment.clone());
+                number = table[at as usize].parent;
+            }
+            steps.reverse();
+            let id = self.containers.ensure_path(&steps);
+            let (known, live) = match chunked {
+                ChunkBody::Text(chunk, chars, known) => {
+                    if !events.is_silent() {
+                        let patch = TextPatch {
+                            at: Extent::default(),
+                            deleted: Extent::default(),
+                            inserted: chars.as_str().to_owned(),
+                        };
+                        self.containers
+                            .note(id, ChangeKind::Text(vec![patch]), events);
+                    }
+                    let text = LazyText::loaded(chunk, chars, codec::build_chunk);
+                    let live = text.live_len();
+                    *self.body_mut(id) = Body::Text(text);
+                    (known, live)
+                }
+                ChunkBody::List(chunk, cells, known) => {
+                    let list = LazyList::loaded(chunk, cells, codec::build_chunk);
+                    let live = list.live_len();
+                    *self.body_mut(id) = Body::List(list);
+                    (known, live)
+                }
+                ChunkBody::Map(read) => {
+                    self.take_values(id, read.map, MapChunks::loaded(read.chunks, version))
+                }
+            };
+            settled.push((id, known));
+            self.count(id, (live, 0), events);
+        }
+        if settled.is_empty() {
+            return Ok(());
+        }
+        let twice = self.dot_index.insert_all(|settle| {
+            for (id, known) in &settled {
+                settle(known, *id);
+            }
+        });
+        twice.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))
+    }
+
+    /// Takes in the values of a map that has none yet; gives their dots, and how many there are.
+    fn take_values(
+        &mut self,
+        id: ContainerId,
+        values: LwwMap<KeyString, Value>,
+        kept: MapChunks,
+    ) -> (Vec<DotRun>, usize) {
+        if WRITES_ALL {
+            self.chunk_cache.of_map(id, |chunks| *chunks = kept);
+        }
+        let (runs, live) = (values.dot_runs(), values.live_len());
+        if let Body::Map(map) = self.body_mut(id) {
+            map.values = values;
+        }
+        (runs, live)
+    }
+}

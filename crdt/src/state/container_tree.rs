@@ -1,0 +1,637 @@
+//! Containers by their names: which are in which.
+//!
+//! The way from a container up to the top: whether it can be written to, and what has yet to say that it is there.
+//!
+//! What a reader sees in a map.
+
+use super::arena::{Arena, Children};
+use super::{check_key, Container, ContainerId, ROOT};
+use crate::causal::Sibling;
+use crate::container::{Body, Element, MapBody, TableEntry};
+use crate::limits::{self, Limit};
+use crate::model::Value;
+use crate::model::{Dot, DotSet, EditError, Key, KeyRef, Kind, Path, PathSegment, Timestamp};
+use crate::types::{LwwMap, MvRegister};
+use crate::util::{plain, KeyString, Position};
+
+/// Where the next container is listed, if they are asked for in order.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ChildCursor(Position);
+
+/// The hierarchy of a document's containers.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct ContainerTree {
+    pub(super) arena: Arena,
+    /// Containers to check for garbage collection when the edit or merge ends. May hold duplicates.
+    pub(super) gc_candidates: Vec<ContainerId>,
+    /// The most recently looked up root container.
+    last_root: ContainerId,
+    /// The most recently written container, while its ancestors are known to be valid.
+    pub(super) ready: Option<ContainerId>,
+}
+
+impl ContainerTree {
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn get(&self, id: ContainerId) -> &Container {
+        &self.arena[id]
+    }
+
+    pub(crate) fn map_body(&self, id: ContainerId) -> Option<&MapBody> {
+        match &self.get(id).body {
+            Body::Map(map) => Some(map),
+            _ => None,
+        }
+    }
+
+    /// How many containers one is in, the top included; O(that).
+    pub(crate) fn depth(&self, id: ContainerId) -> usize {
+        self.ancestors(id).count() - 1
+    }
+
+    pub(crate) fn find(&self, steps: &[PathSegment]) -> Option<ContainerId> {
+        steps
+            .iter()
+            .try_fold(ROOT, |id, segment| self.child(id, segment))
+    }
+
+    /// Whether something lives in a container.
+    pub(crate) fn has_live_dots(&self, id: ContainerId) -> bool {
+        self.get(id).live > 0
+    }
+
+    /// The path of a container.
+    pub(crate) fn path(&self, id: ContainerId) -> Path {
+        let mut steps: Vec<PathSegment> = self
+            .ancestors(id)
+            .filter_map(|c| c.segment.clone())
+            .collect();
+        steps.reverse();
+        Path::from_segments(steps)
+    }
+
+    /// Whether it is the container of a path.
+    pub(crate) fn is_at(&self, mut id: ContainerId, path: &Path) -> bool {
+        for segment in path.segments().iter().rev() {
+            let container = self.get(id);
+            if container.segment.as_ref() != Some(segment) {
+                return false;
+            }
+            id = container.parent;
+        }
+        id == ROOT
+    }
+
+    /// The container and what it is in, up to the top.
+    pub(crate) fn ancestors(&self, id: ContainerId) -> impl Iterator<Item = &Container> {
+        let mut next = Some(id);
+        std::iter::from_fn(move || {
+            let id = next?;
+            next = (id != ROOT).then(|| self.get(id).parent);
+            Some(self.get(id))
+        })
+    }
+
+    /// The containers inside of this one, itself included.
+    pub(crate) fn subtree(&self, id: ContainerId) -> Vec<ContainerId> {
+        let mut all = vec![id];
+        let mut next = 0;
+        while next < all.len() {
+            all.extend(self.children(all[next]));
+            next += 1;
+        }
+        all
+    }
+
+    /// Whether a container is in a map: said to be, or with something alive in it.
+    pub(crate) fn has_slot(&self, map: ContainerId, segment: &PathSegment) -> bool {
+        let lives = self
+            .child(map, segment)
+            .is_some_and(|id| self.get(id).live > 0);
+        lives || self.is_linked(map, segment)
+    }
+
+    /// The containers of every kind at a key, and all inside of them.
+    pub(crate) fn subtrees_at(&self, parent: ContainerId, key: impl Into<Key>) -> Vec<ContainerId> {
+        if !self.has_children(parent) {
+            return Vec::new();
+        }
+        let mut living = self.all_at(parent, &key.into());
+        living.retain(|&id| self.get(id).live > 0);
+        living
+    }
+
+    /// As [`Self::subtrees_at`], and those in which nothing lives.
+    pub(crate) fn all_at(&self, parent: ContainerId, key: &Key) -> Vec<ContainerId> {
+        let children = self.children_at(parent, key.borrowed());
+        children.flat_map(|(_, id)| self.subtree(id)).collect()
+    }
+
+    /// Adds a container that was never named here; the caller sees to it that it is listed.
+    fn add(&mut self, parent: ContainerId, segment: PathSegment) -> ContainerId {
+        let container = Container {
+            parent,
+            body: Body::new(segment.kind),
+            segment: Some(segment),
+            children: Children::default(),
+            live: 0,
+        };
+        let id = self.arena.insert(container);
+        self.gc_candidates.push(id);
+        id
+    }
+
+    /// The containers at a key may be of no use now.
+    pub(crate) fn queue_gc_at(&mut self, map: ContainerId, key: &str) {
+        if self.has_children(map) {
+            let mut gc_candidates = std::mem::take(&mut self.gc_candidates);
+            let at_key = self.children_at(map, KeyRef::Name(key));
+            at_key.for_each(|(_, id)| gc_candidates.push(id));
+            self.gc_candidates = gc_candidates;
+        }
+    }
+
+    /// Every dot that names something in these containers, alive or not.
+    pub(crate) fn known_in(&self, containers: &[ContainerId]) -> DotSet {
+        let mut known = DotSet::new();
+        for &id in containers {
+            known.extend(&self.get(id).body.known());
+        }
+        known
+    }
+
+    /// Whether what a container is in says that it is there.
+    pub(crate) fn is_linked(
+        &self,
+        parent: ContainerId,
+        PathSegment { key, kind }: &PathSegment,
+    ) -> bool {
+        match (key, &self.get(parent).body) {
+            (Key::Name(name), Body::Map(map)) => map.mark(name, *kind).is_some(),
+            (Key::Element(element), Body::List(list)) => list.is_alive(*element),
+            (Key::Element(node), Body::Tree(tree)) => tree.is_alive(*node),
+            _ => false,
+        }
+    }
+
+    /// How many containers from this one up are not said to be there, of those that are in a child of `outer`.
+    pub(crate) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
+        let mut count = 0;
+        loop {
+            let Container {
+                parent, segment, ..
+            } = self.get(id);
+            if *parent == outer
+                || segment
+                    .as_ref()
+                    .is_none_or(|segment| self.is_linked(*parent, segment))
+            {
+                return count;
+            }
+            (id, count) = (*parent, count + 1);
+        }
+    }
+
+    /// How many dots are alive in all containers.
+    pub(crate) fn live_len(&self) -> usize {
+        self.arena.iter().map(|c| c.body.live_len()).sum()
+    }
+
+    /// How many containers are known, those that are gone for others included.
+    pub(crate) fn container_count(&self) -> usize {
+        self.arena.len() - self.arena.free.len()
+    }
+
+    /// The container inside of this one, if it was ever named here.
+    pub(crate) fn child(&self, parent: ContainerId, segment: &PathSegment) -> Option<ContainerId> {
+        self.child_at(parent, segment.key.borrowed(), segment.kind)
+    }
+
+    /// As [`Self::child`], for whom has no step of their own.
+    pub(crate) fn child_at(
+        &self,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> Option<ContainerId> {
+        let children = &self.get(parent).children;
+        self.search_children(children, children.likely(), key, kind)
+            .1
+    }
+
+    /// As [`Self::child_at`], for whom asks for one after the other, mostly in the order in which they are listed: what is at
+    /// `next` is looked at first, which then is the place after what was found.
+    pub(crate) fn child_along(
+        &self,
+        next: &mut ChildCursor,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> Option<ContainerId> {
+        let children = &self.get(parent).children;
+        let (place, found) = self.search_children(children, next.0, key, kind);
+        next.0 = children.after(place);
+        found
+    }
+
+    /// Where among the children what has this name is, or would be, and which it is; O(1) if it is at the likely place.
+    fn search_children(
+        &self,
+        children: &Children,
+        likely: Position,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> (Position, Option<ContainerId>) {
+        let at = |place| {
+            let id = children.get(place);
+            id.filter(|&id| self.name_of(id) == (key, kind))
+        };
+        if let found @ Some(_) = at(likely) {
+            return (likely, found);
+        }
+        let place = self.place_in(children, key, kind);
+        (place, at(place))
+    }
+
+    /// The place of the first of the children whose name is not before this one.
+    fn place_in(&self, children: &Children, key: KeyRef<'_>, kind: Kind) -> Position {
+        children.seek(|id| self.name_of(id) < (key, kind))
+    }
+
+    /// The step of a container that is in another.
+    #[inline]
+    pub(super) fn segment_of(&self, id: ContainerId) -> &PathSegment {
+        let segment = self.get(id).segment.as_ref();
+        segment.expect("all but the top have one")
+    }
+
+    #[inline]
+    fn name_of(&self, id: ContainerId) -> (KeyRef<'_>, Kind) {
+        let PathSegment { key, kind } = self.segment_of(id);
+        (key.borrowed(), *kind)
+    }
+
+    /// Names the containers of a table, each after what it is in and in the order of its step there. Gives which they are, the
+    /// document itself first. O(n) where there were none.
+    pub(super) fn ensure_all(&mut self, table: &[TableEntry]) -> Vec<ContainerId> {
+        let mut ids = Vec::with_capacity(table.len() + 1);
+        ids.push(ROOT);
+        let are_first = !self.has_children(ROOT);
+        for TableEntry { parent, segment } in table {
+            let parent = ids[*parent as usize];
+            if are_first {
+                let id = self.add(parent, segment.clone());
+                self.arena[parent].children.push(id);
+                ids.push(id);
+            } else {
+                ids.push(self.ensure_child(parent, segment));
+            }
+        }
+        ids
+    }
+
+    /// The container inside of this one. Naming it does not make it exist for others.
+    pub(crate) fn ensure_child(
+        &mut self,
+        parent: ContainerId,
+        segment: &PathSegment,
+    ) -> ContainerId {
+        let found = self.recall(parent, segment.key.borrowed(), segment.kind);
+        found.unwrap_or_else(|place| self.add_child(parent, place, segment.clone()))
+    }
+
+    /// As [`Self::ensure_child`], for whom has no step of their own.
+    pub(crate) fn ensure_child_at(
+        &mut self,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> ContainerId {
+        self.recall(parent, key, kind).unwrap_or_else(|place| {
+            let key = key.into();
+            self.add_child(parent, place, PathSegment { key, kind })
+        })
+    }
+
+    /// As [`Self::ensure_child`], if it was ever named here.
+    pub(crate) fn seek_child(
+        &mut self,
+        parent: ContainerId,
+        segment: &PathSegment,
+    ) -> Option<ContainerId> {
+        self.recall(parent, segment.key.borrowed(), segment.kind)
+            .ok()
+    }
+
+    /// The container that has a name, which is looked at first the next time; or where it would be.
+    fn recall(
+        &mut self,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        kind: Kind,
+    ) -> Result<ContainerId, Position> {
+        let children = &self.get(parent).children;
+        let (place, found) = self.search_children(children, children.likely(), key, kind);
+        self.arena[parent].children.remember(place);
+        found.ok_or(place)
+    }
+
+    fn add_child(
+        &mut self,
+        parent: ContainerId,
+        place: Position,
+        segment: PathSegment,
+    ) -> ContainerId {
+        let id = self.add(parent, segment);
+        self.arena[parent].children.insert(place, id);
+        id
+    }
+
+    /// The container at the end of a path.
+    pub(crate) fn ensure_path(&mut self, steps: &[PathSegment]) -> ContainerId {
+        let Some((first, rest)) = steps.split_first() else {
+            return ROOT;
+        };
+        let root = self.last_root(|last| last == first);
+        let root = root.unwrap_or_else(|| self.ensure_root_slow(first.key.borrowed(), first.kind));
+        let inside = |id, segment| self.ensure_child(id, segment);
+        rest.iter().fold(root, inside)
+    }
+
+    /// The root container of this name.
+    #[inline]
+    pub(crate) fn ensure_root(&mut self, name: &str, kind: Kind) -> ContainerId {
+        let last = self.last_root(|segment| segment.kind == kind && segment.key.is_name(name));
+        last.unwrap_or_else(|| self.ensure_root_slow(name.into(), kind))
+    }
+
+    /// The root container that was named last, if that is its step.
+    #[inline(always)]
+    fn last_root(&self, is_it: impl FnOnce(&PathSegment) -> bool) -> Option<ContainerId> {
+        let container = self.arena.get(self.last_root)?;
+        let segment = container.segment.as_ref()?;
+        (container.parent == ROOT && is_it(segment)).then_some(self.last_root)
+    }
+
+    #[inline(never)]
+    fn ensure_root_slow(&mut self, key: KeyRef<'_>, kind: Kind) -> ContainerId {
+        self.last_root = self.ensure_child_at(ROOT, key, kind);
+        self.last_root
+    }
+
+    /// Whether a container was ever named inside of this one.
+    pub(crate) fn has_children(&self, id: ContainerId) -> bool {
+        !self.get(id).children.is_empty()
+    }
+
+    /// The containers at a key.
+    fn children_at<'a>(
+        &'a self,
+        parent: ContainerId,
+        key: KeyRef<'a>,
+    ) -> impl Iterator<Item = (Kind, ContainerId)> + 'a {
+        let children = &self.get(parent).children;
+        let from = children.iter_from(self.place_in(children, key, Kind::ALL[0]));
+        plain(from.map_while(move |id| {
+            let (its, kind) = self.name_of(id);
+            (its == key).then_some((kind, id))
+        }))
+    }
+
+    /// The containers in this one, in the order of their steps.
+    pub(super) fn children(&self, parent: ContainerId) -> impl Iterator<Item = ContainerId> + '_ {
+        self.get(parent).children.iter_from(Position::default())
+    }
+
+    /// Takes a container out of what it is in.
+    pub(super) fn remove(&mut self, id: ContainerId) {
+        let (&Container { parent, .. }, (key, kind)) = (self.get(id), self.name_of(id));
+        let children = &self.get(parent).children;
+        let place = self.place_in(children, key, kind);
+        debug_assert_eq!(children.get(place), Some(id), "every container is listed");
+        self.arena[parent].children.remove(place);
+        self.arena.remove(id);
+        self.ready = None;
+        self.gc_candidates.push(parent);
+    }
+
+    /// Whether a container can be written to, and is marked as there all the way up.
+    pub(crate) fn is_ready(&self, id: ContainerId) -> bool {
+        self.ready == Some(id)
+    }
+
+    /// Notes that a container was just written to, and marked.
+    pub(crate) fn set_ready(&mut self, id: ContainerId) {
+        self.ready = Some(id);
+    }
+
+    /// The way up from a container, as far as it is not that of the one that is [ready](Self::is_ready): who fills a block of
+    /// a page goes from one container to the next. It holds until something else is written than that container. O(depth).
+    pub(crate) fn unchecked_ancestors(&self, from: ContainerId) -> Ancestors {
+        let mut chain = self.all_ancestors(from);
+        let Some(ready) = self.ready else {
+            return chain;
+        };
+        let mut ends = [(chain.depth, from), (self.depth(ready), ready)];
+        while ends[0] != ends[1] {
+            let (depth, id) = &mut ends[usize::from(ends[0].0 < ends[1].0)];
+            (*depth, *id) = (*depth - 1, self.get(*id).parent);
+        }
+        chain.len -= ends[0].0;
+        chain
+    }
+
+    /// All the way up.
+    pub(crate) fn all_ancestors(&self, from: ContainerId) -> Ancestors {
+        let depth = self.depth(from);
+        let len = depth;
+        Ancestors { from, len, depth }
+    }
+
+    /// The steps of a way, from below, each with the container in which it is taken.
+    fn segments(
+        &self,
+        Ancestors { from, len, .. }: Ancestors,
+    ) -> impl Iterator<Item = (ContainerId, &PathSegment)> {
+        let containers = self.ancestors(from).take(len);
+        containers.filter_map(
+            |Container {
+                 parent, segment, ..
+             }| Some((*parent, segment.as_ref()?)),
+        )
+    }
+
+    /// Makes sure that the container at the start of a way can be written to.
+    pub(crate) fn check_writable(&self, chain: Ancestors) -> Result<(), EditError> {
+        if chain.depth > limits::DEPTH_MAX {
+            return Err(Limit::ContainerDepth.edit_error());
+        }
+        for (parent, PathSegment { key, kind }) in self.segments(chain) {
+            match (key, &self.get(parent).body) {
+                (Key::Name(name), Body::Map(_)) => check_key(name)?,
+                (Key::Name(_), _) => return Err(EditError::BadPath),
+                (Key::Element(dot), Body::List(list)) => match list.by_dot(*dot) {
+                    Some(Element::Child(child)) if child == *kind => {}
+                    _ => return Err(EditError::Deleted),
+                },
+                (Key::Element(_), Body::Tree(_)) if *kind != Kind::Map => {
+                    return Err(EditError::BadPath);
+                }
+                (Key::Element(node), Body::Tree(tree)) if tree.shape().has(*node) => {}
+                (Key::Element(_), _) => return Err(EditError::Deleted),
+            }
+        }
+        Ok(())
+    }
+
+    /// The steps of a way of which the map in which they are taken does not say yet that a container is there.
+    pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, PathSegment)> {
+        let mut unmarked = Vec::new();
+        for (parent, segment) in self.segments(chain) {
+            if let (Key::Name(name), Some(map)) = (&segment.key, self.map_body(parent)) {
+                if map.mark(name, segment.kind).is_none() {
+                    unmarked.push((parent, segment.clone()));
+                }
+            }
+        }
+        unmarked
+    }
+
+    /// Whether one of those is at a key that has a plain value.
+    pub(crate) fn hides_value(&self, chain: Ancestors) -> bool {
+        self.segments(chain)
+            .any(|(parent, PathSegment { key, kind })| {
+                let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) else {
+                    return false;
+                };
+                map.values.register(&**name).is_some() && map.mark(name, *kind).is_none()
+            })
+    }
+
+    /// Whether a reader finds the container: it and all that it is in are marked as there, or hold
+    /// something.
+    pub(crate) fn is_present(&self, id: ContainerId) -> bool {
+        self.ancestors(id).all(|container| {
+            let Some(PathSegment {
+                key: Key::Name(name),
+                kind,
+            }) = &container.segment
+            else {
+                return true;
+            };
+            let map = self.map_body(container.parent);
+            map.is_none_or(|map| container.live > 0 || map.mark(name, *kind).is_some())
+        })
+    }
+
+    /// Whether all elements and nodes that the container is in are known here, deleted ones too: if something is written in it, it is
+    /// shown where it was.
+    pub(crate) fn is_known(&self, id: ContainerId) -> bool {
+        self.ancestors(id).all(|container| {
+            let key = container.segment.as_ref().map(|segment| &segment.key);
+            match (key, &self.get(container.parent).body) {
+                (Some(Key::Element(dot)), Body::List(list)) => list.cells.knows(*dot),
+                (Some(Key::Element(dot)), Body::Tree(tree)) => tree.cells.knows(*dot),
+                _ => true,
+            }
+        })
+    }
+
+    /// The values of a map in which no container was ever named: then they are all that a reader sees.
+    pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<KeyString, Value>> {
+        let body = self.map_body(map)?;
+        let is_plain = !self.has_children(map) && body.children.is_empty();
+        is_plain.then_some(&body.values)
+    }
+
+    /// What a reader sees at a key: of a plain value and of the containers there, what was written last.
+    pub(crate) fn visible_at(&self, map: ContainerId, key: &str) -> Option<Visible<'_>> {
+        if let Some(values) = self.plain_values(map) {
+            return values.get(key).map(Visible::Value);
+        }
+        let body = self.map_body(map)?;
+        let value = body.values.register(key).and_then(value_in);
+        let containers = self.children_at(map, KeyRef::Name(key));
+        let containers = containers
+            .filter_map(|(kind, id)| self.container_at(kind, id, || body.mark(key, kind)));
+        let all = value.into_iter().chain(containers);
+        all.max_by_key(|&(place, _)| place).map(|(_, seen)| seen)
+    }
+
+    /// All that a reader sees in a map, in order of keys; O(n).
+    pub(crate) fn seen(&self, map: ContainerId) -> Vec<(&str, Visible<'_>)> {
+        let Some(MapBody { values, children }) = self.map_body(map) else {
+            return Vec::new();
+        };
+        let values = values.iter();
+        let values = values.filter_map(|(key, register)| Some((key.as_str(), value_in(register)?)));
+        let (mut values, mut marks) = (values.peekable(), children.iter().peekable());
+        let mut all: Vec<(&str, (Precedence, Visible<'_>))> = Vec::new();
+        for id in self.children(map) {
+            let segment = self.segment_of(id);
+            let Key::Name(name) = &segment.key else {
+                continue;
+            };
+            while let Some(value) = values.next_if(|&(key, _)| key <= &**name) {
+                all.push(value);
+            }
+            let here = (&**name, segment.kind);
+            let mut mark = None;
+            while let Some((_, register)) =
+                marks.next_if(|((key, kind), _)| (key.as_str(), *kind) <= here)
+            {
+                mark = Some(register);
+            }
+            let container = self.container_at(segment.kind, id, || mark);
+            all.extend(container.map(|container| (&**name, container)));
+        }
+        all.extend(values);
+        all.dedup_by(|next, last| {
+            let is_same = next.0 == last.0;
+            if is_same && next.1 .0 > last.1 .0 {
+                last.1 = next.1;
+            }
+            is_same
+        });
+        all.into_iter()
+            .map(|(key, (_, seen))| (key, seen))
+            .collect()
+    }
+
+    /// A container in a map, if a reader may see it: it is marked there, or something in it is alive.
+    fn container_at<'m>(
+        &self,
+        kind: Kind,
+        id: ContainerId,
+        mark: impl FnOnce() -> Option<&'m MvRegister<()>>,
+    ) -> Option<(Precedence, Visible<'_>)> {
+        let rank = mark().and_then(MvRegister::winner).map(Sibling::rank);
+        let is_present = rank.is_some() || self.get(id).live > 0;
+        is_present.then_some(((rank, Some(kind)), Visible::Container(id)))
+    }
+}
+
+/// A container and some of what it is in. All above them is known to be in order.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ancestors {
+    from: ContainerId,
+    /// How many containers are on it.
+    len: usize,
+    /// How many there are up to the top.
+    depth: usize,
+}
+
+/// What a reader sees at a key.
+#[derive(Clone, Copy)]
+pub(crate) enum Visible<'a> {
+    Value(&'a Value),
+    Container(ContainerId),
+}
+
+/// What stands at a key: the greatest is seen. A container of which only the content survived a deletion comes after all
+/// others.
+type Precedence = (Option<(Timestamp, Dot)>, Option<Kind>);
+
+fn value_in(register: &MvRegister<Value>) -> Option<(Precedence, Visible<'_>)> {
+    let winner = register.winner()?;
+    Some(((Some(winner.rank()), None), Visible::Value(&winner.value)))
+}

@@ -1,0 +1,62 @@
+//! In which container each dot is.
+
+use super::ContainerId;
+use crate::model::{Dot, DotMap, DotRun, Insert};
+
+/// The containers of runs of dots: of those alive, and of the skeletons of sequences.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct DotIndex {
+    runs: DotMap,
+}
+
+impl DotIndex {
+    /// Notes in which container these dots are.
+    #[inline]
+    pub(crate) fn insert(&mut self, id: ContainerId, runs: impl IntoIterator<Item = DotRun>) {
+        for run in runs {
+            self.runs.insert(run, id);
+        }
+    }
+
+    /// Whether nothing is anywhere.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    /// Takes a run, which lies in one entry, out of the map of homes.
+    pub(crate) fn remove(&mut self, run: DotRun) {
+        self.runs.remove(run);
+    }
+
+    /// The parts of a run that are somewhere, and where.
+    pub(crate) fn of(&self, run: DotRun) -> Vec<(DotRun, ContainerId)> {
+        self.runs.parts_in(run).collect()
+    }
+
+    /// Calls back with each of these parts.
+    pub(crate) fn each_of(&self, run: DotRun, mut each: impl FnMut(DotRun, ContainerId)) {
+        self.runs.parts_in(run).for_each(|(run, id)| each(run, id));
+    }
+
+    /// The first of these parts.
+    pub(crate) fn first_of(&self, run: DotRun) -> Option<(DotRun, ContainerId)> {
+        self.runs.first_in(run)
+    }
+
+    /// As [`Self::first_of`], and remembers where that was.
+    pub(super) fn seek(&mut self, run: DotRun) -> Option<(DotRun, ContainerId)> {
+        (run.len > 0).then(|| self.runs.seek_in(run))?
+    }
+
+    /// The same of many containers at once; gives a dot that is in more than one, if there is any.
+    pub(crate) fn insert_all(&mut self, mut runs: impl FnMut(Insert<'_>)) -> Option<Dot> {
+        self.runs.insert_all(&mut runs)
+    }
+
+    /// How many dots are said to be in a container.
+    #[cfg(any(test, debug_assertions))]
+    pub(crate) fn count(&self, id: ContainerId) -> u64 {
+        let runs = self.runs.iter().filter(|(_, home)| *home == id);
+        runs.map(|(run, _)| run.len).sum()
+    }
+}

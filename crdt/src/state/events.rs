@@ -1,0 +1,168 @@
+//! What happened to the containers, for a reader.
+
+use super::container_tree::ContainerTree;
+use super::{Container, ContainerId, ROOT};
+use crate::container::{ChangeKind, Changes, EventNode, Touched};
+use crate::model::Key;
+use crate::util::ordered::BTreeSet;
+use crate::util::ChunkedVec;
+
+/// What happened to each container since the edit or merge began.
+#[derive(Debug)]
+pub(crate) struct EventLog {
+    /// In order of their numbers; `None` if nobody will ask.
+    containers: Option<ChunkedVec<(ContainerId, Box<ChangeKind>)>>,
+    /// Containers in which nothing lives for now, whose elements are only in sight for what lived there: as a rule
+    /// something follows in place of what was removed. `None` if nothing more follows.
+    pub(super) deferred_empty: Option<BTreeSet<ContainerId>>,
+}
+
+impl Default for EventLog {
+    #[inline]
+    fn default() -> Self {
+        Self {
+            containers: Some(ChunkedVec::default()),
+            deferred_empty: None,
+        }
+    }
+}
+
+impl EventLog {
+    /// Notes nothing.
+    #[inline]
+    pub(crate) fn silent() -> Self {
+        Self {
+            containers: None,
+            deferred_empty: None,
+        }
+    }
+
+    /// Lets elements that are only in sight for what lives in them stay so until [`Tree::flush_deferred`].
+    pub(super) fn defer_empty(&mut self) {
+        self.deferred_empty = Some(BTreeSet::new());
+    }
+
+    /// Whether it notes nothing.
+    #[inline]
+    pub(crate) fn is_silent(&self) -> bool {
+        self.containers.is_none()
+    }
+
+    /// Whether nothing was noted.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.containers.as_ref().is_none_or(ChunkedVec::is_empty)
+    }
+
+    fn add(&mut self, id: ContainerId, change: ChangeKind) {
+        // What happens at the top is the coming of root containers, which are containers too.
+        let Some(containers) = self.containers.as_mut().filter(|_| id != ROOT) else {
+            return;
+        };
+        let place = containers.seek(|&(other, _)| other < id);
+        match containers.get_mut(place) {
+            Some((other, earlier)) if *other == id => earlier.extend(change),
+            _ => _ = containers.insert(place, (id, Box::new(change))),
+        }
+    }
+}
+
+impl ContainerTree {
+    /// Whether it makes no difference yet that something lives in a container now, or nothing any more.
+    pub(super) fn defer_liveness(
+        &self,
+        id: ContainerId,
+        lives: bool,
+        events: &mut EventLog,
+    ) -> bool {
+        let Some(deferred_empty) = &mut events.deferred_empty else {
+            return false;
+        };
+        if lives {
+            return deferred_empty.remove(&id);
+        }
+        let Container {
+            parent, segment, ..
+        } = self.get(id);
+        let is_kept = segment.as_ref().is_some_and(|segment| {
+            matches!(segment.key, Key::Element(_)) && !self.is_linked(*parent, segment)
+        });
+        if is_kept {
+            deferred_empty.insert(id);
+        }
+        is_kept
+    }
+
+    /// Notes that something happened to a container.
+    pub(crate) fn note(&mut self, id: ContainerId, change: ChangeKind, events: &mut EventLog) {
+        self.queue_gc_touched(id, &change);
+        events.add(id, change);
+    }
+
+    /// The containers at the keys that a change touched may be of no use now.
+    fn queue_gc_touched(&mut self, id: ContainerId, change: &ChangeKind) {
+        if let ChangeKind::Map(keys) = change {
+            for key in keys {
+                self.queue_gc_at(id, key);
+            }
+        }
+    }
+
+    /// As [`Self::report`], and what happened to one container, mostly nothing else.
+    pub(crate) fn report_with(
+        &self,
+        mut events: EventLog,
+        id: ContainerId,
+        change: ChangeKind,
+    ) -> Changes {
+        if !events.is_empty() || events.is_silent() || id == ROOT {
+            events.add(id, change);
+            return self.report(events);
+        }
+        let mut entries = Vec::with_capacity(1);
+        let (mut number, mut change) = (id, Some(Box::new(change)));
+        while let Some(segment) = self.get(number).segment.clone() {
+            let parent = self.get(number).parent;
+            entries.push(EventNode {
+                parent,
+                number,
+                segment,
+                change: change.take(),
+            });
+            number = parent;
+        }
+        Changes::new(entries)
+    }
+
+    /// What was noted, with the names of the containers: to be called before any of them is let go.
+    pub(crate) fn report(&self, events: EventLog) -> Changes {
+        let Some(containers) = events.containers else {
+            return Changes::default();
+        };
+        let has = |id: ContainerId| {
+            let place = containers.seek(|&(other, _)| other < id);
+            containers.get(place).is_some_and(|&(other, _)| other == id)
+        };
+        let mut above = Touched::default();
+        for &(id, _) in containers.iter() {
+            let mut id = self.get(id).parent;
+            while id != ROOT && !has(id) && above.insert(id) {
+                id = self.get(id).parent;
+            }
+        }
+        let mut entries = Vec::with_capacity(containers.len() + above.len());
+        let changed = containers.into_entries();
+        let changed = changed.map(|(id, change)| (id, Some(change)));
+        let all = changed.chain(above.into_iter().map(|id| (id, None)));
+        entries.extend(all.filter_map(|(number, change)| {
+            let container = self.get(number);
+            Some(EventNode {
+                parent: container.parent,
+                number,
+                segment: container.segment.clone()?,
+                change,
+            })
+        }));
+        Changes::new(entries)
+    }
+}

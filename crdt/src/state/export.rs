@@ -1,0 +1,248 @@
+//! What a delta says of the containers, and the table in which it names them.
+
+use super::{ContainerId, DocState, ROOT};
+use crate::causal::DotStore;
+use crate::codec::FullDelta;
+use crate::container::{BodyPayload, DeltaPayload, PayloadView, TableEntry};
+use crate::limits;
+use crate::model::{Dot, DotRun, Interval, Key, PathSegment};
+use crate::replica::Delta;
+use crate::util::ordered;
+use crate::util::ordered::{BTreeMap, BTreeSet};
+
+/// A table of containers, and what is said of those by number.
+pub(super) type Tabulated<T> = (Vec<TableEntry>, Vec<(u32, T)>);
+
+/// Of more than one of so many, containers are not looked for one by one; fewer in debug builds, so that small tests do both.
+const MOST: usize = if cfg!(debug_assertions) { 2 } else { 8 };
+
+impl DocState {
+    /// The table of containers, given in ascending order, and of all that these are in, in the order of their paths. With
+    /// the number that each of those given has there, and which of them it is. O(result), whatever else is in the same maps.
+    pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
+        let named = self.named(ids);
+        // Of most containers what is in each is found at once.
+        let mut firsts = Vec::new();
+        if ids.len() > self.containers.arena.len() / MOST {
+            firsts.resize(self.containers.arena.len(), 0);
+            let numbered = named.iter().enumerate().rev();
+            numbered.for_each(|(at, &(parent, _))| firsts[parent as usize] = at);
+        }
+        let others = self.containers.arena.len() - ids.len();
+        let mut table = Vec::with_capacity(named.len());
+        let mut numbers = Vec::with_capacity(ids.len());
+        // What is still to be visited, the next one last: its number in `named`, and that of its parent.
+        let mut open: Vec<(usize, u32)> = Vec::new();
+        let (mut id, mut number) = (ROOT, 0);
+        loop {
+            // No further before the place of its number than there are others.
+            let first = (id as usize).saturating_sub(others).min(ids.len());
+            let end = ids.len().min(id as usize + 1);
+            if let Ok(at) = ids[first..end].binary_search(&id) {
+                numbers.push((number, first + at));
+            }
+            if self.containers.has_children(id) {
+                let first = firsts.get(id as usize).copied();
+                let first =
+                    first.unwrap_or_else(|| named.partition_point(|&(parent, _)| parent < id));
+                let inside = named[first..]
+                    .iter()
+                    .take_while(|&&(parent, _)| parent == id);
+                let end = first + inside.count();
+                open.extend((first..end).rev().map(|child| (child, number)));
+            }
+            let Some((next, parent)) = open.pop() else {
+                return (table, numbers);
+            };
+            id = named[next].1;
+            let segment = self.containers.segment_of(id).clone();
+            table.push(TableEntry { parent, segment });
+            number = table.len() as u32;
+        }
+    }
+
+    /// These containers and all that they are in, each after that and in the order of their steps there.
+    fn named(&self, ids: &[ContainerId]) -> Vec<(ContainerId, ContainerId)> {
+        // Of most it is quicker to pass over the others than to sort them.
+        if ids.len() > self.containers.arena.len() / MOST {
+            let mut is_known = vec![false; self.containers.arena.len()];
+            for &(mut id) in ids {
+                while id != ROOT && !std::mem::replace(&mut is_known[id as usize], true) {
+                    id = self.get(id).parent;
+                }
+            }
+            let mut named = Vec::new();
+            for parent in 0..self.containers.arena.len() as ContainerId {
+                let known = self
+                    .containers
+                    .children(parent)
+                    .filter(|&id| is_known[id as usize]);
+                known.for_each(|id| named.push((parent, id)));
+            }
+            return named;
+        }
+        let mut named: Vec<(ContainerId, &PathSegment, ContainerId)> = Vec::new();
+        let mut known = BTreeSet::new();
+        for &(mut id) in ids {
+            while let Some(segment) = self.get(id).segment.as_ref().filter(|_| known.insert(id)) {
+                named.push((self.get(id).parent, segment, id));
+                id = self.get(id).parent;
+            }
+        }
+        ordered::sort(&mut named);
+        let named = named.into_iter().map(|(parent, _, id)| (parent, id));
+        named.collect()
+    }
+
+    /// Appends the bytes of the delta that has this head.
+    pub(crate) fn encode_with(&self, mut head: Delta, out: &mut Vec<u8>) {
+        head.items.erasures = self.erased(head.interval());
+        if !self.encode_in_place(&head, out) {
+            head.items = self.collect(head.interval());
+            head.encode_into(out);
+        }
+    }
+
+    /// The same from where what it says lies; only of containers that have older things too there is a copy. Does nothing
+    /// and says so if it may be a step, which is soon copied.
+    fn encode_in_place(&self, head: &Delta, out: &mut Vec<u8>) -> bool {
+        let interval = head.interval();
+        let mut ids = self.containers_in(interval);
+        let is_all = interval.from.is_empty();
+        if ids.len() < 2 && !is_all {
+            return false;
+        }
+        // A step makes containers on one way down, and says one thing of each.
+        let mut is_full_delta = ids.len() > limits::DEPTH_MAX;
+        let mut copies: Vec<(ContainerId, BodyPayload)> = Vec::new();
+        ids.retain(|&id| {
+            let body = &self.get(id).body;
+            let copy = (!is_all && !body.is_in(interval)).then(|| body.collect(interval));
+            let payload = copy
+                .as_ref()
+                .map_or_else(|| body.payload(interval), PayloadView::from);
+            is_full_delta = is_full_delta || payload.has(2);
+            let is_present = payload.has(1);
+            copies.extend(copy.filter(|_| is_present).map(|copy| (id, copy)));
+            is_present
+        });
+        if is_full_delta {
+            let (table, numbers) = self.tabulate(&ids);
+            let payload = |id| match copies.binary_search_by_key(&id, |&(id, _)| id) {
+                Ok(at) => PayloadView::from(&copies[at].1),
+                Err(_) => self.get(id).body.payload(interval),
+            };
+            let numbers = numbers.into_iter();
+            let bodies = numbers.map(|(number, at)| (number, payload(ids[at])));
+            let full = FullDelta {
+                head,
+                table: &table,
+                bodies: bodies.collect(),
+            };
+            full.encode_into(out);
+        }
+        is_full_delta
+    }
+
+    pub(super) fn tabulate_one(&self, mut id: ContainerId, items: BodyPayload) -> DeltaPayload {
+        let depth = self.containers.depth(id) as u32;
+        let mut table = Vec::with_capacity(depth as usize);
+        while let Some(segment) = self.get(id).segment.clone() {
+            let parent = depth - 1 - table.len() as u32;
+            table.push(TableEntry { parent, segment });
+            id = self.get(id).parent;
+        }
+        table.reverse();
+        DeltaPayload {
+            table,
+            bodies: vec![(depth, items)],
+            erasures: Vec::new(),
+        }
+    }
+
+    pub(crate) fn erased(&self, all: Interval<'_>) -> Vec<(Dot, Vec<DotRun>)> {
+        self.erasures.collect(all)
+    }
+
+    /// As [`DotStore::collect`], with all that the elements `anchors` hang on, themselves included.
+    pub(crate) fn collect_with(&self, interval: Interval<'_>, anchors: &[Dot]) -> DeltaPayload {
+        let dot_index = self.containers_in(interval);
+        if let ([id], true) = (&dot_index[..], anchors.is_empty()) {
+            let found = self.get(*id).body.collect(interval);
+            let found = Some(found).filter(|found| !found.is_empty());
+            let items = found.map(|found| self.tabulate_one(*id, found));
+            let mut items = items.unwrap_or_default();
+            items.erasures = self.erasures.collect(interval);
+            items.omit_path();
+            return items;
+        }
+        let dot_index = dot_index.into_iter();
+        let found = dot_index.map(|id| (id, self.get(id).body.collect(interval)));
+        let mut found: Vec<_> = found.collect();
+        let mut by_container: BTreeMap<ContainerId, Vec<Dot>> = BTreeMap::new();
+        for &dot in anchors {
+            let one = DotRun { start: dot, len: 1 };
+            for (_, mut id) in self.dot_index.of(one) {
+                by_container.entry(id).or_default().push(dot);
+                // Who lacks it may lack what its container is in as well, and asks for one of both at a time.
+                while let Some(PathSegment { key, .. }) = &self.get(id).segment {
+                    id = self.get(id).parent;
+                    if let Key::Element(element) = key {
+                        by_container.entry(id).or_default().push(*element);
+                    }
+                }
+            }
+        }
+        for (id, dots) in by_container {
+            let body = &self.get(id).body;
+            let at = found.binary_search_by_key(&id, |&(id, _)| id);
+            let at = at.unwrap_or_else(|at| {
+                found.insert(at, (id, BodyPayload::none(body.kind())));
+                at
+            });
+            found[at].1.add_tombstones(body, &dots, interval.from);
+        }
+        found.retain(|(_, items)| !items.is_empty());
+        let (ids, found): (Vec<ContainerId>, Vec<BodyPayload>) = found.into_iter().unzip();
+        let (table, numbers) = self.tabulate(&ids);
+        let mut found: Vec<Option<BodyPayload>> = found.into_iter().map(Some).collect();
+        let bodies = numbers.into_iter();
+        let bodies = bodies.filter_map(|(number, at)| Some((number, found[at].take()?)));
+        let mut items = DeltaPayload {
+            table,
+            bodies: bodies.collect(),
+            erasures: self.erasures.collect(interval),
+        };
+        items.omit_path();
+        items
+    }
+
+    /// In ascending order.
+    pub(crate) fn containers_in(&self, interval: Interval<'_>) -> Vec<ContainerId> {
+        let mut found = Vec::new();
+        for (replica, first, last) in interval.spans() {
+            let run = DotRun {
+                start: Dot::new(replica, first),
+                len: last - first + 1,
+            };
+            self.dot_index.each_of(run, |_, id| {
+                if found.last() != Some(&id) {
+                    found.push(id);
+                }
+            });
+        }
+        // Of most it is quicker to pass over the others than to sort them.
+        if found.len() > self.containers.arena.len() / MOST {
+            let mut is_present = vec![false; self.containers.arena.len()];
+            for id in found.drain(..) {
+                is_present[id as usize] = true;
+            }
+            let there = (0..).zip(is_present).filter(|&(_, is_present)| is_present);
+            found.extend(there.map(|(id, _)| id));
+            return found;
+        }
+        ordered::sort(&mut found);
+        found.dedup();
+        found
+    }
+}

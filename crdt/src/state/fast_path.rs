@@ -1,0 +1,415 @@
+//! The fast_path types.
+
+use super::events::EventLog;
+use super::{Container, ContainerId, DocState, ROOT};
+use crate::bytes::Writer;
+use crate::causal::{Change, Sibling};
+use crate::codec::{CompactOp, CreatedContainers, Keystroke, OpContent};
+use crate::container::{Body, ChangeKind, Changes, TableEntry, TextPatch, Touched};
+use crate::limits;
+use crate::model::{Dot, DotRun, Key, PathSegment, Timestamp};
+use crate::replica::Delta;
+use crate::sequence::{content, Extent, NewRun, Splice};
+use crate::util::ordered::BTreeSet;
+use crate::util::KeyString;
+
+impl DocState {
+    /// Writes the way to a container, from the top; `None` if somebody else's element is on it. Gives its place on it.
+    pub(crate) fn write_path(
+        &self,
+        id: ContainerId,
+        is_last: bool,
+        op: &CompactOp<'_>,
+        out: &mut Writer,
+    ) -> Option<usize> {
+        let container = self.get(id);
+        let step = container.segment.as_ref();
+        let step = step.filter(|PathSegment { key, .. }| match key {
+            Key::Name(_) => true,
+            Key::Element(dot) => op.can_name(*dot),
+        })?;
+        let at = match container.parent {
+            ROOT => 0,
+            parent => self.write_path(parent, false, op, out)? + 1,
+        };
+        op.write_place(step, at, is_last, out);
+        Some(at)
+    }
+
+    /// The containers from this one up that these dots mark as there, the innermost first; `None` if they do
+    /// anything else.
+    pub(crate) fn marked(
+        &self,
+        mut id: ContainerId,
+        mut dots: DotRun,
+    ) -> Option<CreatedContainers> {
+        let mut made = CreatedContainers::default();
+        if dots.len == 0 {
+            return Some(made);
+        }
+        let mut at = self.containers.depth(id);
+        while id != ROOT && dots.len > 0 {
+            at -= 1;
+            let Container {
+                parent, segment, ..
+            } = self.get(id);
+            let (step, map) = (segment.as_ref()?, self.containers.map_body(*parent));
+            if let Some(((name, kind), mark)) = map.and_then(|map| map.children.written(dots.start))
+            {
+                if *kind != step.kind || !step.key.is_name(name) {
+                    return None;
+                }
+                made.add(at, &step.key, mark.stamp)?;
+                dots = DotRun {
+                    start: dots.start.plus(1),
+                    len: dots.len - 1,
+                };
+            }
+            id = *parent;
+        }
+        (dots.len == 0).then_some(made)
+    }
+
+    /// Does what a keystroke says, if all of it is in one text; gives which, and what it did. Else `None`,
+    /// with nothing done.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub(crate) fn apply_keystroke(
+        &mut self,
+        keystroke: &Keystroke<'_, '_>,
+        events: &mut EventLog,
+    ) -> Option<(ContainerId, Splice)> {
+        let new = keystroke.new.as_ref();
+        // Mostly it is where the last one was, and a text takes nothing that is of another.
+        let mut guess = self.written_text();
+        let (id, splice) = loop {
+            let id = guess.or_else(|| self.keystroke_container(keystroke))?;
+            let splice = if self.mark_cache.contains(id) {
+                self.apply_with_marks(id, keystroke)
+            } else if let Body::Text(text) = self.body_mut(id) {
+                text.chars.try_apply(keystroke.removed, new)
+            } else {
+                return None;
+            };
+            if let Some(splice) = splice {
+                break (id, splice);
+            }
+            guess.take()?;
+        };
+        let made = new.map(|typed| typed.link.dots);
+        self.dot_index.insert(id, made);
+        let came = made.map_or(0, |run| run.len as usize);
+        let went = splice.gone.map_or(0, |(_, gone)| gone.chars);
+        self.count(id, (came, went), events);
+        Some((id, splice))
+    }
+
+    /// Does it in a text of which it is remembered where its marks are.
+    #[inline(never)]
+    fn apply_with_marks(
+        &mut self,
+        id: ContainerId,
+        keystroke: &Keystroke<'_, '_>,
+    ) -> Option<Splice> {
+        let (places, new) = (self.mark_cache.take(id)?, keystroke.new.as_ref());
+        let Body::Text(text) = self.body_mut(id) else {
+            return None;
+        };
+        let splice = text.chars.try_apply(keystroke.removed, new);
+        let typed = new.map_or("", |typed| typed.content);
+        let patches = splice.as_ref().map(|splice| text_patches(splice, typed));
+        let change = ChangeKind::Text(patches.unwrap_or_default());
+        self.mark_cache
+            .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
+        splice
+    }
+
+    /// The one container that a keystroke is of.
+    #[inline(never)]
+    fn keystroke_container(&mut self, keystroke: &Keystroke<'_, '_>) -> Option<ContainerId> {
+        let named = match &keystroke.new {
+            Some(typed) => Some(self.live_container_of(typed.link.parent?)?),
+            None => None,
+        };
+        self.common_container(keystroke.removed, named)
+    }
+
+    /// Does what a keystroke says, if all of it is in one container; gives what a reader sees of it, if that is noted. Else
+    /// `None`, with nothing done.
+    pub(crate) fn apply_op(&mut self, op: &SingleOp<'_>, mut events: EventLog) -> Option<Changes> {
+        let &SingleOp {
+            removed,
+            new,
+            path,
+            made,
+        } = op;
+        let named = match (new, path) {
+            (OpContent::Nothing, _) => None,
+            (_, []) => Some(self.live_container_of(new.origin()?)?),
+            _ => Some(self.resolve_path(path)?),
+        };
+        let id = self.common_container(removed, named)?;
+        if made.len() > 0 && !self.has_room_for_links(id) {
+            return None;
+        }
+        let before = self.get(id).body.live_len();
+        let places = self.mark_cache.take(id);
+        let change = self
+            .body_mut(id)
+            .try_apply(removed, new, !events.is_silent())?;
+        if let Some(places) = places {
+            self.mark_cache
+                .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
+        }
+        if let OpContent::Value(key, _) = new {
+            self.containers.queue_gc_at(id, key);
+        }
+        if !self.get(id).body.is_sequence() {
+            for &run in removed {
+                self.dot_index.remove(run);
+            }
+        }
+        let run = new.run();
+        self.dot_index.insert(id, run);
+        self.recount(id, before, &mut events);
+        if let Some(DotRun { start, len }) = run {
+            self.link_created(id, made, path.len(), start.plus(len), &mut events);
+        }
+        let changes = self.containers.report_with(events, id, change);
+        self.sweep();
+        Some(changes)
+    }
+
+    /// The one container in which all lies that is removed, and that is named if one is.
+    fn common_container(
+        &mut self,
+        removed: &[DotRun],
+        named: Option<ContainerId>,
+    ) -> Option<ContainerId> {
+        removed.iter().try_fold(named, |named, &run| {
+            let (part, home) = self.dot_index.seek(run)?;
+            let is_all = part == run && named.is_none_or(|named| named == home);
+            is_all.then_some(Some(home))
+        })?
+    }
+
+    /// Whether another copy can say too that this container, and what it is in, is there.
+    fn has_room_for_links(&self, mut id: ContainerId) -> bool {
+        while let (
+            parent,
+            Some(PathSegment {
+                key: Key::Name(name),
+                kind,
+            }),
+        ) = (self.get(id).parent, &self.get(id).segment)
+        {
+            let map = self.containers.map_body(parent);
+            let marks = map.and_then(|map| map.mark(name, *kind));
+            if marks.is_some_and(|marks| marks.siblings().len() >= limits::SIBLINGS_MAX) {
+                return false;
+            }
+            id = parent;
+        }
+        true
+    }
+
+    /// Takes in the marks of those that are made of the containers from this one up, of which there are `depth`;
+    /// the first mark has the dot `dot`.
+    fn link_created(
+        &mut self,
+        mut id: ContainerId,
+        made: CreatedContainers,
+        depth: usize,
+        mut dot: Dot,
+        events: &mut EventLog,
+    ) {
+        let Some(stamp) = made.stamp() else { return };
+        for at in (0..depth).rev() {
+            let parent = self.get(id).parent;
+            let inside = std::mem::replace(&mut id, parent);
+            let key = match &self.get(inside).segment {
+                Some(PathSegment {
+                    key: Key::Name(name),
+                    kind,
+                }) if made.has(at) => (KeyString::from(&**name), *kind),
+                _ => continue,
+            };
+            let before = self.get(id).body.live_len();
+            let Body::Map(map) = self.body_mut(id) else {
+                unreachable!("only maps have names for containers")
+            };
+            let touched = Touched::one(String::from(&key.0));
+            let value = ();
+            let taken =
+                map.children
+                    .try_apply(None, &key, &Sibling { dot, stamp, value }, Clone::clone);
+            debug_assert!(taken.is_some(), "there was room");
+            self.containers.note(id, ChangeKind::Map(touched), events);
+            self.dot_index.insert(id, [DotRun { start: dot, len: 1 }]);
+            self.recount(id, before, events);
+            dot = dot.plus(1);
+        }
+    }
+
+    /// The container at the end of a path, if it is known and all that it is in is there.
+    fn resolve_path(&mut self, path: &[TableEntry]) -> Option<ContainerId> {
+        let (mut id, mut in_element) = (ROOT, false);
+        for (above, TableEntry { parent, segment }) in (0..).zip(path) {
+            if *parent != above {
+                return None;
+            }
+            in_element |= matches!(segment.key, Key::Element(_));
+            id = self.containers.seek_child(id, segment)?;
+        }
+        // What lives in an element keeps that.
+        (!in_element || self.containers.has_live_dots(id)).then_some(id)
+    }
+}
+
+/// The dots that one replacement in a text took.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LastTextEdit {
+    /// Those of the new characters, which may be none.
+    pub(crate) made: DotRun,
+    /// Whether the next one deleted some, and made nothing.
+    pub(crate) has_deleted: bool,
+    /// The letter and when it was typed, if it was one byte that was typed on: then its delta takes no look at the text.
+    pub(crate) letter: Option<(u8, Timestamp)>,
+}
+
+impl LastTextEdit {
+    /// The one that an edit wrote after the change with this seq.
+    #[inline(always)]
+    pub(crate) fn since(seq: u64, change: &Change, deleted: Extent) -> Self {
+        let has_deleted = deleted.chars > 0;
+        let made = DotRun {
+            start: Dot::new(change.replica(), seq + 1),
+            len: change.last() - seq - u64::from(has_deleted),
+        };
+        Self {
+            made,
+            has_deleted,
+            letter: None,
+        }
+    }
+
+    /// The same of a text that went on where the last one was typed.
+    #[inline(always)]
+    pub(crate) fn appended(seq: u64, change: &Change, text: &str) -> Self {
+        let letter = match *text.as_bytes() {
+            [letter] => Some((letter, change.stamp())),
+            _ => None,
+        };
+        Self {
+            letter,
+            ..Self::since(seq, change, Extent::default())
+        }
+    }
+}
+
+/// What a keystroke does.
+pub(crate) struct SingleOp<'a> {
+    pub(crate) removed: &'a [DotRun],
+    pub(crate) new: OpContent<'a>,
+    /// The way to the container; none where that is plain from what it hangs on, or nothing is new.
+    pub(crate) path: &'a [TableEntry],
+    /// The containers on that way that are made.
+    pub(crate) made: CreatedContainers,
+}
+
+impl<'a> SingleOp<'a> {
+    /// The keystroke that a delta of the next changes of one replica is, if it is one.
+    pub(crate) fn of(delta: &'a Delta) -> Option<Self> {
+        if !delta.complete || !delta.items.erasures.is_empty() || delta.removals.len() > 1 {
+            return None;
+        }
+        let removed = match delta.removals.values().next() {
+            Some(removal) => &removal.runs[..],
+            None => &[],
+        };
+        let path = &delta.items.table[..];
+        let (new, made) = match &delta.items.bodies[..] {
+            [] => (OpContent::Nothing, CreatedContainers::default()),
+            [marks @ .., (number, items)] if *number as usize == path.len() => {
+                let new = OpContent::of(items)?;
+                let DotRun { start, len } = new.run()?;
+                if delta.from.get(start.replica) + 1 != start.seq {
+                    return None;
+                }
+                (new, CreatedContainers::of(marks, path, start.plus(len))?)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            removed,
+            new,
+            path,
+            made,
+        })
+    }
+}
+
+impl Body {
+    /// Removes runs and takes in what is new; what a reader sees of it, if that is told. `None`, with nothing done, where
+    /// that is not as simple.
+    fn try_apply(
+        &mut self,
+        removed: &[DotRun],
+        new: OpContent<'_>,
+        emits_events: bool,
+    ) -> Option<ChangeKind> {
+        let one = match removed {
+            [run] if run.len == 1 => Some(run.start),
+            _ => None,
+        };
+        if !removed.is_empty() && one.is_none() && !self.is_sequence() {
+            return None;
+        }
+        Some(match (self, new) {
+            (Self::Text(text), OpContent::Nothing) => {
+                let splice = text.chars.try_apply(removed, None)?;
+                ChangeKind::Text(text_patches(&splice, ""))
+            }
+            (Self::Text(text), OpContent::Text(link, content)) => {
+                let extent = content::extent(content);
+                let typed = NewRun {
+                    link,
+                    content,
+                    extent,
+                };
+                let splice = text.chars.try_apply(removed, Some(&typed))?;
+                ChangeKind::Text(text_patches(&splice, content))
+            }
+            (Self::List(list), OpContent::List(link, cells)) if removed.is_empty() => {
+                ChangeKind::List(vec![list.try_apply(link, cells)?])
+            }
+            (Self::Map(map), OpContent::Value(key, value)) => {
+                map.values.try_apply(one, key, value, KeyString::from)?;
+                let touched = emits_events.then(|| Touched::one(key.to_owned()));
+                ChangeKind::Map(touched.unwrap_or_default())
+            }
+            (Self::Set(set), OpContent::Element(element, added)) => {
+                set.try_apply(one, element, added)?;
+                ChangeKind::Set
+            }
+            (Self::Counter(counter), OpContent::Tally(tally)) => {
+                counter.try_apply(one, tally)?;
+                ChangeKind::Counter
+            }
+            _ => return None,
+        })
+    }
+}
+
+pub(crate) fn text_patches(splice: &Splice, typed: &str) -> Vec<TextPatch> {
+    let gone = splice.gone.map(|(at, deleted)| TextPatch {
+        at,
+        deleted,
+        inserted: String::new(),
+    });
+    let came = splice.came.map(|at| TextPatch {
+        at,
+        deleted: Extent::default(),
+        inserted: typed.to_owned(),
+    });
+    gone.into_iter().chain(came).collect()
+}

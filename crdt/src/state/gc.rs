@@ -1,0 +1,124 @@
+//! Letting go of containers that are of no use, and of the skeletons of what was erased; and what
+//! comes back of them.
+
+use super::{Container, ContainerId, DocState};
+use crate::model::{Dot, DotRun, DotSet, Key};
+use crate::util::ordered::BTreeSet;
+
+/// For so many containers that may be of no use the room is kept from one edit to the next.
+const CANDIDATES_KEPT: usize = 16;
+
+impl DocState {
+    /// Notes that dots were erased by the change `by`. What is alive of them was removed before.
+    pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
+        self.recent_deletes
+            .clear(&mut self.containers.gc_candidates);
+        self.queue_gc_of(&runs);
+        self.erasures.insert(by, runs);
+    }
+
+    /// Whether anything was ever erased.
+    pub(crate) fn has_erasures(&self) -> bool {
+        !self.erasures.is_empty()
+    }
+
+    /// All that was erased.
+    pub(crate) fn erased_dots(&self) -> &DotSet {
+        self.erasures.dots()
+    }
+
+    /// What the changes from this one on erased, of the same replica.
+    pub(crate) fn erased_after(&self, first: Dot) -> Vec<(Dot, Vec<DotRun>)> {
+        self.erasures.after(first)
+    }
+
+    /// Keeps the skeletons of what is erased, or lets go of them.
+    pub(crate) fn keep_tombstones(&mut self, keep: bool) {
+        self.keeps_tombstones = keep;
+        let erased: Vec<DotRun> = self.erasures.dots().runs().collect();
+        self.queue_gc_of(&erased);
+        self.sweep();
+    }
+
+    /// The containers of these dots may be of no use now.
+    pub(super) fn queue_gc_of(&mut self, runs: &[DotRun]) {
+        for &run in runs {
+            self.dot_index.each_of(run, |_, id| {
+                if self.containers.gc_candidates.last() != Some(&id) {
+                    self.containers.gc_candidates.push(id);
+                }
+            });
+        }
+    }
+
+    /// Those of the dots that are alive.
+    pub(crate) fn living_of(&self, dots: &DotSet) -> DotSet {
+        let dot_index = dots.runs().flat_map(|run| self.dot_index.of(run));
+        let dot_index: BTreeSet<ContainerId> = dot_index.map(|(_, id)| id).collect();
+        let mut living = self.erasures.dots_of_records();
+        for id in dot_index {
+            living.extend(&self.get(id).body.live());
+        }
+        living
+    }
+
+    /// Lets go of the containers that became of no use since the last time. To be called when nobody
+    /// holds the number of a container.
+    #[inline]
+    pub(crate) fn sweep(&mut self) {
+        if !self.containers.gc_candidates.is_empty() {
+            self.sweep_candidates();
+        }
+    }
+
+    fn sweep_candidates(&mut self) {
+        while let Some(id) = self.containers.gc_candidates.pop() {
+            if !self.is_needed(id) {
+                self.release(id);
+            }
+        }
+        self.containers.gc_candidates.shrink_to(CANDIDATES_KEPT);
+        self.containers.arena.trim();
+    }
+
+    /// Whether a container must be kept: as something lives in it, as it is said to be there, or as
+    /// others may still hang something on what was deleted in it.
+    fn is_needed(&self, id: ContainerId) -> bool {
+        let Some(Container {
+            segment: Some(segment),
+            ..
+        }) = self.containers.arena.get(id)
+        else {
+            return true;
+        };
+        let container = self.get(id);
+        if container.live > 0 || !container.children.is_empty() {
+            return true;
+        }
+        let held = self.containers.is_linked(container.parent, segment);
+        // That of an element need not be there while it is empty, but for the news of what was in it.
+        if held && (matches!(segment.key, Key::Name(_)) || self.recent_deletes.any_in(id).is_some())
+        {
+            return true;
+        }
+        if container.body.is_bare() {
+            return false;
+        }
+        let erased = self.erasures.dots();
+        held || self.keeps_tombstones || erased.is_empty() || !container.body.known().meets(erased)
+    }
+
+    fn release(&mut self, id: ContainerId) {
+        for run in self.get(id).body.known().runs() {
+            for (part, home) in self.dot_index.of(run) {
+                if home == id {
+                    self.dot_index.remove(part);
+                }
+            }
+        }
+        self.containers.remove(id);
+        self.chunk_cache.release(id);
+        self.mark_cache.take(id);
+        self.recent_deletes.forget(id);
+    }
+}

@@ -1,0 +1,52 @@
+//! The texts that were written in last. A document can have thousands of short ones, and most are written once and then read:
+//! these take a third of the memory when they are put away.
+
+use super::arena::Arena;
+use super::{ContainerId, ROOT};
+use crate::container::{Body, LazyText};
+
+/// How many texts stay ready to be written in; few in debug builds, so that small tests put some away.
+const READY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
+
+#[derive(Clone, Debug)]
+pub(super) struct HotTexts {
+    /// The container that was changed last.
+    pub(super) last: ContainerId,
+    /// Those before it that are texts, each at the place that its number leads to: who comes there next takes it.
+    texts: [ContainerId; READY],
+}
+
+impl Default for HotTexts {
+    fn default() -> Self {
+        Self {
+            last: ROOT,
+            texts: [ROOT; READY],
+        }
+    }
+}
+
+impl HotTexts {
+    /// The container that was changed last, if it is a text in which something lives and that is ready to be written in.
+    #[inline]
+    pub(super) fn last_text(&self, arena: &Arena) -> Option<ContainerId> {
+        let last = arena.get(self.last)?;
+        let is_text = matches!(last.body, Body::Text(LazyText::Built(_)));
+        (is_text && last.live > 0).then_some(self.last)
+    }
+
+    /// Notes that another container is changed now.
+    #[inline(never)]
+    pub(super) fn switch_to(&mut self, id: ContainerId, arena: &mut Arena) {
+        let left = std::mem::replace(&mut self.last, id);
+        if !matches!(arena.get(left), Some(of) if matches!(of.body, Body::Text(_))) {
+            return;
+        }
+        let place = &mut self.texts[left as usize % READY];
+        let before = std::mem::replace(place, left);
+        if before != left && before != id && (before as usize) < arena.len() {
+            if let Body::Text(text) = &mut arena[before].body {
+                text.freeze();
+            }
+        }
+    }
+}

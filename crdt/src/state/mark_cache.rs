@@ -1,0 +1,173 @@
+//! Where the marks are of the texts in which that was asked last: to look it up takes longer than most that is done with it.
+
+use std::sync::{Mutex, PoisonError};
+
+use super::ContainerId;
+use crate::container::{Body, ChangeKind, MarkPositions, TextBody, TextPatch};
+use crate::model::MarkSpan;
+use crate::util::ordered::BTreeSet;
+
+/// Of so many texts; few in debug builds, so that small tests have more.
+const TEXTS: usize = if cfg!(debug_assertions) { 2 } else { 8 };
+
+/// Where changes have more characters between them, the marks there are not looked up for each merge, but when somebody asks.
+const BETWEEN_MAX: usize = 1_024;
+
+/// After so many merges in a row they are not either: each may have to look at all marks.
+const UNUSED_MAX: u32 = 32;
+
+/// Those that were asked for last come last. Whoever changes a text takes its places, and may give them back up to date.
+#[derive(Default, Debug)]
+pub(crate) struct MarkCache(Mutex<Vec<(ContainerId, MarkPositions)>>);
+
+impl Clone for MarkCache {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl MarkCache {
+    #[inline]
+    pub(super) fn is_empty(&mut self) -> bool {
+        let all = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        all.is_empty()
+    }
+
+    fn with<T>(&self, call: impl FnOnce(&mut Vec<(ContainerId, MarkPositions)>) -> T) -> T {
+        // Nothing here can be half done.
+        call(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    #[inline(never)]
+    fn remove(&self, text: ContainerId) -> Option<MarkPositions> {
+        self.with(|all| {
+            let at = all.iter().position(|(other, _)| *other == text)?;
+            Some(all.remove(at).1)
+        })
+    }
+
+    /// Takes what [`Self::put`] was given for this text, if nobody has changed it since.
+    #[inline]
+    pub(crate) fn take(&mut self, text: ContainerId) -> Option<MarkPositions> {
+        if self.is_empty() {
+            return None;
+        }
+        self.remove(text)
+    }
+
+    /// The same, or what is looked up: O(marks · log n) then.
+    pub(crate) fn take_or_compute(&self, text: ContainerId, body: &TextBody) -> MarkPositions {
+        let known = self.remove(text);
+        #[cfg(debug_assertions)]
+        assert!(known.as_ref().is_none_or(|places| body.has_places(places)));
+        let mut places = known.unwrap_or_else(|| body.places());
+        places.unused_for = 0;
+        places
+    }
+
+    /// Whether [`Self::take`] would give something.
+    #[inline]
+    pub(crate) fn contains(&mut self, text: ContainerId) -> bool {
+        let has = |all: &mut Vec<_>| all.iter().any(|(other, _)| *other == text);
+        !self.is_empty() && self.with(has)
+    }
+
+    /// Remembers where all marks of a text are, if it has any.
+    pub(crate) fn put(&self, text: ContainerId, places: MarkPositions) {
+        // Several may have read it at once.
+        self.remove(text);
+        if places.is_empty() {
+            return;
+        }
+        self.with(|all| {
+            if all.len() == TEXTS {
+                all.remove(0);
+            }
+            all.push((text, places));
+        });
+    }
+
+    /// The same of places that were taken before a change, with which these marks may have come.
+    #[inline(never)]
+    pub(super) fn put_shifted(
+        &self,
+        text: ContainerId,
+        body: &Body,
+        mut places: MarkPositions,
+        change: &ChangeKind,
+        new: BTreeSet<MarkSpan>,
+    ) {
+        let (Body::Text(body), ChangeKind::Text(patches)) = (body, change) else {
+            return;
+        };
+        // All of them as one: from `start` on, so many characters gave way to those up to `end`.
+        let first = patches.first().map_or(0, |patch| patch.at.chars);
+        let (mut start, mut end, mut deleted, mut between) = (first, first, 0, 0);
+        for patch in patches {
+            let (at, gone) = (patch.at.chars, patch.at.chars + patch.deleted.chars);
+            between += start.saturating_sub(gone) + at.saturating_sub(end);
+            deleted += start.saturating_sub(at) + gone.saturating_sub(end);
+            start = start.min(at);
+            end = end.max(gone) - patch.deleted.chars + patch.inserted.chars().count();
+        }
+        places.unused_for += 1;
+        if between > BETWEEN_MAX || places.unused_for > UNUSED_MAX {
+            return;
+        }
+        body.shift(&mut places, (start, deleted), end - start);
+        if patches.iter().any(TextPatch::is_of_marks) {
+            body.renew(&mut places, (start, end), new);
+        }
+        self.put(text, places);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::{Doc, Expand, Kind, Path, ReplicaId, Unit};
+
+    #[test]
+    fn places_are_kept_while_others_write_and_somebody_asks() {
+        let [mut ann, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
+        let mut edit = ann.edit(0);
+        let mut text = edit.text("t");
+        text.insert(0, "one two three").unwrap();
+        text.mark(Unit::Chars, 4..7, "bold", true, Expand::After)
+            .unwrap();
+        ben.merge(&edit.commit()).unwrap();
+        // A keystroke as bytes, one as a delta, several changes at once, and one that changes marks.
+        for way in 0..4 {
+            ben.text("t").segments_in(Unit::Chars, 0..1).unwrap();
+            let mut edit = ann.edit(1);
+            edit.text("t").insert(1, "x").unwrap();
+            match way {
+                0 => ben.merge_without_events(&edit.commit_encoded()).unwrap(),
+                1 => drop(ben.merge(&edit.commit()).unwrap()),
+                2 => {
+                    edit.text("t").replace(8..9, "yz").unwrap();
+                    ben.merge(&edit.commit()).unwrap();
+                }
+                _ => {
+                    let mut text = edit.text("t");
+                    text.mark(Unit::Chars, 2..14, "bold", true, Expand::After)
+                        .unwrap();
+                    ben.merge(&edit.commit()).unwrap();
+                }
+            }
+            let state = ben.inner.store_mut();
+            let text = state
+                .containers
+                .find(Path::root("t", Kind::Text).segments())
+                .unwrap();
+            assert!(state.mark_cache.contains(text), "{way}");
+        }
+        for _ in 0..UNUSED_MAX {
+            let mut edit = ann.edit(2);
+            edit.text("t").insert(1, "x").unwrap();
+            ben.merge_without_events(&edit.commit_encoded()).unwrap();
+        }
+        assert!(ben.inner.store_mut().mark_cache.is_empty());
+    }
+}

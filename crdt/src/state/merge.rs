@@ -1,0 +1,453 @@
+//! The tree as a store of dots: what it takes in; [`collect`](super::collect) has what it gives out.
+
+use std::borrow::Cow;
+
+use super::container_tree::ChildCursor;
+use super::erasures::Erasures;
+use super::events::EventLog;
+use super::{ContainerId, DocState, ROOT};
+use crate::causal::DotStore;
+use crate::container::{Body, BodyPayload, ChangeKind, DeltaPayload, MergePlan, TableEntry};
+use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MarkSpan, MergeError, ReplicaId};
+use crate::model::{Timestamp, VersionVector};
+use crate::types::MapItem;
+use crate::util::ordered;
+use crate::util::ordered::{BTreeMap, BTreeSet};
+
+/// A plan of fewer runs is not kept.
+const KEPT_MIN: usize = 8;
+
+/// What was found out while items were checked.
+#[derive(Default)]
+pub(crate) struct MergePlans {
+    /// As [`DeltaPayload::wanted`].
+    wanted: BTreeMap<u32, Vec<Dot>>,
+    /// For sequences that nothing is here of yet, by the number of the container: that of small ones is soon
+    /// made again.
+    each: Vec<(u32, MergePlan)>,
+}
+
+/// Runs of dots that it is quicker to settle one by one; fewer in debug builds, so that small tests have more.
+const MANY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
+
+impl DocState {
+    /// The same items with the container named that they leave to [what they hang on](DeltaPayload::beside); `None` if they name it.
+    pub(crate) fn with_explicit_path(
+        &self,
+        items: &DeltaPayload,
+    ) -> Result<Option<DeltaPayload>, MergeError> {
+        let Some(start) = items.beside() else {
+            return Ok(None);
+        };
+        let Some((_, id)) = self.dot_index.first_of(DotRun { start, len: 1 }) else {
+            // With all else that may be missing: who asks for one, and then for another, never has both.
+            let again = items.bodies[0].1.restored_elements();
+            let anchors = [start].into_iter().chain(again).collect();
+            return Err(MergeError::MissingAnchors { anchors });
+        };
+        let body = items.bodies[0].1.lone();
+        if self.get(id).body.kind() != body.kind() {
+            return Err(MergeError::DotConflict { dot: start });
+        }
+        Ok(Some(self.tabulate_one(id, body)))
+    }
+
+    /// Makes sure that elements that were seen before are not said to be somewhere else, nor marks of this text.
+    fn check_dot_owners(
+        &self,
+        items: &BodyPayload,
+        here: Option<ContainerId>,
+        seen: &VersionVector,
+    ) -> Result<(), MergeError> {
+        if seen.is_empty() {
+            return Ok(());
+        }
+        let mut elsewhere = None;
+        items.for_each_element_run(|run| {
+            let known = (seen.get(run.start.replica) + 1).saturating_sub(run.start.seq);
+            let len = known.min(run.len);
+            if len > 0 && elsewhere.is_none() {
+                let mut dot_index = self.dot_index.of(DotRun { len, ..run }).into_iter();
+                let other = |(part, id): (DotRun, _)| match here {
+                    Some(here) if here == id => self.get(id).body.mark_in(part),
+                    _ => Some(part.start),
+                };
+                elsewhere = dot_index.find_map(other);
+            }
+        });
+        elsewhere.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))
+    }
+
+    /// Names the containers. If their dots are many and the first, it notes where all of them are at once, and says so.
+    fn prepare_containers(
+        &mut self,
+        items: &DeltaPayload,
+        seen: &VersionVector,
+    ) -> (Vec<ContainerId>, bool) {
+        let ids = self.containers.ensure_all(&items.table);
+        let runs = || items.bodies().map(BodyPayload::run_count).sum::<usize>();
+        let is_first = self.dot_index.is_empty() && runs() > MANY;
+        if is_first {
+            let twice = self.dot_index.insert_all(|settle| {
+                for (number, body) in &items.bodies {
+                    let id = ids[*number as usize];
+                    let mut each = |run| {
+                        if let Some(new) = new_of(run, seen) {
+                            settle(&[new], id);
+                        }
+                    };
+                    // They are sorted when all are there; but the many of one map mostly come to few.
+                    if body.run_count() > MANY {
+                        body.for_each_sorted_run(&mut each);
+                    } else {
+                        body.for_each_run(&mut each);
+                    }
+                }
+            });
+            debug_assert_eq!(twice, None, "the items were checked");
+        }
+        (ids, is_first)
+    }
+
+    /// Takes in the items of containers, those that nobody else needs without a copy.
+    fn join_each(
+        &mut self,
+        items: &DeltaPayload,
+        (ids, are_indexed): (Vec<ContainerId>, bool),
+        bodies: &mut dyn Iterator<Item = (u32, Cow<'_, BodyPayload>)>,
+        MergePlans { mut wanted, each }: MergePlans,
+        (seen, events): (&VersionVector, &mut EventLog),
+    ) {
+        let mut plans = each.into_iter().peekable();
+        for (number, items) in bodies {
+            let wanted = wanted.remove(&number).unwrap_or_default();
+            let id = ids[number as usize];
+            let plan = plans.next_if(|(planned, _)| *planned == number);
+            let plan = plan.map(|(_, plan)| plan);
+            let container = self.get(id);
+            let before = container.body.live_len();
+            let counted = container.body.counted(&items);
+            // What is changed at the keys of a map may leave a container there that is of no use.
+            let emits_events = !events.is_silent() || container.live > 0;
+            if !are_indexed {
+                for_each_new_run(&items, seen, |run| self.dot_index.insert(id, [run]));
+            }
+            // Of what is taken over nothing is left then; else it is cheaper in memory when all is joined.
+            let kept = match &items {
+                Cow::Borrowed(items) => Some(*items),
+                Cow::Owned(items) => {
+                    self.ensure_children(id, items);
+                    None
+                }
+            };
+            let places = self.mark_cache.take(id).filter(|_| emits_events);
+            let places = places.map(|places| (places, new_spans(&items, seen)));
+            let change = self
+                .body_mut(id)
+                .join(items, plan, &wanted, (seen, emits_events));
+            if let Some((places, new)) = places {
+                self.mark_cache
+                    .put_shifted(id, &self.get(id).body, places, &change, new);
+            }
+            self.containers.note(id, change, events);
+            self.index_restored(id);
+            if !counted.is_empty() {
+                let gone = counted.difference(&self.get(id).body.alive_of(&counted));
+                self.unindex(gone.runs(), Some(id));
+            }
+            self.recount(id, before, events);
+            if self.get(id).live == 0 {
+                self.containers.gc_candidates.push(id);
+            }
+            if let Some(items) = kept {
+                self.ensure_children(id, items);
+            }
+        }
+        // Lists of which the delta says nothing but what is in their elements.
+        for (number, wanted) in wanted {
+            let id = ids[number as usize];
+            let nothing = Cow::Owned(BodyPayload::none(Kind::List));
+            let change = self.body_mut(id).join(nothing, None, &wanted, (seen, true));
+            if !matches!(&change, ChangeKind::List(patches) if patches.is_empty()) {
+                self.containers.note(id, change, events);
+            }
+            self.index_restored(id);
+        }
+        for (_, runs) in items.erasures.iter().filter(|(by, _)| !seen.contains(*by)) {
+            self.recent_deletes
+                .clear(&mut self.containers.gc_candidates);
+            self.queue_gc_of(runs);
+        }
+        self.erasures.join(&items.erasures, (), seen, &mut ());
+        self.flush_deferred(events);
+    }
+
+    /// Adds the elements of lists that were dropped here and that the items can bring back. In a journal, what they came along
+    /// for may have been erased since, and what follows hangs on them all the same.
+    fn request_tombstones(
+        &self,
+        items: &DeltaPayload,
+        ids: &[Option<ContainerId>],
+        seen: &VersionVector,
+        wanted: &mut BTreeMap<u32, Vec<Dot>>,
+    ) {
+        let nothing = Body::new(Kind::List);
+        for (number, items) in &items.bodies {
+            let body = ids[*number as usize].map_or(&nothing, |id| &self.get(id).body);
+            let (BodyPayload::List(runs), Body::List(list)) = (items, body) else {
+                continue;
+            };
+            for run in runs.links().filter(|run| seen.contains(run.dots.start)) {
+                let replica = run.dots.start.replica;
+                let dot = Dot::new(replica, seen.get(replica).min(run.dots.end() - 1));
+                if !list.cells.knows(dot) && body.check(items, &[dot], seen).is_ok() {
+                    wanted.entry(*number).or_default().push(dot);
+                }
+            }
+        }
+    }
+
+    /// Notes which containers a map has.
+    fn ensure_children(&mut self, id: ContainerId, items: &BodyPayload) {
+        if let BodyPayload::Map { children, .. } = items {
+            // A container that is there may still be empty, and so have no items of its own. Many may say so.
+            let mut next = ChildCursor::default();
+            for payload in children.chunk_by(|a, b| a.key == b.key) {
+                let (name, kind) = &payload[0].key;
+                let name = name.as_str().into();
+                if self
+                    .containers
+                    .child_along(&mut next, id, name, *kind)
+                    .is_none()
+                {
+                    self.containers.ensure_child_at(id, name, *kind);
+                }
+            }
+        }
+    }
+
+    fn index_restored(&mut self, id: ContainerId) {
+        // It was just written to, and this changes nothing of what is derived from it.
+        let restored = self.containers.arena[id].body.take_restored();
+        self.dot_index.insert(id, restored);
+    }
+
+    /// See [`Doc::restore_tombstones`](crate::Doc::restore_tombstones). `seen` covers all items.
+    pub(crate) fn restore_tombstones(
+        &mut self,
+        items: &DeltaPayload,
+        seen: &VersionVector,
+    ) -> Result<bool, MergeError> {
+        let named = self.with_explicit_path(items)?;
+        let items = named.as_ref().unwrap_or(items);
+        let mut ids = Vec::new();
+        let mut result = Ok(false);
+        for (number, body) in &items.bodies {
+            // Each element of a run is the parent of the next, so the last one implies the rest.
+            let mut wanted = Vec::new();
+            body.for_each_element_run(|run| {
+                let start = run.start.plus(run.len - 1);
+                if self.dot_index.first_of(DotRun { start, len: 1 }).is_none() {
+                    wanted.push(start);
+                }
+            });
+            if wanted.is_empty() {
+                continue;
+            }
+            if ids.is_empty() {
+                ids = self.containers.ensure_all(&items.table);
+            }
+            let id = ids[*number as usize];
+            self.mark_cache.take(id);
+            let restored = self
+                .check_dot_owners(body, Some(id), seen)
+                .and_then(|()| self.body_mut(id).restore_tombstones(body, &wanted, seen));
+            self.index_restored(id);
+            result = result.and(restored.map(|()| true));
+        }
+        self.containers.gc_candidates.extend(ids);
+        self.sweep();
+        result
+    }
+
+    /// Drops deleted elements that nothing needs; it is no change.
+    pub(crate) fn drop_elements(&mut self, dots: &DotSet) {
+        let mut parts: Vec<(ContainerId, DotRun)> = Vec::new();
+        for run in dots.runs() {
+            self.dot_index
+                .each_of(run, |part, id| parts.push((id, part)));
+        }
+        ordered::sort(&mut parts);
+        for of_one in parts.chunk_by(|(one, _), (other, _)| one == other) {
+            // Neighbours may be two entries of the homes, so each is cut out by itself.
+            for &(_, run) in of_one {
+                self.dot_index.remove(run);
+            }
+            let (id, _) = of_one[0];
+            let dots = of_one.iter().map(|&(_, run)| run).collect();
+            self.body_mut(id).drop_elements(&dots);
+            self.containers.gc_candidates.push(id);
+        }
+        self.sweep();
+    }
+}
+
+/// Those of the dots that were not seen, if there are any.
+fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
+    let skip = (seen.get(run.start.replica) + 1).saturating_sub(run.start.seq);
+    let len = run.len.checked_sub(skip).filter(|&len| len > 0)?;
+    let start = run.start.plus(skip);
+    Some(DotRun { start, len })
+}
+
+/// What the marks say that are new.
+fn new_spans(items: &BodyPayload, seen: &VersionVector) -> BTreeSet<MarkSpan> {
+    let mut spans = BTreeSet::new();
+    if let BodyPayload::Text(text) = items {
+        for MapItem { key, sibling } in &text.marks {
+            if !seen.contains(sibling.dot) {
+                spans.insert(key.clone());
+            }
+        }
+    }
+    spans
+}
+
+/// Calls back with the dots that are new, neighbours together.
+fn for_each_new_run(items: &BodyPayload, seen: &VersionVector, mut each: impl FnMut(DotRun)) {
+    let mut last: Option<DotRun> = None;
+    items.for_each_sorted_run(&mut |run| {
+        let Some(DotRun { start, len }) = new_of(run, seen) else {
+            return;
+        };
+        match &mut last {
+            Some(last) if last.start.plus(last.len) == start => last.len += len,
+            _ => {
+                let before = last.replace(DotRun { start, len });
+                before.into_iter().for_each(&mut each);
+            }
+        }
+    });
+    last.into_iter().for_each(each);
+}
+
+impl DotStore for DocState {
+    type Items = DeltaPayload;
+    type Effects = EventLog;
+    type Plan = MergePlans;
+
+    fn collect(&self, interval: Interval<'_>) -> DeltaPayload {
+        self.collect_with(interval, &[])
+    }
+
+    fn live_in(&self, interval: Interval<'_>) -> DotSet {
+        let mut live = self.erasures.live_in(interval);
+        for id in self.containers_in(interval) {
+            live.extend(&self.get(id).body.live_in(interval));
+        }
+        live
+    }
+
+    fn dots_of(items: &DeltaPayload) -> DotSet {
+        let mut live = Erasures::dots_of(&items.erasures);
+        for items in items.bodies() {
+            live.extend(&items.live());
+        }
+        live
+    }
+
+    fn max_stamp(items: &DeltaPayload, of: Option<ReplicaId>) -> Option<Timestamp> {
+        items.bodies().filter_map(|body| body.max_stamp(of)).max()
+    }
+
+    fn check(&self, items: &DeltaPayload, seen: &VersionVector) -> Result<Self::Plan, MergeError> {
+        let named = self.with_explicit_path(items)?;
+        let items = named.as_ref().unwrap_or(items);
+        let mut ids = Vec::with_capacity(items.table.len() + 1);
+        ids.push(Some(ROOT));
+        for TableEntry { parent, segment } in &items.table {
+            let parent: Option<ContainerId> = ids[*parent as usize];
+            ids.push(parent.and_then(|parent| self.containers.child(parent, segment)));
+        }
+        let mut wanted = items.wanted();
+        if self.keeps_tombstones {
+            self.request_tombstones(items, &ids, seen, &mut wanted);
+        }
+        let (mut missing, mut each) = (Vec::new(), Vec::new());
+        let mut check = |number: u32, items: &BodyPayload| {
+            let wanted = wanted.get(&number).map_or(&[][..], Vec::as_slice);
+            self.check_dot_owners(items, ids[number as usize], seen)?;
+            let checked = match ids[number as usize] {
+                Some(id) => self.get(id).body.check(items, wanted, seen),
+                None => Body::new(items.kind()).check(items, wanted, seen),
+            };
+            match checked {
+                Err(MergeError::MissingAnchors { anchors }) => missing.extend(anchors),
+                other => {
+                    let plan = other?.filter(|plan| plan.has_runs(KEPT_MIN));
+                    each.extend(plan.map(|plan| (number, plan)));
+                }
+            }
+            Ok(())
+        };
+        for (number, items) in &items.bodies {
+            check(*number, items)?;
+        }
+        for &number in wanted.keys().filter(|number| items.is_silent(**number)) {
+            check(number, &BodyPayload::none(Kind::List))?;
+        }
+        if missing.is_empty() {
+            Ok(MergePlans { wanted, each })
+        } else {
+            Err(MergeError::MissingAnchors { anchors: missing })
+        }
+    }
+
+    fn join(
+        &mut self,
+        items: &DeltaPayload,
+        plans: Self::Plan,
+        seen: &VersionVector,
+        events: &mut EventLog,
+    ) {
+        let named = self.with_explicit_path(items).ok().flatten();
+        let items = named.as_ref().unwrap_or(items);
+        let bodies = items.bodies.iter();
+        let mut bodies = bodies.map(|(number, body)| (*number, Cow::Borrowed(body)));
+        let first = self.prepare_containers(items, seen);
+        self.join_each(items, first, &mut bodies, plans, (seen, events));
+    }
+
+    fn take(
+        &mut self,
+        items: DeltaPayload,
+        plans: Self::Plan,
+        seen: &VersionVector,
+        events: &mut EventLog,
+    ) {
+        let named = self.with_explicit_path(&items).ok().flatten();
+        let mut items = named.unwrap_or(items);
+        let first = self.prepare_containers(&items, seen);
+        let bodies = std::mem::take(&mut items.bodies).into_iter();
+        let mut bodies = bodies.map(|(number, body)| (number, Cow::Owned(body)));
+        self.join_each(&items, first, &mut bodies, plans, (seen, events));
+    }
+
+    fn remove(&mut self, dots: &DotSet, events: &mut EventLog) {
+        let mut parts: Vec<(ContainerId, DotRun)> = Vec::new();
+        for run in dots.runs() {
+            self.dot_index
+                .each_of(run, |part, id| parts.push((id, part)));
+        }
+        // What is inside goes first, or it would keep what it is in for a moment.
+        ordered::sort_by_key(&mut parts, |&(id, run)| {
+            (std::cmp::Reverse(self.containers.depth(id)), id, run.start)
+        });
+        events.defer_empty();
+        for of_one in parts.chunk_by(|(one, _), (other, _)| one == other) {
+            let dots = of_one.iter().map(|&(_, run)| run).collect();
+            self.remove_from(of_one[0].0, &dots, events);
+        }
+        self.erasures.remove(dots, &mut ());
+    }
+}

@@ -1,0 +1,79 @@
+//! The names of what was deleted lately: see [`Doc::changes_since`](super::Doc::changes_since).
+
+use std::collections::VecDeque;
+
+use super::ContainerId;
+use crate::container::DeletedItem;
+use crate::model::{Dot, DotRun, ReplicaId};
+use crate::util::ordered::{BTreeMap, BTreeSet};
+use crate::util::plain;
+
+/// A deleted key leaves nothing behind, not even its name; this remembers the last ones. It is a
+/// cache, no part of the state.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct RecentDeletes {
+    dots: BTreeMap<Dot, (ContainerId, DeletedItem)>,
+    by_container: BTreeSet<(ContainerId, Dot)>,
+    /// Oldest first.
+    order: VecDeque<Dot>,
+    /// The last to have gone of those that were forgotten.
+    pub(crate) forgotten: Option<Dot>,
+}
+
+/// How many are remembered, as many as deletions are.
+const DEPARTED_MAX: usize = 4_096;
+
+impl RecentDeletes {
+    /// Gives the container of what was forgotten to make room.
+    pub(crate) fn note(
+        &mut self,
+        dot: Dot,
+        from: ContainerId,
+        what: DeletedItem,
+    ) -> Option<ContainerId> {
+        if self.dots.insert(dot, (from, what)).is_none() {
+            self.order.push_back(dot);
+        }
+        self.by_container.insert((from, dot));
+        if self.order.len() <= DEPARTED_MAX {
+            return None;
+        }
+        let oldest = self.order.pop_front()?;
+        self.forgotten = Some(oldest);
+        let (container, _) = self.dots.remove(&oldest)?;
+        self.by_container.remove(&(container, oldest));
+        Some(container)
+    }
+
+    /// One of the dots that are remembered of a container.
+    pub(super) fn any_in(&self, container: ContainerId) -> Option<Dot> {
+        let first = Dot::new(ReplicaId::new(0), 0);
+        let inside = (container, first)..(container + 1, first);
+        self.by_container.range(inside).next().map(|&(_, dot)| dot)
+    }
+
+    /// Forgets what was in a container, whose number another may get.
+    pub(crate) fn forget(&mut self, container: ContainerId) {
+        while let Some(dot) = self.any_in(container) {
+            self.by_container.remove(&(container, dot));
+            self.dots.remove(&dot);
+        }
+        // Its dots stay in the order, where they do no harm, until their turn comes.
+    }
+
+    /// Forgets all: what was erased must not be found anywhere. Adds the containers that it was in to `gc_candidates`.
+    pub(crate) fn clear(&mut self, gc_candidates: &mut Vec<ContainerId>) {
+        gc_candidates.extend(self.by_container.iter().map(|&(container, _)| container));
+        *self = Self {
+            forgotten: self.order.back().copied().or(self.forgotten),
+            ..Self::default()
+        };
+    }
+
+    /// What the dots of a run stood for, and in which container.
+    pub(crate) fn of(&self, run: DotRun) -> impl Iterator<Item = (Dot, ContainerId, &DeletedItem)> {
+        let range = run.start..=run.start.plus(run.len - 1);
+        let found = self.dots.range(range);
+        plain(found.map(|(&dot, (from, what))| (dot, *from, what)))
+    }
+}

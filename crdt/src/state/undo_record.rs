@@ -1,0 +1,409 @@
+//! What one write did, so that it can be taken back.
+
+use crate::container::{Body, Cell, Cells, TextBody};
+use crate::model::{Anchor, Dot, DotRun, DotSet, Kind, MarkSpan, Path, Side, Timestamp, Value};
+use crate::sequence::{Chars, Content, RestorePoint, Sequence, Visibility};
+use crate::types::{MapItem, Tally};
+use crate::util::{ordered, plain};
+
+/// One write: to a container, and then to those in what it removed.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordedWrite {
+    pub(crate) parts: Vec<ContainerWrite>,
+}
+
+/// What a write did to one container.
+#[derive(Clone, Debug)]
+pub(crate) struct ContainerWrite {
+    pub(crate) at: Path,
+    /// The dots that it made.
+    pub(crate) made: DotSet,
+    /// What it removed.
+    pub(crate) lost: RemovedContent,
+    /// Whether a reader did not find the container any more then, as this had been all that was in it. What others deleted is left
+    /// alone, but this may be filled again.
+    pub(crate) vanished: bool,
+    /// How many containers from this one up were only in sight for what was in them, inside of one that the write removed. It
+    /// may be filled again where the next above them is back.
+    pub(crate) kept: u8,
+}
+
+impl RecordedWrite {
+    /// All dots that it speaks of.
+    pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        let parts = self.parts.iter();
+        plain(parts.flat_map(|part| part.made.dots().chain(part.lost.dots())))
+    }
+
+    /// Those of what it removed, and beside which that was.
+    pub(crate) fn lost_dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        plain(self.parts.iter().flat_map(|part| part.lost.dots()))
+    }
+
+    /// The dot of what it put at a key of a map, if it did nothing elsewhere.
+    pub(crate) fn set(&self) -> Option<Dot> {
+        let [ContainerWrite { at, made, .. }] = &self.parts[..] else {
+            return None;
+        };
+        let is_set = at.kind() == Kind::Map && made.len() == 1;
+        made.dots().next().filter(|_| is_set)
+    }
+
+    /// The dot of the value at a key that it removed, if that is all.
+    pub(crate) fn replaced(&self) -> Option<Dot> {
+        let RemovedContent::Map(entries) = &self.parts.first()?.lost else {
+            return None;
+        };
+        match entries[..] {
+            [RemovedEntry {
+                dot,
+                what: EntryContent::Value(_),
+                ..
+            }] => Some(dot),
+            _ => None,
+        }
+    }
+
+    /// Forgets what was erased.
+    pub(crate) fn forget(&mut self, erased: &DotSet) {
+        for part in &mut self.parts {
+            part.lost.forget(erased);
+        }
+    }
+}
+
+impl From<ContainerWrite> for RecordedWrite {
+    fn from(part: ContainerWrite) -> Self {
+        Self { parts: vec![part] }
+    }
+}
+
+impl ContainerWrite {
+    pub(crate) fn new(at: Path, made: DotSet, lost: RemovedContent) -> Self {
+        Self {
+            at,
+            made,
+            lost,
+            vanished: false,
+            kept: 0,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.made.is_empty() && self.lost.is_empty()
+    }
+}
+
+/// What was removed from a container.
+#[derive(Clone, Default, Debug)]
+pub(crate) enum RemovedContent {
+    #[default]
+    Nothing,
+    /// The least in rank first.
+    Map(Vec<RemovedEntry>),
+    Cells {
+        cells: Vec<(RestorePoint, Cell)>,
+        /// The places that stayed, of what lost one.
+        beside: Vec<Dot>,
+    },
+    Text {
+        pieces: Vec<(RestorePoint, Chars)>,
+        marks: Vec<MapItem<MarkSpan, Value>>,
+        /// For ends of these beside characters that had been deleted before: the same beside the next one inside that was there.
+        /// A text that is made anew does not know the others. In order.
+        inner: Vec<(Anchor, Anchor)>,
+    },
+    Set(Vec<(Dot, Value)>),
+    Counter {
+        tallies: Vec<Tally>,
+        /// What the write added to the sum.
+        added: i64,
+    },
+}
+
+/// Something that was at a key of a map.
+#[derive(Clone, Debug)]
+pub(crate) struct RemovedEntry {
+    pub(crate) dot: Dot,
+    pub(crate) stamp: Timestamp,
+    pub(crate) key: String,
+    pub(crate) what: EntryContent,
+    /// What stayed at the key.
+    pub(crate) beside: Vec<Dot>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum EntryContent {
+    Value(Value),
+    Child(Kind),
+}
+
+impl RemovedContent {
+    pub(crate) fn is_empty(&self) -> bool {
+        match self {
+            Self::Nothing => true,
+            Self::Map(entries) => entries.is_empty(),
+            Self::Cells { cells, .. } => cells.is_empty(),
+            Self::Text { pieces, marks, .. } => pieces.is_empty() && marks.is_empty(),
+            Self::Set(values) => values.is_empty(),
+            Self::Counter { tallies, added } => tallies.is_empty() && *added == 0,
+        }
+    }
+
+    /// All dots that it speaks of.
+    fn dots(&self) -> Vec<Dot> {
+        let mut dots = Vec::new();
+        match self {
+            Self::Nothing => {}
+            Self::Map(entries) => {
+                for entry in entries {
+                    dots.push(entry.dot);
+                    dots.extend(&entry.beside);
+                }
+            }
+            Self::Cells { cells, beside } => {
+                dots.extend(beside);
+                for (spot, cell) in cells {
+                    dots.extend(spot.dots(1));
+                    dots.extend(cell.about());
+                }
+            }
+            Self::Text { pieces, marks, .. } => {
+                for (spot, chars) in pieces {
+                    dots.extend(spot.dots(chars.extent().chars as u64));
+                }
+                for mark in marks {
+                    dots.push(mark.sibling.dot);
+                    dots.extend(mark.key.anchors());
+                }
+            }
+            Self::Set(values) => dots.extend(values.iter().map(|(dot, _)| dot)),
+            Self::Counter { tallies, .. } => dots.extend(tallies.iter().map(|tally| tally.dot)),
+        }
+        dots
+    }
+
+    /// Forgets what was erased.
+    fn forget(&mut self, erased: &DotSet) {
+        match self {
+            Self::Nothing => {}
+            Self::Counter { tallies, .. } => tallies.retain(|tally| !erased.contains(tally.dot)),
+            Self::Map(entries) => entries.retain(|entry| !erased.contains(entry.dot)),
+            Self::Cells { cells, .. } => cells.retain(|(spot, cell)| {
+                !erased.contains(spot.dot) && !erased.contains(cell.about().unwrap_or(spot.dot))
+            }),
+            Self::Set(values) => values.retain(|(dot, _)| !erased.contains(*dot)),
+            Self::Text { pieces, marks, .. } => {
+                marks.retain(|mark| !erased.contains(mark.sibling.dot));
+                let before = std::mem::take(pieces).into_iter();
+                pieces.extend(before.flat_map(|piece| without(piece, erased)));
+            }
+        }
+    }
+
+    /// Those of the dots that are alive in a container, with what they hold.
+    pub(crate) fn capture(body: &Body, dots: &DotSet) -> Self {
+        if dots.is_empty() {
+            return Self::Nothing;
+        }
+        match body {
+            Body::Map(map) => {
+                let values = map.values.items_of(dots).into_iter();
+                let values = values.map(|MapItem { key, sibling }| {
+                    let rank = sibling.rank();
+                    (rank, key, EntryContent::Value(sibling.value))
+                });
+                let children = map.children.items_of(dots).into_iter();
+                let children = children.map(|item| {
+                    let (key, kind) = item.key;
+                    (item.sibling.rank(), key, EntryContent::Child(kind))
+                });
+                let mut all: Vec<_> = values.chain(children).collect();
+                ordered::sort_by_key(&mut all, |&(rank, ..)| rank);
+                let entries = all.into_iter().map(|((stamp, dot), key, what)| {
+                    let beside = map.dots_at(&key).filter(|&dot| !dots.contains(dot));
+                    RemovedEntry {
+                        dot,
+                        stamp,
+                        beside: beside.collect(),
+                        key: String::from(&key),
+                        what,
+                    }
+                });
+                Self::Map(entries.collect())
+            }
+            Body::Text(text) => {
+                let marks = text.marks.items_of(dots);
+                Self::Text {
+                    pieces: capture_text(text, dots),
+                    inner: inner_ends(text, &marks),
+                    marks,
+                }
+            }
+            Body::List(list) => capture_cells(&list.cells, dots, &|of| list.places_of(Some(of))),
+            Body::Tree(tree) => capture_cells(&tree.cells, dots, &|of| tree.places_of(of)),
+            Body::Set(set) => {
+                let items = set.elements().items_of(dots).into_iter();
+                Self::Set(items.map(|item| (item.sibling.dot, item.key)).collect())
+            }
+            Body::Counter(counter) => Self::Counter {
+                tallies: counter.tallies_of(dots),
+                added: 0,
+            },
+        }
+    }
+}
+
+impl RestorePoint {
+    /// All dots that it speaks of, when it is that of `len` elements.
+    fn dots(self, len: u64) -> impl Iterator<Item = Dot> {
+        let own = (0..len).map(move |i| self.dot.plus(i));
+        plain(own.chain(self.left).chain(self.right))
+    }
+
+    /// The spots of runs in reading order. What goes together has the same neighbour on the right:
+    /// it comes again from the left.
+    fn all<C: Content>(sequence: &Sequence<C>, runs: &[DotRun]) -> Vec<Self> {
+        let mut spots: Vec<Self> = Vec::with_capacity(runs.len());
+        for run in runs.iter().rev() {
+            let last = run.start.plus(run.len - 1);
+            let mut right = sequence.needed_after(Some(last));
+            if let Some(next) = spots.last().filter(|next| right == Some(next.dot)) {
+                right = next.right;
+            }
+            spots.push(Self {
+                dot: run.start,
+                left: sequence.needed_before(run.start),
+                right,
+            });
+        }
+        spots.reverse();
+        spots
+    }
+}
+
+/// In reading order.
+fn in_order<C: Content>(sequence: &Sequence<C>, dots: &DotSet) -> Vec<DotRun> {
+    let runs = dots.runs().flat_map(|run| sequence.alive_in(run));
+    let mut runs: Vec<DotRun> = runs.collect();
+    ordered::sort_by(&mut runs, |a, b| {
+        let order = sequence.compare(a.start, b.start);
+        order.expect("what is alive has a place")
+    });
+    runs
+}
+
+/// What is left of a piece without what was erased.
+fn without((spot, chars): (RestorePoint, Chars), erased: &DotSet) -> Vec<(RestorePoint, Chars)> {
+    let mut left: Vec<(RestorePoint, String)> = Vec::new();
+    let (mut before, mut joins) = (spot.left, false);
+    for (i, char) in (0..).zip(chars.as_str().chars()) {
+        let dot = spot.dot.plus(i);
+        if erased.contains(dot) {
+            joins = false;
+            continue;
+        }
+        match left.last_mut().filter(|_| joins) {
+            Some((_, text)) => text.push(char),
+            None => left.push((
+                RestorePoint {
+                    dot,
+                    left: before,
+                    ..spot
+                },
+                char.into(),
+            )),
+        }
+        (before, joins) = (Some(dot), true);
+    }
+    let left = left.into_iter();
+    left.map(|(spot, text)| (spot, Chars::from(text))).collect()
+}
+
+fn inner_ends(text: &TextBody, marks: &[MapItem<MarkSpan, Value>]) -> Vec<(Anchor, Anchor)> {
+    let ends = marks
+        .iter()
+        .flat_map(|mark| [(mark.key.start, Side::Right), (mark.key.end, Side::Left)]);
+    let gone = ends.filter(|(end, _)| {
+        let visibility = end.at.and_then(|dot| text.chars.visibility_of(dot));
+        !visibility.is_none_or(Visibility::is_alive)
+    });
+    let inner = gone.filter_map(|(end, side)| {
+        let at = text.resolve(end)?.chars;
+        Some((end, text.anchor_at(at, side)))
+    });
+    let mut inner: Vec<(Anchor, Anchor)> = inner.collect();
+    ordered::sort(&mut inner);
+    inner
+}
+
+fn capture_text(text: &TextBody, dots: &DotSet) -> Vec<(RestorePoint, Chars)> {
+    let runs = in_order(&text.chars, dots);
+    let spots = RestorePoint::all(&text.chars, &runs);
+    let chars = runs.iter().map(|run| {
+        let chars = text.chars.content_of(run.start, run.len as usize);
+        Chars::from(chars.expect("the run is alive"))
+    });
+    spots.into_iter().zip(chars).collect()
+}
+
+fn capture_cells(
+    cells: &Sequence<Cells>,
+    dots: &DotSet,
+    places_of: &dyn Fn(Dot) -> DotSet,
+) -> RemovedContent {
+    let ordered = in_order(cells, dots).into_iter().flat_map(DotRun::dots);
+    let runs: Vec<DotRun> = ordered.map(|start| DotRun { start, len: 1 }).collect();
+    let spots = RestorePoint::all(cells, &runs).into_iter();
+    let mut beside = Vec::new();
+    let lost = spots.map(|spot| {
+        let cell = cells.cell(spot.dot).expect("the cell is alive");
+        if let Some(moved) = cell.place() {
+            beside.extend(places_of(moved.of).difference(dots).dots());
+        }
+        (spot, cell.to_cell())
+    });
+    let cells = lost.collect();
+    RemovedContent::Cells { cells, beside }
+}
+
+/// What an edit has recorded so far.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct UndoRecord {
+    pub(crate) writes: Vec<RecordedWrite>,
+    /// What the write at hand is about to remove, or has removed, from its container.
+    pub(crate) lost: RemovedContent,
+    /// The marks that it has removed.
+    pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
+    /// What it has removed from other containers.
+    pub(crate) inside: Vec<ContainerWrite>,
+}
+
+impl UndoRecord {
+    /// What the write at hand did to its container.
+    pub(crate) fn take_part(&mut self, at: Path, made: DotSet) -> ContainerWrite {
+        let mut lost = std::mem::take(&mut self.lost);
+        if !self.marks.is_empty() {
+            let dropped = std::mem::take(&mut self.marks);
+            let (pieces, inner) = match lost {
+                RemovedContent::Text { pieces, inner, .. } => (pieces, inner),
+                _ => Default::default(),
+            };
+            lost = RemovedContent::Text {
+                pieces,
+                marks: dropped,
+                inner,
+            };
+        }
+        ContainerWrite::new(at, made, lost)
+    }
+
+    /// The write at hand was refused.
+    pub(crate) fn abort_write(&mut self) {
+        let writes = std::mem::take(&mut self.writes);
+        *self = Self {
+            writes,
+            ..Self::default()
+        };
+    }
+}

@@ -1,0 +1,14 @@
+//! The types types.
+
+mod counter;
+mod map;
+mod register;
+mod sequences;
+mod set;
+
+pub use counter::{PnCounter, Tally};
+pub(crate) use map::EntryRef;
+pub use map::{LwwMap, MapItem};
+pub use register::MvRegister;
+pub use sequences::{List, Text};
+pub use set::OrSet;

@@ -1,0 +1,242 @@
+//! [`Text`]: characters that many people type.
+//!
+//! [`List`]: values in an order.
+
+use std::fmt;
+use std::fmt::Debug;
+use std::ops::Range;
+
+use crate::causal::Change;
+use crate::model::{Dot, EditError};
+use crate::sequence::{content, Chars, Extent, NewContent, Sequence, Unit};
+use crate::util::plain;
+
+/// A text: a [`Sequence`] of characters.
+///
+/// Offsets lie between characters and count Unicode scalar values or UTF-16 code units, as the
+/// [`Unit`] says; both take O(log n). No half surrogate is ever stored.
+///
+/// ```
+/// use driftwood_crdt::{Replicated, ReplicaId, Text, Unit};
+/// let mut here = Replicated::<Text>::new(ReplicaId::new(1));
+/// let (_, hello) = here.edit(0, |text, change| text.insert(Unit::Chars, 0, "Hello", change));
+/// let mut there = Replicated::<Text>::new(ReplicaId::new(2));
+/// there.merge(&hello)?;
+/// assert_eq!(there.store().to_string(), "Hello");
+/// # Ok::<(), driftwood_crdt::MergeError>(())
+/// ```
+pub type Text = Sequence<Chars>;
+
+impl Sequence<Chars> {
+    /// Inserts text at an offset; gives where that is in both units.
+    ///
+    /// # Errors
+    /// Past the end, and inside of a character. Nothing was changed.
+    pub fn insert(
+        &mut self,
+        unit: Unit,
+        offset: usize,
+        text: &str,
+        change: &mut Change,
+    ) -> Result<Extent, EditError> {
+        let (at, _) = self.replace(unit, offset..offset, text, change)?;
+        Ok(at)
+    }
+
+    /// Deletes a range; gives its start and its length in both units.
+    ///
+    /// # Errors
+    /// Past the end, inside of a character, and where the range ends before it starts. Nothing was
+    /// changed.
+    pub fn delete(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        change: &mut Change,
+    ) -> Result<(Extent, Extent), EditError> {
+        self.replace(unit, range, "", change)
+    }
+
+    /// Puts text in the place of a range; gives the start and the length of what went.
+    ///
+    /// # Errors
+    /// As [`Self::delete`].
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    pub fn replace(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        text: &str,
+        change: &mut Change,
+    ) -> Result<(Extent, Extent), EditError> {
+        if range.start == range.end {
+            if let Some(at) = self.type_text(unit, range.start, text, change) {
+                return Ok((at, Extent::default()));
+            }
+        }
+        self.replace_found(unit, range, text, change)
+    }
+
+    /// As [`Self::replace`], anywhere.
+    #[inline(never)]
+    pub(crate) fn replace_found(
+        &mut self,
+        unit: Unit,
+        range: Range<usize>,
+        text: &str,
+        change: &mut Change,
+    ) -> Result<(Extent, Extent), EditError> {
+        let (start, end) = self.resolve_range(unit, range)?;
+        let mut inserted = 0;
+        // The new text comes first, while the old one is alive to hang on: then it stays before
+        // what somebody else types after the old one meanwhile.
+        if !text.is_empty() {
+            let extent = content::extent(text);
+            inserted = extent.chars;
+            self.insert_new(start.chars, NewContent::Seen(text, extent), change);
+        }
+        if start != end {
+            let by = change.dot();
+            let (at, len) = (start.chars + inserted, end.chars - start.chars);
+            self.delete_at(at, len, by, change);
+        }
+        Ok((start, end - start))
+    }
+
+    /// Inserts text where the last was typed, if this goes on there; gives where that is. O(height).
+    #[inline(always)]
+    pub(crate) fn type_text(
+        &mut self,
+        unit: Unit,
+        offset: usize,
+        text: &str,
+        change: &mut Change,
+    ) -> Option<Extent> {
+        let measure = || content::extent(text);
+        let (_, at) = self.type_next(unit, offset, text, measure, change)?;
+        Some(at)
+    }
+
+    /// Both ends of a range, in both units.
+    ///
+    /// # Errors
+    /// As [`Self::delete`].
+    #[inline(always)]
+    pub fn resolve_range(
+        &self,
+        unit: Unit,
+        range: Range<usize>,
+    ) -> Result<(Extent, Extent), EditError> {
+        if range.start > range.end {
+            return Err(EditError::BadRange {
+                start: range.start,
+                end: range.end,
+            });
+        }
+        Ok((
+            self.resolve(unit, range.start)?,
+            self.resolve(unit, range.end)?,
+        ))
+    }
+
+    /// The text between two places that [`Self::resolve`] gave.
+    pub(crate) fn slice(&self, start: Extent, end: Extent) -> String {
+        let mut text = String::new();
+        let mut at = start.chars;
+        while at < end.chars {
+            let part = self.part_at(at, end.chars - at);
+            let (run, chars) = part.expect("the caller has bounded the range");
+            at += run.len as usize;
+            text.push_str(chars);
+        }
+        text
+    }
+}
+
+impl fmt::Display for Sequence<Chars> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.contents().try_for_each(|part| f.write_str(part))
+    }
+}
+
+/// A list: a [`Sequence`] of values.
+///
+/// ```
+/// use driftwood_crdt::{List, Replicated, ReplicaId};
+/// let mut todos = Replicated::<List<&str>>::new(ReplicaId::new(1));
+/// let (done, _delta) = todos.edit(0, |list, change| list.insert_values(0, vec!["Milk", "Bread"], change));
+/// done?;
+/// assert_eq!(todos.store().values().collect::<Vec<_>>(), [&"Milk", &"Bread"]);
+/// # Ok::<(), driftwood_crdt::EditError>(())
+/// ```
+pub type List<V> = Sequence<Vec<V>>;
+
+impl<V: Clone + PartialEq + Debug> Sequence<Vec<V>> {
+    /// Inserts values before an index; gives the dot of the first.
+    ///
+    /// # Errors
+    /// Past the end. Nothing was changed.
+    pub fn insert_values(
+        &mut self,
+        index: usize,
+        values: Vec<V>,
+        change: &mut Change,
+    ) -> Result<Option<Dot>, EditError> {
+        self.resolve(Unit::Chars, index)?;
+        Ok((!values.is_empty()).then(|| self.insert_at(index, values, change)))
+    }
+
+    /// Deletes the values of a range of indexes.
+    ///
+    /// # Errors
+    /// Past the end, and where the range ends before it starts. Nothing was changed.
+    pub fn delete_values(
+        &mut self,
+        range: Range<usize>,
+        change: &mut Change,
+    ) -> Result<(), EditError> {
+        if range.start > range.end {
+            return Err(EditError::BadRange {
+                start: range.start,
+                end: range.end,
+            });
+        }
+        self.resolve(Unit::Chars, range.end)?;
+        if !range.is_empty() {
+            let by = change.dot();
+            self.delete_at(range.start, range.len(), by, change);
+        }
+        Ok(())
+    }
+
+    /// The value at an index; O(log n).
+    pub fn get(&self, index: usize) -> Option<&V> {
+        let (_, values) = self.part_at(index, 1)?;
+        values.first()
+    }
+
+    /// The name of the element at an index, which stays the same while others come and go.
+    pub fn dot(&self, index: usize) -> Option<Dot> {
+        self.dot_at(index)
+    }
+
+    /// The value of a living element; O(log n).
+    pub fn by_dot(&self, dot: Dot) -> Option<&V> {
+        self.content_of(dot, 1)?.first()
+    }
+
+    /// The values, in order.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        plain(self.contents().flatten())
+    }
+
+    /// The values with the names of their elements, in order.
+    pub fn elements(&self) -> impl Iterator<Item = (Dot, &V)> {
+        plain(self.shown().flat_map(|(start, piece)| {
+            piece
+                .iter()
+                .enumerate()
+                .map(move |(i, value)| (start.plus(i as u64), value))
+        }))
+    }
+}

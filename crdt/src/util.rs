@@ -1,0 +1,46 @@
+//! Iterators that take little code.
+
+pub mod checksum;
+pub(crate) mod chunked_vec;
+pub(crate) mod key;
+pub(crate) mod ordered;
+mod slab;
+
+pub(crate) use chunked_vec::{ChunkedVec, Position};
+pub use key::KeyPrefix;
+pub(crate) use key::KeyString;
+pub(crate) use slab::Slab;
+
+/// The items, one at a time. In WebAssembly nothing but that is known of the iterator, so whatever is built on it is not
+/// built through it as well; natively it is what it was, with all the short ways that an iterator has.
+#[cfg(target_arch = "wasm32")]
+pub(crate) fn plain<I: Iterator>(items: I) -> Opaque<I> {
+    Opaque(items)
+}
+
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) fn plain<I: Iterator>(items: I) -> I {
+    items
+}
+
+#[cfg(target_arch = "wasm32")]
+#[derive(Clone)]
+pub(crate) struct Opaque<I>(I);
+
+#[cfg(target_arch = "wasm32")]
+impl<I: Iterator> Iterator for Opaque<I> {
+    type Item = I::Item;
+
+    #[inline(never)]
+    fn next(&mut self) -> Option<I::Item> {
+        self.0.next()
+    }
+}
+
+#[cfg(target_arch = "wasm32")]
+impl<I: DoubleEndedIterator> DoubleEndedIterator for Opaque<I> {
+    #[inline(never)]
+    fn next_back(&mut self) -> Option<I::Item> {
+        self.0.next_back()
+    }
+}

@@ -1,0 +1,514 @@
+//! A sorted vector in chunks: what the stores of this crate keep their entries in.
+//!
+//! Looking up among many numbers that are mostly as dense everywhere, as the names of what a replica does are: where one
+//! would be then is looked at first, so that few lines of memory are read and not one for each halving.
+
+use super::plain;
+
+/// Entries in an order that the caller knows. Finding is O(log n); inserting and removing move at most
+/// one chunk, and of a million entries a few pointers.
+#[derive(Clone, Debug)]
+pub(crate) struct ChunkedVec<T, const CHUNK_BYTES: usize = 4_096> {
+    /// None is empty.
+    chunks: Vec<Vec<T>>,
+    len: usize,
+}
+
+/// Where an entry is, or would be.
+#[derive(Clone, Copy, PartialEq, Default, Debug)]
+pub(crate) struct Position {
+    chunk: usize,
+    /// Zero in the first chunk only: what comes first in another is at the end of the one before.
+    index: usize,
+}
+
+impl Position {
+    /// That of an entry before which so many come, where there is one chunk.
+    pub(crate) fn of(index: usize) -> Self {
+        Self { chunk: 0, index }
+    }
+
+    /// How many come before it in its chunk.
+    pub(crate) fn index(self) -> usize {
+        self.index
+    }
+
+    /// The place of the entry before one that [`ChunkedVec::seek`] gave.
+    pub(crate) fn before(self) -> Option<Self> {
+        let index = self.index.checked_sub(1)?;
+        Some(Self { index, ..self })
+    }
+
+    /// The place right after the entry at this one.
+    pub(crate) fn after(self) -> Self {
+        let index = self.index + 1;
+        Self { index, ..self }
+    }
+}
+
+impl<T, const CHUNK_BYTES: usize> Default for ChunkedVec<T, CHUNK_BYTES> {
+    fn default() -> Self {
+        Self {
+            chunks: Vec::new(),
+            len: 0,
+        }
+    }
+}
+
+impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
+    /// Entries of a chunk: as many as are soon moved.
+    const CHUNK_MAX: usize = CHUNK_BYTES / size_of::<T>();
+
+    /// Of entries that are in order: in no more room than they take.
+    pub(crate) fn copied(entries: &[T]) -> Self
+    where
+        T: Copy,
+    {
+        let chunks = entries.chunks(Self::CHUNK_MAX).map(<[T]>::to_vec);
+        Self {
+            chunks: chunks.collect(),
+            len: entries.len(),
+        }
+    }
+
+    /// Adds entries that are in order after all others, in no more room than they take.
+    pub(crate) fn append(&mut self, entries: &[T])
+    where
+        T: Copy,
+    {
+        let Some(last) = self.chunks.last_mut() else {
+            *self = Self::copied(entries);
+            return;
+        };
+        let (first, rest) = entries.split_at(entries.len().min(Self::CHUNK_MAX - last.len()));
+        last.reserve_exact(first.len());
+        last.extend_from_slice(first);
+        self.chunks.append(&mut Self::copied(rest).chunks);
+        self.len += entries.len();
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The place of the first entry that is not before what is looked for; O(log n).
+    pub(crate) fn seek(&self, mut is_before: impl FnMut(&T) -> bool) -> Position {
+        let Some(last) = self.chunks.last() else {
+            return Position { chunk: 0, index: 0 };
+        };
+        // What is new mostly comes last, and what was new is looked for most.
+        if last.last().is_some_and(&mut is_before) {
+            return Position {
+                chunk: self.chunks.len() - 1,
+                index: last.len(),
+            };
+        }
+        let after = self.chunks.partition_point(|chunk| is_before(&chunk[0]));
+        let chunk = after.saturating_sub(1);
+        let index = self.chunks[chunk].partition_point(is_before);
+        Position { chunk, index }
+    }
+
+    /// What [`Self::seek`] gives, if that is soon after the entry at any place: O(log of how far).
+    pub(crate) fn seek_after(
+        &self,
+        near: Position,
+        is_before: impl Fn(&T) -> bool,
+    ) -> Option<Position> {
+        let Position { chunk, index } = self.at(near);
+        let entries = self.chunks.get(chunk)?;
+        if !is_before(entries.get(index)?) {
+            return None;
+        }
+        // Further on it may be anywhere.
+        let is_last = chunk + 1 == self.chunks.len();
+        if !is_last && is_before(&self.chunks[chunk + 1][0]) {
+            return None;
+        }
+        let index = count_before(entries.len(), index + 1, |at| is_before(&entries[at]));
+        Some(Position { chunk, index })
+    }
+
+    /// Returns the last entry for which `is_before` holds, with its position. O(log n).
+    #[inline]
+    pub(crate) fn last_before(&self, is_before: impl FnMut(&T) -> bool) -> Option<(Position, &T)> {
+        let place = self.seek(is_before).before()?;
+        Some((place, &self.chunks[place.chunk][place.index]))
+    }
+
+    /// Like [`Self::get`], but returns `None` for a position past the end of its chunk.
+    #[inline]
+    pub(crate) fn get_exact(&self, place: Position) -> Option<&T> {
+        self.chunks.get(place.chunk)?.get(place.index)
+    }
+
+    #[inline]
+    pub(crate) fn last(&self) -> Option<&T> {
+        self.chunks.last()?.last()
+    }
+
+    /// Where the entry at a place really is.
+    pub(crate) fn at(&self, place: Position) -> Position {
+        match self.chunks.get(place.chunk) {
+            Some(chunk) if place.index >= chunk.len() => Position {
+                chunk: place.chunk + 1,
+                index: 0,
+            },
+            _ => place,
+        }
+    }
+
+    pub(crate) fn get(&self, place: Position) -> Option<&T> {
+        let Position { chunk, index } = self.at(place);
+        self.chunks.get(chunk)?.get(index)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, place: Position) -> Option<&mut T> {
+        let Position { chunk, index } = place;
+        // Mostly it is not at the end of a chunk.
+        if self.chunks.get(chunk)?.len() > index {
+            return self.chunks[chunk].get_mut(index);
+        }
+        self.chunks.get_mut(chunk + 1)?.first_mut()
+    }
+
+    /// The last entries, as far as they lie together.
+    pub(crate) fn tail(&self) -> &[T] {
+        self.chunks.last().map_or(&[], |last| last)
+    }
+
+    /// Where the last entry is; there is one.
+    pub(crate) fn last_place(&self) -> Position {
+        Position {
+            chunk: self.chunks.len() - 1,
+            index: self.tail().len() - 1,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn last_mut(&mut self) -> Option<&mut T> {
+        self.chunks.last_mut()?.last_mut()
+    }
+
+    /// Adds an entry after all others; gives where it is.
+    #[inline]
+    pub(crate) fn push(&mut self, entry: T) -> Position {
+        let chunk = self.chunks.len().saturating_sub(1);
+        let index = self.tail().len();
+        match self.chunks.last_mut() {
+            Some(last) if index < Self::CHUNK_MAX => {
+                last.push(entry);
+                self.len += 1;
+                Position { chunk, index }
+            }
+            _ => self.insert(Position { chunk, index }, entry),
+        }
+    }
+
+    /// Inserts an entry before the one at a place; gives where it is then.
+    pub(crate) fn insert(&mut self, place: Position, entry: T) -> Position {
+        let Position { chunk, index } = place;
+        self.len += 1;
+        let Some(entries) = self.chunks.get_mut(chunk) else {
+            // Many have one entry and never another.
+            self.chunks.reserve_exact(1);
+            self.chunks.push(vec![entry]);
+            return place;
+        };
+        if entries.len() < Self::CHUNK_MAX {
+            entries.insert(index, entry);
+            return place;
+        }
+        let next = chunk + 1;
+        if index == entries.len() {
+            // Ascending inserts leave full chunks behind. Descending ones share the next chunk.
+            match self.chunks.get_mut(next) {
+                Some(after) if after.len() < Self::CHUNK_MAX / 2 => after.insert(0, entry),
+                after => {
+                    let mut new = Vec::with_capacity(after.map_or(Self::CHUNK_MAX, |_| 1));
+                    new.push(entry);
+                    self.chunks.insert(next, new);
+                }
+            }
+            return Position {
+                chunk: next,
+                index: 0,
+            };
+        }
+        let mut right = entries.split_off(Self::CHUNK_MAX / 2);
+        let put = match index.checked_sub(Self::CHUNK_MAX / 2) {
+            Some(index) if index > 0 => {
+                right.insert(index, entry);
+                Position { chunk: next, index }
+            }
+            _ => {
+                entries.insert(index, entry);
+                place
+            }
+        };
+        self.chunks.insert(next, right);
+        put
+    }
+
+    /// Removes the entry at a place.
+    pub(crate) fn remove(&mut self, place: Position) -> Option<T> {
+        let Position { chunk, index } = self.at(place);
+        let entries = self.chunks.get_mut(chunk)?;
+        if index >= entries.len() {
+            return None;
+        }
+        let entry = entries.remove(index);
+        self.len -= 1;
+        let left = entries.len();
+        if left == 0 {
+            self.chunks.remove(chunk);
+        } else if left < Self::CHUNK_MAX / 4 && chunk > 0 {
+            let before = &self.chunks[chunk - 1];
+            if before.len() + left <= Self::CHUNK_MAX / 2 {
+                let mut rest = self.chunks.remove(chunk);
+                self.chunks[chunk - 1].append(&mut rest);
+            }
+        }
+        Some(entry)
+    }
+
+    /// Removes entries from a place on, as far as they lie together and `goes` says so; gives how many.
+    pub(crate) fn remove_while(
+        &mut self,
+        place: Position,
+        mut goes: impl FnMut(&T) -> bool,
+    ) -> usize {
+        let Position { chunk, index } = self.at(place);
+        let Some(entries) = self.chunks.get_mut(chunk) else {
+            return 0;
+        };
+        let rest = entries.get(index..).unwrap_or_default();
+        let count = rest.iter().take_while(|entry| goes(entry)).count();
+        entries.drain(index..index + count);
+        self.len -= count;
+        if entries.is_empty() {
+            self.chunks.remove(chunk);
+        }
+        count
+    }
+
+    /// All entries, in order.
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + '_ {
+        plain(self.chunks.iter().flatten())
+    }
+
+    /// All entries, in order; their memory goes with them.
+    pub(crate) fn into_entries(self) -> std::iter::Flatten<std::vec::IntoIter<Vec<T>>> {
+        self.chunks.into_iter().flatten()
+    }
+
+    /// As [`Self::iter`], with a name for its type.
+    pub(crate) fn entries(&self) -> std::iter::Flatten<std::slice::Iter<'_, Vec<T>>> {
+        self.chunks.iter().flatten()
+    }
+
+    /// How many entries come before a place.
+    pub(crate) fn count_before(&self, Position { chunk, index }: Position) -> usize {
+        let before = self.chunks.iter().take(chunk);
+        before.map(Vec::len).sum::<usize>() + index
+    }
+
+    /// The place before which so many entries come.
+    pub(crate) fn place_after(&self, mut index: usize) -> Position {
+        let mut chunk = 0;
+        while let Some(entries) = self.chunks.get(chunk).filter(|all| all.len() < index) {
+            index -= entries.len();
+            chunk += 1;
+        }
+        Position { chunk, index }
+    }
+
+    /// The entries from a place on.
+    pub(crate) fn iter_from(
+        &self,
+        Position { chunk, index }: Position,
+    ) -> impl Iterator<Item = &T> + '_ {
+        let chunks = self.chunks.get(chunk..).unwrap_or_default();
+        plain(chunks.iter().flatten().skip(index))
+    }
+}
+
+/// Collects entries that are already in order, without spare capacity.
+impl<T, const CHUNK_BYTES: usize> FromIterator<T> for ChunkedVec<T, CHUNK_BYTES> {
+    fn from_iter<I: IntoIterator<Item = T>>(entries: I) -> Self {
+        let (mut all, mut entries) = (Self::default(), entries.into_iter());
+        loop {
+            let mut chunk: Vec<T> = entries.by_ref().take(Self::CHUNK_MAX).collect();
+            if chunk.is_empty() {
+                all.chunks.shrink_to_fit();
+                return all;
+            }
+            chunk.shrink_to_fit();
+            all.len += chunk.len();
+            all.chunks.push(chunk);
+        }
+    }
+}
+
+/// How many of `len` items are before what is looked for; all of those come first. Looks first where `guess` says: O(log of how far
+/// that is off), and right whatever it says.
+pub(crate) fn count_before(len: usize, guess: usize, is_before: impl Fn(usize) -> bool) -> usize {
+    let (mut from, mut to) = (guess.min(len), guess.min(len));
+    let mut step = 1;
+    // The steps away from there get longer.
+    while to < len && is_before(to) {
+        from = to + 1;
+        to = len.min(to + step);
+        step *= 2;
+    }
+    // Unless it went up.
+    if step == 1 {
+        while from > 0 && !is_before(from - 1) {
+            to = from - 1;
+            from = from.saturating_sub(step);
+            step *= 2;
+        }
+    }
+    while from < to {
+        let middle = from + (to - from) / 2;
+        if is_before(middle) {
+            from = middle + 1;
+        } else {
+            to = middle;
+        }
+    }
+    from
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use proptest::prelude::*;
+    use std::collections::BTreeSet;
+
+    /// Few of these are a chunk.
+    #[derive(Clone, Copy, PartialEq, Debug)]
+    struct Wide(u32, [u64; 63]);
+
+    fn wide(entry: u32) -> Wide {
+        Wide(entry, [0; 63])
+    }
+
+    fn check(sorted: &ChunkedVec<Wide>, model: &BTreeSet<u32>) {
+        assert_eq!(sorted.len(), model.len());
+        assert_eq!(sorted.is_empty(), model.is_empty());
+        assert!(sorted.iter().map(|wide| &wide.0).eq(model));
+        assert!(sorted
+            .iter()
+            .rev()
+            .map(|wide| &wide.0)
+            .eq(model.iter().rev()));
+        assert!(sorted
+            .chunks
+            .iter()
+            .all(|chunk| !chunk.is_empty() && chunk.len() <= ChunkedVec::<Wide>::CHUNK_MAX));
+    }
+
+    fn put(sorted: &mut ChunkedVec<Wide>, entry: u32) -> bool {
+        let place = sorted.seek(|other| other.0 < entry);
+        let new = sorted.get(place) != Some(&wide(entry));
+        if new {
+            sorted.insert(place, wide(entry));
+        }
+        new
+    }
+
+    fn take(sorted: &mut ChunkedVec<Wide>, entry: u32) -> bool {
+        let place = sorted.seek(|other| other.0 < entry);
+        let there = sorted.get(place) == Some(&wide(entry));
+        there && sorted.remove(place) == Some(wide(entry))
+    }
+
+    #[test]
+    fn descending_inserts_after_a_full_chunk_share_chunks() {
+        let mut sorted: ChunkedVec<Wide> = (0..8).map(wide).collect();
+        for entry in (8..408).rev() {
+            put(&mut sorted, entry);
+        }
+        check(&sorted, &(0..408).collect());
+        assert!(sorted.chunks.len() <= 101);
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn what_is_appended_leaves_full_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
+            let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
+            for count in counts {
+                let more = (0..count).map(|at| model.len() as u32 + at).collect::<Vec<_>>();
+                sorted.append(&more.iter().copied().map(wide).collect::<Vec<_>>());
+                model.extend(more);
+                check(&sorted, &model);
+                let fewest = model.len().div_ceil(ChunkedVec::<Wide>::CHUNK_MAX);
+                prop_assert_eq!(sorted.chunks.len(), fewest);
+            }
+        }
+
+        #[test]
+        fn is_an_ordered_set(steps in prop::collection::vec((any::<bool>(), 0u32..3_000, 1u32..300), 0..40)) {
+            let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
+            for (puts, first, count) in steps {
+                for i in 0..count {
+                    // Upwards, downwards and across.
+                    let entry = match first % 3 {
+                        0 => first + i,
+                        1 => first + count - i,
+                        _ => (first + i * 7_919) % 3_300,
+                    };
+                    if puts {
+                        prop_assert_eq!(put(&mut sorted, entry), model.insert(entry));
+                    } else {
+                        prop_assert_eq!(take(&mut sorted, entry), model.remove(&entry));
+                    }
+                }
+                check(&sorted, &model);
+                let place = sorted.seek(|other| other.0 < first);
+                prop_assert!(sorted.iter_from(place).map(|wide| &wide.0).eq(model.range(first..)));
+                for further in [0, 1, 5, count] {
+                    let is_before = |other: &Wide| other.0 < first + further;
+                    let found = sorted.seek_after(place, is_before);
+                    prop_assert!(found.is_none_or(|found| found == sorted.seek(is_before)));
+                    let is_next = model.range(first..first + further).count() == 1;
+                    prop_assert!(found.is_some() || !is_next);
+                }
+                let count = sorted.count_before(place);
+                prop_assert_eq!(count, model.range(..first).count());
+                let same = sorted.iter_from(sorted.place_after(count)).map(|wide| &wide.0);
+                prop_assert!(same.eq(model.range(first..)));
+                let before = sorted.last_before(|other| other.0 < first).map(|(_, wide)| wide);
+                prop_assert_eq!(before.map(|wide| &wide.0), model.range(..first).next_back());
+                let next = model.range(first..).next().copied();
+                prop_assert_eq!(sorted.get_mut(place).map(|wide| wide.0), next);
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn a_guess_changes_no_result(
+            mut all in prop::collection::vec(0..300_u64, 0..60),
+            number in 0..300_u64,
+            guess in 0..99_usize,
+        ) {
+            all.sort_unstable();
+            let count = all.partition_point(|&other| other < number);
+            let is_before = |at: usize| all[at] < number;
+            prop_assert_eq!(count_before(all.len(), guess, is_before), count);
+            }
+    }
+}

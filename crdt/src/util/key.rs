@@ -1,0 +1,150 @@
+//! [`KeyPrefix`]: what makes keys quick to find.
+//!
+//! The keys of a document's maps, as they are kept.
+
+/// A key with a number that its order mostly shows in already, so that few keys are looked at to find one.
+///
+/// A smaller key never has a greater rank; equal ranks say nothing. For keys of your own the default,
+/// which gives all the same rank, is right and no slower than comparing them.
+///
+/// ```
+/// use driftwood_crdt::KeyPrefix;
+/// assert!("apple".rank() < "apricot".rank());
+/// assert_eq!("a long name".rank(), "a long name, too".rank());
+///
+/// #[derive(PartialEq, Eq, PartialOrd, Ord)]
+/// struct Point(i64, i64);
+/// impl KeyPrefix for Point {}
+/// ```
+pub trait KeyPrefix: Ord {
+    /// The rank; O(1).
+    fn rank(&self) -> u64 {
+        0
+    }
+}
+
+impl KeyPrefix for [u8] {
+    fn rank(&self) -> u64 {
+        if let Some(&first) = self.first_chunk() {
+            return u64::from_be_bytes(first);
+        }
+        // To copy so few takes longer.
+        let bytes = self.iter().rev();
+        bytes.fold(0, |rank, &byte| rank >> 8 | u64::from(byte) << 56)
+    }
+}
+
+impl KeyPrefix for str {
+    fn rank(&self) -> u64 {
+        self.as_bytes().rank()
+    }
+}
+
+impl KeyPrefix for String {
+    fn rank(&self) -> u64 {
+        self.as_str().rank()
+    }
+}
+
+impl KeyPrefix for Vec<u8> {
+    fn rank(&self) -> u64 {
+        self.as_slice().rank()
+    }
+}
+
+impl<T: KeyPrefix + ?Sized> KeyPrefix for &T {
+    fn rank(&self) -> u64 {
+        (**self).rank()
+    }
+}
+
+impl<A: KeyPrefix, B: Ord> KeyPrefix for (A, B) {
+    fn rank(&self) -> u64 {
+        self.0.rank()
+    }
+}
+
+macro_rules! ranked {
+    ($($number:ty),*) => {
+        $(impl KeyPrefix for $number {
+            fn rank(&self) -> u64 {
+                u64::from(*self)
+            }
+        })*
+    };
+}
+
+ranked!(bool, char, u8, u16, u32, u64);
+
+/// A key. Up to 15 bytes take no memory of their own, and a longer one is shared by its copies: a page of blocks has the same few
+/// short keys many thousand times.
+#[cfg(not(target_arch = "wasm32"))]
+pub(crate) type KeyString = ecow::EcoString;
+
+/// In a browser what is loaded counts more than what is computed.
+#[cfg(target_arch = "wasm32")]
+pub(crate) type KeyString = String;
+
+/// The first so many bytes of a key, and others after them; `None` unless that is quickly made, and UTF-8 for sure.
+#[cfg(not(target_arch = "wasm32"))]
+#[inline]
+pub(crate) fn with_suffix(name: &KeyString, kept: usize, rest: &[u8]) -> Option<KeyString> {
+    let is_short = name.is_inline() && kept + rest.len() <= KeyString::INLINE_LIMIT;
+    if !is_short || !name.is_char_boundary(kept) {
+        return None;
+    }
+    let mut key = name.clone();
+    key.truncate(kept);
+    for &byte in rest {
+        key.push(byte.is_ascii().then_some(char::from(byte))?);
+    }
+    Some(key)
+}
+
+#[cfg(target_arch = "wasm32")]
+pub(crate) fn with_suffix(_: &KeyString, _: usize, _: &[u8]) -> Option<KeyString> {
+    None
+}
+
+#[cfg(not(target_arch = "wasm32"))]
+impl KeyPrefix for KeyString {
+    fn rank(&self) -> u64 {
+        self.as_str().rank()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::Value;
+    use proptest::prelude::*;
+
+    fn values() -> impl Strategy<Value = Value> {
+        prop_oneof![
+            any::<bool>().prop_map(Value::from),
+            any::<i64>().prop_map(Value::from),
+            (-9..9i64).prop_map(Value::from),
+            any::<f64>().prop_map(Value::from),
+            "[a-c]{0,12}".prop_map(Value::from),
+            Just(Value::Null),
+        ]
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn a_smaller_value_never_has_a_greater_rank(a in values(), b in values()) {
+            prop_assert!(a > b || a.rank() <= b.rank());
+        }
+
+        #[test]
+        fn a_smaller_key_never_has_a_greater_rank(a in "[a-c\u{0}é]{0,12}", b in "[a-c\u{0}é]{0,12}") {
+            if a <= b {
+                prop_assert!(a.rank() <= b.rank());
+                prop_assert!((a.as_str(), 1).rank() <= (b.as_str(), 0).rank());
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Two who write for long without each other and then meet: so much comes at once that a sequence is built anew.
+
+use crate::testing::test;
+use driftwood_crdt::{ChangeKind, Changes, Doc, Edit, ReplicaId};
+use proptest::prelude::*;
+
+/// Where, how much goes, and how much comes, modulo what is there.
+type Step = (usize, usize, usize);
+
+/// Written into what both know, typed on, and cut out of it.
+const WORDS: [&str; 4] = ["", "n", "é🌊", "drift"];
+
+/// Carries out all steps, and gives the delta of each.
+fn write(doc: &mut Doc, steps: &[Step]) -> Vec<Vec<u8>> {
+    let mut last = doc.text("text").to_string().chars().count();
+    let each = steps.iter().zip(0..).map(|(&(at, gone, come), number)| {
+        let mut edit = doc.edit(number * 1_000);
+        step(&mut edit, &mut last, at, gone, WORDS[come % WORDS.len()]);
+        edit.commit().encode()
+    });
+    each.collect()
+}
+
+fn step(edit: &mut Edit<'_>, last: &mut usize, at: usize, gone: usize, come: &str) {
+    let mut text = edit.text("text");
+    let len = text.extent().chars;
+    // Every other one goes on where the last one ended.
+    let at = if at.is_multiple_of(2) {
+        *last
+    } else {
+        at % (len + 1)
+    };
+    let gone = (gone % 5).min(len - at);
+    text.replace(at..at + gone, come).expect("it is inside");
+    *last = at + come.chars().count();
+    // Else no two letters would have neighbouring dots.
+    if gone == 0 {
+        return;
+    }
+    let mut items = edit.list("list");
+    let place = at % (items.len() + 1);
+    items.insert(place, "item").expect("it is inside");
+    if gone > 1 {
+        items
+            .delete(place / 2..place / 2 + 1)
+            .expect("there is one");
+    }
+}
+
+/// What somebody shows who carries out what a merge tells.
+fn shown(before: &Doc, changes: &Changes) -> (String, usize) {
+    let mut units: Vec<u16> = before.text("text").to_string().encode_utf16().collect();
+    let mut len = before.list("list").len();
+    for (_, change) in changes.iter() {
+        match change {
+            ChangeKind::Text(patches) => {
+                for patch in patches {
+                    let start = patch.at.utf16;
+                    let end = start + patch.deleted.utf16;
+                    units.splice(start..end, patch.inserted.encode_utf16());
+                }
+            }
+            ChangeKind::List(patches) => {
+                for patch in patches {
+                    len = len + patch.inserted - patch.deleted;
+                }
+            }
+            _ => {}
+        }
+    }
+    let text = String::from_utf16(&units).expect("no character is cut in two");
+    (text, len)
+}
+
+proptest! {
+    #![proptest_config(crate::testing::cases(64))]
+
+    #[test]
+    fn all_at_once_is_as_one_by_one(
+        base in prop::collection::vec(any::<Step>(), 0..40),
+        apart in prop::array::uniform2(prop::collection::vec(any::<Step>(), 0..300)),
+    ) {
+        let mut docs = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
+        write(&mut docs[0], &base);
+        // What one types on with is of the same run.
+        let len = docs[0].text("text").to_string().chars().count();
+        write(&mut docs[0], &[(len, 0, 3)]);
+        let known = docs[0].delta_since(docs[1].version());
+        docs[1].merge(&known).expect("it lacks nothing");
+        let deltas = [0, 1].map(|who| write(&mut docs[who], &apart[who]));
+        for (who, other) in [(0, 1), (1, 0)] {
+            let (mut whole, mut each) = (docs[who].clone(), docs[who].clone());
+            let delta = docs[other].delta_since(docs[who].version());
+            let changes = whole.merge(&delta).expect("it lacks nothing");
+            for delta in &deltas[other] {
+                each.merge_encoded(delta).expect("it lacks nothing");
+            }
+            whole.assert_invariants();
+            prop_assert_eq!(whole.canonical(), each.canonical());
+            let (text, len) = shown(&docs[who], &changes);
+            prop_assert_eq!(text, whole.text("text").to_string());
+            prop_assert_eq!(len, whole.list("list").len());
+        }
+    }
+}

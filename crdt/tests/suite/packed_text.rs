@@ -1,0 +1,265 @@
+//! A short text that came whole is kept as its runs and what it shows, until somebody does more than read it. Whoever has it
+//! so, and whoever has a sequence of it, do and say the same.
+
+use crate::testing::test;
+use driftwood_crdt::{
+    Changes, ChangesSince, Delta, Difference, Doc, Edit, EditError, Expand, ReplicaId, Segment,
+    Undone, Unit,
+};
+use driftwood_crdt::{UndoManager, UndoOptions, VersionVector};
+use proptest::prelude::*;
+
+/// Which replica, what it does, and three numbers to choose by, modulo what is there.
+type Step = (usize, u8, usize, usize, usize);
+
+fn word(number: usize) -> String {
+    match number % 8 {
+        0 => "x".to_owned(),
+        1 => "né".to_owned(),
+        2 => "🌊!".to_owned(),
+        3..=5 => "the quick brown fox jumps over the lazy dog".to_owned(),
+        6 => "over the wavés ".repeat(4),
+        _ => "a page ".repeat(number % 400),
+    }
+}
+
+/// A document twice: as it is, and with a sequence for each text.
+struct Twice {
+    docs: [Doc; 2],
+    undo: [UndoManager; 2],
+    /// Versions that it had.
+    past: Vec<VersionVector>,
+    now: u64,
+}
+
+impl Twice {
+    fn new(id: u64) -> Self {
+        let undo = || {
+            UndoManager::new(UndoOptions {
+                group_ms: 0,
+                ..UndoOptions::default()
+            })
+        };
+        Self {
+            docs: [id, id].map(|id| Doc::new(ReplicaId::new(id))),
+            undo: [undo(), undo()],
+            past: vec![VersionVector::new()],
+            now: 0,
+        }
+    }
+
+    /// Does the same to both.
+    fn both<R: PartialEq + std::fmt::Debug>(
+        &mut self,
+        mut act: impl FnMut(&mut Doc, &mut UndoManager, u64) -> R,
+    ) -> R {
+        self.now += 25_000;
+        let [one, other] = &mut self.docs;
+        let [undo, other_undo] = &mut self.undo;
+        let result = act(one, undo, self.now);
+        assert_eq!(act(other, other_undo, self.now), result);
+        self.compare();
+        result
+    }
+
+    fn compare(&mut self) {
+        let [one, other] = &mut self.docs;
+        drop(one.edit(self.now));
+        build_all(other, self.now);
+        let [one, other] = &self.docs;
+        assert_eq!(one.version(), other.version());
+        assert_eq!(one.to_value(), other.to_value());
+        assert_eq!(shown(one), shown(other));
+        assert!(one.canonical() == other.canonical());
+        assert!(one.save() == other.save());
+        assert!(one.encode_whole() == other.encode_whole());
+        assert_eq!(one.live_len(), other.live_len());
+        for since in &self.past {
+            assert_eq!(one.delta_since(since), other.delta_since(since));
+            assert!(one.encode_since(since) == other.encode_since(since));
+            assert_eq!(news(one, since), news(other, since));
+        }
+        // Invariants are looked at in a copy, as that makes sequences.
+        #[cfg(debug_assertions)]
+        one.clone().assert_invariants();
+        if self.past.last() != Some(one.version()) {
+            self.past.push(one.version().clone());
+        }
+    }
+}
+
+/// Makes a sequence of each text: so it is once somebody tried to write.
+fn build_all(doc: &mut Doc, now: u64) {
+    let blocks = doc.list("page").len();
+    let full: Vec<usize> = (0..blocks)
+        .filter(|&block| !doc.list("page").map(block).text_at("text").is_empty())
+        .collect();
+    let has_title = !doc.text("title").is_empty();
+    let mut edit = doc.edit(now);
+    for block in full {
+        let mut page = edit.list("page");
+        let mut map = page.map(block).expect("all are maps");
+        assert!(map.text("text").insert(usize::MAX / 2, "no").is_err());
+    }
+    if has_title {
+        assert!(edit.text("title").insert(usize::MAX / 2, "no").is_err());
+    }
+    drop(edit);
+}
+
+/// What happened since a version. How a long text is cut into pieces depends on how it lies.
+fn news(doc: &Doc, since: &VersionVector) -> ChangesSince {
+    let mut news = doc.changes_since(since);
+    for (_, differences) in &mut news.containers {
+        let mut joined: Vec<Difference> = Vec::new();
+        for difference in differences.drain(..) {
+            match (joined.last_mut(), &difference) {
+                (
+                    Some(Difference::TextInserted {
+                        start,
+                        text,
+                        by,
+                        minute,
+                    }),
+                    Difference::TextInserted {
+                        start: next,
+                        text: more,
+                        by: other,
+                        minute: then,
+                    },
+                ) if (&*by, &*minute) == (other, then)
+                    && start.chars + text.chars().count() == next.chars =>
+                {
+                    text.push_str(more);
+                }
+                _ => joined.push(difference),
+            }
+        }
+        *differences = joined;
+    }
+    news
+}
+
+fn shown(doc: &Doc) -> Vec<(usize, Vec<Segment>)> {
+    let page = doc.list("page");
+    let blocks = (0..page.len()).map(|block| page.map(block).text_at("text"));
+    let all = blocks.chain([doc.text("title")]);
+    all.map(|text| (text.len_utf16(), text.segments()))
+        .collect()
+}
+
+fn write(edit: &mut Edit<'_>, what: u8, (a, b, c): (usize, usize, usize)) -> Result<(), EditError> {
+    let mut page = edit.list("page");
+    let len = page.len();
+    if len == 0 || what < 4 {
+        let mut block = page.insert_map(a % (len + 1))?;
+        block.set("level", b as u32)?;
+        return block.text("text").insert(0, &word(c));
+    }
+    if what == 4 {
+        return page.delete(a % len..a % len + 1);
+    }
+    if what == 5 {
+        return page.map(a % len)?.erase("text").map(drop);
+    }
+    let mut block = page.map(a % len)?;
+    let mut text = match a % 5 {
+        0 => edit.text("title"),
+        _ => block.text("text"),
+    };
+    let len = text.extent().chars;
+    let start = b % (len + 1);
+    let end = (start + c % 9).min(len);
+    match what {
+        6 | 7 => text.insert(start, &word(c)),
+        8 => text.delete(start..end),
+        9 => text.delete(0..len),
+        10 => text.replace(start..end, &word(c)),
+        11 => text.mark(Unit::Chars, start..end, "bold", true, Expand::After),
+        12 => text.embed(Unit::Chars, start, c as u32),
+        13 => text.erase(start..end),
+        _ => {
+            // Letter by letter.
+            text.insert(start, "n")?;
+            text.insert(start + 1, "o")
+        }
+    }
+}
+
+fn merged(doc: &mut Doc, delta: &Delta, is_encoded: bool) -> Option<Changes> {
+    if is_encoded {
+        return doc.merge_encoded(&delta.encode()).ok();
+    }
+    doc.merge(delta).ok()
+}
+
+fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &Step) {
+    let (who, other) = (who % world.len(), a % world.len());
+    let theirs = world[other].docs[0].clone();
+    let twice = &mut world[who];
+    match what % 25 {
+        what @ 0..=14 => {
+            let made = twice.both(|doc, undo, now| {
+                let mut edit = match c % 3 {
+                    0 => doc.edit(now),
+                    1 => doc.edit(now).watch(),
+                    _ => doc.edit_recorded(now, undo),
+                };
+                let written = write(&mut edit, what, (a, b, c));
+                if b.is_multiple_of(4) {
+                    let bytes = edit.commit_encoded();
+                    let delta = (!bytes.is_empty()).then(|| Delta::decode(&bytes));
+                    let delta = delta.map(|delta| delta.expect("own delta"));
+                    return (written, delta, Changes::default());
+                }
+                let (delta, changes) = edit.commit_with_changes();
+                (written, Some(delta), changes)
+            });
+            deltas.extend(made.1);
+        }
+        15..=17 => {
+            let delta = theirs.delta_since(twice.docs[0].version());
+            twice.both(|doc, _, _| merged(doc, &delta, b % 2 == 0));
+        }
+        18 => {
+            // Most of it was seen before.
+            let whole = theirs.whole();
+            twice.both(|doc, _, _| merged(doc, &whole, b % 2 == 0));
+        }
+        19 | 20 if !deltas.is_empty() => {
+            let delta = &deltas[b % deltas.len()];
+            twice.both(|doc, _, _| merged(doc, delta, c % 2 == 0));
+        }
+        21 => {
+            twice.both(|doc, _, _| {
+                let saved = doc.save();
+                *doc = Doc::load(doc.replica(), &saved).expect("own save");
+                saved
+            });
+        }
+        22 => {
+            let undone = twice.both(|doc, undo, now| undo.undo(doc, now));
+            deltas.extend(undone.map(|Undone { delta, .. }| delta));
+        }
+        23 => {
+            let redone = twice.both(|doc, undo, now| undo.redo(doc, now));
+            deltas.extend(redone.map(|Undone { delta, .. }| delta));
+        }
+        _ => _ = twice.both(|doc, _, now| doc.collect_garbage(now, 0, &[])),
+    }
+}
+
+proptest! {
+    #![proptest_config(crate::testing::cases(100))]
+
+    #[test]
+    fn an_unread_text_is_as_its_sequence(
+        steps in prop::collection::vec(any::<(usize, u8, usize, usize, usize)>(), 1..40)
+    ) {
+        let mut world = [1, 2, 3].map(Twice::new);
+        let mut deltas = Vec::new();
+        for one in &steps {
+            step(&mut world, &mut deltas, one);
+        }
+    }
+}
