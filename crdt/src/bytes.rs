@@ -1,6 +1,4 @@
-//! [`Writer`] and [`Reader`]: LEB128 varints, length-prefixed bytes, fixed 64-bit numbers.
-//!
-//! Numbers and bytes, written.
+//! Byte-level primitives: LEB128 varints, length-prefixed bytes and fixed 64-bit integers.
 
 mod columns;
 mod raw_reader;
@@ -12,9 +10,7 @@ use columns::ColumnCursor;
 pub(crate) use columns::{Column, ColumnWriter, DeltaCoder};
 pub(crate) use raw_reader::RawReader;
 
-/// Bytes that are not what they should be. Nothing was changed.
-///
-/// It is one pointer, since every number that is read may come back as this.
+/// An error for malformed input. A failed decode has no side effects.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{} at byte {}", .0.reason, .0.offset)]
 pub struct DecodeError(Box<Fault>);
@@ -36,17 +32,17 @@ impl fmt::Debug for DecodeError {
 }
 
 impl DecodeError {
-    /// Where in the input the reader stood.
+    /// Returns the byte offset at which decoding failed.
     pub fn offset(&self) -> usize {
         self.0.offset
     }
 
-    /// What was wrong, in words.
+    /// Returns a description of the problem.
     pub fn reason(&self) -> &'static str {
         self.0.reason
     }
 
-    /// The limit that was passed, where that is what was wrong.
+    /// Returns the value of the exceeded limit, if that is the cause.
     pub fn limit(&self) -> Option<u64> {
         self.0.limit
     }
@@ -62,7 +58,7 @@ impl DecodeError {
     }
 }
 
-/// Reads the encoding; every method fails with the offset instead of panicking.
+/// A bounds-checked decoder. Malformed input returns an error with its offset and never panics.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     pub(crate) bytes: &'a [u8],
@@ -80,7 +76,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the start of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self {
             bytes,
@@ -126,12 +122,12 @@ impl<'a> Reader<'a> {
         rest
     }
 
-    /// Where the reader stands.
+    /// Returns the current byte offset.
     pub fn offset(&self) -> usize {
         self.offset
     }
 
-    /// How many bytes are left.
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.offset
     }
@@ -141,13 +137,13 @@ impl<'a> Reader<'a> {
         (self.remaining() + self.elsewhere).saturating_sub(self.owed)
     }
 
-    /// An error at this place.
+    /// Creates an error at the current offset.
     #[cold]
     pub fn error(&self, reason: &'static str) -> DecodeError {
         self.fault(reason, None)
     }
 
-    /// An error at this place: more than a limit allows.
+    /// Creates a limit error at the current offset.
     pub fn over(&self, reason: &'static str, max: impl TryInto<u64>) -> DecodeError {
         self.fault(reason, max.try_into().ok())
     }
@@ -178,10 +174,10 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
-    /// At the end of the input; so do all the methods below.
+    /// If the input has ended.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
         let byte = *self
@@ -192,10 +188,10 @@ impl<'a> Reader<'a> {
         Ok(byte)
     }
 
-    /// An unsigned number.
+    /// Reads an unsigned LEB128 integer.
     ///
     /// # Errors
-    /// When it has more than 64 bits or is longer than it need be.
+    /// If it is truncated, exceeds 64 bits or is not minimally encoded.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         // Most are short.
@@ -242,10 +238,10 @@ impl<'a> Reader<'a> {
         Err(self.error("number over 64 bits"))
     }
 
-    /// A signed number.
+    /// Reads a zigzag-encoded integer.
     ///
     /// # Errors
-    /// As [`Self::varint`].
+    /// See [`Self::varint`].
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn signed(&mut self) -> Result<i64, DecodeError> {
         let number = self.varint()?;
@@ -268,10 +264,10 @@ impl<'a> Reader<'a> {
         Ok(ints)
     }
 
-    /// Eight bytes as a number.
+    /// Reads a little-endian `u64`.
     ///
     /// # Errors
-    /// At the end of the input.
+    /// If the input is truncated.
     pub fn u64_le(&mut self) -> Result<u64, DecodeError> {
         let raw = self.raw(8)?;
         Ok(u64::from_le_bytes(
@@ -279,10 +275,10 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    /// The next `len` bytes.
+    /// Reads `len` bytes.
     ///
     /// # Errors
-    /// When fewer are left.
+    /// If the input is truncated.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn raw(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
         if len > self.remaining() {
@@ -293,30 +289,29 @@ impl<'a> Reader<'a> {
         Ok(raw)
     }
 
-    /// Length-prefixed bytes.
+    /// Reads length-prefixed bytes.
     ///
     /// # Errors
-    /// When fewer are left than the length says.
+    /// If the input is truncated.
     pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let len = self.varint()?;
         let len = usize::try_from(len).map_err(|_| self.error("input ends early"))?;
         self.raw(len)
     }
 
-    /// Length-prefixed UTF-8.
+    /// Reads a length-prefixed string.
     ///
     /// # Errors
-    /// As [`Self::bytes`], and when it is not UTF-8.
+    /// If the input is truncated or is not UTF-8.
     pub fn str(&mut self) -> Result<&'a str, DecodeError> {
         let bytes = self.bytes()?;
         std::str::from_utf8(bytes).map_err(|_| self.error("text is not UTF-8"))
     }
 
-    /// A count of things that follow, each at least `bytes_each` long: so many must be there, and
-    /// at most `max`.
+    /// Reads the number of following items, each of which takes at least `bytes_each` bytes.
     ///
     /// # Errors
-    /// With `what` when there are more than `max`; when the input cannot hold them.
+    /// If the count exceeds `max` (with reason `what`) or the input is too short for the items.
     pub fn count(
         &mut self,
         max: usize,
@@ -361,13 +356,12 @@ impl<'a> Reader<'a> {
         self.each(count, bytes_each, read)
     }
 
-    /// A count and the things that follow it, each of which `read` reads, seeing those before it.
+    /// Reads a count, then that many items with `read`, which also receives the earlier items.
     ///
-    /// Room is taken once, for exactly so many: whatever is counted inside of things that were counted
-    /// themselves, the bytes for all of it are there, so the room for all of it is bounded by them.
+    /// Nested lists share one byte budget, so the input length bounds the total allocation.
     ///
     /// # Errors
-    /// As [`Self::count`], and those of `read`.
+    /// If [`Self::count`] or `read` fails.
     pub fn many<T>(
         &mut self,
         max: usize,
@@ -379,10 +373,10 @@ impl<'a> Reader<'a> {
         self.each(count, bytes_each, read)
     }
 
-    /// As [`Self::many`], where the count was read before.
+    /// Like [`Self::many`], with a count that has already been read.
     ///
     /// # Errors
-    /// When the input cannot hold so many, and those of `read`.
+    /// If the input is too short for the items, or `read` fails.
     pub fn times<T>(
         &mut self,
         count: usize,
@@ -414,10 +408,10 @@ impl<'a> Reader<'a> {
         Ok(things)
     }
 
-    /// A seq: from 1 to [`limits::SEQ_MAX`].
+    /// Reads a sequence number.
     ///
     /// # Errors
-    /// Outside of that.
+    /// If it is zero or exceeds [`limits::SEQ_MAX`].
     pub fn seq(&mut self) -> Result<u64, DecodeError> {
         let seq = self.varint()?;
         if seq == 0 || seq > limits::SEQ_MAX {
@@ -426,10 +420,10 @@ impl<'a> Reader<'a> {
         Ok(seq)
     }
 
-    /// Makes sure that nothing is left.
+    /// Checks that all input was consumed.
     ///
     /// # Errors
-    /// When bytes are left.
+    /// If there are trailing bytes.
     pub fn finish(&self) -> Result<(), DecodeError> {
         if self.remaining() > 0 {
             return Err(self.error("bytes left over"));
@@ -438,7 +432,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes the encoding.
+/// An encoder that appends to a byte buffer.
 #[derive(Default, Debug)]
 pub struct Writer {
     bytes: Vec<u8>,
@@ -447,7 +441,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// An empty writer.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
@@ -473,7 +467,7 @@ impl Writer {
         self.weight
     }
 
-    /// One byte.
+    /// Writes one byte.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn byte(&mut self, byte: u8) {
         self.bytes.push(byte);
@@ -484,7 +478,7 @@ impl Writer {
         self.bytes.resize(self.bytes.len() + count, byte);
     }
 
-    /// An unsigned number, seven bits a byte, least first.
+    /// Writes an unsigned LEB128 integer.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn varint(&mut self, number: u64) {
         // Most are short.
@@ -511,18 +505,18 @@ impl Writer {
         self.bytes.push(number as u8);
     }
 
-    /// A signed number, zigzag: 0, -1, 1, -2, …
+    /// Writes a zigzag-encoded integer.
     pub fn signed(&mut self, number: i64) {
         self.varint(zigzag(number));
     }
 
-    /// Eight bytes, least first.
+    /// Writes a little-endian `u64`.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn u64_le(&mut self, number: u64) {
         self.bytes.extend_from_slice(&number.to_le_bytes());
     }
 
-    /// Bytes without their length.
+    /// Writes bytes without a length prefix.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
@@ -534,28 +528,28 @@ impl Writer {
         self.weigh(std::mem::take(&mut other.weight));
     }
 
-    /// The length, then the bytes.
+    /// Writes length-prefixed bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.varint(bytes.len() as u64);
         self.raw(bytes);
     }
 
-    /// The length in bytes, then UTF-8.
+    /// Writes a string, prefixed with its length in bytes.
     pub fn str(&mut self, text: &str) {
         self.bytes(text.as_bytes());
     }
 
-    /// How many bytes were written.
+    /// Returns the number of bytes written.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether nothing was written.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// What was written.
+    /// Returns the buffer.
     pub fn into_vec(self) -> Vec<u8> {
         self.bytes
     }

@@ -1,9 +1,9 @@
-//! What every CRDT here is underneath: a store of live dots.
+//! Causal bookkeeping shared by all CRDTs: dot stores, local changes and the removal log.
 //!
-//! Joining two stores with contexts c₁ and c₂ keeps `(s₁ ∩ s₂) ∪ {d ∈ s₁ : d ∉ c₂} ∪ {d ∈ s₂ : d ∉ c₁}`
-//! (Almeida, Shoker, Baquero 2018, §7.2): a dot that the other context has and its store lacks was
-//! removed there. [`Replicated`](crate::Replicated) does that once for all stores; a store itself only
-//! gives out and takes in what is alive.
+//! Joining stores s₁ and s₂ with causal contexts c₁ and c₂ keeps `(s₁ ∩ s₂) ∪ (s₁ ∖ c₂) ∪ (s₂ ∖
+//! c₁)` (Almeida, Shoker, Baquero 2018,
+//! 7.2). [`Replicated`](crate::primitives::Replicated) implements this rule once, so a store only
+//! exports, inserts and removes live dots.
 
 mod change;
 mod removal_log;
@@ -12,35 +12,35 @@ use crate::model::{Dot, DotSet, Interval, MergeError, ReplicaId, Timestamp, Vers
 pub use change::{Change, Removal, Removals};
 pub(crate) use removal_log::RemovalLog;
 
-/// A store of live dots with what they carry.
+/// The state of a CRDT: its live dots and their values.
 pub trait DotStore: Default {
-    /// The live part of a delta.
+    /// The payload of a delta.
     type Items: Default + Clone + PartialEq + std::fmt::Debug;
-    /// What changed for a reader, in the order in which it happened.
+    /// The visible changes of a merge, in order.
     type Effects: Default;
-    /// What a check found out that the join needs as well.
+    /// Intermediate results that [`Self::check`] passes to [`Self::join`].
     type Plan: Default;
 
-    /// Everything alive with a dot inside the interval; O(replicas + result) and a logarithm.
+    /// Exports the live items in `interval`. O((replicas + result) log n).
     fn collect(&self, interval: Interval<'_>) -> Self::Items;
 
-    /// The live dots inside the interval.
+    /// Returns the live dots in `interval`.
     fn live_in(&self, interval: Interval<'_>) -> DotSet;
 
-    /// The live dots that the items bring.
+    /// Returns the live dots in `items`.
     fn dots_of(items: &Self::Items) -> DotSet;
 
-    /// The greatest stamp among the items, or among those of one replica, if any has one.
+    /// Returns the greatest timestamp in `items`, optionally of one replica only.
     fn max_stamp(items: &Self::Items, of: Option<ReplicaId>) -> Option<Timestamp>;
 
-    /// Makes sure that [`Self::join`] can take the items.
+    /// Validates `items` for [`Self::join`] without changing the store.
     ///
     /// # Errors
-    /// When they contradict what is here, or refer to what is not. Nothing was changed.
+    /// If the items contradict the store or reference unknown elements.
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<Self::Plan, MergeError>;
 
-    /// Takes in the items whose dots are not in `seen`; they have passed [`Self::check`], which gave the
-    /// plan. Any other that it can give would do, and take longer.
+    /// Inserts the items whose dots are not in `seen`. They must have passed [`Self::check`]. The
+    /// plan only saves work and does not affect the result.
     fn join(
         &mut self,
         items: &Self::Items,
@@ -49,7 +49,7 @@ pub trait DotStore: Default {
         effects: &mut Self::Effects,
     );
 
-    /// As [`Self::join`], of items that nobody else needs.
+    /// Like [`Self::join`], but consumes the items to avoid copying them.
     fn take(
         &mut self,
         items: Self::Items,
@@ -60,18 +60,18 @@ pub trait DotStore: Default {
         self.join(&items, plan, seen, effects);
     }
 
-    /// Removes those of the dots that are alive here.
+    /// Removes the given dots, ignoring those that are not live.
     fn remove(&mut self, dots: &DotSet, effects: &mut Self::Effects);
 }
 
 /// One of the concurrent values of a register.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Sibling<V> {
-    /// The write.
+    /// The ID of the write.
     pub dot: Dot,
-    /// When it was made; ranks it among its siblings.
+    /// The timestamp that ranks the write among its siblings.
     pub stamp: Timestamp,
-    /// What was written.
+    /// The written value.
     pub value: V,
 }
 

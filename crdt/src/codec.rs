@@ -1,8 +1,7 @@
-//! Bytes: a canonical, bounded, little-endian varint encoding and what is written in it.
+//! The binary encoding of deltas and snapshots, specified in `docs/reference/encoding.md`.
 //!
-//! Types do not know their bytes; this module imports them. A reader never panics, and never
-//! allocates more than a small multiple of the bytes that are present. What is encoded has one
-//! encoding, and nothing else decodes; docs/reference/encoding.md gives it as formulas.
+//! Decoders never panic, and their memory use is proportional to the input length. The public items
+//! are for transports that frame or compress deltas. Applications do not need them.
 
 mod chunk;
 mod compact;
@@ -32,7 +31,7 @@ pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks, Ch
 #[doc(hidden)]
 pub use OpHeader as Signature;
 
-/// Bytes as they were before they were compressed, if they are; for tests that change them.
+/// Decompresses a delta, or returns `None` if it is not compressed. For tests.
 #[doc(hidden)]
 pub fn unpacked(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(compression::unpack(bytes).ok()??.0)

@@ -1,8 +1,4 @@
-//! What is inside a container of each kind: the one place that dispatches on the kind.
-//!
-//! Which dots are in a container.
-//!
-//! A sequence that was built to check what comes.
+//! The contents of a single container, with dispatch on its kind.
 
 pub(crate) mod cell;
 mod event;

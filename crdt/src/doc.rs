@@ -1,4 +1,4 @@
-//! [`Doc`]: containers in containers, edited by many.
+//! The public document API: editing, reading, merging, snapshots and undo.
 
 mod aliases;
 mod cursor;
@@ -33,23 +33,22 @@ pub use seed::SeedError;
 pub use text_delta::{DeltaError, DeltaOp};
 pub use undo::{UndoManager, UndoOptions, Undone};
 
-/// A JSON-like document: maps, lists, texts, sets and counters inside of each other.
+/// A replica of a JSON-like document of nested maps, lists, texts, sets, counters and trees.
 ///
-/// Any number of copies may be edited at the same time, online or not; copies that have merged the
-/// same changes, in any order, are equal byte for byte. There is no clock inside: whoever edits says
-/// what time it is, and that only ranks concurrent writes to one key.
+/// Replicas can be edited concurrently. Replicas that have merged the same changes, in any order,
+/// have equal state. The [crate documentation](crate) lists the method for each task.
 ///
 /// ```
-/// use driftwood_crdt::{Delta, Doc, ReplicaId};
+/// use driftwood_crdt::{Doc, ReplicaId};
 ///
 /// let mut doc = Doc::new(ReplicaId::new(1));
 /// let mut edit = doc.edit(1_700_000_000_000);
 /// edit.text("body").insert(0, "Hello")?;
 /// edit.map("meta").set("title", "Trip")?;
-/// let bytes = edit.commit().encode();
+/// let bytes = edit.commit_encoded();
 ///
 /// let mut other = Doc::new(ReplicaId::new(2));
-/// other.merge(&Delta::decode(&bytes)?)?;
+/// other.merge_encoded(&bytes)?;
 /// assert_eq!(other.text("body").to_string(), "Hello");
 ///
 /// let saved = other.save();
@@ -66,7 +65,7 @@ pub struct Doc {
 }
 
 impl Doc {
-    /// An empty document whose changes are named after `replica`.
+    /// Creates an empty document that writes under the ID `replica`.
     pub fn new(replica: ReplicaId) -> Self {
         Self {
             inner: Replicated::new(replica),
@@ -75,38 +74,40 @@ impl Doc {
         }
     }
 
-    /// Whose name this copy's changes bear.
+    /// Returns the replica ID used for local changes.
     pub fn replica(&self) -> ReplicaId {
         self.inner.replica()
     }
 
-    /// Goes on under another name, when this one is no longer this copy's alone. Gives the delta of
-    /// what no delta was made of yet.
+    /// Switches to another replica ID, for example when another writer may be using the current
+    /// one. Returns the delta of the uncommitted changes.
     pub fn set_replica(&mut self, replica: ReplicaId) -> Delta {
         self.inner.set_replica(replica)
     }
 
-    /// How far this copy has come.
+    /// Returns the version vector of all changes that this replica has seen.
     pub fn version(&self) -> &VersionVector {
         self.inner.version()
     }
 
-    /// Whether there are edits whose delta comes with the next commit.
+    /// Returns `true` if there are local changes that no commit has returned yet.
     #[inline(always)]
     pub fn has_uncommitted(&self) -> bool {
         self.inner.has_uncommitted()
     }
 
-    /// Appends the bytes of the delta of those edits, if there are any: what [`Edit::commit_into`] gives at the end
-    /// of an edit that writes nothing.
+    /// Appends the encoded delta of the uncommitted changes to `out`, if there are any.
+    #[doc(hidden)]
     pub fn commit_into(&mut self, out: &mut Vec<u8>) {
         if self.has_uncommitted() {
             self.inner.commit_into(out);
         }
     }
 
-    /// As [`Self::commit_into`], where nobody wants that delta: it is not made, and the next one begins after it. Others get
-    /// those edits by [`Self::encode_since`]. Until a commit all that they removed is remembered. O(1).
+    /// Marks all local changes as committed without building a delta. O(1).
+    ///
+    /// Use this if you sync only with [`Self::encode_since`]. The removal log cannot drop the
+    /// entries of uncommitted changes.
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ReplicaId};
@@ -124,26 +125,25 @@ impl Doc {
         }
     }
 
-    /// Begins an edit. `now_ms` is the wall clock in milliseconds since 1970.
+    /// Starts an edit. `now_ms` is the Unix time in milliseconds. It dates the edit and ranks
+    /// concurrent writes; convergence does not depend on it.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn edit(&mut self, now_ms: u64) -> Edit<'_> {
         Edit::new(&mut self.inner, now_ms)
     }
 
-    /// Begins an edit that `undo` remembers once it ends, however it ends; see [`UndoManager`].
+    /// Starts an edit that `undo` records when it is committed or dropped.
     pub fn edit_recorded<'a>(&'a mut self, now_ms: u64, undo: &'a mut UndoManager) -> Edit<'a> {
         // This edit may take away what is there in spite of an erasure.
         undo.learn_erased(self);
         self.edit(now_ms).recorded(now_ms, undo)
     }
 
-    /// Joins a delta into this copy and says what changed. Deltas may come in any order that leaves
-    /// no gap, more than once, and overlapping.
+    /// Like [`Self::merge_encoded`], for a delta that is already decoded.
     ///
     /// # Errors
-    /// [`MergeError::Gap`] when something before the delta is missing here: ask for what follows
-    /// [`Self::version`]. The others when the delta contradicts itself or what is here. The copy is
-    /// then unchanged.
+    /// [`MergeError::Gap`] if the delta depends on missing changes. Another [`MergeError`] if it
+    /// conflicts with the document or exceeds a limit. The document is then unchanged.
     pub fn merge(&mut self, delta: &Delta) -> Result<Changes, MergeError> {
         match self.apply_op(delta) {
             Some(changes) => Ok(changes),
@@ -187,20 +187,21 @@ impl Doc {
         changes
     }
 
-    /// What a copy at `since` lacks of this one; empty if nothing.
+    /// Like [`Self::encode_since`], but returns a [`Delta`] that can be inspected.
     pub fn delta_since(&self, since: &VersionVector) -> Delta {
         self.inner.delta_since(since)
     }
 
-    /// Whether this copy can tell one at `since` what went meanwhile. If not, [`Self::delta_since`] is the whole state: some
-    /// thousand removals are remembered, and of those before a document was loaded what [`Self::save_for`] has kept.
-    /// O(replicas).
+    /// Returns `true` if the removal log reaches back to `since`. Otherwise an export from that
+    /// version contains the whole state. O(replicas).
+    ///
+    /// The log holds a few thousand removals. Only [`Self::save_for`] preserves them across a load.
     pub fn remembers_removals_since(&self, since: &VersionVector) -> bool {
         self.inner.removals().reaches(since)
     }
 
-    /// As [`Self::delta_since`], with all that the elements `anchors` hang on: the answer to
-    /// [`MergeError::MissingAnchors`]. The copy that asked can merge it.
+    /// Like [`Self::delta_since`], but also includes the elements `anchors` and their ancestors.
+    /// This answers a peer's [`MergeError::MissingAnchors`].
     pub fn delta_with_anchors(&self, since: &VersionVector, anchors: &[Dot]) -> Delta {
         let mut delta = self.inner.delta_since(since);
         if anchors.is_empty() {
@@ -210,8 +211,9 @@ impl Doc {
         delta
     }
 
-    /// What [`Self::delta_since`] gives as bytes. All of a document is written as it lies, without a delta in between. For who
-    /// has nothing yet large texts stand apart in it, as in [`Self::save`]: a copy that is empty reads them at once.
+    /// Exports the changes that a replica at version `since` lacks, for [`Self::merge_encoded`].
+    ///
+    /// An empty version exports the whole document. An empty receiver loads its large texts lazily.
     pub fn encode_since(&self, since: &VersionVector) -> Vec<u8> {
         let mut out = Vec::new();
         let head = self.inner.head_since(since);
@@ -223,13 +225,14 @@ impl Doc {
         out
     }
 
-    /// The state as bytes that are the same for equal versions: what is alive and what that hangs
-    /// on, without the deleted runs that a copy may or may not have kept.
+    /// Returns bytes that are equal for all replicas at the same version. They hold the live
+    /// content and only the tombstones that it depends on.
     pub fn canonical(&self) -> Vec<u8> {
         snapshot::prune(self.whole(), &DotSet::new()).canonical()
     }
 
-    /// The whole document as one delta from nothing, without the records of what was removed.
+    /// Returns the whole state as one delta, without removal records.
+    #[doc(hidden)]
     pub fn whole(&self) -> Delta {
         let mut whole = self.whole_head();
         if !whole.to.is_empty() {
@@ -238,7 +241,8 @@ impl Doc {
         whole
     }
 
-    /// What [`Self::whole`] gives as bytes, without a delta in between.
+    /// Encodes [`Self::whole`] directly from the document.
+    #[doc(hidden)]
     pub fn encode_whole(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.inner.store().encode_with(self.whole_head(), &mut out);
@@ -260,71 +264,74 @@ impl Doc {
         Ok(delta)
     }
 
-    /// The map of this name.
+    /// Returns the root map called `name`.
     pub fn map(&self, name: &str) -> MapRef<'_> {
         self.at(&Path::root(name, Kind::Map)).as_map()
     }
 
-    /// The list of this name.
+    /// Returns the root list called `name`.
     pub fn list(&self, name: &str) -> ListRef<'_> {
         self.at(&Path::root(name, Kind::List)).as_list()
     }
 
-    /// The text of this name.
+    /// Returns the root text called `name`.
     pub fn text(&self, name: &str) -> TextRef<'_> {
         self.at(&Path::root(name, Kind::Text)).as_text()
     }
 
-    /// The set of this name.
+    /// Returns the root set called `name`.
     pub fn set(&self, name: &str) -> SetRef<'_> {
         self.at(&Path::root(name, Kind::Set)).as_set()
     }
 
-    /// The counter of this name.
+    /// Returns the root counter called `name`.
     pub fn counter(&self, name: &str) -> CounterRef<'_> {
         self.at(&Path::root(name, Kind::Counter)).as_counter()
     }
 
-    /// The tree of this name.
+    /// Returns the root tree called `name`.
     pub fn tree(&self, name: &str) -> TreeRef<'_> {
         self.at(&Path::root(name, Kind::Tree)).as_tree()
     }
 
-    /// Any container.
+    /// Returns the container at `path`.
     pub fn at(&self, path: &Path) -> NodeRef<'_> {
         NodeRef::new(self.inner.store(), path)
     }
 
-    /// The document as a map of its root containers.
+    /// Returns the map of all root containers.
     pub fn root(&self) -> MapRef<'_> {
         NodeRef::root(self.inner.store()).as_map()
     }
 
-    /// The whole document as a plain value.
+    /// Converts the whole document to a plain value.
     pub fn to_value(&self) -> Value {
         self.root().to_value()
     }
 
-    /// Keeps the names of what is erased from now on, of containers and elements, or lets go of them; nothing of what was in them
-    /// is kept. For who merges changes in the order in which they came and hands them on, as relays do: somebody who was away may have
-    /// written where others erased, and that hangs on these names ([`MergeError::MissingAnchors`]).
+    /// Sets whether the tombstones of erased containers and elements are kept. Their content never
+    /// is.
+    ///
+    /// Enable this on a replica that forwards changes, such as a relay. An offline client may have
+    /// written next to erased content, and merging that without the tombstones fails with
+    /// [`MergeError::MissingAnchors`].
     pub fn keep_tombstones(&mut self, keep: bool) {
         self.inner.store_mut().keep_tombstones(keep);
     }
 
-    /// How many containers this copy keeps a record of; for tests.
+    /// Returns the number of allocated containers. For tests.
     #[doc(hidden)]
     pub fn container_count(&self) -> usize {
         self.inner.store().containers.container_count()
     }
 
-    /// How many changes made something that is still alive; for tests.
+    /// Returns the number of live dots. For tests.
     #[doc(hidden)]
     pub fn live_len(&self) -> usize {
         self.inner.store().containers.live_len()
     }
 
-    /// Checks everything that must hold between the parts; for tests.
+    /// Panics if an internal invariant is violated. Available in debug builds.
     #[cfg(any(test, debug_assertions))]
     pub fn assert_invariants(&self) {
         self.inner.store().assert_invariants();

@@ -1,6 +1,4 @@
-//! [`Journal`]: what a document was, for those who want to know.
-//!
-//! A journal as bytes.
+//! Optional document history, kept as a log of deltas.
 
 mod redact;
 
@@ -13,8 +11,8 @@ use crate::util::checksum::crc32;
 use crate::util::ordered::BTreeSet;
 use redact::Redaction;
 
-/// The past of a document, kept beside it by whoever wants it: a state to begin with and every delta
-/// since then. A [`Doc`] itself is only its present state.
+/// The history of a document: a base state and every later delta. A [`Doc`] holds only its current
+/// state.
 ///
 /// ```
 /// use driftwood_crdt::{Doc, Journal, ReplicaId};
@@ -38,7 +36,7 @@ use redact::Redaction;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// What is [erased](crate::Edit::erase) goes from the journal as soon as the change is recorded.
+/// Recording an [erasure](crate::Edit::erase) removes the erased content from the journal.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Journal {
     /// The state that it begins with, as a delta from nothing.
@@ -60,7 +58,7 @@ struct JournalEntry {
 /// A version with a name.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NamedVersion {
-    /// What it is called.
+    /// The name.
     pub label: String,
     /// The version, for [`Journal::at`].
     pub version: VersionVector,
@@ -68,22 +66,22 @@ pub struct NamedVersion {
     pub minute: Minute,
 }
 
-/// Something that a journal cannot do. It is as it was.
+/// An error from a [`Journal`]. The journal is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// The version is none of those in the journal: its first, and one after each recorded delta.
+    /// The version is not one of [`Journal::versions`].
     #[error("this version was not recorded; the first is {first:?}, the last {last:?}")]
     NotRecorded {
-        /// The oldest version that can be shown.
+        /// The oldest recorded version.
         first: VersionVector,
-        /// The newest version that can be shown.
+        /// The newest recorded version.
         last: VersionVector,
     },
-    /// The delta starts after what is recorded: what lies between must come first.
+    /// The delta depends on changes that have not been recorded.
     #[error("the delta depends on changes missing from the journal, which ends at {have:?}")]
     Gap {
-        /// What is recorded.
+        /// The newest recorded version.
         have: VersionVector,
     },
     /// A label is longer than [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX).
@@ -92,24 +90,24 @@ pub enum JournalError {
         /// The limit.
         max: usize,
     },
-    /// A recorded delta does not fit to those before it.
+    /// A recorded delta conflicts with earlier ones.
     #[error("inconsistent journal: {0}")]
     Merge(#[from] MergeError),
     /// The bytes are not a saved journal.
     #[error("this is not a saved Driftwood journal")]
     NotAJournal,
-    /// A newer Driftwood wrote it.
+    /// The data uses a newer format.
     #[error("the journal was saved in format {found}; this version reads up to {newest}")]
     FormatTooNew {
-        /// Its format.
+        /// The format version of the data.
         found: u8,
-        /// The newest one that can be read here.
+        /// The newest supported format version.
         newest: u8,
     },
     /// The checksum does not match: the bytes were damaged.
     #[error("the saved journal is damaged: its checksum does not match")]
     Damaged,
-    /// The bytes say something impossible.
+    /// The bytes are malformed.
     #[error("the saved journal is damaged: {0}")]
     Decode(#[from] DecodeError),
 }
@@ -131,7 +129,7 @@ impl JournalEntry {
 }
 
 impl Journal {
-    /// A journal that begins with the present state of a document.
+    /// Creates a journal whose base is the document's current state.
     pub fn new(doc: &Doc) -> Self {
         let whole = doc.whole();
         Self {
@@ -143,12 +141,11 @@ impl Journal {
         }
     }
 
-    /// Records a delta, a local one or one that was merged, in the order in which that happened;
-    /// whether it brought something new. O(delta); a delta that erases something costs a walk over
-    /// the journal.
+    /// Records a local or merged delta and returns whether it had new changes. Record deltas in the
+    /// order they were applied. O(delta), or O(journal) for an erasure.
     ///
     /// # Errors
-    /// [`JournalError::Gap`] when a delta before this one was not recorded.
+    /// [`JournalError::Gap`] if an earlier delta is missing.
     pub fn record(&mut self, delta: &Delta) -> Result<bool, JournalError> {
         if self.version.includes(&delta.to) {
             return Ok(false);
@@ -180,11 +177,10 @@ impl Journal {
         Ok(true)
     }
 
-    /// Records all that the document has and the journal has not, as one step. If there is something, this costs a walk over
-    /// the journal, which [`Self::record`] takes only where something was erased.
+    /// Records all of the document's unrecorded changes as one entry. O(journal) if there are any.
     ///
     /// # Errors
-    /// As [`Self::record`].
+    /// See [`Self::record`].
     pub fn catch_up(&mut self, doc: &Doc) -> Result<bool, JournalError> {
         if self.version.includes(doc.version()) {
             return Ok(false);
@@ -203,12 +199,12 @@ impl Journal {
         })
     }
 
-    /// How far it has come.
+    /// Returns the newest recorded version.
     pub fn version(&self) -> &VersionVector {
         &self.version
     }
 
-    /// The versions that can be shown, oldest first.
+    /// Returns the recorded versions, oldest first.
     pub fn versions(&self) -> impl Iterator<Item = VersionVector> + '_ {
         let mut version = self.base.to.clone();
         let first = version.clone();
@@ -219,10 +215,10 @@ impl Journal {
         std::iter::once(first).chain(rest)
     }
 
-    /// Gives the present version a name; an older one of that name loses it.
+    /// Names the current version. An existing name moves to it.
     ///
     /// # Errors
-    /// [`JournalError::LongLabel`].
+    /// [`JournalError::LongLabel`] if the name is too long.
     pub fn name(&mut self, label: &str, now_ms: u64) -> Result<(), JournalError> {
         let max = limits::KEY_BYTES_MAX;
         if label.len() > max {
@@ -237,16 +233,16 @@ impl Journal {
         Ok(())
     }
 
-    /// The named versions, in the order in which they were named.
+    /// Returns the named versions in order of naming.
     pub fn names(&self) -> &[NamedVersion] {
         &self.names
     }
 
-    /// The document as it was at a version. It bears the replica id 0 and is there to be read; to
-    /// bring it back see [`Doc::revert_to`]. O(journal up to there).
+    /// Rebuilds the document at a version by replaying the journal. The result has replica ID 0 and
+    /// is meant for reading or for [`Doc::revert_to`].
     ///
     /// # Errors
-    /// [`JournalError::NotRecorded`] when the version is not among [`Self::versions`].
+    /// [`JournalError::NotRecorded`] if the version is not one of [`Self::versions`].
     pub fn at(&self, version: &VersionVector) -> Result<Doc, JournalError> {
         let count = self.versions().position(|at| at == *version);
         let count = count.ok_or_else(|| JournalError::NotRecorded {
@@ -274,9 +270,9 @@ impl Journal {
         Ok(doc)
     }
 
-    /// The dots of all that was ever recorded at a key of a map: values, and containers with all in
-    /// them; for [`Edit::erase_dots`](crate::Edit::erase_dots), when the key was deleted before. The
-    /// map of the names at the top is [`Path::top`]. O(journal).
+    /// Returns the dots of all content ever recorded at a map key, for
+    /// [`Edit::erase_dots`](crate::Edit::erase_dots). Use [`Path::top`] for the map of root
+    /// containers. O(journal).
     pub fn dots_at(&self, map: &Path, key: &str) -> DotSet {
         let mut dots = DotSet::new();
         let tip = self.state_after(self.entries.len());
@@ -287,10 +283,11 @@ impl Journal {
         dots
     }
 
-    /// Forgets the versions before the last one that `before` includes, and their names; how many.
+    /// Drops the versions, and their names, that precede the last one included in `before`. Returns
+    /// how many were dropped.
     ///
     /// # Errors
-    /// [`JournalError::Merge`] when the journal contradicts itself.
+    /// [`JournalError::Merge`] if the journal is inconsistent.
     pub fn compact(&mut self, before: &VersionVector) -> Result<usize, JournalError> {
         let versions = self.versions().take_while(|at| before.includes(at));
         let Some(count) = versions.count().checked_sub(1).filter(|&count| count > 0) else {
@@ -308,7 +305,7 @@ impl Journal {
         Ok(count)
     }
 
-    /// How many bytes [`Self::to_bytes`] gives, but for some for each name.
+    /// Returns the approximate length of [`Self::to_bytes`].
     pub fn len_bytes(&self) -> usize {
         let entries = std::iter::once(&self.base).chain(&self.entries);
         let names = self.names.iter();
@@ -351,7 +348,7 @@ impl Journal {
         Ok(deltas)
     }
 
-    /// The journal as bytes with a checksum, for [`Self::from_bytes`].
+    /// Encodes the journal with a checksum.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.bytes(&self.base.bytes);
@@ -379,11 +376,10 @@ impl Journal {
         bytes
     }
 
-    /// Reads what [`Self::to_bytes`] gave. The time and memory it takes are bounded by the number of
-    /// bytes.
+    /// Decodes the output of [`Self::to_bytes`]. The input length bounds time and memory.
     ///
     /// # Errors
-    /// When the bytes are anything else.
+    /// If the bytes are damaged, are not a journal, or use a newer format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, JournalError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(JournalError::NotAJournal)?;
         let (&format, rest) = rest.split_first().ok_or(JournalError::Damaged)?;

@@ -1,20 +1,19 @@
 //! Delta-state CRDTs that compose into a JSON-like document.
 //!
-//! Copies of a document are edited at the same time, online or offline, and always converge: two
-//! copies that have seen the same changes are equal byte for byte, in whatever order the changes
-//! came. There is no server, no clock, no randomness and no IO in this crate.
+//! Replicas of a [`Doc`] can be edited concurrently, online or offline. Replicas that have seen the
+//! same changes have equal state. This crate performs no IO and reads no clock or randomness.
 //!
 //! ```
 //! use driftwood_crdt::{Doc, ReplicaId};
 //!
-//! // Two people start from nothing; each copy has a replica id of its own.
+//! // Each replica has its own ID.
 //! let mut ann = Doc::new(ReplicaId::new(1));
 //! let mut ben = Doc::new(ReplicaId::new(2));
 //!
 //! let mut edit = ann.edit(1_000); // the wall clock, in milliseconds
 //! edit.map("meta").set("title", "Trip")?;
 //! edit.text("body").insert(0, "Pack the tent.")?;
-//! let from_ann = edit.commit_encoded(); // what to send
+//! let from_ann = edit.commit_encoded(); // the bytes to send
 //!
 //! let mut edit = ben.edit(1_000);
 //! edit.set("tags").add("outdoors")?;
@@ -25,29 +24,39 @@
 //! assert_eq!(ann.canonical(), ben.canonical());
 //! assert_eq!(ben.text("body").to_string(), "Pack the tent.");
 //!
-//! // Whoever was away says how far it has come, and gets what it lacks.
+//! // A replica catches up by sending its version.
 //! let mut eve = Doc::new(ReplicaId::new(3));
 //! eve.merge_encoded(&ann.encode_since(eve.version()))?;
 //! assert_eq!(eve.to_value(), ben.to_value());
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # What is inside
+//! # Core API
 //!
-//! [`Doc`] composes the small CRDTs, each of which can be used alone in a [`Replicated`]:
-//! [`MvRegister`], [`LwwMap`], [`OrSet`], [`PnCounter`], [`List`] and [`Text`]. All of them are
-//! *stores of live dots* (see [`DotStore`]): every change, deletions included, takes a [`Dot`]; a copy
-//! knows by its [`VersionVector`] which dots it has seen; and a dot that one copy has seen and holds no
-//! more was deleted there. So deleting leaves nothing behind in maps, sets and counters, and nothing
-//! that was deleted ever comes back. Only texts, lists and trees keep the names of deleted elements,
-//! without their content, as others may hang on them, until [`Doc::collect_garbage`] drops them.
+//! | Task | Method |
+//! |---|---|
+//! | Edit | [`Doc::edit`] |
+//! | Commit an edit and get the bytes to send | [`Edit::commit_encoded`] |
+//! | Merge received bytes | [`Doc::merge_encoded`] |
+//! | Export the changes that a peer lacks | [`Doc::encode_since`] |
+//! | Store and reopen | [`Doc::save`], [`Doc::load`] |
 //!
-//! In a [`Doc`] lists can be moved in ([`ListEdit::move_to`]), texts have marks and embeds
-//! ([`TextEdit::mark`]), and there are trees ([`TreeEdit`]). [`Cursor`]s stay where they are,
-//! [`UndoManager`] undoes, [`Doc::changes_since`] tells what happened, [`Doc::seed`] writes defaults once,
-//! a [`Journal`] keeps the past, and [`Edit::erase`] makes sure that nothing does.
+//! Use a decoded [`Delta`] only to inspect a change or record it in a [`Journal`].
 //!
-//! A [`Delta`] is what travels: the step from one version to another, merged whole or not at all.
+//! # Further features
+//!
+//! - Rich text, movable lists and trees: [`TextEdit::mark`], [`ListEdit::move_to`], [`TreeEdit`]
+//! - Stable positions and undo: [`Cursor`], [`UndoManager`]
+//! - History: [`Doc::changes_since`], [`Journal`], [`Edit::erase`]
+//! - Initial content: [`Doc::seed`]
+//! - Standalone CRDTs: [`primitives`]
+//!
+//! # Data model
+//!
+//! Every change, including a deletion, has an ID called a [`Dot`]. A replica's [`VersionVector`]
+//! records the dots it has seen. A dot that was seen but is no longer stored is deleted, so maps,
+//! sets and counters need no tombstones. Texts, lists and trees keep tombstones, without content,
+//! until [`Doc::collect_garbage`] drops them.
 
 mod bytes;
 mod causal;

@@ -1,28 +1,28 @@
-//! The bounds that keep a hostile or broken peer from exhausting a copy. Local edits keep to the same
-//! ones, so that nothing is made here that others would refuse.
+//! Limits that protect a replica from hostile or faulty peers. Local edits obey the same limits, so
+//! they never produce a delta that peers would reject.
 
-/// Replicas of one document. A delta names twice as many at most, and those are numbers of 16 bits.
+/// The maximum number of replica IDs in a document.
 pub const REPLICAS_MAX: usize = 32_768;
 
-/// The highest seq of a replica: the largest integer that JavaScript's numbers hold exactly.
+/// The maximum sequence number, equal to JavaScript's `Number.MAX_SAFE_INTEGER`.
 pub const SEQ_MAX: u64 = (1 << 53) - 1;
 
-/// Containers inside containers, and lists and maps inside a plain value.
+/// The maximum nesting depth of containers, and of plain values.
 pub const DEPTH_MAX: usize = 64;
 
-/// UTF-8 bytes of a map key or of a root container's name.
+/// The maximum length of a map key or root name, in UTF-8 bytes.
 pub const KEY_BYTES_MAX: usize = 1_024;
 
-/// Encoded bytes of one plain value.
+/// The maximum encoded size of a plain value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 512 * 1_024;
 
-/// The sum of the increments, and that of the decrements, of one replica in one counter.
+/// The maximum total of one replica's increments, and of its decrements, in one counter.
 pub const COUNTER_MAX: u64 = 1 << 53;
 
-/// Names of marks that a reader is shown on one character, the first ones in order; the others are there.
+/// The maximum number of mark names reported per character. Later names are stored but hidden.
 pub const MARKS_SHOWN_MAX: usize = 128;
 
-/// Concurrent values of one key: as many as can write it at one time, each without the others.
+/// The maximum number of concurrent values at one key.
 pub const SIBLINGS_MAX: usize = REPLICAS_MAX;
 
 /// A limit that an edit or a delta exceeded. Match on this instead of an error's message.

@@ -1,4 +1,4 @@
-//! The model types.
+//! Basic data types: IDs, versions, times, values, paths and errors.
 
 pub(crate) mod dot;
 mod dot_map;

@@ -1,4 +1,8 @@
-//! Standalone CRDTs.
+//! The CRDTs that a [`Doc`](crate::Doc) is built from, for standalone use.
+//!
+//! Wrap an [`MvRegister`], [`LwwMap`], [`OrSet`], [`PnCounter`], [`List`] or [`Text`] in
+//! [`Replicated`] to edit and merge it. Implement [`DotStore`] to add a type. Only a document's
+//! deltas have a binary encoding.
 
 pub use crate::causal::{Change, DotStore, Removal, Removals, Sibling};
 pub use crate::container::DeltaPayload;

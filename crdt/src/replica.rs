@@ -1,4 +1,4 @@
-//! A store together with its version: a CRDT that can be used.
+//! The general paths for committing, exporting and merging deltas, for any dot store.
 
 mod delta;
 
@@ -8,12 +8,14 @@ use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
 pub use delta::Delta;
 
-/// One copy of a CRDT: a store of live dots and the version that it has reached.
+/// A replica of a CRDT: a [`DotStore`] with its version vector and removal log.
 ///
-/// [`Doc`](crate::Doc) is this around a tree of containers; the small CRDTs can be used alone just so:
+/// [`Doc`](crate::Doc) wraps one for a tree of containers. A primitive CRDT can be used alone in
+/// the same way:
 ///
 /// ```
-/// use driftwood_crdt::{OrSet, ReplicaId, Replicated};
+/// use driftwood_crdt::primitives::{OrSet, Replicated};
+/// use driftwood_crdt::ReplicaId;
 ///
 /// let mut here: Replicated<OrSet<&str>> = Replicated::new(ReplicaId::new(1));
 /// let mut there: Replicated<OrSet<&str>> = Replicated::new(ReplicaId::new(2));
@@ -44,7 +46,7 @@ pub struct Replicated<S> {
 const SEQ_ROOM: u64 = 1 << 40;
 
 impl<S: DotStore> Replicated<S> {
-    /// An empty copy whose changes are named after `replica`.
+    /// Creates an empty replica that writes under the ID `replica`.
     pub fn new(replica: ReplicaId) -> Self {
         Self {
             replica,
@@ -59,13 +61,13 @@ impl<S: DotStore> Replicated<S> {
         }
     }
 
-    /// Whose name this copy's changes bear.
+    /// Returns the replica ID used for local changes.
     pub fn replica(&self) -> ReplicaId {
         self.replica
     }
 
-    /// Goes on under another name, when this one is no longer this copy's alone. Gives the delta of
-    /// what was still to be sent under the old one.
+    /// Switches to another replica ID, for example when another writer may be using the current
+    /// one. Returns the delta of the uncommitted changes.
     pub fn set_replica(&mut self, replica: ReplicaId) -> Delta<S::Items> {
         let rest = self.commit();
         self.replica = replica;
@@ -78,12 +80,12 @@ impl<S: DotStore> Replicated<S> {
         rest
     }
 
-    /// How far this copy has come.
+    /// Returns the version vector of all changes that this replica has seen.
     pub fn version(&self) -> &VersionVector {
         &self.version
     }
 
-    /// What is in it.
+    /// Returns the current state.
     pub fn store(&self) -> &S {
         &self.store
     }
@@ -93,8 +95,8 @@ impl<S: DotStore> Replicated<S> {
         &mut self.store
     }
 
-    /// Edits the store and gives the result with the delta to send. `now_ms` is the wall clock in
-    /// milliseconds since 1970; it only ranks concurrent writes.
+    /// Runs `edit` and returns its result with the delta to send. `now_ms` is the Unix time in
+    /// milliseconds, which ranks concurrent writes.
     pub fn edit<R>(
         &mut self,
         now_ms: u64,
@@ -252,10 +254,10 @@ impl<S: DotStore> Replicated<S> {
         end == self.version
     }
 
-    /// What a copy at `since` lacks of this one.
+    /// Returns the changes that a replica at version `since` lacks. O(replicas + result).
     ///
-    /// O(replicas + result) while the removals since then are remembered; else the whole state, from
-    /// which the other copy sees for itself what is gone.
+    /// If the removal log does not reach back to `since`, the delta holds the whole state. The
+    /// receiver then infers deletions from the missing dots.
     pub fn delta_since(&self, since: &VersionVector) -> Delta<S::Items> {
         let mut delta = self.head_since(since);
         if !delta.to.is_empty() {
@@ -298,11 +300,11 @@ impl<S: DotStore> Replicated<S> {
         head
     }
 
-    /// Joins a delta into this copy: idempotent, commutative and associative, whole or not at all.
+    /// Merges a delta atomically. Merging is idempotent, commutative and associative.
     ///
     /// # Errors
-    /// [`MergeError::Gap`] when something before the delta is missing here; the others when it
-    /// contradicts itself or what is here. The copy is then unchanged.
+    /// [`MergeError::Gap`] if the delta depends on missing changes. Another [`MergeError`] if it
+    /// conflicts with the state or exceeds a limit. The replica is then unchanged.
     pub fn merge(&mut self, delta: &Delta<S::Items>) -> Result<S::Effects, MergeError> {
         self.merge_with_effects(delta, S::Effects::default())
     }

@@ -1,23 +1,18 @@
-//! The order engine under [`Text`](crate::Text) and [`List`](crate::List).
+//! The sequence CRDT behind texts, lists and trees.
 //!
-//! Elements form a tree and are read in order: left children, the element, right children; siblings
-//! stand in the order of their dots. That is Fugue (Weidner & Kleppmann, "The Art of the Fugue:
-//! Minimizing Interleaving in Collaborative Text Editing", 2023, §4), so runs typed at one gap never
-//! interleave, forwards or backwards. An element's place depends on nothing but its path of (dot,
-//! side), so it does not matter in which order elements arrive.
+//! Elements form a tree that is read in order, with siblings sorted by dot. This is Fugue (Weidner
+//! and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text Editing",
+//! 2023,
+//! 4), so runs typed concurrently at one position never interleave. Unlike in the paper, a local
+//! insertion picks its parent only among live elements and their ancestors. Other tombstones can
+//! therefore be collected.
 //!
-//! A departure from the paper: local insertions look only at living elements and their ancestors
-//! when they choose what to hang on, so that a deleted run that carries nothing living is never
-//! needed again.
+//! A [`Sequence`] has three parts:
 //!
-//! Elements with neighbouring dots, each the right child of the one before, are kept as one *run*
-//! ([`RunStore`]); what is alive and deleted of it, in reading order, as *spans* ([`SpanTree`]), and
-//! [`LazyIdIndex`] says in which leaf of that an element is. Deleting frees the content at once and keeps
-//! the run.
-//!
-//! Who inserted what, and when.
-//!
-//! What must hold between the parts of a sequence.
+//! - [`RunStore`] holds the Fugue tree as *runs*: consecutive dots, each the right child of the
+//!   previous.
+//! - [`SpanTree`] holds the content in document order as *spans* of equal visibility.
+//! - [`LazyIdIndex`] maps an element's ID to its leaf in the span tree.
 
 mod btree;
 mod bulk_load;
@@ -79,19 +74,18 @@ type Chunks<T> = ChunkedVec<
 /// debug builds, as with the index.
 const SPAN_MAX: u64 = if cfg!(debug_assertions) { 24 } else { 1_024 };
 
-/// A change to a sequence as a reader sees it: at an offset, so much is deleted, then this inserted.
-/// Several are to be carried out one after the other.
+/// A splice of a sequence: a deletion followed by an insertion. Apply patches in order.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Patch<C: Content> {
-    /// Where.
+    /// The offset of the change.
     pub at: Extent,
-    /// How much goes.
+    /// The deleted length.
     pub deleted: Extent,
-    /// What comes.
+    /// The inserted content.
     pub inserted: Option<C::Told>,
 }
 
-/// Elements in an order on which all copies agree.
+/// A sequence CRDT, ordered by the Fugue algorithm.
 #[derive(Clone, Debug)]
 pub struct Sequence<C> {
     runs: RunStore,
@@ -134,17 +128,17 @@ impl<C: Content> Default for Sequence<C> {
 }
 
 impl<C: Content> Sequence<C> {
-    /// How much is alive.
+    /// Returns the visible length in both units.
     pub fn extent(&self) -> Extent {
         self.index.extent()
     }
 
-    /// What is shown, in order, in some parts.
+    /// Iterates over the visible content in slices.
     pub fn contents(&self) -> impl Iterator<Item = C::View<'_>> {
         plain(self.index.contents())
     }
 
-    /// What is shown, with the dot of its first element, part by part.
+    /// Iterates over the visible content in slices, each with the dot of its first element.
     pub fn shown(&self) -> impl Iterator<Item = (Dot, C::View<'_>)> {
         let pieces = self.index.pieces();
         plain(pieces.filter_map(|piece| Some((self.dot_of(piece.span.start()), piece.shown()?))))
@@ -183,7 +177,7 @@ impl<C: Content> Sequence<C> {
         Some((run, piece.view(within..within + len)))
     }
 
-    /// Where the element is, or `None` if it is not shown or unknown; O(log n).
+    /// Returns the offset of an element, or `None` if it is invisible or unknown. O(log n).
     pub fn offset_of(&self, dot: Dot) -> Option<Extent> {
         let (place, within) = self.locate(self.id(dot)?)?;
         let piece = self.index.piece(place);
@@ -237,7 +231,7 @@ impl<C: Content> Sequence<C> {
         self.visibility_of(dot).is_some_and(Visibility::is_alive)
     }
 
-    /// When the element was inserted; `None` for an unknown one.
+    /// Returns the minute of insertion, or `None` for an unknown element.
     pub fn minute_of(&self, dot: Dot) -> Option<Minute> {
         self.runs.minute_of(dot)
     }
@@ -265,10 +259,10 @@ impl<C: Content> Sequence<C> {
         )
     }
 
-    /// The offset in both units, and the number of elements before it.
+    /// Converts an offset to both units.
     ///
     /// # Errors
-    /// Past the end, and inside of a character.
+    /// If the offset is out of bounds or splits a character.
     #[inline]
     pub fn resolve(&self, unit: Unit, offset: usize) -> Result<Extent, EditError> {
         let extent = self.extent();
@@ -423,19 +417,19 @@ impl<C: Content> Sequence<C> {
 /// A part of a text that one replica inserted within one minute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Blame {
-    /// Where it starts.
+    /// The start offset.
     pub start: Extent,
-    /// Where it ends.
+    /// The end offset, exclusive.
     pub end: Extent,
-    /// Who inserted it.
+    /// The author.
     pub replica: ReplicaId,
-    /// When.
+    /// The minute of insertion.
     pub minute: Minute,
 }
 
 #[cfg(any(test, debug_assertions))]
 impl<C: Content> Sequence<C> {
-    /// Checks everything that must hold between the parts.
+    /// Panics if an internal invariant is violated. Available in debug builds.
     pub fn assert_invariants(&self) {
         self.index.assert_invariants();
         self.runs.assert_invariants();

@@ -1,4 +1,7 @@
-//! The containers of a document and where each dot is.
+//! The state of a document: its container tree, dot index, erasures and caches.
+//!
+//! [`DocState`] coordinates these parts. Changes to a container go through `DocState::body_mut`,
+//! which invalidates the caches.
 
 mod arena;
 mod chunk_cache;

@@ -1,4 +1,4 @@
-//! The types types.
+//! The primitive CRDTs: register, map, set, counter, list and text.
 
 mod counter;
 mod map;

@@ -1,4 +1,4 @@
-//! Iterators that take little code.
+//! General-purpose data structures and helpers, with no knowledge of CRDTs.
 
 pub mod checksum;
 pub(crate) mod chunked_vec;

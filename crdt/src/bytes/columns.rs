@@ -1,8 +1,7 @@
-//! What is said of containers, as columns: what is alike stands together.
+//! Columnar encoding, which groups similar fields so that they compress well.
 //!
-//! Where containers are few, each ends with columns of its own, one after the other. Where there are many, these run on
-//! from one container to the next: a page of notes is thousands that are alike, so most columns come to nothing once they
-//! are compressed.
+//! In a delta with few containers, each container has its own columns. In a wide delta, all
+//! containers share one set of columns.
 
 use super::{DecodeError, Reader, Writer};
 

@@ -1,5 +1,4 @@
-//! Bytes read where each step counts: unlike a [`Reader`](super::Reader) this is two numbers, which stay in registers, and does
-//! not say what is wrong.
+//! A minimal reader for hot loops. It fits in two registers and returns `None` instead of an error.
 
 /// The bytes that are yet to be read.
 #[derive(Clone, Copy)]

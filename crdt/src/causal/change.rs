@@ -1,4 +1,4 @@
-//! What a local edit takes: dots, a stamp, and the record of what it removed.
+//! The context of a local edit: dot allocation, a timestamp and a list of removals.
 
 use super::Sibling;
 use crate::limits::Limit;
@@ -6,16 +6,16 @@ use crate::model::{Dot, DotRun, EditError, MarkSpan, Minute, ReplicaId, Timestam
 use crate::util::ordered::BTreeMap;
 use crate::util::{ordered, plain};
 
-/// What one change removed.
+/// The dots that one change removed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Removal {
-    /// When.
+    /// The minute of the change.
     pub minute: Minute,
-    /// The dots that were alive until then, as far as the change's replica had seen.
+    /// The removed dots, which were live on the author's replica.
     pub runs: Vec<DotRun>,
 }
 
-/// What each change removed, by the dot of the change.
+/// Removals, keyed by the dot of the removing change.
 pub type Removals = BTreeMap<Dot, Removal>;
 
 /// A run that a change of an edit removed.
@@ -29,8 +29,8 @@ pub(crate) struct RemovedRun {
 /// For so many of these the room is kept from one edit to the next.
 const ROOM_MAX: usize = 64;
 
-/// An edit in the making. Every write to a store takes its dots from here, deletions included, and
-/// says here what it removed.
+/// An edit in progress. Every write, including a deletion, allocates its dots from it and records
+/// its removals in it.
 #[derive(Clone, Debug)]
 pub struct Change {
     replica: ReplicaId,
@@ -71,12 +71,12 @@ impl Change {
         (self.full, self.made, self.keeps_values) = (None, None, false);
     }
 
-    /// Who makes the edit.
+    /// Returns the author's replica ID.
     pub fn replica(&self) -> ReplicaId {
         self.replica
     }
 
-    /// When the edit is made.
+    /// Returns the timestamp of the edit.
     pub fn stamp(&self) -> Timestamp {
         self.stamp
     }
@@ -91,19 +91,19 @@ impl Change {
             .map_or(Ok(()), |limit| Err(Limit::edit_error(limit)))
     }
 
-    /// Takes the next dot.
+    /// Allocates the next dot.
     pub fn dot(&mut self) -> Dot {
         self.dots(1)
     }
 
-    /// Takes the next `len` dots and gives the first.
+    /// Allocates `len` consecutive dots and returns the first.
     pub fn dots(&mut self, len: u64) -> Dot {
         let first = Dot::new(self.replica, self.last + 1);
         self.last += len;
         first
     }
 
-    /// Notes that the change `by` removed these dots.
+    /// Records that the change `by` removed `runs`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn removed(&mut self, by: Dot, runs: impl IntoIterator<Item = DotRun>) {
         debug_assert_eq!(by.replica, self.replica, "it is a change of this edit");

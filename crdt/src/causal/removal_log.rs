@@ -1,6 +1,4 @@
-//! The removals of the near past, so that a copy that is a little behind can be told of them.
-//!
-//! What was not said of removals, and who would have to know it.
+//! A bounded log of recent removals, which lets a replica export incremental deltas.
 
 use smallvec::SmallVec;
 use std::collections::VecDeque;

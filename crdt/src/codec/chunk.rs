@@ -1,7 +1,7 @@
-//! A large text or list of a saved document, by itself: what hangs on what as columns in order of dot, and what it
-//! shows in reading order. So whoever only reads it needs no tree, and who did not change it writes it as it came.
+//! Snapshot chunks for large texts and lists.
 //!
-//! A page, written.
+//! A chunk stores the runs in dot order and the visible content in document order. Reading the
+//! content needs no Fugue tree, and an unchanged chunk can be saved again as it is.
 
 mod read;
 

@@ -1,10 +1,7 @@
-//! The short form: one step of one replica that writes one thing, or removes some runs at once, or both. A keystroke, or
-//! what is selected and deleted; or the first thing in a container, which is made by that.
+//! The compact encoding of a delta that holds a single operation by one replica.
 //!
-//! Steps as bytes.
-//!
-//! The containers that a step makes on its way: whoever writes into one first says in the map around it that it
-//! is there.
+//! The operation writes one run or value, removes some runs, or both. It may also create the
+//! containers on its path.
 
 pub(super) mod header;
 pub(super) mod keystroke;

@@ -1,8 +1,7 @@
-//! Large deltas compressed: what LZ4 makes of them, in as few bits as the frequencies of its bytes allow.
+//! Compression of large deltas: LZ4 followed by Huffman coding.
 //!
-//! The bytes of an LZ4 block, sorted by what they are: each kind has frequencies of its own.
-//!
-//! Source: LZ4 Block Format Description, "Compressed block format".
+//! The LZ4 block is split into streams by field, because each field has its own byte frequencies.
+//! See "Compressed block format" in the LZ4 Block Format Description.
 
 mod code_lengths;
 mod huffman;

@@ -1,4 +1,4 @@
-//! The containers that a delta speaks of: a table of them, and the items of those that have some.
+//! Encodes a delta's container table, followed by the containers' payloads.
 
 use super::delta::FullDelta;
 use super::payload;
@@ -126,17 +126,16 @@ pub(crate) fn read(
         input.switch_to(Column::Kinds);
         let flags = input.byte()?;
         let place = read_place(input, flags, &order, table, names)?;
-        let is_apart = chunked.next_if_eq(&(table.len() as u32 + 1)).is_some();
+        let is_chunked = chunked.next_if_eq(&(table.len() as u32 + 1)).is_some();
         let fits = match place.segment.kind {
-            Kind::Text => flags & HAS_ITEMS == 0,
-            Kind::List => flags & HAS_ITEMS == 0,
+            Kind::Text | Kind::List => flags & HAS_ITEMS == 0,
             // Of a map its values are apart, and not which containers are in it.
             kind => kind == Kind::Map,
         };
-        if is_apart && !fits {
+        if is_chunked && !fits {
             return Err(input.error("invalid container"));
         }
-        order.add(input, table, &place, is_apart || flags & HAS_ITEMS != 0)?;
+        order.add(input, table, &place, is_chunked || flags & HAS_ITEMS != 0)?;
         bits.push(flags & HAS_ITEMS);
         with_items += usize::from(flags & HAS_ITEMS != 0);
         Ok(place)

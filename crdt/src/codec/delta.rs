@@ -1,4 +1,4 @@
-//! A document's delta as bytes.
+//! Encodes and decodes document deltas.
 
 use super::compact::read::DecodedOp;
 use super::compact::{read, CompactOp};
@@ -32,15 +32,15 @@ const ERASED: u8 = 4;
 pub(crate) const KEYSTROKE_BYTES: usize = 40;
 
 impl Delta {
-    /// The delta as bytes: a step of one replica in few, a large delta compressed where that makes it
-    /// smaller.
+    /// Encodes the delta. A single operation uses the compact encoding, and a large delta is
+    /// compressed if that makes it smaller.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(KEYSTROKE_BYTES);
         self.encode_into(&mut out);
         out
     }
 
-    /// Appends what [`Self::encode`] gives, so that a buffer can be used again.
+    /// Like [`Self::encode`], but appends to `out`.
     pub fn encode_into(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let mut plain = Writer::after(std::mem::take(out));
@@ -48,20 +48,19 @@ impl Delta {
         finish(plain, out, start);
     }
 
-    /// The delta as bytes that are never compressed: equal deltas have equal ones, whatever the
-    /// version of the library that compresses.
+    /// Encodes the delta without compression. Equal deltas produce equal bytes, regardless of the
+    /// compression library's version.
     pub fn canonical(&self) -> Vec<u8> {
         let mut out = Writer::new();
         write(&mut out, self, false);
         out.into_vec()
     }
 
-    /// Where a delta starts and what it raises ([`from`](Self::from) and [`to`](Self::to)), of bytes that were
-    /// decoded when they came: what follows its header is not looked at again. A tenth of the time of
-    /// [`Self::decode`] and less.
+    /// Reads only the [`Self::from`] and [`Self::to`] versions of an encoded delta. This is much
+    /// faster than [`Self::decode`], and is meant for bytes that were validated earlier.
     ///
     /// # Errors
-    /// When already the header is malformed. Without an error the rest may be malformed yet.
+    /// If the header is malformed. The rest is not validated.
     pub fn span(mut bytes: &[u8]) -> Result<(VersionVector, VersionVector), DecodeError> {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes))?;
@@ -77,12 +76,14 @@ impl Delta {
         self.items.bodies().any(BodyPayload::has_live)
     }
 
-    /// Whether changes in it erase something: what was kept of that elsewhere has to go.
+    /// Returns `true` if the delta erases content. Stored copies of that content must then be
+    /// removed.
     pub fn erases(&self) -> bool {
         !self.items.erasures.is_empty()
     }
 
-    /// What [`Self::erases`] says, of bytes that were decoded when they came. O(1) unless they are compressed.
+    /// Like [`Self::erases`], for bytes that were validated earlier. O(1) unless they are
+    /// compressed.
     pub fn is_erasing(mut bytes: &[u8]) -> bool {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes)).unwrap_or_default();
@@ -92,7 +93,7 @@ impl Delta {
         first.is_some_and(|&flags| is_full(flags) && flags & ERASED != 0)
     }
 
-    /// The greatest stamp among what the delta brings.
+    /// Returns the greatest timestamp in the delta's payload.
     pub fn max_stamp(&self) -> Option<Timestamp> {
         self.items
             .bodies()

@@ -1,4 +1,4 @@
-//! What is at keys, as columns: the keys, the replicas, the seqs, the times, the values.
+//! Encodes keyed entries as columns of keys, replicas, sequence numbers, times and values.
 
 use super::replica_table::{read_counter, ReplicaTable};
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};

@@ -1,5 +1,5 @@
-//! Some values of a large map, by themselves in a saved document: those of neighbouring keys. So only what changed since
-//! it was last saved is written anew.
+//! Snapshot chunks for large maps. Each holds a range of keys, so a save re-encodes only the
+//! changed ranges.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a delta says of each container, as bytes.
+//! Encodes the payload of each container kind.
 
 use super::chunk::ChunkContent;
 use super::entries::{ENTRY_BYTES, MARK_BYTES};
@@ -65,7 +65,7 @@ pub(crate) fn write(
         PayloadView::Text { runs, marks } => {
             runs::write(out, columns, runs, names);
             let write_span = |out: &mut Writer, _: Option<&MarkSpan>, span: &MarkSpan| {
-                write_span(out, span, names)
+                write_span(out, span, names);
             };
             entries::write(out, columns, marks, mark, write_span, write_value);
         }

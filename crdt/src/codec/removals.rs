@@ -1,4 +1,4 @@
-//! What changes removed, as columns: the changes, their minutes, how many runs, the runs.
+//! Encodes removals as columns of dots, minutes, run counts and runs.
 
 use super::replica_table::ReplicaTable;
 use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};

@@ -1,4 +1,4 @@
-//! What a delta says once: the replicas it speaks of, and the minute that its times are counted from.
+//! A delta's replica table and base minute, against which its dots and times are encoded.
 
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::limits;

@@ -1,4 +1,4 @@
-//! The runs of a sequence, as columns: what is alike stands together. In the order of their dots.
+//! Encodes the runs of a sequence as columns, in dot order.
 
 use super::replica_table::ReplicaTable;
 use crate::bytes::{Column, ColumnWriter, DecodeError, DeltaCoder, Reader, Writer};

@@ -1,4 +1,5 @@
-//! A saved document: a checksum, and the delta from nothing to all; and how what is large stands by itself in such a delta.
+//! The snapshot format: a checksum, chunks for large containers, and a delta with the rest of the
+//! state.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Whether the parts of a delta agree.
+//! Checks that a decoded delta is internally consistent.
 
 use super::delta::{mentioned, FullDelta};
 use crate::model::{dot, Dot, DotRun, Minute, ReplicaId};

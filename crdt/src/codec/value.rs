@@ -1,4 +1,4 @@
-//! Plain values as bytes.
+//! Encodes plain values.
 
 use crate::bytes::{Column, DecodeError, Reader, Writer};
 use crate::limits::{self, Limit};

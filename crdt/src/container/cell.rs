@@ -1,6 +1,4 @@
-//! What a document's lists and trees hold at one place.
-//!
-//! The cells of a run or of a leaf, with whole numbers in less room.
+//! Cells: the elements and move operations that lists and trees store in their sequences.
 
 use std::ops::Range;
 

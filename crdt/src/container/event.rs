@@ -1,6 +1,4 @@
-//! What a reader is told of an edit or a merge.
-//!
-//! What a change touched.
+//! Change events of edits and merges.
 
 use std::ops::Range;
 
@@ -9,15 +7,17 @@ use crate::model::{Dot, Kind, Path, PathSegment};
 use crate::sequence::{Chars, Extent, Patch};
 use crate::util::{ordered, ChunkedVec};
 
-/// A change to a text; see [`Patch`]. Offsets and lengths are in both units. Those that delete and insert nothing
-/// come in pairs, and say that marks changed somewhere between the two.
+/// A splice of a text. Apply patches in order.
+///
+/// Patches that neither delete nor insert come in pairs. They delimit a range in which marks
+/// changed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TextPatch {
-    /// Where.
+    /// The offset of the change.
     pub at: Extent,
-    /// How much is deleted there.
+    /// The deleted length.
     pub deleted: Extent,
-    /// What is inserted there.
+    /// The inserted text.
     pub inserted: String,
 }
 
@@ -32,37 +32,37 @@ impl TextPatch {
         [at(start), at(end)]
     }
 
-    /// Whether it says that marks changed, and nothing else.
+    /// Returns `true` if the patch only delimits a change of marks.
     pub fn is_of_marks(&self) -> bool {
         self.deleted.chars == 0 && self.inserted.is_empty()
     }
 }
 
-/// A change to a list; several are to be carried out one after the other.
+/// A splice of a list. Apply patches in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListPatch {
-    /// At which index.
+    /// The index of the change.
     pub at: usize,
-    /// How many elements are deleted there.
+    /// The number of deleted elements.
     pub deleted: usize,
-    /// How many are inserted there.
+    /// The number of inserted elements.
     pub inserted: usize,
 }
 
-/// What happened to a container.
+/// The change event of one container.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ChangeKind {
-    /// Something changed at these keys.
+    /// These map keys changed.
     Map(Touched<String>),
-    /// Elements came and went.
+    /// List elements were inserted or deleted.
     List(Vec<ListPatch>),
-    /// Characters and marks came and went.
+    /// Characters or marks changed.
     Text(Vec<TextPatch>),
-    /// Elements came or went.
+    /// Set elements were added or removed.
     Set,
-    /// The number changed.
+    /// The counter changed.
     Counter,
-    /// These nodes came, went or moved.
+    /// These tree nodes were created, deleted or moved.
     Tree(Touched<Dot>),
 }
 
@@ -117,10 +117,9 @@ impl From<Patch<Cells>> for ListPatch {
     }
 }
 
-/// What happened in a document, container by container.
+/// The change events of an edit or merge, by container.
 ///
-/// It takes the same for a container however deep it is: each is named by what it is in and the step
-/// from there.
+/// Paths share their prefixes, so an event's size does not depend on the container's depth.
 #[derive(Clone, Default, Debug)]
 pub struct Changes {
     /// The containers in which something happened, and those that these are in, in order of what each is
@@ -158,8 +157,7 @@ impl Changes {
         Self { entries }
     }
 
-    /// The containers in which something happened, in order of their paths; O(length of the path) for
-    /// each, and a logarithm.
+    /// Iterates over the changed containers in path order. O(depth + log n) per container.
     pub fn iter(&self) -> impl Iterator<Item = (Path, &ChangeKind)> {
         let mut open = vec![self.inside(TOP)];
         let mut steps = Vec::new();
@@ -178,7 +176,7 @@ impl Changes {
         })
     }
 
-    /// What happened in one container; a logarithm for each step of the path.
+    /// Returns the event of one container. O(depth · log n).
     pub fn of(&self, path: &Path) -> Option<&ChangeKind> {
         let mut last = None;
         for segment in path.segments() {
@@ -188,13 +186,12 @@ impl Changes {
         last?.change.as_deref()
     }
 
-    /// Whether nothing happened.
+    /// Returns `true` if nothing changed.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Adds what happened afterwards; a logarithm for each container of that, and where there are others
-    /// than before, O(containers).
+    /// Appends later events. O(log n) per event, plus O(n) if they add containers.
     pub fn extend(&mut self, mut later: Self) {
         if self.is_empty() {
             *self = later;
@@ -257,8 +254,7 @@ impl PartialEq for Changes {
     }
 }
 
-/// What a change touched: keys or nodes, in order, each once. One takes little more than itself, which a
-/// tree's node for eleven does not.
+/// The sorted set of keys or nodes that a change touched.
 #[derive(Clone)]
 pub struct Touched<T> {
     all: ChunkedVec<T>,
@@ -284,22 +280,22 @@ impl<T: Ord> Touched<T> {
         [one].into_iter().collect()
     }
 
-    /// How many there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whether nothing was touched.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// All of them, in order.
+    /// Iterates over the elements in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> {
         self.all.iter()
     }
 
-    /// Whether it is among them; O(log n).
+    /// Returns `true` if the set contains the value. O(log n).
     pub fn contains<Q>(&self, one: &Q) -> bool
     where
         T: std::borrow::Borrow<Q>,

@@ -1,6 +1,5 @@
-//! The content of a text or list, which need not be more than what it shows.
-//!
-//! A part of a container that takes no memory before there is something in it.
+//! Lazy container bodies. An empty body allocates nothing. A frozen text or list holds its visible
+//! content and builds its sequence on demand.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};

@@ -1,12 +1,12 @@
-//! A document's list: elements that can be moved.
+//! The list container, with movable elements.
 //!
-//! An element is named by the dot of the cell that made it. Moving it puts a [`Cell::Place`] where it
-//! goes, in place of those that were seen; of concurrent ones the greatest (stamp, dot) counts, so an
-//! element is never in two places (Kleppmann, "Moving Elements in List CRDTs", `PaPoC` 2020). The cell
-//! of an element that is elsewhere, and places that do not count, are hidden.
+//! An element's ID is the dot of the cell that created it. A move inserts a [`Cell::Place`] at the
+//! destination and removes the earlier moves that it has seen. Among concurrent moves the greatest
+//! (timestamp, dot) wins, so an element never appears twice (Kleppmann, "Moving Elements in List
+//! CRDTs", `PaPoC` 2020). Losing moves and the original cell are hidden.
 //!
-//! A deleted element of whose container something survived is *kept*: it is shown where it was. One that is brought back
-//! gets a [`Cell::Restore`] there, which makes it once more under the name that it had.
+//! A deleted element stays visible (it is *kept*) while its container has surviving content. Undo
+//! restores an element under its original ID with a [`Cell::Restore`].
 
 use super::cell::{Cell, CellRef, Cells, CellsView, MoveIndex, MoveOp};
 use super::event::ListPatch;

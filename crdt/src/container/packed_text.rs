@@ -1,5 +1,5 @@
-//! Short texts that nobody did more than read: most are in a document of thousands, and then a sequence for each would
-//! take more than all else. No more is kept of such a text than its runs, and what it shows.
+//! Freezes short texts into a string and packed runs. In a document with thousands of short texts,
+//! a full sequence for each would dominate memory use.
 
 use std::ops::Range;
 

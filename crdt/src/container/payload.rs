@@ -1,6 +1,4 @@
-//! What a delta says of each container: the containers in a table, parents by number.
-//!
-//! What a delta says of a container.
+//! The payload of a delta: a container table and each container's live items.
 
 use super::cell::{Cell, Cells};
 use super::text::TextPayload;
@@ -22,11 +20,10 @@ pub(crate) struct TableEntry {
     pub(crate) segment: PathSegment,
 }
 
-/// The live part of a document's delta: what it says of each container.
+/// The payload of a document's delta: the live items of each container.
 ///
-/// The table is in the order of the containers' paths, so a container stands before those in it and
-/// equal items are equal tables. Every container in it has items, or one inside of it has. Of what is typed
-/// beside something the container is not named.
+/// Containers are sorted by path, so equal payloads have equal tables. Every listed container has
+/// items or a descendant with items. An insertion next to an existing element omits its path.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct DeltaPayload {
     pub(crate) table: Vec<TableEntry>,

@@ -1,6 +1,4 @@
-//! What is to be written of a container, wherever it lies: in a delta or in the store.
-//!
-//! The entries of a map or set, wherever they lie: in a delta or in the store.
+//! Borrowed views that let the encoder read a payload from a delta or directly from the document.
 
 use std::borrow::Cow;
 

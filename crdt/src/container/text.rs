@@ -1,11 +1,13 @@
-//! A document's text: characters and the marks on them.
+//! The text container: characters and formatting marks.
 //!
-//! A mark names a format, a value, and two ends, each beside a character; what is typed later between
-//! the ends takes part. That is Peritext (Litt, Lim, Kleppmann, van Hardenberg, "Peritext: A CRDT for
-//! Collaborative Rich Text Editing", CSCW 2022). Two departures: marks are live dots, so a mark that a
-//! later one covers is removed; and which of several marks of one name counts is decided by *level*,
-//! one more than that of every mark of the name that was seen overlapping, so that whoever has seen a
-//! mark wins over it whatever the clocks say. Among equal levels the greatest (stamp, dot) counts.
+//! A mark has a name, a value and two anchors, and covers text that is later typed between them
+//! (Litt, Lim, Kleppmann, van Hardenberg, "Peritext: A CRDT for Collaborative Rich Text Editing",
+//! CSCW 2022). There are two differences from Peritext:
+//!
+//! - Marks are live dots, so a mark is removed when a later one covers it.
+//! - A mark's *level* exceeds that of every overlapping mark of the same name that its author saw.
+//!   The highest level wins, so causality outranks clocks. Ties go to the greatest (timestamp,
+//!   dot).
 
 pub(super) mod mark_positions;
 mod marks;
@@ -33,22 +35,23 @@ pub(crate) const EMBED_CHAR: &str = "\u{fffc}";
 /// Of more marks than these a reader is told that they changed anywhere in the text.
 const REACH_MAX: usize = 32;
 
-/// At which of its ends a mark takes in what is typed there.
+/// Whether a mark grows to include text typed at its boundaries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Expand {
-    /// At neither: links, comments.
+    /// It grows at neither end, like a link.
     None,
-    /// At its start.
+    /// It grows at its start.
     Before,
-    /// At its end, as bold does in most editors.
+    /// It grows at its end, like bold text.
     After,
-    /// At both.
+    /// It grows at both ends.
     Both,
 }
 
 impl Expand {
-    /// What is usual for a mark of this name. Links and comments (`link`, `comment`, `comment:7`) do not grow, nor
-    /// does what editors say of a line at its end (`header`, `list`, `block`); all others grow at their end.
+    /// Returns the default for a mark name. Links, comments (`comment`, `comment:7`) and line
+    /// attributes (such as `header`, `list` and `block`) do not grow. Other marks grow at their
+    /// end.
     pub fn usual(name: &str) -> Self {
         let kind = name.split(':').next().unwrap_or(name);
         match kind {
@@ -59,14 +62,15 @@ impl Expand {
     }
 }
 
-/// A part of a text with the same marks all through.
+/// A range of text with uniform marks.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Segment {
-    /// Its characters.
+    /// The characters.
     pub text: String,
-    /// What the embed holds, if it is one.
+    /// The embedded value, if the segment is an embed.
     pub embed: Option<Value>,
-    /// The marks by name: the first [`MARKS_SHOWN_MAX`](crate::limits::MARKS_SHOWN_MAX) names, should there be more.
+    /// The marks by name, limited to the first [`MARKS_SHOWN_MAX`](crate::limits::MARKS_SHOWN_MAX)
+    /// names.
     pub marks: BTreeMap<String, Value>,
 }
 

@@ -1,16 +1,15 @@
-//! A document's tree: nodes in an order under each other, that can be moved.
+//! The tree container, with ordered, movable nodes.
 //!
-//! All nodes stand in one sequence, whose order is that of the children of each. A node is named by the
-//! dot of the cell that made it, which also says under which node; moving it puts a [`Cell::Place`],
-//! in place of those that were seen, and bringing back a deleted one a [`Cell::Restore`]. Concurrent moves
-//! may close a cycle, and no copy could know: so
-//! the parents are made out when the tree is read. Of all places, and of what was said when the nodes
-//! were made, those count that come first by (stamp, dot), from the greatest down, leaving out what
-//! would close a cycle. No log of moves is kept, unlike in Kleppmann et al., "A Highly-Available Move
-//! Operation for Replicated Trees", TPDS 2022.
+//! All nodes share one sequence, which orders siblings. A node's ID is the dot of the cell that
+//! created it. A move inserts a [`Cell::Place`] that replaces the moves it has seen, and undo
+//! restores a node with a [`Cell::Restore`].
 //!
-//! A node under one that is gone is at the top, and so is a deleted node of whose data something
-//! survived: nothing is lost from sight.
+//! Concurrent moves can form a cycle, so parents are derived on read. Moves and creations apply in
+//! descending (timestamp, dot) order, skipping any that would close a cycle. Unlike Kleppmann et
+//! al. ("A Highly-Available Move Operation for Replicated Trees", TPDS 2022), this needs no move
+//! log.
+//!
+//! Orphans, and deleted nodes with surviving data, appear at the top level.
 
 pub(super) mod hierarchy;
 

@@ -1,4 +1,4 @@
-//! What was there under another name before: replaced, or deleted and brought back by an undo.
+//! Traces dots to the earlier dots that they overwrote or restored, for erasure and undo.
 
 use super::Doc;
 use crate::container::{Body, Cells};
@@ -8,7 +8,7 @@ use crate::sequence::Sequence;
 use crate::state::DocState;
 
 impl Doc {
-    /// Whether anything was ever erased, here or elsewhere; O(1). If not, no delta of it [erases](crate::Delta::erases).
+    /// Returns `true` if the document contains any [erasure](crate::Edit::erase). O(1).
     pub fn has_erasures(&self) -> bool {
         self.inner.store().has_erasures()
     }

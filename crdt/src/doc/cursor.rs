@@ -1,11 +1,11 @@
-//! [`Cursor`]: a place in a text or list that stays where it is while others edit.
+//! Stable positions in texts and lists.
 
 use super::Doc;
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::model::{Dot, ReplicaId, Side, VersionVector};
 
-/// A place beside an element. It stays beside it while others come and go, and when the element itself
-/// is deleted it stays in the gap that it left.
+/// A stable position in a text or list, anchored to an element. If the element is deleted, the
+/// cursor stays in the gap that it leaves.
 ///
 /// ```
 /// use driftwood_crdt::{Cursor, Doc, ReplicaId, Side, Unit};
@@ -48,12 +48,12 @@ impl Cursor {
         }
     }
 
-    /// The element that the cursor is beside; it has none at the start and at the end.
+    /// Returns the ID of the anchor element, or `None` for a cursor anchored to the start or end.
     pub fn dot(&self) -> Option<Dot> {
         self.at
     }
 
-    /// The cursor as bytes, some twelve.
+    /// Encodes the cursor in about twelve bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         let side = if self.side == Side::Right { AFTER } else { 0 };
@@ -66,10 +66,10 @@ impl Cursor {
         out.into_vec()
     }
 
-    /// Reads what [`Self::encode`] gave.
+    /// Decodes the output of [`Self::encode`].
     ///
     /// # Errors
-    /// When the bytes are anything else.
+    /// If the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
         let flags = input.byte()?;

@@ -1,6 +1,4 @@
-//! What happened since a version: who did what, and when.
-//!
-//! One thing that happened since a version.
+//! Attributed differences between an earlier version and the current state.
 
 use super::read::{Item, NodeRef};
 use super::Doc;
@@ -14,22 +12,19 @@ use crate::types::MapItem;
 use crate::util::ordered;
 use crate::util::ordered::BTreeMap;
 
-/// What happened to a document since a version, as far as its present state tells: what was written
-/// and overwritten since, or inserted and deleted, is not in it.
+/// The net changes since a version. Content that was added and removed again is not listed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangesSince {
-    /// Whether all deletions are in it. They are remembered for a while only, and not saved; an erasure forgets the names of
-    /// what went before it.
+    /// Whether all deletions are listed. Deletion details are cached in memory for a limited time,
+    /// and an erasure clears that cache.
     pub complete: bool,
-    /// The containers in which something happened, in the order of their paths.
+    /// The changed containers, in path order.
     pub containers: Vec<(Path, Vec<Difference>)>,
 }
 
 impl Doc {
-    /// What happened since `since`, a version that this copy has held: who inserted, deleted and set
-    /// what, and when. It is the view of "what happened while I was away".
-    ///
-    /// O(replicas + what is new, and a logarithm for each piece).
+    /// Lists the changes since `since`, with their authors and times. `since` must be a version
+    /// that this replica has held. O(replicas + changes · log n).
     ///
     /// ```
     /// use driftwood_crdt::{Difference, Doc, ReplicaId};
@@ -400,12 +395,12 @@ fn new_in_text(text: &LazyText, interval: Interval<'_>) -> Vec<Difference> {
 }
 
 impl ChangesSince {
-    /// Whether nothing happened.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.containers.is_empty()
     }
 
-    /// What happened in one container.
+    /// Returns the differences in one container.
     pub fn of(&self, path: &Path) -> &[Difference] {
         let place = self
             .containers
@@ -414,139 +409,139 @@ impl ChangesSince {
     }
 }
 
-/// One thing that happened in a container. Offsets and indexes are those of now.
+/// One change in a container. Offsets and indexes refer to the current state.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Difference {
-    /// Map: something was written to a key.
+    /// A map key was written.
     Set {
         /// The key.
         key: String,
-        /// What.
+        /// The written value.
         item: Item,
-        /// Whether it is what a read shows; else it is a conflict that lost.
+        /// Whether the value is visible. If not, it lost to a concurrent write.
         shown: bool,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The time of the change.
         stamp: Timestamp,
     },
-    /// Map: a key was deleted, and nothing is there now.
+    /// A map key was deleted and is still absent.
     Deleted {
         /// The key.
         key: String,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
-    /// Text: characters were inserted and are still there.
+    /// Text was inserted and still exists.
     TextInserted {
-        /// Where they start.
+        /// The start offset.
         start: Extent,
-        /// What.
+        /// The inserted text.
         text: String,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
-    /// Text or list: what was there at that version was deleted.
+    /// Characters or list elements that existed at the earlier version were deleted.
     Removed {
-        /// Where it was: the gap that it left.
+        /// The offset of the gap that they left.
         at: Extent,
-        /// How many characters or elements.
+        /// The number of characters or elements.
         count: u64,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
-    /// Text: a range was marked, or, with [`Value::Null`], a mark taken away.
+    /// A text range was marked, or unmarked if the value is [`Value::Null`].
     Marked {
-        /// Where it starts.
+        /// The start offset.
         start: Extent,
-        /// Where it ends.
+        /// The end offset, exclusive.
         end: Extent,
-        /// The mark.
+        /// The name of the mark.
         name: String,
-        /// What it says.
+        /// The value of the mark.
         value: Value,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The time of the change.
         stamp: Timestamp,
     },
-    /// List: an element was inserted and is still there.
+    /// A list element was inserted and still exists.
     Inserted {
-        /// Where.
+        /// The index of the element.
         index: usize,
-        /// What.
+        /// The element.
         item: Item,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
-    /// List: an element was moved to where it is.
+    /// A list element was moved.
     Moved {
-        /// Where it is.
+        /// The index of the element.
         index: usize,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The time of the change.
         stamp: Timestamp,
     },
-    /// Set: an element was added, or added again.
+    /// A set element was added or re-added.
     Added {
-        /// Which.
+        /// The element.
         value: Value,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The time of the change.
         stamp: Timestamp,
     },
-    /// Set: an element was taken out, and is not in it now.
+    /// A set element was removed and is still absent.
     TakenOut {
-        /// Which.
+        /// The element.
         value: Value,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
-    /// Counter: somebody added to it.
+    /// A replica changed a counter.
     Counted {
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When, the last time.
+        /// The minute of its latest change.
         minute: Minute,
     },
-    /// Tree: a node was made and is still there.
+    /// A tree node was created and still exists.
     NodeCreated {
-        /// Which.
+        /// The ID of the node.
         node: Dot,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
-    /// Tree: a node was moved.
+    /// A tree node was moved.
     NodeMoved {
-        /// Which.
+        /// The ID of the node.
         node: Dot,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The time of the change.
         stamp: Timestamp,
     },
-    /// Tree: a node was deleted.
+    /// A tree node was deleted.
     NodeDeleted {
-        /// Which.
+        /// The ID of the node.
         node: Dot,
-        /// Who.
+        /// The author.
         by: ReplicaId,
-        /// When.
+        /// The minute of the change.
         minute: Minute,
     },
 }

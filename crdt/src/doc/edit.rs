@@ -1,7 +1,5 @@
-//! Changing a document.
-//!
-//! One write to a container of any kind, and all that follows from it: who is told, what undoes it, where its dots are, and
-//! that what it is in is there.
+//! Local edits. [`NodeEdit`] implements the general write path: it validates a write, emits events,
+//! records undo data, updates the dot index and links new containers to their parents.
 
 mod erase;
 mod inverse;
@@ -26,13 +24,13 @@ use text::TextEdit;
 use tree::TreeEdit;
 use unordered::{CounterEdit, MapEdit, SetEdit};
 
-/// An edit of a document: what is written between [`Doc::edit`](crate::Doc::edit) and
-/// [`commit`](Self::commit) travels as one delta, with one stamp.
+/// A group of writes that share one timestamp and are sent as one delta.
 ///
-/// Each call takes effect at once. An edit that is dropped without a commit stays in the document,
-/// and its delta comes with the next commit.
+/// Start it with [`Doc::edit`](crate::Doc::edit) and finish it with [`Self::commit_encoded`]. Each
+/// write takes effect immediately. Dropping the edit does not roll it back: its changes become part
+/// of the next commit.
 #[derive(Debug)]
-#[must_use = "commit gives the delta to send"]
+#[must_use = "committing returns the delta to send"]
 pub struct Edit<'a> {
     inner: &'a mut Replicated<DocState>,
     has_ended: bool,
@@ -66,38 +64,38 @@ impl<'a> Edit<'a> {
         self.inner.change().dropped_marks = Some(Vec::new());
     }
 
-    /// The map of this name.
+    /// Returns the root map called `name`.
     pub fn map(&mut self, name: &str) -> MapEdit<'_> {
         MapEdit(self.root(name, Kind::Map))
     }
 
-    /// The list of this name.
+    /// Returns the root list called `name`.
     pub fn list(&mut self, name: &str) -> ListEdit<'_> {
         ListEdit(self.root(name, Kind::List))
     }
 
-    /// The text of this name.
+    /// Returns the root text called `name`.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn text(&mut self, name: &str) -> TextEdit<'_> {
         TextEdit(self.root(name, Kind::Text))
     }
 
-    /// The set of this name.
+    /// Returns the root set called `name`.
     pub fn set(&mut self, name: &str) -> SetEdit<'_> {
         SetEdit(self.root(name, Kind::Set))
     }
 
-    /// The counter of this name.
+    /// Returns the root counter called `name`.
     pub fn counter(&mut self, name: &str) -> CounterEdit<'_> {
         CounterEdit(self.root(name, Kind::Counter))
     }
 
-    /// The tree of this name.
+    /// Returns the root tree called `name`.
     pub fn tree(&mut self, name: &str) -> TreeEdit<'_> {
         TreeEdit(self.root(name, Kind::Tree))
     }
 
-    /// Any container, to be turned into the edit of its kind by `into()`.
+    /// Returns the container at `path`. Convert it to a typed editor with `into()`.
     #[inline(always)]
     pub fn at(&mut self, path: &Path) -> NodeEdit<'_> {
         self.node(|state| state.containers.ensure_path(path.segments()))
@@ -120,13 +118,15 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Ends the edit and gives the delta to send. It is empty if nothing was written.
+    /// Like [`Self::commit_encoded`], but returns a [`Delta`] that can be inspected. This is slower
+    /// for small edits.
     pub fn commit(mut self) -> Delta {
         self.end();
         self.inner.commit()
     }
 
-    /// As [`Self::commit`], as the bytes of [`Delta::encode`]: for a keystroke in a fraction of the time.
+    /// Ends the edit and returns the encoded delta of all uncommitted changes, for
+    /// [`Doc::merge_encoded`](crate::Doc::merge_encoded). O(log n) for a keystroke.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn commit_encoded(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(codec::KEYSTROKE_BYTES);
@@ -134,16 +134,16 @@ impl<'a> Edit<'a> {
         out
     }
 
-    /// Appends what [`Self::commit_encoded`] gives, so that a buffer can be used again; O(log n) for a
-    /// keystroke.
+    /// Like [`Self::commit_encoded`], but appends to `out`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
+    #[doc(hidden)]
     pub fn commit_into(mut self, out: &mut Vec<u8>) {
         self.end();
         self.inner.commit_into(out);
     }
 
-    /// From here on, a write in a container is refused with [`EditError::ValueThere`](crate::EditError::ValueThere) where it would take away a plain value,
-    /// at the container's key or at that of one around it.
+    /// Makes later writes in this edit fail with [`EditError::ValueThere`] if creating their
+    /// container, or one of its ancestors, would replace a plain value.
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, EditError, ReplicaId};
@@ -161,13 +161,13 @@ impl<'a> Edit<'a> {
         self.inner.change().keeps_values = true;
     }
 
-    /// From here on, what changes for a reader is gathered, for [`Self::commit_with_changes`].
+    /// Starts collecting change events for [`Self::commit_with_changes`].
     pub fn watch(mut self) -> Self {
         self.events = EventLog::default();
         self
     }
 
-    /// As [`Self::commit`], and what changed for a reader since [`Self::watch`].
+    /// Like [`Self::commit`], but also returns the events collected since [`Self::watch`].
     pub fn commit_with_changes(mut self) -> (Delta, Changes) {
         self.close();
         let events = std::mem::replace(&mut self.events, EventLog::silent());
@@ -232,7 +232,7 @@ impl Drop for Edit<'_> {
     }
 }
 
-/// A container that is being edited.
+/// An editor for a container of any kind.
 #[derive(Debug)]
 pub struct NodeEdit<'e> {
     pub(super) state: &'e mut DocState,

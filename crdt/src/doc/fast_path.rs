@@ -1,9 +1,7 @@
-//! The short way for what comes most: a keystroke, made and merged.
+//! Commits and merges single operations without building a [`Delta`].
 //!
-//! A keystroke as bytes: written, and merged where it is of another copy.
-//!
-//! A keystroke of another copy, merged; or a value written, an element, a count. Containers may be made by it that
-//! somebody else made too.
+//! Text keystrokes are tried first, then any other compact operation. A fast path either produces
+//! exactly the general path's result or declines without side effects.
 
 use super::Doc;
 use crate::bytes::Writer;
@@ -183,17 +181,17 @@ fn op_content_of(body: &Body, made: DotRun) -> Option<OpContent<'_>> {
     }
 }
 
-/// What a keystroke of another copy did to a text, as long as the document is as it was right after it: to be told
-/// without anything being allocated.
+/// The change event of one merged keystroke. It borrows from the document and allocates nothing.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct TextDelta<'a> {
     state: &'a DocState,
     text: ContainerId,
-    /// Where.
+    /// The offset of the change.
     pub at: Extent,
-    /// How much was deleted there.
+    /// The deleted length.
     pub deleted: Extent,
-    /// What was inserted there.
+    /// The inserted text.
     pub inserted: &'a str,
 }
 
@@ -219,23 +217,26 @@ impl<'a> TextDelta<'a> {
         })
     }
 
-    /// Whether it was in this text.
+    /// Returns `true` if the keystroke changed the text at this path.
     pub fn is_in(&self, text: &Path) -> bool {
         self.state.containers.is_at(self.text, text)
     }
 
-    /// In which text.
+    /// Returns the path of the changed text.
     pub fn path(&self) -> Path {
         self.state.containers.path(self.text)
     }
 }
 
 impl Doc {
-    /// As [`Self::merge`], of the bytes of a delta: of a keystroke or another single change none is made in between, and what is in any
-    /// other is taken over, not copied.
+    /// Merges an encoded delta atomically and returns the change events.
+    ///
+    /// Deltas may be duplicated, overlap, or arrive in any order that leaves no gap.
     ///
     /// # Errors
-    /// When [`Delta::decode`] refuses the bytes, or [`Self::merge`] what they say. The copy is then unchanged.
+    /// If the bytes are malformed or the delta cannot be merged. The document is then unchanged.
+    /// After [`MergeError::Gap`](crate::MergeError::Gap), ask the sender for the changes since
+    /// [`Self::version`].
     pub fn merge_encoded(&mut self, bytes: &[u8]) -> Result<Changes, ImportError> {
         match self.merge_keystroke(bytes, |_| false) {
             Some(changes) => Ok(changes),
@@ -243,10 +244,10 @@ impl Doc {
         }
     }
 
-    /// As [`Self::merge_encoded`], where nobody wants to know what changed.
+    /// Like [`Self::merge_encoded`], but skips computing the events.
     ///
     /// # Errors
-    /// As [`Self::merge_encoded`].
+    /// See [`Self::merge_encoded`].
     pub fn merge_without_events(&mut self, bytes: &[u8]) -> Result<(), ImportError> {
         let mut events = EventLog::silent();
         if self.try_apply(bytes, &mut events).is_none() {
@@ -271,11 +272,12 @@ impl Doc {
         Ok(self.take(Delta::decode(bytes)?, events())?)
     }
 
-    /// What [`Self::merge_encoded`] does with a keystroke of another copy beside something in a text, the very
-    /// next of its changes. `None`, with nothing done, if the bytes are anything else. O(log n).
+    /// Merges a delta only if it is another replica's next text keystroke. Otherwise returns `None`
+    /// and changes nothing. O(log n).
     ///
-    /// Mostly `tell` is called with all that changed. If it says that it could not take that, and where there is
-    /// more to tell, it is what this gives; else that is empty.
+    /// If the change is a single splice, it is passed to `tell`. The returned events are empty if
+    /// `tell` was called and returned `true`.
+    #[doc(hidden)]
     pub fn merge_keystroke(
         &mut self,
         bytes: &[u8],
@@ -320,10 +322,9 @@ impl Doc {
         ))
     }
 
-    /// What [`Self::merge_encoded`] does with one small change of another copy, the very next of its changes: a value, an
-    /// element, a count, a few characters or items. `None`, with nothing done, if the bytes are anything else. O(log n).
-    ///
-    /// It is for who keeps the deltas that take the long way, and does not want to [decode](Delta::decode) the others.
+    /// Merges a delta only if it is another replica's next single operation. Otherwise returns
+    /// `None` and changes nothing. O(log n).
+    #[doc(hidden)]
     pub fn merge_compact(&mut self, bytes: &[u8]) -> Option<Changes> {
         self.try_merge_compact(bytes, EventLog::default())
     }

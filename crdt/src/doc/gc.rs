@@ -1,9 +1,8 @@
-//! Dropping what is left of deleted elements: tier T1 of the sequence's tombstones.
+//! Garbage collection of tombstones.
 //!
-//! A deleted element keeps its place only for what may hang on it. When nothing alive does, no mark is
-//! anchored on it and nobody holds a cursor on it, it can go, without asking anyone: its place is a
-//! function of its path, and whoever still knows something that hangs on it knows the path and can be
-//! asked for it. Kept for a while, it saves the asking.
+//! A tombstone is needed only while a live element descends from it, or a mark or cursor is
+//! anchored to it. A replica may drop any other tombstone without coordination, because a peer that
+//! references it can supply it again. The grace period makes such requests rare.
 
 use super::cursor::Cursor;
 use super::{snapshot, Doc};
@@ -45,20 +44,19 @@ impl GcQueue {
 }
 
 impl Doc {
-    /// Drops the deleted elements of texts, lists and trees that nothing has needed for `grace_ms`:
-    /// nothing alive hangs on them, no mark is anchored on them, none of the cursors `gc_roots` is beside
-    /// them, among which those of an [`UndoManager`](crate::UndoManager::held) should be. Gives how many. Content is freed at
-    /// once when it is deleted; this frees the ids.
+    /// Drops the tombstones of texts, lists and trees that have been unreferenced for `grace_ms`,
+    /// and returns their number. Content and version do not change. O(document).
     ///
-    /// It is no change: versions, and what others see, stay as they are. A delta of somebody who was
-    /// away may hang on what was dropped: merging it fails with
-    /// [`MergeError::MissingAnchors`](crate::MergeError::MissingAnchors), and
-    /// [`Self::delta_with_anchors`] of its sender makes one that can be merged. The longer the grace,
-    /// the rarer that is; a week is a good one. Call it now and then, once a day say: how long
-    /// something has been unneeded is counted from the first call that found it so, and anew in a copy that was loaded
-    /// without [`Self::set_tombstone_ages`].
+    /// Live descendants, marks and the cursors in `held` count as references. Include
+    /// [`UndoManager::gc_roots`](crate::UndoManager::gc_roots) in `held`.
     ///
-    /// O(document).
+    /// An offline replica may still reference a dropped tombstone. Its delta then fails with
+    /// [`MergeError::MissingAnchors`], and it must answer with [`Self::delta_with_anchors`]. A
+    /// grace period of a week makes this rare.
+    ///
+    /// Call this periodically, for example daily. The period starts when a call first finds a
+    /// tombstone unreferenced. It restarts after a load unless you call
+    /// [`Self::set_tombstone_ages`].
     pub fn collect_garbage(&mut self, now_ms: u64, grace_ms: u64, held: &[Cursor]) -> u64 {
         let pins: DotSet = held.iter().filter_map(Cursor::dot).collect();
         let unneeded = self.unneeded(&pins);

@@ -1,14 +1,4 @@
-//! Reading a document.
-//!
-//! Reading what is in containers without a copy, and what an item is.
-//!
-//! Reading a map.
-//!
-//! Reading a list.
-//!
-//! Reading a text.
-//!
-//! Reading a tree.
+//! Read-only views of a document's containers.
 
 use std::ops::Range;
 
@@ -22,7 +12,7 @@ use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
 use crate::types::{LwwMap, OrSet};
 use crate::util::{plain, KeyString};
 
-/// What is at a key or an index.
+/// The content of a map key or list index.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Item {
     /// A plain value.
@@ -52,7 +42,7 @@ impl From<Element<'_>> for Item {
     }
 }
 
-/// Any container, for reading; one that is not there reads as empty.
+/// A view of a container of any kind. A missing container reads as empty.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeRef<'a> {
     pub(super) state: &'a DocState,
@@ -92,38 +82,38 @@ impl<'a> NodeRef<'a> {
         }
     }
 
-    /// This container as a map.
+    /// Views the container as a map.
     pub fn as_map(self) -> MapRef<'a> {
         MapRef(self)
     }
 
-    /// This container as a list.
+    /// Views the container as a list.
     pub fn as_list(self) -> ListRef<'a> {
         ListRef(self)
     }
 
-    /// This container as a text.
+    /// Views the container as a text.
     pub fn as_text(self) -> TextRef<'a> {
         TextRef(self)
     }
 
-    /// This container as a set.
+    /// Views the container as a set.
     pub fn as_set(self) -> SetRef<'a> {
         SetRef(self)
     }
 
-    /// This container as a tree.
+    /// Views the container as a tree.
     pub fn as_tree(self) -> TreeRef<'a> {
         TreeRef(self)
     }
 
-    /// This container as a counter.
+    /// Views the container as a counter.
     pub fn as_counter(self) -> CounterRef<'a> {
         CounterRef(self)
     }
 
-    /// The container and all in it as a plain value: a text is a string, a set a list, a counter a
-    /// number.
+    /// Converts the container recursively to a plain value. Texts become strings, sets become lists
+    /// and counters become numbers.
     pub fn to_value(&self) -> Value {
         // The depth of containers is bounded, and so is that of the values in them.
         match self.body() {
@@ -151,7 +141,7 @@ impl<'a> NodeRef<'a> {
     }
 }
 
-/// A set, for reading.
+/// A read-only view of a set.
 #[derive(Clone, Copy, Debug)]
 pub struct SetRef<'a>(NodeRef<'a>);
 
@@ -163,40 +153,40 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// Whether the value is in it.
+    /// Returns `true` if the set contains the value. O(log n).
     pub fn has(&self, value: &Value) -> bool {
         self.set().is_some_and(|set| set.has(value))
     }
 
-    /// The values, in order.
+    /// Returns the values in sorted order.
     pub fn values(&self) -> Vec<Value> {
         self.set()
             .map(|set| set.iter().cloned().collect())
             .unwrap_or_default()
     }
 
-    /// How many values there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.set().map_or(0, OrSet::len)
     }
 
-    /// Whether there are none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// As [`Self::values`], without a copy.
+    /// Like [`Self::values`], but borrows the values.
     pub fn iter(&self) -> impl Iterator<Item = &'a Value> {
         plain(self.set().into_iter().flat_map(OrSet::iter))
     }
 }
 
-/// A counter, for reading.
+/// A read-only view of a counter.
 #[derive(Clone, Copy, Debug)]
 pub struct CounterRef<'a>(NodeRef<'a>);
 
 impl CounterRef<'_> {
-    /// The sum of all that was added; exact.
+    /// Returns the exact sum of all additions.
     pub fn value(&self) -> i128 {
         match self.0.body() {
             Some(Body::Counter(counter)) => counter.value(),
@@ -205,19 +195,19 @@ impl CounterRef<'_> {
     }
 }
 
-/// What is at a key or an index, without a copy of it.
+/// The borrowed content of a map key or list index.
 #[derive(Clone, Copy, Debug)]
 pub enum ItemRef<'a> {
-    /// A whole number of a list, which may keep it as such.
+    /// An integer that a list stores unboxed.
     Int(i64),
     /// A plain value.
     Value(&'a Value),
-    /// A container, and what it is.
+    /// A container and its kind.
     Container(NodeRef<'a>, Kind),
 }
 
 impl ItemRef<'_> {
-    /// The item and all in it as a plain value, as [`NodeRef::to_value`] has it.
+    /// Converts the content recursively, like [`NodeRef::to_value`].
     pub fn to_value(&self) -> Value {
         match self {
             Self::Int(int) => Value::Int(*int),
@@ -235,7 +225,7 @@ impl ItemRef<'_> {
 }
 
 impl Item {
-    /// The plain value; none if this is a container.
+    /// Returns the plain value, or `None` for a container.
     pub fn as_value(&self) -> Option<&Value> {
         match self {
             Self::Value(value) => Some(value),
@@ -243,17 +233,17 @@ impl Item {
         }
     }
 
-    /// As [`Value::as_bool`].
+    /// Returns the value if it is a boolean.
     pub fn as_bool(&self) -> Option<bool> {
         self.as_value()?.as_bool()
     }
 
-    /// As [`Value::as_int`].
+    /// Returns the value if it is an integer.
     pub fn as_int(&self) -> Option<i64> {
         self.as_value()?.as_int()
     }
 
-    /// As [`Value::as_str`].
+    /// Returns the value if it is a string.
     pub fn as_str(&self) -> Option<&str> {
         self.as_value()?.as_str()
     }
@@ -266,7 +256,7 @@ impl<'a> From<MapRef<'a>> for NodeRef<'a> {
 }
 
 impl<'a> MapRef<'a> {
-    /// As [`Self::entries`], without a copy.
+    /// Like [`Self::entries`], but borrows the keys and values.
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ItemRef, ReplicaId, Value};
@@ -281,7 +271,7 @@ impl<'a> MapRef<'a> {
         seen.map(|(key, seen)| (key, self.item_of(seen))).collect()
     }
 
-    /// As [`Self::get`], without a copy.
+    /// Like [`Self::get`], but borrows the value.
     pub fn item(&self, key: &str) -> Option<ItemRef<'a>> {
         self.seen(key).map(|seen| self.item_of(seen))
     }
@@ -304,7 +294,7 @@ impl<'a> MapRef<'a> {
         self.0.state.containers.visible_at(self.0.at?, key)
     }
 
-    /// What is at a key: of several, what was written last.
+    /// Returns the item at `key`. Among concurrent writes, the latest wins.
     pub fn get(&self, key: &str) -> Option<Item> {
         self.item(key).map(Item::from)
     }
@@ -319,7 +309,7 @@ impl<'a> MapRef<'a> {
         self.0.state.containers.plain_values(self.0.at?)
     }
 
-    /// Whether something is at a key.
+    /// Returns `true` if the key exists.
     pub fn has(&self, key: &str) -> bool {
         self.seen(key).is_some()
     }
@@ -330,13 +320,13 @@ impl<'a> MapRef<'a> {
         seen.unwrap_or_default()
     }
 
-    /// The keys, in order.
+    /// Returns the keys in sorted order.
     pub fn keys(&self) -> Vec<String> {
         let seen = self.visible_entries().into_iter();
         seen.map(|(key, _)| key.to_owned()).collect()
     }
 
-    /// The keys and what is there, in order.
+    /// Returns the entries in key order.
     pub fn entries(&self) -> Vec<(String, Item)> {
         if let Some(values) = self.plain_values() {
             let shown =
@@ -349,7 +339,7 @@ impl<'a> MapRef<'a> {
             .collect()
     }
 
-    /// How many keys there are; O(1) where all that was ever written is plain values.
+    /// Returns the number of keys. O(1) if the map has only held plain values.
     pub fn len(&self) -> usize {
         let plain = self
             .0
@@ -358,7 +348,7 @@ impl<'a> MapRef<'a> {
         plain.map_or_else(|| self.visible_entries().len(), LwwMap::len)
     }
 
-    /// Whether there are none; O(1).
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         // What lives in a map is seen there.
         !(self.map().is_some()
@@ -368,8 +358,8 @@ impl<'a> MapRef<'a> {
                 .is_some_and(|at| self.0.state.containers.has_live_dots(at)))
     }
 
-    /// The plain values that were written to a key concurrently, in order of dot: more than one is
-    /// a conflict that the next write settles.
+    /// Returns the concurrent plain values of `key`, in dot order. More than one value is a
+    /// conflict, which the next write resolves.
     pub fn conflicts(&self, key: &str) -> Vec<Sibling<Value>> {
         let register = self.map().and_then(|map| map.values.register(key));
         register
@@ -377,43 +367,43 @@ impl<'a> MapRef<'a> {
             .unwrap_or_default()
     }
 
-    /// The container of this kind at a key.
+    /// Returns the container of this kind at `key`.
     pub fn child(&self, key: &str, kind: Kind) -> NodeRef<'a> {
         self.0.child(key.into(), kind)
     }
 
-    /// The map at a key.
+    /// Returns the map at `key`.
     #[must_use]
     pub fn map_at(&self, key: &str) -> MapRef<'a> {
         MapRef(self.child(key, Kind::Map))
     }
 
-    /// The list at a key.
+    /// Returns the list at `key`.
     pub fn list_at(&self, key: &str) -> ListRef<'a> {
         ListRef(self.child(key, Kind::List))
     }
 
-    /// The text at a key.
+    /// Returns the text at `key`.
     pub fn text_at(&self, key: &str) -> TextRef<'a> {
         TextRef(self.child(key, Kind::Text))
     }
 
-    /// The set at a key.
+    /// Returns the set at `key`.
     pub fn set_at(&self, key: &str) -> SetRef<'a> {
         SetRef(self.child(key, Kind::Set))
     }
 
-    /// The tree at a key.
+    /// Returns the tree at `key`.
     pub fn tree_at(&self, key: &str) -> TreeRef<'a> {
         TreeRef(self.child(key, Kind::Tree))
     }
 
-    /// The counter at a key.
+    /// Returns the counter at `key`.
     pub fn counter_at(&self, key: &str) -> CounterRef<'a> {
         CounterRef(self.child(key, Kind::Counter))
     }
 
-    /// The map and all in it as a plain value.
+    /// Converts the content recursively, like [`NodeRef::to_value`].
     pub fn to_value(&self) -> Value {
         match self.0.to_value() {
             Value::Null => Value::Map(ValueMap::new()),
@@ -423,14 +413,14 @@ impl<'a> MapRef<'a> {
 }
 
 impl<'a> ListRef<'a> {
-    /// As [`Self::iter`], without a copy.
+    /// Like [`Self::iter`], but borrows the values.
     pub fn items(&self) -> impl Iterator<Item = ItemRef<'a>> {
         let (list, mut next) = (*self, ChildCursor::default());
         let item = move |dot, element| list.item_of(dot, element, &mut next);
         LazyList::shown(self.list(), ItemRef::Int, item)
     }
 
-    /// As [`Self::get`], without a copy; O(log n).
+    /// Like [`Self::get`], but borrows the value.
     pub fn item(&self, index: usize) -> Option<ItemRef<'a>> {
         let (dot, element) = self.list()?.get(index)?;
         Some(self.item_of(Some(dot), element, &mut ChildCursor::default()))
@@ -462,22 +452,22 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// How many elements there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.list().map_or(0, LazyList::len)
     }
 
-    /// Whether there are none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What is at an index; O(log n).
+    /// Returns the element at `index`. O(log n).
     pub fn get(&self, index: usize) -> Option<Item> {
         Some(self.list()?.at(index)?.into())
     }
 
-    /// The container of this kind at an index.
+    /// Returns the container of this kind at `index`.
     pub fn child(&self, index: usize, kind: Kind) -> NodeRef<'a> {
         match self.id(index) {
             Some(dot) => self.0.child(dot.into(), kind),
@@ -488,38 +478,38 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// The map at an index.
+    /// Returns the map at `index`.
     pub fn map(&self, index: usize) -> MapRef<'a> {
         MapRef(self.child(index, Kind::Map))
     }
 
-    /// The text at an index.
+    /// Returns the text at `index`.
     pub fn text(&self, index: usize) -> TextRef<'a> {
         TextRef(self.child(index, Kind::Text))
     }
 
-    /// The name of the element at an index: it stays while others come and go; O(log n).
+    /// Returns the stable ID of the element at `index`. O(log n).
     pub fn id(&self, index: usize) -> Option<Dot> {
         self.list()?.get(index).map(|(dot, _)| dot)
     }
 
-    /// The names of the elements, in order.
+    /// Returns the element IDs in list order.
     pub fn ids(&self) -> Vec<Dot> {
         self.list()
             .map(|list| list.elements().map(|(dot, _)| dot).collect())
             .unwrap_or_default()
     }
 
-    /// Where the element of this name is now.
+    /// Returns the current index of the element with this ID.
     pub fn index_of(&self, element: Dot) -> Option<usize> {
         self.list()?.index_of(element)
     }
 
-    /// A cursor before an index, which stays beside the element before it (left) or after it (right)
-    /// while others edit, and goes with it when it is moved; O(log n).
+    /// Creates a cursor before `index`, anchored to the element on its left or right. The cursor
+    /// follows that element when it moves. O(log n).
     ///
     /// # Errors
-    /// Past the end.
+    /// If `index` is out of bounds.
     pub fn cursor(&self, index: usize, side: Side) -> Result<Cursor, EditError> {
         let len = self.len();
         if index > len {
@@ -535,8 +525,10 @@ impl<'a> ListRef<'a> {
         Ok(Cursor { at, side, offset })
     }
 
-    /// Before which index a cursor is now: in the gap of its element if that was deleted, where it was
-    /// made if it is not known here, but at most at the end; O(log n).
+    /// Returns the current position of a cursor. O(log n).
+    ///
+    /// A deleted anchor resolves to the gap that it left. An unknown anchor resolves to the
+    /// cursor's original position, clamped to the length.
     pub fn resolve(&self, cursor: &Cursor) -> usize {
         let place = match (cursor.at, cursor.side) {
             (None, Side::Left) => Some(0),
@@ -546,27 +538,27 @@ impl<'a> ListRef<'a> {
         place.unwrap_or((cursor.offset as usize).min(self.len()))
     }
 
-    /// What is in it, in order, one after the other.
+    /// Iterates over the elements in order.
     pub fn iter(&self) -> impl Iterator<Item = Item> + 'a {
         let int = |int| Item::Value(Value::Int(int));
         LazyList::shown(self.list(), int, |_, element| element.into())
     }
 
-    /// The elements as plain values.
+    /// Converts the elements to plain values.
     pub fn values(&self) -> Vec<Value> {
         self.items().map(|item| item.to_value()).collect()
     }
 }
 
-/// A map, for reading.
+/// A read-only view of a map.
 #[derive(Clone, Copy, Debug)]
 pub struct MapRef<'a>(pub(super) NodeRef<'a>);
 
-/// A list, for reading.
+/// A read-only view of a list.
 #[derive(Clone, Copy, Debug)]
 pub struct ListRef<'a>(pub(super) NodeRef<'a>);
 
-/// A text, for reading.
+/// A read-only view of a text. `to_string()` returns its characters.
 #[derive(Clone, Copy, Debug)]
 pub struct TextRef<'a>(pub(super) NodeRef<'a>);
 
@@ -578,30 +570,30 @@ impl<'a> TextRef<'a> {
         }
     }
 
-    /// How long it is, in both units.
+    /// Returns the visible length in both units.
     pub fn extent(&self) -> Extent {
         self.text().map(LazyText::extent).unwrap_or_default()
     }
 
-    /// How many Unicode scalar values it has.
+    /// Returns the length in Unicode scalar values.
     pub fn len(&self) -> usize {
         self.extent().chars
     }
 
-    /// How many UTF-16 code units it has.
+    /// Returns the length in UTF-16 code units.
     pub fn len_utf16(&self) -> usize {
         self.extent().utf16
     }
 
-    /// Whether it is empty.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The text of a range.
+    /// Returns the text in a range.
     ///
     /// # Errors
-    /// Past the end, inside of a character, and where the range ends before it starts.
+    /// If the range is reversed, is out of bounds or splits a character.
     pub fn slice(&self, unit: Unit, range: Range<usize>) -> Result<String, EditError> {
         let empty = LazyText::default();
         let chars = &self.text().unwrap_or(&empty).chars;
@@ -609,11 +601,10 @@ impl<'a> TextRef<'a> {
         Ok(chars.slice(start, end))
     }
 
-    /// A cursor at an offset, which stays beside the character before it (left) or after it (right)
-    /// while others edit; O(log n).
+    /// Creates a cursor at `offset`, anchored to the character on its left or right. O(log n).
     ///
     /// # Errors
-    /// Past the end, and inside of a character.
+    /// If the offset is out of bounds or splits a character.
     pub fn cursor(&self, unit: Unit, offset: usize, side: Side) -> Result<Cursor, EditError> {
         let empty = LazyText::default();
         let text = self.text().unwrap_or(&empty);
@@ -623,8 +614,10 @@ impl<'a> TextRef<'a> {
         Ok(Cursor { at, side, offset })
     }
 
-    /// Where a cursor is now: in the gap of its character if that was deleted, at the offset where it
-    /// was made if it is not known here, but at most at the end; O(log n).
+    /// Returns the current position of a cursor. O(log n).
+    ///
+    /// A deleted anchor resolves to the gap that it left. An unknown anchor resolves to the
+    /// cursor's original position, clamped to the length.
     pub fn resolve(&self, cursor: &Cursor) -> Extent {
         let Some(text) = self.text() else {
             return Extent::default();
@@ -639,10 +632,10 @@ impl<'a> TextRef<'a> {
         })
     }
 
-    /// Who wrote a range and when, in pieces of one replica and minute, in order; O(range).
+    /// Splits a range by author and minute of insertion. O(range).
     ///
     /// # Errors
-    /// Past the end, inside of a character, and where the range ends before it starts.
+    /// See [`Self::slice`].
     pub fn blame(&self, unit: Unit, range: Range<usize>) -> Result<Vec<Blame>, EditError> {
         let empty = LazyText::default();
         let chars = &self.text().unwrap_or(&empty).chars;
@@ -650,17 +643,16 @@ impl<'a> TextRef<'a> {
         Ok(chars.blame(start, end))
     }
 
-    /// The text with its marks and embeds, in parts with the same marks all through;
-    /// O(text + marks · log marks).
+    /// Splits the text into segments with uniform marks. O(text + marks · log marks).
     pub fn segments(&self) -> Vec<Segment> {
         self.text().map(LazyText::segments).unwrap_or_default()
     }
 
-    /// As [`Self::segments`], of a range alone. It looks up all marks the first time, and after an undo or many merges; else
-    /// little more than those that are there.
+    /// Like [`Self::segments`], for a range. Mark positions are cached, so only the first call, or
+    /// one after an undo or many merges, resolves all marks.
     ///
     /// # Errors
-    /// Past the end, inside of a character, and where the range ends before it starts.
+    /// See [`Self::slice`].
     pub fn segments_in(&self, unit: Unit, range: Range<usize>) -> Result<Vec<Segment>, EditError> {
         let empty = LazyText::default();
         let text = self.text().unwrap_or(&empty);
@@ -681,7 +673,7 @@ impl std::fmt::Display for TextRef<'_> {
     }
 }
 
-/// A tree, for reading.
+/// A read-only view of a tree.
 #[derive(Clone, Copy, Debug)]
 pub struct TreeRef<'a>(pub(super) NodeRef<'a>);
 
@@ -693,40 +685,43 @@ impl<'a> TreeRef<'a> {
         }
     }
 
-    /// The nodes under one, or at the top, in order; O(1), after a merge O(n log n) once.
+    /// Returns the children of a node, or the top-level nodes for `None`. O(1), but the first read
+    /// after a merge may take O(n log n).
     pub fn children(&self, under: Option<Dot>) -> &'a [Dot] {
         self.tree().map_or(&[], |tree| tree.shape().children(under))
     }
 
-    /// What a node is under; `None` at the top, and for a node that is not there.
+    /// Returns the parent, or `None` for a top-level or missing node.
     pub fn parent(&self, node: Dot) -> Option<Dot> {
         self.tree()?.shape().parent(node)
     }
 
-    /// Whether the node is in the tree.
+    /// Returns `true` if the node exists.
     pub fn has(&self, node: Dot) -> bool {
         self.tree().is_some_and(|tree| tree.shape().has(node))
     }
 
-    /// Whether each node is where it was put last. It is not if somebody else deleted what it was put under, or if concurrent
-    /// moves would have closed a cycle. Then a change may also move nodes that [`ChangeKind::Tree`](crate::ChangeKind) does not name.
+    /// Returns `true` if every node is where its latest move put it.
+    ///
+    /// A move is overridden if its target was deleted or it would close a cycle. A change may then
+    /// move nodes that [`ChangeKind::Tree`](crate::ChangeKind::Tree) does not list.
     pub fn has_no_overridden_moves(&self) -> bool {
         self.tree()
             .is_none_or(|tree| tree.shape().has_no_overridden_moves())
     }
 
-    /// A number that is another one after each change that may have moved nodes which it does not name. It means nothing to
-    /// another copy.
+    /// Returns a local counter that changes whenever nodes may have moved without being listed in
+    /// an event.
     pub fn rebuild_count(&self) -> u32 {
         self.tree().map_or(0, |tree| tree.rebuild_count)
     }
 
-    /// The data of a node.
+    /// Returns the data map of a node.
     pub fn data(&self, node: Dot) -> MapRef<'a> {
         MapRef(self.0.child(node.into(), Kind::Map))
     }
 
-    /// A node and all under it, parents first; of the top, all nodes.
+    /// Returns a node and its descendants, parents first. `None` returns all nodes.
     pub fn nodes(&self) -> Vec<Dot> {
         let tops = self.children(None).iter();
         let shape = self.tree().map(TreeBody::shape);
@@ -734,9 +729,8 @@ impl<'a> TreeRef<'a> {
             .collect()
     }
 
-    /// The nodes as a plain value: a list of maps with `data` and, in the same form, `children`.
-    /// Trees may be deeper than values: what is deeper than
-    /// [`DEPTH_MAX`](crate::limits::DEPTH_MAX) comes as nodes of that depth.
+    /// Converts the tree to a list of maps with the keys `data` and `children`. Nodes deeper than
+    /// [`DEPTH_MAX`](crate::limits::DEPTH_MAX) are flattened to that depth.
     pub fn to_value(&self) -> Value {
         let mut order: Vec<(Dot, usize)> = Vec::new();
         let mut open: Vec<(Dot, usize)> = Vec::new();

@@ -1,7 +1,6 @@
-//! Writing defaults that every copy writes alike.
+//! Seeds: deterministic initial content that takes effect once across all replicas.
 
 use super::edit::Edit;
-use super::serde::AssignError;
 use super::Doc;
 use crate::container::Changes;
 use crate::model::version_vector::mix;
@@ -9,19 +8,12 @@ use crate::model::{EditError, MergeError, ReplicaId};
 use crate::replica::Delta;
 
 impl Doc {
-    /// Runs an edit that every copy of a document may run, whenever it likes, and that takes effect
-    /// once: defaults, a template, a schema. Ten copies that seed at once end with one of everything,
-    /// texts and counters included; what a user has deleted of it since stays deleted. Gives the delta
-    /// to send and what changed, or `None` where the seed is there already.
+    /// Writes initial content that takes effect once, however many replicas write it. Returns the
+    /// delta and its events, or `None` if the seed is already present. Deleted content stays
+    /// deleted.
     ///
-    /// The edit runs on an empty document, under a replica id that is made of the name and of what it
-    /// writes, at the beginning of time, so whatever anybody writes wins over it. It must do the same
-    /// each time. It is run three times.
-    ///
-    /// # Errors
-    /// [`SeedError::Changed`] when this document has another seed under this name: give a new version
-    /// of a seed a new name. [`SeedError::NotTheSame`] when the edit is not the same each time,
-    /// [`SeedError::Edit`] when it was refused, and what else `fill` fails with. The document is then as it was.
+    /// `fill` runs three times on an empty document and must be deterministic. The seed's replica
+    /// ID derives from its name and content. Its time is zero, so it loses to concurrent writes.
     ///
     /// ```
     /// use driftwood_crdt::{Doc, ReplicaId};
@@ -33,6 +25,10 @@ impl Doc {
     /// assert_eq!(ann.text("body").to_string(), "Hello");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    ///
+    /// # Errors
+    /// [`SeedError::Changed`] if a different seed has this name, [`SeedError::NotTheSame`] if
+    /// `fill` is not deterministic, or the error of `fill`. The document is then unchanged.
     pub fn seed<E: Into<SeedError>>(
         &mut self,
         name: &str,
@@ -44,11 +40,11 @@ impl Doc {
         })
     }
 
-    /// As [`Self::seed`], for those who cannot fill in a document while they hold an edit of it: `fill`
-    /// gets the empty document and gives it back, written to at time 0, nothing committed.
+    /// Like [`Self::seed`], for bindings that cannot hold an [`Edit`]. `fill` receives an empty
+    /// document, edits it at time 0 without committing, and returns it.
     ///
     /// # Errors
-    /// As [`Self::seed`], and what `fill` fails with.
+    /// See [`Self::seed`].
     pub fn seed_by<E: From<SeedError>>(
         &mut self,
         name: &str,
@@ -90,24 +86,24 @@ fn hash(bytes: &[u8]) -> u64 {
 /// otherwise: among 32,768 replicas one looks like a seed of a given name once in 130,000 documents.
 const NAME_HALF: u64 = 0xffff_ffff_0000_0000;
 
-/// A seed that was refused. The document is as it was.
+/// An error from [`Doc::seed`]. The document is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeedError {
-    /// The document has a seed of this name that writes something else.
+    /// A seed with this name but different content already exists.
     #[error("this document was seeded differently under this name; give the new seed a new name")]
     Changed,
-    /// The seed did not do the same when it was run again.
+    /// The seed is not deterministic.
     #[error("a seed must be deterministic: do not use clocks or random numbers")]
     NotTheSame,
-    /// An edit of the seed was refused.
+    /// One of the seed's writes failed.
     #[error(transparent)]
     Edit(#[from] EditError),
     /// A Rust type could not be written.
     #[cfg(feature = "serde")]
     #[error(transparent)]
-    Assign(#[from] AssignError),
-    /// The seed would take the document over a limit.
+    Assign(#[from] super::serde::AssignError),
+    /// The seed would exceed a limit of the document.
     #[error(transparent)]
     Merge(#[from] MergeError),
 }

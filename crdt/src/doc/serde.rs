@@ -1,8 +1,8 @@
-//! Rust types in a document, by serde; with the feature `serde`.
+//! Reads and writes Rust types with serde. Requires the `serde` feature.
 //!
-//! [`MapRef::read`](crate::MapRef::read) makes a Rust value of a container and all in it;
-//! [`MapEdit::assign`](crate::MapEdit::assign) makes the container equal to a Rust value and writes
-//! only what differs, so that what others change elsewhere in it meanwhile stays.
+//! [`MapRef::read`](crate::MapRef::read) deserializes a container.
+//! [`MapEdit::assign`](crate::MapEdit::assign) makes a container equal to a Rust value. It writes
+//! only the differences, so concurrent changes to other fields survive.
 //!
 //! ```
 //! use driftwood_crdt::serde::TextField;
@@ -45,7 +45,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`Doc::seed`](crate::Doc::seed) writes defaults, once however many copies do it:
+//! Use [`Doc::seed`](crate::Doc::seed) to write defaults once across all replicas:
 //!
 //! ```
 //! # use driftwood_crdt::{Doc, ReplicaId};
@@ -58,32 +58,27 @@
 //! # Ok::<(), driftwood_crdt::SeedError>(())
 //! ```
 //!
-//! # What becomes what
+//! # Type mapping
 //!
-//! | in Rust | in the document |
+//! | Rust | Document |
 //! |---|---|
-//! | struct, map | a map |
-//! | sequence | a list, or a set where one is already |
-//! | string | a plain value, or a text where one is already |
-//! | integer | a plain value, or a counter where one is already |
-//! | [`TextField`], [`SetField`], [`CounterField`] | a text, a set, a counter |
-//! | `None` | no key (so of a map that holds options the key is gone too); `null` inside of a list or a newtype |
-//! | tuple, array, enum, bytes, number, `bool`, [`PlainField`] | a plain value, replaced as a whole |
+//! | struct, map | map |
+//! | sequence | list, or set if one exists there |
+//! | string | plain value, or text if one exists there |
+//! | integer | plain value, or counter if one exists there |
+//! | [`TextField`], [`SetField`], [`CounterField`] | text, set, counter |
+//! | `None` | absent key, also in a map of options; `null` in a list or newtype |
+//! | tuple, array, enum, bytes, number, `bool`, [`PlainField`] | plain value, replaced atomically |
 //!
-//! A tuple or enum is never taken apart: two concurrent changes of it would join into something that
-//! is neither, and could not be read. An enum with a `tag` is a struct to serde, and so a map here:
-//! put it into a [`PlainField`].
+//! Tuples and enums are atomic, because merging two variants could produce an unreadable value.
+//! Serde presents an enum with a `tag` as a struct, so wrap it in [`PlainField`].
 //!
-//! Where one copy deletes a map and another writes a field of it meanwhile, that field survives alone,
-//! as ever in a document: give the fields of what may be deleted a `#[serde(default)]`.
+//! If one replica deletes a map while another writes a field, only that field survives. Use
+//! `#[serde(default)]` on the fields of deletable structs.
 //!
-//! Keys that the Rust value does not have are deleted. To keep those of a newer version of a program,
-//! give the struct a map to hold them: `#[serde(flatten)] rest: BTreeMap<String, Value>`. Keys that
-//! are integers, `bool`s or enums without content are written as strings.
-//!
-//! Fields that ask for a container, or for none.
-//!
-//! What can go wrong between a document and a Rust type.
+//! Assigning deletes the keys that the Rust value lacks. To preserve fields from newer versions of
+//! your program, add `#[serde(flatten)] rest: BTreeMap<String, Value>`. Integer, `bool` and
+//! unit-variant keys are written as strings.
 
 mod assign;
 mod de;
@@ -99,25 +94,22 @@ use crate::model::{EditError, Value};
 use de::DocDeserializer;
 use ser::Shape;
 
-/// A Rust value as a plain value.
-///
-/// # Errors
-/// [`AssignError::Unsupported`] for what no [`Value`] can be, such as an integer beyond `i64`, and
-/// what the type's `Serialize` says.
+/// Serializes a Rust value to a plain value.
 ///
 /// ```
 /// use driftwood_crdt::{serde::to_value, Value};
 /// assert_eq!(to_value(&(1, "a"))?, Value::List(vec![1.into(), "a".into()]));
 /// # Ok::<(), driftwood_crdt::serde::AssignError>(())
 /// ```
+///
+/// # Errors
+/// [`AssignError::Unsupported`] if `Serialize` fails or the value has no representation, such as an
+/// integer beyond `i64`.
 pub fn to_value<T: ::serde::Serialize + ?Sized>(value: &T) -> Result<Value, AssignError> {
     Ok(Shape::of(value)?.into_value())
 }
 
-/// A plain value as a Rust value, which may borrow from it.
-///
-/// # Errors
-/// When the value is not what the type expects.
+/// Deserializes a plain value. The result may borrow from it.
 ///
 /// ```
 /// use driftwood_crdt::{serde::from_value, Value};
@@ -125,6 +117,9 @@ pub fn to_value<T: ::serde::Serialize + ?Sized>(value: &T) -> Result<Value, Assi
 /// assert_eq!(from_value::<&str>(&name)?, "Ann");
 /// # Ok::<(), driftwood_crdt::serde::ReadError>(())
 /// ```
+///
+/// # Errors
+/// If the value does not match the type.
 pub fn from_value<'a, T: ::serde::Deserialize<'a>>(value: &'a Value) -> Result<T, ReadError> {
     T::deserialize(DocDeserializer::value(value))
 }
@@ -197,7 +192,7 @@ impl From<&str> for TextField {
     }
 }
 
-/// A container that could not be read as the Rust type.
+/// An error for a container that does not match the requested Rust type.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadError {
     path: String,
@@ -205,7 +200,8 @@ pub struct ReadError {
 }
 
 impl ReadError {
-    /// Where, from the container that was read: `days/[2]/place`. Empty for the container itself.
+    /// Returns the location relative to the container, such as `days/[2]/place`. It is empty for
+    /// the container itself.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -233,32 +229,32 @@ impl ::serde::de::Error for ReadError {
     }
 }
 
-/// A Rust value that could not be written. Paths are from the container that was assigned to:
-/// `days/[2]/place`; they are empty for the container itself.
+/// An error from assigning a Rust value. Paths such as `days/[2]/place` are relative to the target
+/// container, and empty for the container itself.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AssignError {
-    /// The document refused it.
+    /// A write to the document failed.
     #[error("{}{error}", place(.path))]
     Refused {
-        /// Where.
+        /// The location of the value.
         path: String,
-        /// Why.
+        /// The cause.
         #[source]
         error: EditError,
     },
-    /// The Rust value has no place in the document.
+    /// The document cannot represent the value.
     #[error("{}{message}", place(.path))]
     Unsupported {
-        /// Where.
+        /// The location of the value.
         path: String,
-        /// Why.
+        /// The cause.
         message: String,
     },
 }
 
 impl AssignError {
-    /// Where.
+    /// Returns the location of the value.
     pub fn path(&self) -> &str {
         match self {
             Self::Refused { path, .. } | Self::Unsupported { path, .. } => path,

@@ -1,7 +1,4 @@
-//! Documents as bytes to keep. A large text without marks, or list of plain values, stands by itself in them, and is not
-//! looked at further before somebody does more than read it; so do the values of a large map, some keys at a time.
-//!
-//! What of a whole state is the same in every copy: see [`Doc::canonical`](crate::Doc::canonical).
+//! Saves and loads snapshots, and computes the canonical form of a state.
 
 use super::Doc;
 use crate::bytes::{DecodeError, Reader};
@@ -14,16 +11,16 @@ use crate::sequence::{Content, RunItem, RunItems};
 use crate::state::EventLog;
 
 impl Doc {
-    /// The whole document as bytes with a checksum, for [`Self::load`]. Large texts and lists, parts of large maps, and where
-    /// containers are many also these, are not looked at again if they have not changed since the last time: what was written
-    /// of them then is remembered.
+    /// Returns a checksummed snapshot for [`Self::load`]. The encodings of large containers are
+    /// cached until they change.
     pub fn save(&self) -> Vec<u8> {
         self.save_for(&VersionVector::new())
     }
 
-    /// As [`Self::save`], for a copy that has yet to bring one at `behind` up to date: a server that it could not reach, say. What
-    /// was removed since then is saved too, in a few bytes for each run. Else who loads it cannot tell what the other still has,
-    /// and [`Self::delta_since`] is the whole state.
+    /// Like [`Self::save`], but also stores the removals since `behind`, at a few bytes per run.
+    ///
+    /// Pass the version of a peer that has yet to catch up. Without those removals, the loaded
+    /// document may have to send that peer its whole state.
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ReplicaId};
@@ -56,12 +53,12 @@ impl Doc {
         state.encode_chunked(head, all_kinds, out);
     }
 
-    /// Loads what [`Self::save`] or [`Self::save_for`] gave, and checks all of it. A large text without marks then takes no more than its
-    /// characters and the bytes that it came in, until it is edited, merged into, or asked for a cursor.
+    /// Loads and fully validates a snapshot. A large text without marks builds its index on the
+    /// first edit, merge or cursor.
     ///
-    /// Pass the id that the copy had only if `saved` has every change that was ever sent under it. After a restored backup, or a
-    /// crash between sending and saving, the next changes would get names that others know as something else: copies then
-    /// have equal versions and differ, and nothing says so. Save before you send, and take a new id where you cannot be sure:
+    /// Reuse the previous replica ID only if the snapshot contains every change ever sent under
+    /// that ID. Otherwise new changes reuse existing dots, and replicas diverge silently. Save
+    /// before sending, and use a new ID after restoring a backup or when in doubt:
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ReplicaId};
@@ -79,11 +76,11 @@ impl Doc {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
-    /// Ids stay in the version for good, and a document has room for [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX): do not take a new
-    /// one at every start.
+    /// Replica IDs are never released and a document holds at most
+    /// [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX), so do not use a new one at every start.
     ///
     /// # Errors
-    /// When the bytes were damaged, are something else, or come from a newer version.
+    /// If the bytes are damaged, are not a snapshot, or use a newer format.
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
         let (parts, removals) = codec::load(saved)?;
         let (mut doc, _) = Self::of_parts(replica, parts, EventLog::silent())?;
@@ -140,13 +137,12 @@ impl Doc {
 }
 
 impl Delta {
-    /// Reads what [`Self::encode`], [`Self::canonical`] or [`Doc::encode_since`] gave, and checks all that can be checked
-    /// without the document.
+    /// Decodes a delta and validates it as far as possible without a document. The input length
+    /// bounds time and memory.
     ///
     /// # Errors
-    /// When the bytes are anything else: cut off, in another order, over a limit, contradicting
-    /// themselves. The time and memory it takes are bounded by the number of bytes. In what is
-    /// compressed, the offset is that in the bytes that come out.
+    /// If the bytes are malformed, inconsistent or exceed a limit. For compressed input, the
+    /// error's offset refers to the decompressed bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         if codec::is_chunked(bytes) {
             let whole = Doc::whole_of(codec::read_chunked(bytes)?);
@@ -221,7 +217,7 @@ fn prune_each<C: Content>(
     }
     for (run, &needed) in runs.iter_mut().zip(&needed) {
         let mut left = needed;
-        for piece in run.pieces.iter_mut() {
+        for piece in &mut run.pieces {
             // Only the deleted end of a run is ever cut off.
             piece.len = piece.len.min(left);
             left -= piece.len;

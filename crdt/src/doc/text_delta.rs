@@ -1,4 +1,4 @@
-//! Rich text as a list of operations, the form in which editors say what was done (Quill's deltas).
+//! Applies rich-text operations in the style of Quill deltas.
 
 use std::ops::Range;
 
@@ -10,16 +10,16 @@ use crate::sequence::Unit;
 use crate::state::check_key;
 use crate::util::ordered::BTreeMap;
 
-/// One step through a text: what to do with what follows.
+/// One operation of a Quill-style rich-text delta.
 #[derive(Clone, PartialEq, Debug)]
 pub enum DeltaOp {
-    /// Goes over so much of the text and changes these marks of it, no others.
+    /// Skips this length of text and sets the given marks on it. Other marks are unchanged.
     Retain(usize, Marks),
     /// Inserts text with exactly these marks.
     Insert(String, Marks),
     /// Inserts an embed with exactly these marks.
     Embed(Value, Marks),
-    /// Deletes so much of the text.
+    /// Deletes this length of text.
     Delete(usize),
 }
 
@@ -49,23 +49,22 @@ impl DeltaOp {
     }
 }
 
-/// A list of operations that was refused. The text is as it was.
+/// An error from [`TextEdit::apply_delta`]. The text is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[error("operation {op}: {error}")]
 pub struct DeltaError {
-    /// Which operation is wrong, counted from 0.
+    /// The index of the invalid operation.
     pub op: usize,
-    /// What is wrong with it.
+    /// The cause.
     #[source]
     pub error: EditError,
 }
 
 impl TextEdit<'_> {
-    /// Carries out operations from the start of the text on, all or none. What they do not reach
-    /// stays as it is. Lengths are in `unit`; those of [`DeltaOp::Retain`] and [`DeltaOp::Delete`]
-    /// count the text as it was. Each mark that is written grows as is usual for its name.
+    /// Applies operations atomically, starting at offset 0. Lengths are in `unit` and refer to the
+    /// original text. New marks grow according to [`Expand::usual`].
     ///
-    /// Costs O(log n) for each operation, and a glance at every mark of the text for each that inserts or marks.
+    /// Each operation takes O(log n), plus a scan of the marks if it inserts or formats.
     ///
     /// ```
     /// # use driftwood_crdt::{DeltaOp, Doc, Marks, ReplicaId, Unit, Value};
@@ -90,8 +89,8 @@ impl TextEdit<'_> {
     /// ```
     ///
     /// # Errors
-    /// [`DeltaError`] with the first operation that goes past the end, into a character, or has a
-    /// mark or embed that is refused. Nothing was changed.
+    /// If an operation is out of bounds, splits a character, or has an invalid mark or embed. The
+    /// text is then unchanged.
     pub fn apply_delta(&mut self, unit: Unit, ops: &[DeltaOp]) -> Result<(), DeltaError> {
         let mut at = 0;
         for (op, step) in ops.iter().enumerate() {

@@ -1,21 +1,13 @@
-//! [`UndoManager`]: undo and redo of one's own changes.
+//! Local undo and redo.
 //!
-//! To undo is to make a new change that removes what one's own had made and is still there, and brings
-//! back what it had removed; to redo is to undo that. So others need not know of it, and what they have
-//! written stays: a key that somebody else has written to since is left alone, text that somebody typed
-//! in the middle of mine stays when mine goes.
+//! An undo is a new change that inverts one of this replica's changes, so peers need no special
+//! support. This follows Stewen and Kleppmann, "Undo and Redo Support for Replicated Registers",
+//! `PaPoC` 2024, except that undo never overwrites another replica's later write.
 //!
-//! Stewen & Kleppmann, "Undo and Redo Support for Replicated Registers", `PaPoC` 2024, call it local undo
-//! and give operations like these for registers. One departure: there, undo brings back what was before
-//! one's own write even over what somebody else has written since; here theirs stays.
-//!
-//! What comes back has new dots, but at a key and among marks it ranks by the time that it had: what hid
-//! it before, or would have, still does. (A time that is yet to come, from a clock that was ahead, is
-//! taken for now, so that it spreads no further.) The manager keeps which is which, so that older steps still find theirs.
-//! Elements of lists and nodes of trees come back as what they were, under their old names: what others wrote in them
-//! meanwhile is in them, and if two bring back the same one it is there once.
-//!
-//! What came again under which other name, and what else undo needs to find again.
+//! Restored content gets new dots, and [`Aliases`] maps old dots to new ones for older steps. Map
+//! values and marks keep their original timestamp, capped at the current time, so they rank as
+//! before. List elements and tree nodes keep their IDs, so concurrent edits inside them survive and
+//! concurrent restores do not duplicate them.
 
 use super::cursor::Cursor;
 use super::Doc;
@@ -25,15 +17,15 @@ use crate::replica::Delta;
 use crate::state::RecordedWrite;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// What an [`UndoManager`] records, and how much.
+/// Configuration of an [`UndoManager`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct UndoOptions {
-    /// Only changes in these containers, or in what is in them, are recorded; empty for all. That a
-    /// container comes to be is a change of what it is in.
+    /// Records only changes in these containers and their descendants, or all changes if empty.
+    /// Creating a container counts as a change to its parent.
     pub scopes: Vec<Path>,
-    /// Changes that follow each other within so many milliseconds are one step.
+    /// Changes at most this many milliseconds apart form one step.
     pub group_ms: u64,
-    /// How many steps are kept; the oldest go first.
+    /// The maximum number of steps. The oldest are dropped first.
     pub depth: usize,
 }
 
@@ -47,15 +39,15 @@ impl Default for UndoOptions {
     }
 }
 
-/// What an undo or a redo did.
+/// The result of an undo or redo.
 #[derive(Clone, PartialEq, Debug)]
 #[must_use = "the delta is to be sent"]
 pub struct Undone {
-    /// What to send.
+    /// The delta to send to other replicas.
     pub delta: Delta,
-    /// What changed for a reader.
+    /// The change events.
     pub changes: Changes,
-    /// What the app had [attached](UndoManager::attach) before the step, say its cursor.
+    /// The data that was [attached](UndoManager::attach) before the step.
     pub data: Vec<u8>,
 }
 
@@ -94,8 +86,7 @@ impl UndoStep {
     }
 }
 
-/// Undo and redo of the changes of one copy of a document, made with
-/// [`Doc::edit_recorded`](crate::Doc::edit_recorded).
+/// Undo and redo stacks for the local edits made with [`Doc::edit_recorded`].
 ///
 /// ```
 /// use driftwood_crdt::{Doc, ReplicaId, UndoManager};
@@ -111,7 +102,7 @@ impl UndoStep {
 /// here.merge(&edit.commit())?;
 ///
 /// let undone = undo.undo(&mut here, 2).expect("there is a step");
-/// assert_eq!(here.text("body").to_string(), " world"); // what others wrote stays
+/// assert_eq!(here.text("body").to_string(), " world"); // remote edits are preserved
 /// there.merge(&undone.delta)?;
 /// let _ = undo.redo(&mut here, 3).expect("it was undone");
 /// assert_eq!(here.text("body").to_string(), "Hello world");
@@ -135,7 +126,7 @@ pub struct UndoManager {
 }
 
 impl UndoManager {
-    /// A manager that has recorded nothing yet.
+    /// Creates a manager with empty stacks.
     pub fn new(options: UndoOptions) -> Self {
         Self {
             options,
@@ -143,8 +134,8 @@ impl UndoManager {
         }
     }
 
-    /// Says what the app wants back when the next step is undone: its cursor, say. It holds until it
-    /// is said anew.
+    /// Attaches application data, such as a selection, to the following steps. Undoing a step
+    /// returns its data.
     ///
     /// ```
     /// use driftwood_crdt::{Doc, ReplicaId, UndoManager};
@@ -165,31 +156,31 @@ impl UndoManager {
         self.data = data;
     }
 
-    /// Takes the last step back. `None` when there is none of which anything is left to take back:
-    /// what others have written over meanwhile is not touched. Costs what the step changed, and a look at what was
-    /// removed since the last time, as far as that is remembered.
+    /// Undoes the latest step that still has an effect, or returns `None`. Later writes by other
+    /// replicas are preserved.
+    ///
+    /// The cost is proportional to the step, plus the removals logged since the previous call.
     pub fn undo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
         self.reverse(doc, now_ms, |all| (&mut all.undo, &mut all.redo))
     }
 
-    /// Does again what was undone last. `None` when there is nothing, and after any other recorded
-    /// change.
+    /// Redoes the last undone step, or returns `None`. Recording a change clears the redo stack.
     pub fn redo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
         self.reverse(doc, now_ms, |all| (&mut all.redo, &mut all.undo))
     }
 
-    /// Whether there is a step to undo. Others may have left nothing of it.
+    /// Returns `true` if the undo stack has a step. Remote changes may have made it a no-op.
     pub fn can_undo(&self) -> bool {
         self.undo.last().is_some_and(|step| !step.writes.is_empty())
     }
 
-    /// Whether there is a step to redo.
+    /// Returns `true` if the redo stack has a step.
     pub fn can_redo(&self) -> bool {
         !self.redo.is_empty()
     }
 
-    /// What the steps may bring back stands beside these deleted elements: to be held when the document
-    /// [reclaims](Doc::collect_garbage), or some of it may come back elsewhere. O(steps).
+    /// Returns cursors on the tombstones that the steps need. Pass them to
+    /// [`Doc::collect_garbage`], or undo may restore content at a different position. O(steps).
     pub fn gc_roots(&self) -> Vec<Cursor> {
         let steps = self.undo.iter().chain(&self.redo);
         let lost = steps.flat_map(|step| step.writes.iter().flat_map(RecordedWrite::lost_dots));
@@ -197,26 +188,26 @@ impl UndoManager {
         all.map(Cursor::beside).collect()
     }
 
-    /// Forgets all steps. That is needed when the document is replaced by an earlier state of it.
+    /// Clears both stacks. Call this after replacing the document with an earlier state.
     pub fn clear(&mut self) {
         self.undo.clear();
         self.clear_redo();
         self.open = None;
     }
 
-    /// Forgets what could be redone.
+    /// Clears the redo stack.
     pub fn clear_redo(&mut self) {
         self.redo.clear();
         self.tidy();
     }
 
-    /// The next change starts a new step, however soon it comes.
+    /// Makes the next change start a new step.
     pub fn stop_grouping(&mut self) {
         self.open = None;
     }
 
-    /// Forgets what was erased, here or elsewhere: no step brings that back in any case, but it would stay in memory. What
-    /// had been deleted at the same key before is not erased, and can still be brought back: see [`Self::forget`].
+    /// Frees erased content from the stacks. Undo never restores erased content, even without this
+    /// call. Values deleted earlier at the same key remain restorable; see [`Self::forget`].
     pub fn forget_erased(&mut self, doc: &Doc) {
         self.learn_erased(doc);
         let steps = self.undo.iter_mut().chain(&mut self.redo);
@@ -238,7 +229,7 @@ impl UndoManager {
         self.erased.extend(&again);
     }
 
-    /// Forgets all steps that hold anything of a container or of what is in it.
+    /// Drops all steps that involve a container or its descendants.
     pub fn forget(&mut self, container: &Path) {
         let names = &self.names;
         let now = names.path(container);

@@ -1,4 +1,4 @@
-//! Taking what was erased out of recorded deltas.
+//! Removes erased content from recorded deltas.
 
 use crate::causal::DotStore;
 use crate::container::{BodyPayload, DeltaPayload, TableEntry};

@@ -1,6 +1,4 @@
-//! The names of changes: [`Dot`], and sets of them.
-//!
-//! Who makes changes.
+//! Replica IDs, dots (change IDs) and sets of dots.
 
 use std::fmt;
 
@@ -8,17 +6,17 @@ use super::version_vector::VersionVector;
 use crate::util::ordered::{sort_bits, sort_by_key, BTreeMap, RADIX_MIN};
 use crate::util::{chunked_vec, plain};
 
-/// The name of one change: the `seq`-th of `replica`, counted from 1 without gaps.
+/// The ID of a change: its replica and a sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// Who made the change.
+    /// The author.
     pub replica: ReplicaId,
-    /// Which of its changes.
+    /// The sequence number. Each replica counts from 1 without gaps.
     pub seq: u64,
 }
 
 impl Dot {
-    /// The `seq`-th change of `replica`.
+    /// Creates the ID of change number `seq` by `replica`.
     pub const fn new(replica: ReplicaId, seq: u64) -> Self {
         Self { replica, seq }
     }
@@ -38,17 +36,17 @@ impl fmt::Debug for Dot {
     }
 }
 
-/// Neighbouring dots of one replica: `start`, `start + 1`, … `start + len - 1`.
+/// A range of `len` consecutive dots of one replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DotRun {
     /// The first dot.
     pub start: Dot,
-    /// How many there are.
+    /// The number of dots.
     pub len: u64,
 }
 
 impl DotRun {
-    /// Each of them. A run from a peer may be long: not for untrusted ones.
+    /// Iterates over the dots. Avoid this on untrusted runs, which can be extremely long.
     pub fn dots(self) -> impl Iterator<Item = Dot> {
         plain((0..self.len).map(move |i| self.start.plus(i)))
     }
@@ -64,7 +62,7 @@ impl DotRun {
         chunked_vec::count_before(runs.len(), 0, is_its)
     }
 
-    /// Whether the dot is one of them.
+    /// Returns `true` if the range contains `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         dot.replica == self.start.replica
             && dot.seq >= self.start.seq
@@ -72,7 +70,7 @@ impl DotRun {
     }
 }
 
-/// A set of dots, kept as runs: what a deletion removed is mostly a few of them.
+/// A run-length-encoded set of dots.
 #[derive(Clone, Default)]
 pub struct DotSet {
     /// The only run: as long as there is no other, it takes no memory of its own.
@@ -90,12 +88,12 @@ impl PartialEq for DotSet {
 impl Eq for DotSet {}
 
 impl DotSet {
-    /// The empty set.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether no dot is in the set.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.one.is_none() && self.runs.is_empty()
     }
@@ -105,7 +103,7 @@ impl DotSet {
         self.insert_run(DotRun { start: dot, len: 1 });
     }
 
-    /// Adds a run; O(log runs), plus the runs that it swallows.
+    /// Adds a run. O(log runs + overlapped runs).
     pub fn insert_run(&mut self, run: DotRun) {
         if run.len == 0 {
             return;
@@ -154,14 +152,14 @@ impl DotSet {
         }
     }
 
-    /// The dots that are in both; O(runs of both).
+    /// Returns the dots that are in both sets. O(runs).
     #[must_use]
     pub fn intersection(&self, other: &DotSet) -> DotSet {
         let parts = self.runs().flat_map(|run| other.parts_in(run));
         parts.collect()
     }
 
-    /// The dots that are not in `other`; O(runs of both).
+    /// Returns the dots that are not in `other`. O(runs).
     #[must_use]
     pub fn difference(&self, other: &DotSet) -> DotSet {
         let mut rest = DotSet::new();
@@ -200,12 +198,12 @@ impl DotSet {
         }))
     }
 
-    /// How many dots there are.
+    /// Returns the number of dots.
     pub fn len(&self) -> u64 {
         self.runs().map(|run| run.len).sum()
     }
 
-    /// Whether the dot is in the set; O(log runs).
+    /// Returns `true` if the set contains `dot`. O(log runs).
     pub fn contains(&self, dot: Dot) -> bool {
         let run = self.one.or_else(|| self.last_until(dot));
         run.is_some_and(|run| run.contains(dot))
@@ -217,14 +215,15 @@ impl DotSet {
             .any(|run| other.parts_in(run).next_back().is_some())
     }
 
-    /// The runs, in order of replica and seq.
+    /// Iterates over the runs in dot order.
     pub fn runs(&self) -> impl Iterator<Item = DotRun> + '_ {
         let many = self.runs.iter();
         let many = many.map(|(&start, &len)| DotRun { start, len });
         plain(self.one.into_iter().chain(many))
     }
 
-    /// Every dot, in order. A run from a peer may be long: use [`Self::runs`] on untrusted sets.
+    /// Iterates over the dots in order. Use [`Self::runs`] on untrusted sets, which can be
+    /// extremely large.
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         plain(
             self.runs()
@@ -232,7 +231,7 @@ impl DotSet {
         )
     }
 
-    /// How many runs there are.
+    /// Returns the number of runs.
     pub fn run_count(&self) -> usize {
         usize::from(self.one.is_some()) + self.runs.len()
     }
@@ -266,22 +265,22 @@ impl fmt::Debug for DotSet {
     }
 }
 
-/// The dots after one version up to another: what a delta is about.
+/// The range of dots between two versions, such as the range that a delta covers.
 #[derive(Clone, Copy, Debug)]
 pub struct Interval<'a> {
-    /// The version it starts after.
+    /// The exclusive lower bound.
     pub from: &'a VersionVector,
-    /// How far it goes, for the replicas that have dots inside.
+    /// The inclusive upper bound, for the replicas that have dots in the range.
     pub to: &'a VersionVector,
 }
 
 impl<'a> Interval<'a> {
-    /// Whether the dot lies inside.
+    /// Returns `true` if the range contains `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         dot.seq > self.from.get(dot.replica) && dot.seq <= self.to.get(dot.replica)
     }
 
-    /// For each replica that has dots inside: the first and the last of their seqs.
+    /// Iterates over the replicas in the range, with their first and last sequence numbers.
     pub fn spans(self) -> impl Iterator<Item = (ReplicaId, u64, u64)> + 'a {
         plain(self.to.iter().filter_map(move |(replica, last)| {
             let first = self.from.get(replica) + 1;
@@ -290,10 +289,10 @@ impl<'a> Interval<'a> {
     }
 }
 
-/// The name of a replica: one copy of a document that makes changes of its own.
+/// The ID under which a replica writes its changes.
 ///
-/// A random 64-bit number, taken from a pool and used by one writer at a time; two writers under one
-/// id would give the same name to different changes. It is never derived from a user or a device.
+/// Use a random 64-bit number, not one derived from a user or device. Only one writer may use an ID
+/// at a time, or different changes would get the same dot.
 ///
 /// ```
 /// use driftwood_crdt::ReplicaId;
@@ -303,12 +302,12 @@ impl<'a> Interval<'a> {
 pub struct ReplicaId(u64);
 
 impl ReplicaId {
-    /// The replica with this number.
+    /// Creates an ID from a number.
     pub const fn new(id: u64) -> Self {
         Self(id)
     }
 
-    /// The number.
+    /// Returns the ID as a number.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -326,7 +325,7 @@ impl fmt::Debug for ReplicaId {
     }
 }
 
-/// Sorts by dots, of which no two are equal.
+/// Sorts items by their distinct dots.
 pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
     if items.is_sorted_by_key(&dot) {
         return;

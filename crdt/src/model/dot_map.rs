@@ -1,4 +1,4 @@
-//! What a number is known of for each of many dots, kept by runs.
+//! A run-length-encoded map from dots to `u32` values.
 
 use std::iter;
 use std::ops::Range;

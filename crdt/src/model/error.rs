@@ -1,4 +1,4 @@
-//! What can go wrong, by what the caller was doing.
+//! Error types for editing, merging and loading.
 
 use super::dot::Dot;
 use super::path::Kind;
@@ -6,59 +6,59 @@ use super::version_vector::VersionVector;
 use crate::bytes::DecodeError;
 use crate::limits::Limit;
 
-/// A delta that could not be merged. The copy is as it was.
+/// An error from merging a delta. The replica is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MergeError {
-    /// The delta starts after what this copy holds: what lies between must come first.
+    /// The delta depends on changes that this replica lacks. Merge those first.
     #[error(
         "the delta depends on changes that this replica lacks; request the changes since {have:?}"
     )]
     Gap {
-        /// What this copy holds.
+        /// The version of this replica.
         have: VersionVector,
     },
-    /// Elements hang on others that this copy does not have, or has dropped: ask for a delta that
-    /// comes with them ([`Doc::delta_with_anchors`](crate::Doc::delta_with_anchors)).
+    /// The delta references unknown or garbage-collected elements. Ask the sender for
+    /// [`Doc::delta_with_anchors`](crate::Doc::delta_with_anchors).
     #[error("the delta references garbage-collected elements {anchors:?}; merge the whole state of the sender")]
     MissingAnchors {
         /// The unknown elements.
         anchors: Vec<Dot>,
     },
-    /// The delta contradicts itself or what is here: one dot names two things.
+    /// Two different operations have the same dot.
     #[error("conflicting operations share ID {dot:?}; a replica ID was reused")]
     DotConflict {
-        /// The dot in question.
+        /// The conflicting dot.
         dot: Dot,
     },
-    /// The delta would take the document over a limit.
+    /// The delta would exceed a limit.
     #[error("{}: the limit is {max}", limit_message(what))]
     Limit {
         /// A stable identifier of the limit; [`Self::exceeded`] returns it as an enum.
         what: &'static str,
-        /// Its value.
+        /// The value of the limit.
         max: u64,
     },
 }
 
-/// An edit that was refused. The document is as it was.
+/// An error from a local write. The failed write changes nothing.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EditError {
     /// An offset or index is past the end.
     #[error("position {position} is past the end: the length is {len}")]
     OutOfBounds {
-        /// What was asked for.
+        /// The requested position.
         position: usize,
-        /// How long the text or list is, in the units of the call.
+        /// The length of the text or list, in the units of the call.
         len: usize,
     },
     /// A range whose start lies after its end.
     #[error("the range starts at {start}, after its end {end}")]
     BadRange {
-        /// Its start.
+        /// The start offset.
         start: usize,
-        /// Its end.
+        /// The end offset, exclusive.
         end: usize,
     },
     /// A UTF-16 offset lies between the two halves of a character.
@@ -67,35 +67,36 @@ pub enum EditError {
         /// The offset, in UTF-16 code units.
         offset: usize,
     },
-    /// The list element is no container of this kind.
+    /// The list element is not a container of the requested kind.
     #[error("element {index} is not a {expected:?}")]
     WrongKind {
-        /// Which element.
+        /// The index of the element.
         index: usize,
-        /// What the call needs it to be.
+        /// The requested kind.
         expected: Kind,
     },
-    /// A plain value is where the container would be; see [`Edit::keep_values`](crate::Edit::keep_values).
+    /// The container would replace a plain value; see
+    /// [`Edit::keep_values`](crate::Edit::keep_values).
     #[error("the key holds a plain value, not a container; delete it first")]
     ValueThere,
-    /// The element or node, or the one that the container is in, is not there any more.
+    /// The element or node, or one that encloses the container, was deleted.
     #[error("the element, tree node or its parent container was deleted")]
     Deleted,
-    /// The path has a name where there is no map, or under a node of a tree another container than its map.
+    /// The path uses a name outside a map, or addresses tree node data that is not a map.
     #[error("invalid path: only maps have named children, and tree node data must be a map")]
     BadPath,
     /// A mark must have a name.
     #[error("a mark must have a name")]
     BadMark,
-    /// The node would come to be under itself.
+    /// The move would make a node its own descendant.
     #[error("a node cannot be moved under itself")]
     Cycle,
-    /// The edit would take the document over a limit.
+    /// The write would exceed a limit.
     #[error("{}: the limit is {max}", limit_message(what))]
     Limit {
         /// A stable identifier of the limit; [`Self::exceeded`] returns it as an enum.
         what: &'static str,
-        /// Its value.
+        /// The value of the limit.
         max: u64,
     },
 }
@@ -147,18 +148,18 @@ pub enum LoadError {
     /// The bytes are not a saved document.
     #[error("this is not a saved Driftwood document")]
     NotADocument,
-    /// A newer Driftwood wrote it.
+    /// The data uses a newer format.
     #[error("the document was saved in format {found}; this version reads up to {newest}")]
     FormatTooNew {
-        /// Its format.
+        /// The format version of the data.
         found: u8,
-        /// The newest one that can be read here.
+        /// The newest supported format version.
         newest: u8,
     },
     /// The checksum does not match: the bytes were damaged.
     #[error("the saved document is damaged: its checksum does not match")]
     Damaged,
-    /// The bytes say something impossible.
+    /// The bytes are malformed.
     #[error("the saved document is damaged: {0}")]
     Decode(#[from] DecodeError),
     /// The content contradicts itself.
@@ -166,14 +167,14 @@ pub enum LoadError {
     Merge(#[from] MergeError),
 }
 
-/// Why the bytes of a delta could not be merged; nothing was changed.
+/// An error from merging an encoded delta. The document is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ImportError {
-    /// They are no delta.
+    /// The bytes are malformed.
     #[error("invalid delta: {0}")]
     Decode(#[from] DecodeError),
-    /// The delta does not fit what is here.
+    /// The decoded delta could not be merged.
     #[error(transparent)]
     Merge(#[from] MergeError),
 }

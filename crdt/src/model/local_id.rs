@@ -1,4 +1,4 @@
-//! Short names of dots: replicas by number.
+//! Compact local IDs, which replace a dot's replica ID with a 16-bit index.
 
 use super::dot::{Dot, ReplicaId};
 use crate::util::plain;

@@ -1,16 +1,16 @@
-//! The mark types.
+//! Anchors and ranges of formatting marks.
 
 use super::dot::Dot;
 use super::value::Value;
 use crate::util::ordered::BTreeMap;
 use crate::util::{plain, KeyPrefix};
 
-/// On which side of its parent an element hangs in the tree.
+/// The side of an element to which a cursor, mark or Fugue child is attached.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Side {
-    /// Before the parent.
+    /// The left side.
     Left,
-    /// After the parent.
+    /// The right side.
     Right,
 }
 
@@ -39,5 +39,5 @@ impl MarkSpan {
     }
 }
 
-/// Marks by name; [`Value::Null`] takes one away.
+/// Mark values by name. [`Value::Null`] removes a mark.
 pub type Marks = BTreeMap<String, Value>;

@@ -1,24 +1,24 @@
-//! The names of containers.
+//! Paths, which identify containers.
 
 use std::fmt;
 use std::sync::Arc;
 
 use super::dot::Dot;
 
-/// What a container is.
+/// The type of a container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Kind {
-    /// Keys with values and containers.
+    /// A map from strings to values and containers.
     Map,
-    /// Values and containers in an order.
+    /// A list of values and containers.
     List,
-    /// Characters in an order.
+    /// Text with formatting marks.
     Text,
-    /// Values that are in or out.
+    /// An add-wins set of values.
     Set,
-    /// A number that everybody adds to.
+    /// A counter that sums all replicas' additions.
     Counter,
-    /// Nodes with data, in an order under each other.
+    /// An ordered tree whose nodes each have a data map.
     Tree,
 }
 
@@ -34,12 +34,12 @@ impl Kind {
     ];
 }
 
-/// Where in its parent a container is.
+/// The location of a container in its parent.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Key {
-    /// At a key of a map, or by name at the top of the document.
+    /// A map key, or the name of a root container.
     Name(Arc<str>),
-    /// In a list or a tree, in the element or node that this dot made.
+    /// The ID of a list element or tree node.
     Element(Dot),
 }
 
@@ -100,19 +100,19 @@ impl From<Dot> for Key {
     }
 }
 
-/// One step down: the part of a container's name that its parent does not have.
+/// One component of a [`Path`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct PathSegment {
-    /// Where in the parent.
+    /// The location in the parent.
     pub key: Key,
-    /// What it is.
+    /// The type of the container.
     pub kind: Kind,
 }
 
-/// The name of a container: the way to it from the top of the document.
+/// The identity of a container: its path from the document root.
 ///
-/// Two replicas that make "the map `meta`" mean the same container, however far apart they are; a map
-/// and a text at one key are two.
+/// Replicas that create the same path concurrently create the same container. The kind is part of
+/// the path, so a map and a text at one key are different containers.
 ///
 /// ```
 /// use driftwood_crdt::{Kind, Path};
@@ -126,12 +126,12 @@ pub struct Path {
 }
 
 impl Path {
-    /// The document itself: the map of the names at its top.
+    /// Returns the empty path, which addresses the map of root containers.
     pub fn top() -> Self {
         Self { steps: Vec::new() }
     }
 
-    /// A container at the top of the document.
+    /// Returns the path of a root container.
     pub fn root(name: &str, kind: Kind) -> Self {
         Self {
             steps: vec![PathSegment {
@@ -141,7 +141,7 @@ impl Path {
         }
     }
 
-    /// The container at a key of this map.
+    /// Returns the path of the container at a key of this map.
     #[must_use]
     pub fn key(&self, key: &str, kind: Kind) -> Self {
         self.child(PathSegment {
@@ -150,7 +150,7 @@ impl Path {
         })
     }
 
-    /// The container in an element of this list.
+    /// Returns the path of the container in an element of this list.
     #[must_use]
     pub fn element(&self, element: Dot, kind: Kind) -> Self {
         self.child(PathSegment {
@@ -159,7 +159,7 @@ impl Path {
         })
     }
 
-    /// The container a step down from this one.
+    /// Returns this path extended by one segment.
     #[must_use]
     pub fn child(&self, segment: PathSegment) -> Self {
         let mut steps = self.steps.clone();
@@ -172,18 +172,18 @@ impl Path {
         Self { steps }
     }
 
-    /// The steps, from the top.
+    /// Returns the segments, outermost first.
     pub fn segments(&self) -> &[PathSegment] {
         &self.steps
     }
 
-    /// What the container is.
+    /// Returns the type of the container.
     #[inline(always)]
     pub fn kind(&self) -> Kind {
         self.steps.last().map_or(Kind::Map, |segment| segment.kind)
     }
 
-    /// Whether `other` is this container or lies in it.
+    /// Returns `true` if `other` is this container or one of its descendants.
     pub fn contains(&self, other: &Path) -> bool {
         other.steps.starts_with(&self.steps)
     }

@@ -1,21 +1,20 @@
-//! When a change was made, as far as that matters.
+//! Timestamps of changes.
 
 use std::fmt;
 
-/// A hybrid-logical-clock time: 48 bits of milliseconds since 1970, 16 bits of counter.
+/// A hybrid logical clock value: 48 bits of Unix milliseconds and a 16-bit counter.
 ///
-/// Causality decides first: a write removes the siblings that it saw. A stamp only ranks *concurrent*
-/// siblings, and only when they are read. It grows with every edit of a replica and is never taken
-/// over from others, so a clock that is far ahead cannot spread (Kulkarni et al. 2014, without the
-/// receive rule).
+/// Timestamps rank only concurrent writes, because a write removes the values it has seen. A
+/// replica's timestamp increases with each edit and ignores remote timestamps, so a fast clock
+/// cannot affect other replicas (Kulkarni et al. 2014, without the receive rule).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(u64);
 
 impl Timestamp {
-    /// Milliseconds that fit: until the year 10889.
+    /// The largest representable time, in the year 10889.
     pub const MILLIS_MAX: u64 = (1 << 48) - 1;
 
-    /// The stamp of this millisecond (at most [`Self::MILLIS_MAX`] is kept) and counter.
+    /// Creates a timestamp. The time is clamped to [`Self::MILLIS_MAX`].
     pub const fn new(millis: u64, counter: u16) -> Self {
         let millis = if millis > Self::MILLIS_MAX {
             Self::MILLIS_MAX
@@ -25,27 +24,27 @@ impl Timestamp {
         Self(millis << 16 | counter as u64)
     }
 
-    /// The stamp with these 64 bits.
+    /// Creates a timestamp from the result of [`Self::get`].
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 
-    /// All 64 bits; ordered as stamps are.
+    /// Returns the timestamp as an integer with the same ordering.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// Milliseconds since 1970.
+    /// Returns the Unix time in milliseconds.
     pub const fn millis(self) -> u64 {
         self.0 >> 16
     }
 
-    /// The counter within the millisecond.
+    /// Returns the counter within the millisecond.
     pub const fn counter(self) -> u16 {
         (self.0 & 0xffff) as u16
     }
 
-    /// The next stamp of a replica whose last one was `self`, when its clock shows `now_ms`.
+    /// Returns the timestamp that follows `self` when the clock reads `now_ms`.
     ///
     /// ```
     /// use driftwood_crdt::Timestamp;
@@ -64,23 +63,23 @@ impl Timestamp {
     }
 }
 
-/// A minute since 1970: how exactly the elements of texts and lists, and deletions, say when they were
-/// made. It ranks nothing; a stamp for each letter would weigh more than the letter.
+/// A Unix time in minutes. It dates insertions and deletions, for which a full timestamp would
+/// outweigh the content, and never affects ordering.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct Minute(u32);
 
 impl Minute {
-    /// The minute with this number.
+    /// Creates a time from minutes since 1970.
     pub const fn new(minutes: u32) -> Self {
         Self(minutes)
     }
 
-    /// Minutes since 1970.
+    /// Returns the minutes since 1970.
     pub const fn get(self) -> u32 {
         self.0
     }
 
-    /// Its beginning, in milliseconds since 1970.
+    /// Returns the start of the minute in Unix milliseconds.
     pub const fn millis(self) -> u64 {
         self.0 as u64 * 60_000
     }

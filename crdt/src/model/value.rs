@@ -1,4 +1,4 @@
-//! Plain values: what a map key, a list element or a set element holds.
+//! Plain values, as stored in maps, lists and sets.
 
 use std::cmp::Ordering;
 use std::collections;
@@ -8,42 +8,40 @@ use crate::limits::{self, Limit};
 use crate::util::ordered::BTreeMap;
 use crate::util::KeyPrefix;
 
-/// A value that is written and replaced as a whole, JSON and bytes.
+/// A JSON-like value that is written and replaced atomically.
 ///
-/// Values have a total order, so that they can be elements of a set: by kind, then by content;
-/// numbers that are equal but of different kinds (`1` and `1.0`) are different values.
+/// Values are totally ordered by variant and then by content, so `1` and `1.0` are different.
 #[derive(Clone, Debug, Default)]
 pub enum Value {
-    /// Nothing.
+    /// The null value.
     #[default]
     Null,
-    /// True or false.
+    /// A boolean.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// Any other number.
+    /// A floating-point number.
     Float(f64),
-    /// Text that is not edited together.
+    /// A string. Use a text container for collaborative editing.
     String(String),
-    /// Bytes.
+    /// A byte string.
     Bytes(Vec<u8>),
-    /// Values in order.
+    /// A list of values.
     List(Vec<Value>),
-    /// Values by name.
+    /// A map from strings to values.
     Map(ValueMap),
 }
 
-/// Values by name, in the order of their names.
+/// A map of plain values, sorted by key.
 ///
-/// A sorted vector, made once and only read then: a tree's nodes would take hundreds of bytes for a
-/// map of one entry, of which a peer can put one into five bytes.
+/// It is stored as a vector, because a B-tree node would let five bytes of input allocate hundreds.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ValueMap {
     entries: Vec<(String, Value)>,
 }
 
 impl ValueMap {
-    /// A map without entries.
+    /// Creates an empty map.
     pub fn new() -> Self {
         Self::default()
     }
@@ -53,13 +51,13 @@ impl ValueMap {
         Self { entries }
     }
 
-    /// The value of this name; O(log n).
+    /// Returns the value of a key. O(log n).
     pub fn get(&self, name: &str) -> Option<&Value> {
         let place = self.place(name).ok()?;
         Some(&self.entries[place].1)
     }
 
-    /// Sets a value and gives the one before; O(n).
+    /// Sets a value and returns the previous one. O(n).
     pub fn insert(&mut self, name: String, value: Value) -> Option<Value> {
         match self.place(&name) {
             Ok(place) => Some(std::mem::replace(&mut self.entries[place].1, value)),
@@ -75,27 +73,27 @@ impl ValueMap {
             .binary_search_by(|(other, _)| other.as_str().cmp(name))
     }
 
-    /// Names and values, in order.
+    /// Returns the entries in key order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&String, &Value)> {
         self.entries.iter().map(|(name, value)| (name, value))
     }
 
-    /// The names, in order.
+    /// Returns the keys in sorted order.
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &String> {
         self.entries.iter().map(|(name, _)| name)
     }
 
-    /// The values, in the order of their names.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl ExactSizeIterator<Item = &Value> {
         self.entries.iter().map(|(_, value)| value)
     }
 
-    /// How many entries there are.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -146,7 +144,7 @@ impl IntoIterator for ValueMap {
 /// assert_eq!((tags[1].as_int(), tags[1].as_float()), (Some(7), Some(7.0)));
 /// ```
 impl Value {
-    /// True or false.
+    /// Returns the value if it is a boolean.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Bool(value) => Some(*value),
@@ -154,7 +152,7 @@ impl Value {
         }
     }
 
-    /// A whole number.
+    /// Returns the value if it is an integer.
     pub fn as_int(&self) -> Option<i64> {
         match self {
             Self::Int(value) => Some(*value),
@@ -162,7 +160,7 @@ impl Value {
         }
     }
 
-    /// Any number; a whole one beyond 2⁵³ is rounded.
+    /// Returns any number as a float. Integers beyond 2⁵³ are rounded.
     pub fn as_float(&self) -> Option<f64> {
         match self {
             Self::Int(value) => Some(*value as f64),
@@ -171,7 +169,7 @@ impl Value {
         }
     }
 
-    /// Text.
+    /// Returns the value if it is a string.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -179,7 +177,7 @@ impl Value {
         }
     }
 
-    /// Bytes.
+    /// Returns the value if it is a byte string.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Bytes(bytes) => Some(bytes),
@@ -187,7 +185,7 @@ impl Value {
         }
     }
 
-    /// Values in order.
+    /// Returns the value if it is a list.
     pub fn as_list(&self) -> Option<&[Value]> {
         match self {
             Self::List(values) => Some(values),
@@ -195,7 +193,7 @@ impl Value {
         }
     }
 
-    /// Values by name.
+    /// Returns the value if it is a map.
     pub fn as_map(&self) -> Option<&ValueMap> {
         match self {
             Self::Map(values) => Some(values),
@@ -205,12 +203,11 @@ impl Value {
 }
 
 impl Value {
-    /// Makes sure that a value is within the limits: lists and maps at most
-    /// [`limits::DEPTH_MAX`] deep, at most [`limits::VALUE_BYTES_MAX`] encoded. Whoever writes one is told; this is for
-    /// those who write several, or none of them.
+    /// Checks the value against the limits. Every write does this too; call it to validate several
+    /// values before writing any.
     ///
     /// # Errors
-    /// Beyond a limit.
+    /// If the value exceeds [`limits::DEPTH_MAX`] or [`limits::VALUE_BYTES_MAX`].
     pub fn check(&self) -> Result<(), EditError> {
         let (mut next, mut open) = (Some((self, 0)), Vec::new());
         let mut bytes = 0usize;

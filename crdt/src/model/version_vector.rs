@@ -1,4 +1,4 @@
-//! How far a copy has come.
+//! Version vectors.
 
 use std::fmt;
 
@@ -7,11 +7,12 @@ use crate::bytes::{DecodeError, Reader, Writer};
 use crate::limits::{self, Limit};
 use crate::util::plain;
 
-/// The highest contiguous seq of every replica whose changes a copy has seen.
+/// The highest contiguous sequence number seen from each replica.
 ///
-/// Every change takes a dot, deletions included, so equal version vectors mean equal state. Also
-/// known as a vector clock (Fidge 1988; Mattern 1989); as the context of a causal delta-state CRDT
-/// see Almeida, Shoker, Baquero, "Delta State Replicated Data Types", 2018, §7.
+/// Every change has a dot, including a deletion, so equal version vectors imply equal state. This
+/// is the vector clock of Fidge (1988) and Mattern (1989), used as the causal context of Almeida,
+/// Shoker and Baquero, "Delta State Replicated Data Types", 2018,
+/// 7.
 ///
 /// ```
 /// use driftwood_crdt::{ReplicaId, VersionVector};
@@ -36,12 +37,12 @@ pub struct VersionVector {
 }
 
 impl VersionVector {
-    /// The version of an empty copy.
+    /// Creates the version of an empty document.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The highest seq seen of `replica`, or 0.
+    /// Returns the highest sequence number seen from `replica`, or 0.
     #[inline]
     pub fn get(&self, replica: ReplicaId) -> u64 {
         match self.first {
@@ -59,17 +60,17 @@ impl VersionVector {
         self.rest.binary_search_by_key(&replica, |&(id, _)| id)
     }
 
-    /// Whether the change has been seen.
+    /// Returns `true` if the version covers `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         dot.seq <= self.get(dot.replica)
     }
 
-    /// Whether everything that `other` has seen has been seen here; O(entries of `other`).
+    /// Returns `true` if the version covers every change in `other`. O(entries of `other`).
     pub fn includes(&self, other: &VersionVector) -> bool {
         other.beside(self).all(|(_, seq, seen)| seq <= seen)
     }
 
-    /// How many changes have been seen here and not by `other`; O(entries).
+    /// Counts the changes that `other` lacks. O(entries).
     pub fn ahead_of(&self, other: &VersionVector) -> u64 {
         let entries = self.beside(other);
         entries.fold(0, |ahead: u64, (_, seq, seen)| {
@@ -77,7 +78,7 @@ impl VersionVector {
         })
     }
 
-    /// The entries of which `other` has seen less, in order of replica; O(entries).
+    /// Iterates over the entries that are greater than those of `other`, in replica order.
     pub fn difference<'a>(
         &'a self,
         other: &'a VersionVector,
@@ -105,8 +106,7 @@ impl VersionVector {
         }))
     }
 
-    /// Raises the entry of `replica` to `seq`, or to [`limits::SEQ_MAX`] if that is less, as no change has a higher one;
-    /// never lowers it.
+    /// Raises the entry of `replica` to `seq`, clamped to [`limits::SEQ_MAX`]. Never lowers it.
     #[inline]
     pub fn advance(&mut self, replica: ReplicaId, seq: u64) {
         let seq = seq.min(limits::SEQ_MAX);
@@ -138,7 +138,7 @@ impl VersionVector {
         }
     }
 
-    /// Raises every entry to that of `other`.
+    /// Takes the entry-wise maximum with `other`.
     pub fn merge(&mut self, other: &VersionVector) {
         for (replica, seq) in other.iter() {
             self.advance(replica, seq);
@@ -154,31 +154,30 @@ impl VersionVector {
         }
     }
 
-    /// The entries, in order of replica; none is 0.
+    /// Iterates over the non-zero entries in replica order.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
         self.first.iter().chain(&self.rest).copied()
     }
 
-    /// How many replicas have been seen.
+    /// Returns the number of replicas.
     pub fn len(&self) -> usize {
         usize::from(self.first.is_some()) + self.rest.len()
     }
 
-    /// Whether nothing has been seen.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.first.is_none()
     }
 
-    /// A hash that is the same for equal vectors, on every machine: the sum over replicas of a
-    /// mixed (replica, seq), so that it could be kept up to date in O(1) a change. It is no
-    /// protection against somebody who picks ids to make two vectors collide.
+    /// Returns a platform-independent hash: the sum of the hashes of all entries. It does not
+    /// resist deliberate collisions.
     pub fn digest(&self) -> u64 {
         self.iter().fold(0, |sum, (replica, seq)| {
             sum.wrapping_add(mix(mix(replica.get()) ^ seq))
         })
     }
 
-    /// Writes the entries: their count, then (replica as 8 bytes, seq) of each.
+    /// Writes the entry count, then each entry's 8-byte replica ID and sequence number.
     pub fn write(&self, out: &mut Writer) {
         out.varint(self.len() as u64);
         for (replica, seq) in self.iter() {
@@ -187,10 +186,11 @@ impl VersionVector {
         }
     }
 
-    /// Reads what [`Self::write`] wrote.
+    /// Reads the output of [`Self::write`].
     ///
     /// # Errors
-    /// When the bytes end early, replicas are out of order or too many, or a seq is 0 or too large.
+    /// If the input is truncated or unsorted, has too many replicas, or has an invalid sequence
+    /// number.
     pub fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, 9)?;
         let mut version = Self::new();
@@ -207,17 +207,17 @@ impl VersionVector {
         Ok(version)
     }
 
-    /// The bytes of [`Self::write`].
+    /// Encodes the version in the format of [`Self::write`].
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         self.write(&mut out);
         out.into_vec()
     }
 
-    /// Reads exactly what [`Self::encode`] gave.
+    /// Decodes the output of [`Self::encode`].
     ///
     /// # Errors
-    /// As [`Self::read`], and when bytes are left over.
+    /// If [`Self::read`] fails or there are trailing bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
         let version = Self::read(&mut input)?;

@@ -1,13 +1,13 @@
-//! What travels between copies.
+//! Deltas: the unit of replication.
 
 use crate::causal::Removals;
 use crate::container::DeltaPayload;
 use crate::model::{DotRun, Interval, VersionVector};
 
-/// A small state: everything that the changes after one version up to another left behind, and what
-/// they removed. Merging it is a join of states, so it may come twice, or late, or overlap others.
+/// The surviving content and the removals of the changes between two versions.
 ///
-/// `I` is what a store has to say for itself; a [`Doc`](crate::Doc)'s deltas also have bytes.
+/// Merging is a state join, so deltas may be duplicated, late or overlapping. `I` is the payload
+/// type. The default is that of [`Doc`](crate::Doc), which has a binary encoding.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Delta<I = DeltaPayload> {
     pub(crate) from: VersionVector,
@@ -73,17 +73,17 @@ impl<I> Delta<I> {
         });
     }
 
-    /// What a copy must hold before it can merge this: the place where the delta starts.
+    /// Returns the version that a replica must have reached to merge the delta.
     pub fn from(&self) -> &VersionVector {
         &self.from
     }
 
-    /// The entries of the version vector that this raises, and how far.
+    /// Returns the version vector entries that the delta advances.
     pub fn to(&self) -> &VersionVector {
         &self.to
     }
 
-    /// Whether the delta says nothing at all.
+    /// Returns `true` if the delta has no changes.
     pub fn is_empty(&self) -> bool {
         self.to.is_empty()
     }

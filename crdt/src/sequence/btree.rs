@@ -1,15 +1,8 @@
-//! The elements of a sequence in order: a B+ tree with cached lengths.
+//! A B+ tree of spans in document order, with cached lengths.
 //!
-//! Nodes live in vectors and point at each other by number, so that a place in the sequence is two
-//! numbers and its offset is found by walking up. A leaf has its spans, 16 bytes each, and beside them
-//! the content of all of them in one piece, so that text is read without a look at ids, and what is
-//! deleted is gone at once. Spans are only removed where a neighbour in the same leaf takes their
-//! elements, so leaves never become empty and need no rebalancing. The nodes above the leaf that is being written in hear of that
-//! only when another one is ([`pending`]).
-//!
-//! What is counted in one leaf.
-//!
-//! What must hold between the leaves and nodes of an index.
+//! Nodes live in vectors and refer to each other by index. A leaf stores its 16-byte spans
+//! separately from their contiguous content, so reading text never touches IDs. A span is removed
+//! only by merging it into a neighbour, so leaves never become empty and need no rebalancing.
 
 mod cursor;
 mod delete;

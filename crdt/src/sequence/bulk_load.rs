@@ -1,10 +1,7 @@
-//! A sequence from nothing: all runs at once, in linear time but for sorting.
+//! Builds a sequence from all of its runs at once, in linear time apart from sorting.
 //!
-//! The runs come in order of dot. What hangs on each is sorted out first; then one walk through the tree
-//! gives the elements in reading order, and leaves are filled one after the other. A run at a time would
-//! look for its place, cut a span in two, and move what is beside it.
-//!
-//! One walk through the tree of runs, in reading order.
+//! The runs are grouped by parent. One in-order traversal of the Fugue tree then fills the leaves
+//! from left to right.
 
 use std::borrow::Cow;
 

@@ -1,6 +1,4 @@
-//! A sequence and many new runs: all of it built anew, instead of a place looked for each.
-//!
-//! All spans of a sequence in order of dot, to be gone through at once.
+//! Merges many runs by rebuilding the sequence, using a scan of its spans in dot order.
 
 use super::bulk_load::{build, Prebuilt};
 use super::content::{Content, Extent};

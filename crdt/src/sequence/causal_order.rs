@@ -1,4 +1,4 @@
-//! In which order the runs of a delta can be put in their places.
+//! Orders the runs of a delta so that parents precede their children.
 
 use super::content::Content;
 use super::payload::RunItems;

@@ -1,23 +1,20 @@
-//! What a piece of a sequence holds, and how long it is.
-//!
-//! The content of a text.
+//! The content of sequence elements, and its length in characters and UTF-16 code units.
 
 use std::fmt::Debug;
 use std::ops::{Add, AddAssign, Range, Sub, SubAssign};
 use std::slice::SliceIndex;
 
-/// A length or an offset in both of the units that people count text in. In a list both are the
-/// number of elements.
+/// A length or offset in both text units. For a list, both fields count elements.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Hash)]
 pub struct Extent {
-    /// Unicode scalar values: what Rust's `char` is.
+    /// Unicode scalar values, as in Rust's `char`.
     pub chars: usize,
-    /// UTF-16 code units: what JavaScript counts.
+    /// UTF-16 code units, as in JavaScript strings.
     pub utf16: usize,
 }
 
 impl Extent {
-    /// This extent in one of its units.
+    /// Returns the value in `unit`.
     pub const fn get(self, unit: Unit) -> usize {
         match unit {
             Unit::Chars => self.chars,
@@ -58,7 +55,7 @@ impl SubAssign for Extent {
     }
 }
 
-/// What an offset counts.
+/// The unit of an offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
     /// Unicode scalar values, or list elements.
@@ -67,67 +64,69 @@ pub enum Unit {
     Utf16,
 }
 
-/// The content of neighbouring elements.
+/// Contiguous storage for the elements of a [`Sequence`](crate::primitives::Sequence).
+///
+/// A *raw* offset indexes the storage directly: it counts bytes for text and elements otherwise.
 pub trait Content: Clone + PartialEq + Debug + Default {
-    /// A part of it, borrowed.
+    /// A borrowed slice of the content.
     type View<'a>: Copy + Debug
     where
         Self: 'a;
-    /// What a reader is told of what was inserted.
+    /// The representation of inserted content in a [`Patch`](crate::primitives::Patch).
     type Told: Clone + PartialEq + Debug + Default;
 
-    /// How much it is; `chars` is the number of elements.
+    /// Returns the length. `chars` is the number of elements.
     fn extent(&self) -> Extent;
-    /// How much these of its elements are.
+    /// Returns the length of a range of elements.
     fn extent_of(&self, elements: Range<usize>) -> Extent;
-    /// These of its elements.
+    /// Borrows a range of elements.
     fn view(&self, elements: Range<usize>) -> Self::View<'_>;
-    /// How much a view is as [`Self::view_from`] counts: elements, or bytes of text.
+    /// Returns the raw length of a view.
     fn raw_len(view: Self::View<'_>) -> usize;
-    /// The same of so many elements from a place on that is counted so.
+    /// Returns the raw length of a number of elements that start at a raw offset.
     fn raw_len_from(&self, at: usize, len: usize) -> usize {
         Self::raw_len(self.view_from(at, len))
     }
-    /// So many elements from a place on that is counted so, which needs no search.
+    /// Borrows a number of elements that start at a raw offset.
     fn view_from(&self, at: usize, len: usize) -> Self::View<'_>;
-    /// A view as content of its own.
+    /// Copies a view.
     fn owned(view: Self::View<'_>) -> Self;
-    /// Puts content before the element `at`.
+    /// Inserts content before element `at`.
     fn insert(&mut self, at: usize, new: Self);
-    /// As [`Self::insert`], of which somebody else has the original.
+    /// Like [`Self::insert`], for borrowed content.
     fn insert_view(&mut self, at: usize, new: Self::View<'_>);
-    /// The same, where it is known how much it is.
+    /// Like [`Self::insert_view`], with a precomputed length.
     fn insert_sized(&mut self, at: usize, new: Self::View<'_>, _: Extent) {
         self.insert_view(at, new);
     }
-    /// Removes these elements.
+    /// Removes a range of elements.
     fn remove(&mut self, elements: Range<usize>);
-    /// Keeps the first `at` elements and gives the rest.
+    /// Keeps the first `at` elements and returns the rest.
     #[must_use]
     fn split_off(&mut self, at: usize) -> Self;
-    /// Adds what follows.
+    /// Appends content.
     fn append(&mut self, next: Self);
-    /// Adds what follows, of which somebody else has the original.
+    /// Appends borrowed content.
     fn append_view(&mut self, next: Self::View<'_>);
-    /// Views one after the other as content of its own, in no more room than it takes.
+    /// Concatenates views, without spare capacity.
     fn concat(views: &[Self::View<'_>]) -> Self;
-    /// As [`Self::concat`], where a copy costs little.
+    /// Like [`Self::concat`], but only for content that is cheap to copy.
     fn copied(_: &[Self::View<'_>]) -> Option<Self> {
         None
     }
-    /// Adds what a reader is told of a view.
+    /// Appends a view to the inserted content of a patch.
     fn tell(view: Self::View<'_>, event: &mut Self::Told);
-    /// How many of these elements, from the first one on, have one fate when they come, and whether they are
-    /// shown.
+    /// Returns the number of leading elements with the same initial visibility, and whether they
+    /// are visible.
     fn fate(&self, elements: Range<usize>) -> (usize, bool) {
         (elements.len(), true)
     }
-    /// The same of so many elements from a place on, as [`Self::view_from`] counts.
+    /// Like [`Self::fate`], for elements that start at a raw offset.
     fn fate_from(&self, at: usize, len: usize) -> (usize, bool) {
         self.fate(at..at + len)
     }
-    /// How many elements, from the one numbered `from` on, the first `offset` units are; `None` inside of
-    /// an element.
+    /// Converts `offset` units after element `from` to an element count. Returns `None` if the
+    /// offset splits an element.
     fn elements_in(&self, from: usize, unit: Unit, offset: usize) -> Option<usize>;
 }
 
@@ -219,7 +218,7 @@ impl<V: Clone + PartialEq + Debug> Content for Vec<V> {
     }
 }
 
-/// Characters with their lengths counted.
+/// A string with cached lengths in both units.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Chars {
     text: String,
@@ -229,7 +228,7 @@ pub struct Chars {
 }
 
 impl Chars {
-    /// The characters as text.
+    /// Returns the string.
     pub fn as_str(&self) -> &str {
         self.text.as_str()
     }
@@ -254,7 +253,7 @@ impl Chars {
 
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn is_ascii(&self) -> bool {
-        self.text.as_bytes().len() == self.len as usize
+        self.text.len() == self.len as usize
     }
 
     #[inline(never)]
@@ -446,7 +445,7 @@ impl Content for Chars {
             text.shrink_to(room);
         }
         let rest = Self {
-            text: rest.into(),
+            text: rest,
             len: chars as u32,
             utf16: utf16 as u32,
         };

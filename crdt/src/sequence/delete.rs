@@ -1,6 +1,4 @@
-//! Elements deleted: their content goes at once, their dots stay.
-//!
-//! Stretches of a leaf that go together.
+//! Deletion, which frees the content immediately and leaves tombstones.
 
 use super::btree::SpanPos;
 use super::content::{Content, Extent, Unit};

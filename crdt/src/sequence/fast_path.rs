@@ -1,5 +1,4 @@
-//! The short way for a keystroke: a selection that goes and a run that comes, with nothing to look up but
-//! where they are.
+//! The fast path for merging one keystroke: deletes a contiguous selection and inserts one run.
 
 use super::btree::SpanPos;
 use super::content::{Content, Extent};

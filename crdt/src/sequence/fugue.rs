@@ -1,6 +1,5 @@
-//! Where an element belongs: Fugue's order of the tree, and the ways through it.
-//!
-//! What a new element hangs on.
+//! Fugue ordering: chooses the parent of a local insertion and finds the neighbour of a new
+//! element.
 
 use super::run::{parent_key, ChildEntry, ChildSlot};
 use super::run_store::RunStore;

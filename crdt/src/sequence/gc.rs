@@ -1,4 +1,4 @@
-//! What of runs of dots is alive, deleted, unknown; and letting go of what is of no use.
+//! Classifies dots as live, deleted or unknown, and drops unneeded tombstones.
 
 use super::btree::SpanTree;
 use super::content::Content;

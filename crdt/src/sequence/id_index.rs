@@ -1,4 +1,4 @@
-//! In which leaf each element is.
+//! An index from element IDs to span tree leaves, built on demand.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::OnceLock;

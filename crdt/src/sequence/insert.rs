@@ -1,4 +1,4 @@
-//! Local insertions and deletions.
+//! Local insertions.
 
 use super::btree::{SpanPos, FANOUT};
 use super::content::{Content, Extent, Unit};

@@ -1,6 +1,4 @@
-//! Elements put where they belong, and what becomes of them there.
-//!
-//! What a reader is told of elements that came.
+//! Places runs in the span tree, changes their visibility and builds the resulting patches.
 
 use super::btree::{Insertion, SpanPos};
 use super::content::{even, Content, Extent};

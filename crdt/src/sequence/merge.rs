@@ -1,4 +1,4 @@
-//! A sequence as a store of dots: what it gives out and takes in.
+//! The [`DotStore`] implementation of a sequence: export, validation and merge.
 
 use std::borrow::Cow;
 

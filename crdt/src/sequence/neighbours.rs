@@ -1,4 +1,4 @@
-//! Where a new run belongs, seen from the spans beside what it hangs on: mostly that spares the list of what hangs on what.
+//! Positions a new run from the spans next to its parent, which usually avoids the child index.
 
 use super::btree::SpanPos;
 use super::content::{Content, Unit};

@@ -1,5 +1,4 @@
-//! What hangs on what in a short text, as it lies in memory while nobody asks: a run takes a few bytes so, where a list of them
-//! has sixty for each.
+//! A packed in-memory form for the runs of a frozen text, at a few bytes per run.
 
 use super::bulk_load::build;
 use super::content::Content;

@@ -1,6 +1,4 @@
-//! What a delta says of a sequence: one run as it was typed, or many in columns.
-//!
-//! Runs put together out of their parts, on the way to a [`RunSink`].
+//! The runs that a delta carries for one sequence.
 
 use std::borrow::Cow;
 
@@ -9,10 +7,9 @@ use super::run::{PieceItem, Pieces, RunItem, RunLink};
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 use crate::util::plain;
 
-/// The runs that a delta has of a sequence, in order of dot.
+/// The runs of one sequence in a delta, in dot order.
 ///
-/// A keystroke is one run of one piece, kept as it is. All else lies in columns: a run takes no memory of its own
-/// then, and the content of all is in one piece.
+/// A single run is stored directly. Several runs are stored in columns with contiguous content.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RunItems<C>(RunLayout<C>);
 
@@ -325,7 +322,7 @@ fn table_of<C: Content>(runs: &[RunItem<C>]) -> RunTable<C> {
     for run in runs {
         let head = RunHeader::new(&run.link(), frame.pieces.len(), at);
         frame.heads.push(head);
-        for piece in run.pieces.iter() {
+        for piece in &run.pieces {
             let is_alive = piece.content.is_some();
             frame.pieces.push(Piece::new(piece.len, is_alive));
             if let Some(content) = &piece.content {
@@ -342,7 +339,7 @@ fn table_of<C: Content>(runs: &[RunItem<C>]) -> RunTable<C> {
 }
 
 impl<C: Content> RunItems<C> {
-    /// How many runs there are.
+    /// Returns the number of runs.
     pub fn len(&self) -> usize {
         match &self.0 {
             RunLayout::Lone(runs) => runs.len(),
@@ -350,7 +347,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// Whether there is none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -399,7 +396,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// All of them, each with a copy of what it holds.
+    /// Iterates over copies of the runs.
     pub fn iter(&self) -> impl Iterator<Item = RunItem<C>> + '_ {
         plain((0..self.len()).map(|run| self.item(run)))
     }

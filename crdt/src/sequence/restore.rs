@@ -1,4 +1,4 @@
-//! Where elements that were deleted stand when they come again, under other dots.
+//! Finds the position at which undo reinserts deleted elements.
 
 use super::content::{Content, Unit};
 use super::Sequence;

@@ -1,6 +1,4 @@
-//! A typed run as a delta carries it.
-//!
-//! What is kept of a run, and where it hangs.
+//! Runs and their parent links, in deltas and in storage.
 
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -10,28 +8,27 @@ use super::content::Content;
 use crate::model::{Agent, Agents, Dot, DotRun, LocalId, Minute, Side};
 use crate::util::plain;
 
-/// Elements with neighbouring dots that were inserted in one minute, each the right child of the one
-/// before it.
+/// Elements with consecutive dots, inserted in one minute, each the right child of the previous.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RunItem<C> {
     /// The first element.
     pub start: Dot,
-    /// What the first element hangs on; `None` is the sequence itself.
+    /// The Fugue parent of the first element, or `None` for the root.
     pub parent: Option<Dot>,
-    /// On which side of it.
+    /// The side of the parent.
     pub side: Side,
-    /// When they were inserted.
+    /// The minute of insertion.
     pub minute: Minute,
-    /// The elements, alive and deleted by turns.
+    /// The elements, as alternating live and deleted pieces.
     pub pieces: Pieces<C>,
 }
 
-/// A part of a run that is all alive or all deleted.
+/// A part of a run that is entirely live or entirely deleted.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PieceItem<C> {
-    /// How many elements.
+    /// The number of elements.
     pub len: u64,
-    /// What they hold, or `None` when they are deleted.
+    /// The content, or `None` for tombstones.
     pub content: Option<C>,
 }
 
@@ -39,13 +36,13 @@ pub struct PieceItem<C> {
 pub type Pieces<C> = SmallVec<[PieceItem<C>; 1]>;
 
 impl<C: Content> RunItem<C> {
-    /// How many elements the run has.
+    /// Returns the number of elements.
     #[inline]
     pub fn len(&self) -> u64 {
         self.pieces.iter().map(|piece| piece.len).sum()
     }
 
-    /// Whether it has none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }

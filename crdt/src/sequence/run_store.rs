@@ -1,4 +1,4 @@
-//! What is kept of a sequence's runs: by replica, and by what they hang on.
+//! The run-length-encoded Fugue tree, indexed by ID and, on demand, by parent.
 
 use std::cmp::Ordering;
 use std::sync::OnceLock;

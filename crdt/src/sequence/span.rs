@@ -1,4 +1,4 @@
-//! Neighbouring elements with neighbouring dots and one fate, in 16 bytes.
+//! Spans: adjacent elements with consecutive dots and equal visibility, packed into 16 bytes.
 
 use crate::model::{Agent, LocalId};
 

@@ -1,6 +1,5 @@
-//! Whether runs hang together, without making a sequence of them.
-//!
-//! Whether runs are read as they were typed.
+//! Checks, without building a sequence, that runs form a tree and whether dot order equals document
+//! order.
 
 use super::bulk_load::are_joined;
 use super::payload::{RunHeader, RunStructure};

@@ -1,6 +1,4 @@
-//! The containers by their numbers.
-//!
-//! The containers that are right inside of one.
+//! Storage for containers and their child lists.
 
 use std::ops::{Index, IndexMut};
 

@@ -1,7 +1,4 @@
-//! What containers were saved as, until they change.
-//!
-//! What the values of a large map were saved as, some keys a page: of a map that changed a little, little is written
-//! anew.
+//! Caches the snapshot chunks of large containers until they change.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! Texts, lists, and values of maps, that stand by themselves in a saved document.
+//! Selects the containers that a snapshot stores as chunks, and loads such chunks.
 
 use std::sync::Arc;
 

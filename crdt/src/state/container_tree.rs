@@ -1,8 +1,8 @@
-//! Containers by their names: which are in which.
+//! The hierarchy of containers: lookup by path, validation of ancestors, and visibility of map
+//! entries.
 //!
-//! The way from a container up to the top: whether it can be written to, and what has yet to say that it is there.
-//!
-//! What a reader sees in a map.
+//! A container in a map is *linked* if the map has a live entry for it. An unlinked container stays
+//! visible while it has live content.
 
 use super::arena::{Arena, Children};
 use super::{check_key, Container, ContainerId, ROOT};

@@ -1,4 +1,4 @@
-//! In which container each dot is.
+//! An index from dots to the containers that hold them.
 
 use super::ContainerId;
 use crate::model::{Dot, DotMap, DotRun, Insert};

@@ -1,4 +1,4 @@
-//! Which dots were erased, not only deleted: what journals must not show any more.
+//! The permanent record of erased dots.
 
 use crate::causal::DotStore;
 use crate::model::VersionVector;

@@ -1,4 +1,4 @@
-//! What happened to the containers, for a reader.
+//! Collects change events during an edit or merge.
 
 use super::container_tree::ContainerTree;
 use super::{Container, ContainerId, ROOT};

@@ -1,4 +1,4 @@
-//! What a delta says of the containers, and the table in which it names them.
+//! Exports a version range of the state as a payload or as bytes.
 
 use super::{ContainerId, DocState, ROOT};
 use crate::causal::DotStore;

@@ -1,4 +1,4 @@
-//! The fast_path types.
+//! Applies single operations to the state, and looks up the data needed to encode them.
 
 use super::events::EventLog;
 use super::{Container, ContainerId, DocState, ROOT};

@@ -1,5 +1,4 @@
-//! Letting go of containers that are of no use, and of the skeletons of what was erased; and what
-//! comes back of them.
+//! Frees unneeded containers, including the tombstones of erased ones.
 
 use super::{Container, ContainerId, DocState};
 use crate::model::{Dot, DotRun, DotSet, Key};

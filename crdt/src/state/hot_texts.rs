@@ -1,5 +1,4 @@
-//! The texts that were written in last. A document can have thousands of short ones, and most are written once and then read:
-//! these take a third of the memory when they are put away.
+//! Keeps recently edited texts hydrated and freezes other short texts to save memory.
 
 use super::arena::Arena;
 use super::{ContainerId, ROOT};

@@ -1,4 +1,4 @@
-//! Where the marks are of the texts in which that was asked last: to look it up takes longer than most that is done with it.
+//! Caches the mark positions of recently used texts.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! The tree as a store of dots: what it takes in; [`collect`](super::collect) has what it gives out.
+//! The general merge path: validates a payload, then applies it to each container.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! The names of what was deleted lately: see [`Doc::changes_since`](super::Doc::changes_since).
+//! A cache of recently deleted keys and elements, for
+//! [`Doc::changes_since`](crate::Doc::changes_since).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What one write did, so that it can be taken back.
+//! Records the dots that a write created and the content that it removed, for undo.
 
 use crate::container::{Body, Cell, Cells, TextBody};
 use crate::model::{Anchor, Dot, DotRun, DotSet, Kind, MarkSpan, Path, Side, Timestamp, Value};

@@ -1,4 +1,4 @@
-//! [`PnCounter`]: a number that everybody adds to.
+//! A counter that supports increments and decrements.
 
 use crate::causal::{Change, DotStore};
 use crate::limits::{Limit, COUNTER_MAX};
@@ -6,26 +6,28 @@ use crate::model::{Dot, DotRun, DotSet, EditError, Interval, MergeError, Minute,
 use crate::model::{Timestamp, VersionVector};
 use crate::util::plain;
 
-/// What one replica has added and taken away so far, as of one of its changes.
+/// One replica's running totals in a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tally {
-    /// The change.
+    /// The ID of the write.
     pub dot: Dot,
-    /// When it was made.
+    /// The minute of the change.
     pub minute: Minute,
-    /// The sum of what was added, at most [`COUNTER_MAX`].
+    /// The sum of its increments, at most [`COUNTER_MAX`].
     pub up: u64,
-    /// The sum of what was taken away, at most [`COUNTER_MAX`].
+    /// The sum of its decrements, at most [`COUNTER_MAX`].
     pub down: u64,
 }
 
-/// A counter: one tally a replica, the newest replaces the one before.
+/// A counter with one [`Tally`] per replica. Each addition replaces the author's tally.
 ///
-/// Shapiro et al. 2011, §3.1; that a deletion takes only the tallies that it saw is after Baquero,
-/// Almeida, Lerche, "The problem with embedded CRDT counters and a solution", `PaPoC` 2016.
+/// See Shapiro et al. 2011,
+/// 3.1. A deletion removes only the tallies it has seen, following Baquero, Almeida and Lerche,
+/// "The problem with embedded CRDT counters and a solution", `PaPoC` 2016.
 ///
 /// ```
-/// use driftwood_crdt::{PnCounter, ReplicaId, Replicated};
+/// use driftwood_crdt::primitives::{PnCounter, Replicated};
+/// use driftwood_crdt::ReplicaId;
 /// let mut likes = Replicated::<PnCounter>::new(ReplicaId::new(1));
 /// let (done, _delta) = likes.edit(0, |counter, change| counter.add(-3, change));
 /// done?;
@@ -42,7 +44,7 @@ impl PnCounter {
     /// Adds `by`, which may be negative.
     ///
     /// # Errors
-    /// [`EditError::Limit`] when this replica's sum would pass [`COUNTER_MAX`]. Nothing was changed.
+    /// [`EditError::Limit`] if this replica's total would exceed [`COUNTER_MAX`].
     pub fn add(&mut self, by: i64, change: &mut Change) -> Result<Dot, EditError> {
         let old = self.tally_of(change.replica());
         let (up, down) = old.map_or((0, 0), |tally| (tally.up, tally.down));
@@ -90,7 +92,7 @@ impl PnCounter {
         }
     }
 
-    /// The sum of all; exact.
+    /// Returns the exact sum of all additions.
     pub fn value(&self) -> i128 {
         self.tallies
             .iter()

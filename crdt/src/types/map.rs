@@ -1,6 +1,4 @@
-//! [`LwwMap`]: keys with registers.
-//!
-//! A map as a store of dots: what it gives out and takes in.
+//! An observed-remove map of multi-value registers.
 
 mod table;
 
@@ -17,11 +15,11 @@ use crate::util::ordered::BTreeSet;
 use crate::util::{ordered, plain, KeyPrefix, Position};
 use table::KeyTable;
 
-/// A map whose values are [`MvRegister`]s: the last writer wins for a reader, concurrent writers are
-/// remembered. A deleted key leaves nothing behind, and a value written concurrently with the
-/// deletion stays (add-wins).
+/// A map of [`MvRegister`]s. Reads return the last writer's value, and concurrent values are kept.
+/// Deleting a key leaves no tombstone, and a concurrent write survives (add-wins).
 ///
-/// After DSON's observed-remove map (Rinberg et al., VLDB 2022, §4).
+/// It follows DSON's observed-remove map (Rinberg et al., VLDB 2022,
+/// 4).
 #[derive(Clone)]
 pub struct LwwMap<K, V> {
     entries: KeyTable<K, V>,
@@ -54,7 +52,7 @@ impl<K, V> LwwMap<K, V> {
 }
 
 impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
-    /// Writes a value over all that is seen at this key.
+    /// Replaces all values at `key` and returns the dot of the write.
     pub fn set(&mut self, key: K, value: V, change: &mut Change) -> Dot {
         let slot = self.slot(key);
         self.overwrite(slot, value, change)
@@ -88,7 +86,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         }
     }
 
-    /// Removes a key with all that is seen at it; whether there was anything.
+    /// Deletes a key and returns whether it existed.
     pub fn delete<Q>(&mut self, key: &Q, change: &mut Change) -> bool
     where
         K: std::borrow::Borrow<Q>,
@@ -117,7 +115,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         register.runs().collect()
     }
 
-    /// The register of a key, if anything is written there.
+    /// Returns the register at `key`.
     pub fn register<Q>(&self, key: &Q) -> Option<&MvRegister<V>>
     where
         K: std::borrow::Borrow<Q>,
@@ -127,7 +125,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         Some(&self.entries.get(slot).1)
     }
 
-    /// The value that a read shows.
+    /// Returns the winning value.
     pub fn get<Q>(&self, key: &Q) -> Option<&V>
     where
         K: std::borrow::Borrow<Q>,
@@ -136,7 +134,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         self.register(key).and_then(MvRegister::get)
     }
 
-    /// The keys and their registers, in order.
+    /// Iterates over the keys and registers in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &MvRegister<V>)> {
         plain(self.in_order().map(|(key, register)| (key, register)))
     }
@@ -315,12 +313,12 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         plain(alive.map(|(dot, (key, _))| (dot, key)))
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is no key.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.len() == 0
     }
@@ -427,10 +425,10 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
     }
 }
 
-/// One value of a map, as a delta carries it.
+/// A map entry in a delta.
 #[derive(Clone, PartialEq, Debug)]
 pub struct MapItem<K, V> {
-    /// Where it is.
+    /// The key.
     pub key: K,
     /// The write.
     pub sibling: Sibling<V>,

@@ -1,19 +1,20 @@
-//! [`MvRegister`]: a value that remembers concurrent writes until one has seen them.
+//! A multi-value register.
 
 use crate::causal::{Change, DotStore, Sibling};
 use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, ReplicaId, Timestamp};
 
-/// A multi-value register: a write removes the siblings that it saw; among concurrent ones a read
-/// shows that with the greatest (stamp, replica), and the others stay to be seen as conflicts.
+/// A multi-value register. A write removes the values it has seen. Concurrent values are all kept,
+/// and the greatest (timestamp, replica) wins on read.
 ///
-/// Dropping a loser while merging would make equal versions hold different states: whether it had
-/// lost would depend on the order of merging. A state-based form is in Shapiro, Preguiça, Baquero,
-/// Zawirski, "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011,
-/// §3.2.2.
+/// Dropping losers during a merge would make the state depend on merge order. See Shapiro,
+/// Preguiça, Baquero and Zawirski, "A comprehensive study of Convergent and Commutative Replicated
+/// Data Types", 2011,
+/// 3.2.2.
 ///
 /// ```
-/// use driftwood_crdt::{MvRegister, ReplicaId, Replicated};
+/// use driftwood_crdt::primitives::{MvRegister, Replicated};
+/// use driftwood_crdt::ReplicaId;
 /// let mut here = Replicated::<MvRegister<&str>>::new(ReplicaId::new(1));
 /// let mut there = Replicated::<MvRegister<&str>>::new(ReplicaId::new(2));
 /// let (_, a) = here.edit(1, |title, change| title.set("Trip", change));
@@ -60,7 +61,7 @@ impl<V> From<Sibling<V>> for MvRegister<V> {
 }
 
 impl<V> MvRegister<V> {
-    /// Writes a value over all that is seen here; gives the dot of the write.
+    /// Replaces all values and returns the dot of the write.
     pub fn set(&mut self, value: V, change: &mut Change) -> Dot {
         let dot = change.dot();
         let stamp = change.stamp();
@@ -69,17 +70,17 @@ impl<V> MvRegister<V> {
         dot
     }
 
-    /// The value that a read shows.
+    /// Returns the winning value.
     pub fn get(&self) -> Option<&V> {
         self.winner().map(|winner| &winner.value)
     }
 
-    /// The sibling that a read shows.
+    /// Returns the winning sibling.
     pub fn winner(&self) -> Option<&Sibling<V>> {
         self.siblings().iter().max_by_key(|sibling| sibling.rank())
     }
 
-    /// All concurrent values, in order of dot; more than one is a conflict.
+    /// Returns all concurrent values in dot order.
     pub fn siblings(&self) -> &[Sibling<V>] {
         match &self.siblings {
             Siblings::One(one) => std::slice::from_ref(one),
@@ -87,7 +88,7 @@ impl<V> MvRegister<V> {
         }
     }
 
-    /// Whether nothing is written.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.siblings().is_empty()
     }

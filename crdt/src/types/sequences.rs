@@ -1,6 +1,4 @@
-//! [`Text`]: characters that many people type.
-//!
-//! [`List`]: values in an order.
+//! Plain text and list APIs over [`Sequence`].
 
 use std::fmt;
 use std::fmt::Debug;
@@ -11,13 +9,13 @@ use crate::model::{Dot, EditError};
 use crate::sequence::{content, Chars, Extent, NewContent, Sequence, Unit};
 use crate::util::plain;
 
-/// A text: a [`Sequence`] of characters.
+/// A [`Sequence`] of characters.
 ///
-/// Offsets lie between characters and count Unicode scalar values or UTF-16 code units, as the
-/// [`Unit`] says; both take O(log n). No half surrogate is ever stored.
+/// Offsets can use either [`Unit`] and resolve in O(log n). A surrogate pair is never split.
 ///
 /// ```
-/// use driftwood_crdt::{Replicated, ReplicaId, Text, Unit};
+/// use driftwood_crdt::primitives::{Replicated, Text};
+/// use driftwood_crdt::{ReplicaId, Unit};
 /// let mut here = Replicated::<Text>::new(ReplicaId::new(1));
 /// let (_, hello) = here.edit(0, |text, change| text.insert(Unit::Chars, 0, "Hello", change));
 /// let mut there = Replicated::<Text>::new(ReplicaId::new(2));
@@ -28,10 +26,10 @@ use crate::util::plain;
 pub type Text = Sequence<Chars>;
 
 impl Sequence<Chars> {
-    /// Inserts text at an offset; gives where that is in both units.
+    /// Inserts text and returns its offset in both units.
     ///
     /// # Errors
-    /// Past the end, and inside of a character. Nothing was changed.
+    /// If the offset is out of bounds or splits a character.
     pub fn insert(
         &mut self,
         unit: Unit,
@@ -43,11 +41,10 @@ impl Sequence<Chars> {
         Ok(at)
     }
 
-    /// Deletes a range; gives its start and its length in both units.
+    /// Deletes a range and returns its start and length in both units.
     ///
     /// # Errors
-    /// Past the end, inside of a character, and where the range ends before it starts. Nothing was
-    /// changed.
+    /// If the range is reversed, is out of bounds or splits a character.
     pub fn delete(
         &mut self,
         unit: Unit,
@@ -57,10 +54,10 @@ impl Sequence<Chars> {
         self.replace(unit, range, "", change)
     }
 
-    /// Puts text in the place of a range; gives the start and the length of what went.
+    /// Replaces a range and returns the start and length of the deleted text.
     ///
     /// # Errors
-    /// As [`Self::delete`].
+    /// See [`Self::delete`].
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn replace(
         &mut self,
@@ -117,10 +114,10 @@ impl Sequence<Chars> {
         Some(at)
     }
 
-    /// Both ends of a range, in both units.
+    /// Converts the ends of a range to both units.
     ///
     /// # Errors
-    /// As [`Self::delete`].
+    /// See [`Self::delete`].
     #[inline(always)]
     pub fn resolve_range(
         &self,
@@ -159,10 +156,11 @@ impl fmt::Display for Sequence<Chars> {
     }
 }
 
-/// A list: a [`Sequence`] of values.
+/// A [`Sequence`] of values.
 ///
 /// ```
-/// use driftwood_crdt::{List, Replicated, ReplicaId};
+/// use driftwood_crdt::primitives::{List, Replicated};
+/// use driftwood_crdt::ReplicaId;
 /// let mut todos = Replicated::<List<&str>>::new(ReplicaId::new(1));
 /// let (done, _delta) = todos.edit(0, |list, change| list.insert_values(0, vec!["Milk", "Bread"], change));
 /// done?;
@@ -172,10 +170,10 @@ impl fmt::Display for Sequence<Chars> {
 pub type List<V> = Sequence<Vec<V>>;
 
 impl<V: Clone + PartialEq + Debug> Sequence<Vec<V>> {
-    /// Inserts values before an index; gives the dot of the first.
+    /// Inserts values at `index` and returns the dot of the first.
     ///
     /// # Errors
-    /// Past the end. Nothing was changed.
+    /// If `index` is out of bounds.
     pub fn insert_values(
         &mut self,
         index: usize,
@@ -186,10 +184,10 @@ impl<V: Clone + PartialEq + Debug> Sequence<Vec<V>> {
         Ok((!values.is_empty()).then(|| self.insert_at(index, values, change)))
     }
 
-    /// Deletes the values of a range of indexes.
+    /// Deletes a range of values.
     ///
     /// # Errors
-    /// Past the end, and where the range ends before it starts. Nothing was changed.
+    /// If the range is reversed or out of bounds.
     pub fn delete_values(
         &mut self,
         range: Range<usize>,
@@ -209,28 +207,28 @@ impl<V: Clone + PartialEq + Debug> Sequence<Vec<V>> {
         Ok(())
     }
 
-    /// The value at an index; O(log n).
+    /// Returns the element at `index`. O(log n).
     pub fn get(&self, index: usize) -> Option<&V> {
         let (_, values) = self.part_at(index, 1)?;
         values.first()
     }
 
-    /// The name of the element at an index, which stays the same while others come and go.
+    /// Returns the stable ID of the element at `index`. O(log n).
     pub fn dot(&self, index: usize) -> Option<Dot> {
         self.dot_at(index)
     }
 
-    /// The value of a living element; O(log n).
+    /// Returns the value of a live element. O(log n).
     pub fn by_dot(&self, dot: Dot) -> Option<&V> {
         self.content_of(dot, 1)?.first()
     }
 
-    /// The values, in order.
+    /// Iterates over the values in order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         plain(self.contents().flatten())
     }
 
-    /// The values with the names of their elements, in order.
+    /// Iterates over the element IDs and values in order.
     pub fn elements(&self) -> impl Iterator<Item = (Dot, &V)> {
         plain(self.shown().flat_map(|(start, piece)| {
             piece

@@ -1,4 +1,4 @@
-//! [`OrSet`]: elements that are in or out.
+//! An observed-remove set.
 
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -9,11 +9,10 @@ use crate::model::{Dot, DotSet, Interval, MergeError, ReplicaId, Timestamp, Vers
 use crate::util::ordered::BTreeSet;
 use crate::util::{plain, KeyPrefix};
 
-/// An observed-remove set: adding takes a new dot that replaces the element's older ones, removing
-/// takes the dots that were seen, so an element that is added concurrently stays. Removed elements
-/// leave nothing behind.
+/// An add-wins, observed-remove set without tombstones.
 ///
-/// Bieniusa et al., "An optimized conflict-free replicated set", 2012.
+/// An addition replaces the element's dots with a new one, and a removal deletes only the dots it
+/// has seen. See Bieniusa et al., "An optimized conflict-free replicated set", 2012.
 #[derive(Clone, Debug)]
 pub struct OrSet<V> {
     elements: LwwMap<V, ()>,
@@ -34,12 +33,12 @@ impl<V: PartialEq> PartialEq for OrSet<V> {
 }
 
 impl<V: KeyPrefix + Clone> OrSet<V> {
-    /// Adds an element, or adds it again: a removal that did not see this has no effect on it.
+    /// Adds an element. It survives a concurrent removal, even if it was already present.
     pub fn add(&mut self, element: V, change: &mut Change) -> Dot {
         self.elements.set(element, (), change)
     }
 
-    /// Removes an element; whether it was there.
+    /// Removes an element and returns whether it was present.
     pub fn delete<Q>(&mut self, element: &Q, change: &mut Change) -> bool
     where
         V: std::borrow::Borrow<Q>,
@@ -48,7 +47,7 @@ impl<V: KeyPrefix + Clone> OrSet<V> {
         self.elements.delete(element, change)
     }
 
-    /// Whether the element is in the set; O(log n).
+    /// Returns `true` if the set contains the value. O(log n).
     pub fn has<Q>(&self, element: &Q) -> bool
     where
         V: std::borrow::Borrow<Q>,
@@ -57,17 +56,17 @@ impl<V: KeyPrefix + Clone> OrSet<V> {
         self.elements.register(element).is_some()
     }
 
-    /// The elements, in order.
+    /// Iterates over the elements in order.
     pub fn iter(&self) -> impl Iterator<Item = &V> {
         plain(self.elements.iter().map(|(element, _)| element))
     }
 
-    /// How many elements there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.elements.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.elements.is_empty()
     }

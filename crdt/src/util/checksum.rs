@@ -1,9 +1,9 @@
-//! CRC-32 (ISO-HDLC), as the crate `crc32fast` has it.
+//! CRC-32 (ISO-HDLC).
 //!
-//! In a browser that crate brings 16 KB of numbers that no compression makes smaller, to check what is 100 KB in most
-//! documents: there, the 16 numbers of half a byte do, at some hundred MB a second.
+//! Native builds use `crc32fast`. Its tables would add 16 KB of incompressible data to WebAssembly,
+//! which uses a 16-entry table instead.
 
-/// The checksum of bytes that lie in several places.
+/// Returns the checksum of the concatenation of `parts`.
 pub fn crc32(parts: &[&[u8]]) -> u32 {
     #[cfg(target_arch = "wasm32")]
     return by_nibbles(parts);

@@ -1,7 +1,4 @@
-//! A sorted vector in chunks: what the stores of this crate keep their entries in.
-//!
-//! Looking up among many numbers that are mostly as dense everywhere, as the names of what a replica does are: where one
-//! would be then is looked at first, so that few lines of memory are read and not one for each halving.
+//! A sorted vector stored in chunks, and galloping search.
 
 use super::plain;
 

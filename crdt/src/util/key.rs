@@ -1,14 +1,12 @@
-//! [`KeyPrefix`]: what makes keys quick to find.
-//!
-//! The keys of a document's maps, as they are kept.
+//! The string type for map keys, and integer prefixes that speed up key comparisons.
 
-/// A key with a number that its order mostly shows in already, so that few keys are looked at to find one.
+/// A key with an order-preserving integer prefix, which maps compare before the full key.
 ///
-/// A smaller key never has a greater rank; equal ranks say nothing. For keys of your own the default,
-/// which gives all the same rank, is right and no slower than comparing them.
+/// A smaller key must never have a greater prefix. The default implementation returns a constant,
+/// which is always correct.
 ///
 /// ```
-/// use driftwood_crdt::KeyPrefix;
+/// use driftwood_crdt::primitives::KeyPrefix;
 /// assert!("apple".rank() < "apricot".rank());
 /// assert_eq!("a long name".rank(), "a long name, too".rank());
 ///
@@ -17,7 +15,7 @@
 /// impl KeyPrefix for Point {}
 /// ```
 pub trait KeyPrefix: Ord {
-    /// The rank; O(1).
+    /// Returns the prefix. O(1).
     fn rank(&self) -> u64 {
         0
     }

@@ -1,7 +1,7 @@
-//! Ordered maps and sets, and sorting, as the standard library has them.
+//! Ordered maps, sets and sorting.
 //!
-//! In a browser what is loaded counts more than what is computed: each type that a `BTreeMap` is used with costs 5 to
-//! 10 KB of WebAssembly, and each slice that is sorted 3 KB. There, and only there, `small` stands in for them.
+//! Native builds use the standard library. In WebAssembly each `BTreeMap` instantiation costs 5 to
+//! 10 KB and each sort 3 KB, so the `small` module replaces them.
 
 #[cfg(any(test, target_arch = "wasm32"))]
 #[cfg_attr(not(target_arch = "wasm32"), allow(unreachable_pub, dead_code))]
@@ -15,7 +15,7 @@ pub use small::{Map, Set};
 #[cfg(not(target_arch = "wasm32"))]
 pub use std::collections::{BTreeMap, BTreeSet};
 
-/// Sorts; what is equal keeps its order.
+/// Sorts stably with a comparator.
 pub fn sort_by<T>(items: &mut [T], mut compare: impl FnMut(&T, &T) -> Ordering) {
     #[cfg(target_arch = "wasm32")]
     sort::sort(items, &mut compare);
@@ -23,12 +23,12 @@ pub fn sort_by<T>(items: &mut [T], mut compare: impl FnMut(&T, &T) -> Ordering) 
     items.sort_by(&mut compare);
 }
 
-/// Sorts by a key; what is equal keeps its order.
+/// Sorts stably by key.
 pub fn sort_by_key<T, K: Ord>(items: &mut [T], mut key: impl FnMut(&T) -> K) {
     sort_by(items, |a, b| key(a).cmp(&key(b)));
 }
 
-/// Sorts in place; what is equal comes in any order.
+/// Sorts unstably with a comparator.
 pub fn sort_unstable_by<T>(items: &mut [T], mut compare: impl FnMut(&T, &T) -> Ordering) {
     #[cfg(target_arch = "wasm32")]
     sort::sort(items, &mut compare);
@@ -36,12 +36,12 @@ pub fn sort_unstable_by<T>(items: &mut [T], mut compare: impl FnMut(&T, &T) -> O
     items.sort_unstable_by(&mut compare);
 }
 
-/// Sorts in place by a key; what is equal comes in any order.
+/// Sorts unstably by key.
 pub fn sort_unstable_by_key<T, K: Ord>(items: &mut [T], mut key: impl FnMut(&T) -> K) {
     sort_unstable_by(items, |a, b| key(a).cmp(&key(b)));
 }
 
-/// Sorts by numbers; what is equal keeps its order. O(n) for every eleven bits in which any of them differ.
+/// Sorts stably by an integer key, with one radix pass per eleven differing bits.
 pub fn sort_bits<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
     if !cfg!(target_arch = "wasm32") {
         if items.is_sorted_by_key(&key) {
@@ -99,7 +99,7 @@ fn sort_many<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
     }
 }
 
-/// Sorts what can be told apart, or need not be.
+/// Sorts unstably.
 pub fn sort<T: Ord>(items: &mut [T]) {
     #[cfg(target_arch = "wasm32")]
     sort::sort(items, &mut T::cmp);

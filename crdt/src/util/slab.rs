@@ -1,4 +1,4 @@
-//! Values that are found by a number.
+//! A slab: values addressed by reusable indexes.
 
 use super::plain;
 

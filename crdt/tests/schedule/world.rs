@@ -293,7 +293,7 @@ impl World {
         self.send(delta, living);
     }
 
-    fn reclaim(&mut self, who: usize, now: u64, grace: u64) {
+    fn collect_garbage(&mut self, who: usize, now: u64, grace: u64) {
         let replica = self.name(who);
         let Peer { doc, undo, .. } = &mut self.peers[who];
         let held = undo.as_ref().map(|undo| undo.manager.gc_roots());

@@ -1,5 +1,7 @@
-//! The runs of a page, checked or read. Each walk goes through a few columns, so that all it needs stays in registers: to check
-//! them is most of what it takes to open a long text.
+//! Validates and decodes the runs of a chunk.
+//!
+//! Validation dominates the load time of a long text. Each pass therefore reads only a few columns,
+//! which keeps its state in registers.
 
 use std::ops::Range;
 

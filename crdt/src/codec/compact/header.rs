@@ -1,4 +1,4 @@
-//! [`OpHeader`]: what steps of one writer have in common, and need not say again to who has heard the last one.
+//! Header compression for consecutive compact deltas by one replica.
 
 use super::{flags_of, is_compact, FIRST, OTHERS};
 use crate::bytes::RawReader;
@@ -12,11 +12,10 @@ const INITIAL: usize = 1;
 /// Bytes of a minute.
 const MINUTE: usize = 3;
 
-/// Whose a step is, and in which minute it was made: eleven of the seventeen bytes of a keystroke. A *step* is the delta of one
-/// thing that one replica did.
+/// The replica ID and minute of a compact (single-operation) delta: 11 of a keystroke's 17 bytes.
 ///
-/// A connection can leave that out where it is as in the step before. What stays says which that is: the lowest byte of the id,
-/// and the seq at which it ended.
+/// A connection can omit a header that repeats the previous one. The receiver finds it again from
+/// the lowest byte of the ID and the sequence number, which stay in the delta.
 ///
 /// ```
 /// use driftwood_crdt::{codec::OpHeader, Doc, ReplicaId};
@@ -41,8 +40,8 @@ pub struct OpHeader {
 }
 
 impl OpHeader {
-    /// That of a delta's bytes, and the seq of its replica's change before, which may be 0; `None` if they are no step. What
-    /// follows the minute is not looked at.
+    /// Returns the header of `delta` and the author's previous sequence number, which may be 0.
+    /// Returns `None` if the delta is not compact. The rest of the delta is not validated.
     pub fn of(delta: &[u8]) -> Option<(Self, u64)> {
         let (seen, at) = read_head(delta, ID)?;
         let id = *delta[1..].first_chunk()?;
@@ -50,24 +49,25 @@ impl OpHeader {
         Some((Self { id, minute }, seen))
     }
 
-    /// Whose it is.
+    /// Returns the author's replica ID.
     pub fn replica(self) -> ReplicaId {
         ReplicaId::new(u64::from_le_bytes(self.id))
     }
 
-    /// Whether steps of both begin alike once they are not signed.
+    /// Returns `true` if both headers leave the same ID byte in a stripped delta.
     pub fn has_same_prefix(self, other: Self) -> bool {
         self.id[..INITIAL] == other.id[..INITIAL]
     }
 
-    /// A step without its signature; `None` as of [`Self::of`].
+    /// Removes the header from a compact delta. Returns `None` for any other input.
     pub fn strip(step: &[u8]) -> Option<Vec<u8>> {
         let (_, at) = read_head(step, ID)?;
         let rest = step.get(at + MINUTE..)?;
         Some(joined(&[&step[..=INITIAL], &step[1 + ID..at], rest]))
     }
 
-    /// The step of which this was left out; `None` if it has another initial, or does not follow the change with seq `seen`.
+    /// Reverses [`Self::strip`]. Returns `None` if the ID byte differs or the delta does not follow
+    /// sequence number `seen`.
     pub fn restore(self, unsigned: &[u8], seen: u64) -> Option<Vec<u8>> {
         let (_, at) = read_head(unsigned, INITIAL).filter(|&(its, _)| its == seen)?;
         let (head, rest) = unsigned.split_at(at);

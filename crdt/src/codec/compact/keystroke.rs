@@ -1,4 +1,5 @@
-//! A keystroke in a text, read and written without a delta in between, and without saying what is wrong with anything else.
+//! The fast path for reading and writing a text keystroke in the compact encoding. It declines all
+//! other input without an error.
 
 use super::{flags_of, is_compact, place, CHARACTER, COMPACT, CONTENT, EPOCH, FIRST};
 use super::{IMPLICIT_PATH, MINUTES, NOTHING, OTHERS, PLACE, REMOVED, SEQUENCE, TEXT};

@@ -1,6 +1,4 @@
-//! A step as it was read: enough to merge it, and to make a delta of it.
-//!
-//! Steps read from bytes.
+//! Decodes and validates compact deltas.
 
 use smallvec::SmallVec;
 

@@ -1,9 +1,9 @@
-//! How long the code of each byte is: found from how often it comes, written, and read. Every few thousand bytes have codes of their
-//! own, so this takes no memory, and few branches that depend on the bytes.
+//! Computes, writes and reads Huffman code lengths. This runs every few thousand bytes, so it
+//! avoids allocation and data-dependent branches.
 //!
-//! Sources: D. A. Huffman, "A Method for the Construction of Minimum-Redundancy Codes", 1952; with two queues: J. van Leeuwen, "On the
-//! construction of Huffman trees", 1976; codes that follow from their lengths: E. S. Schwartz, B. Kallick, "Generating a canonical
-//! prefix encoding", 1964.
+//! Sources: D. A. Huffman, "A Method for the Construction of Minimum-Redundancy Codes", 1952; J.
+//! van Leeuwen, "On the construction of Huffman trees", 1976 (two queues); E. S. Schwartz, B.
+//! Kallick, "Generating a canonical prefix encoding", 1964.
 
 use crate::bytes::{DecodeError, Reader};
 

@@ -1,5 +1,4 @@
-//! Bytes in as few bits as their frequencies allow, a whole number for each: Huffman codes, new ones for every few
-//! thousand bytes.
+//! A Huffman coder that uses new code tables every few thousand bytes.
 
 use super::code_lengths;
 use super::code_lengths::{Widths, BITS, WHOLE};

@@ -1,4 +1,4 @@
-//! Where the marks of a text are: what takes long to look up, and little to keep.
+//! Resolved character offsets of a text's marks, updated incrementally as the text changes.
 
 use super::marks::MarkPriority;
 use super::{TextBody, EMBED};

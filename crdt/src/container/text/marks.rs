@@ -1,6 +1,4 @@
-//! The marks of a text by name: setting them, and what they make of the text.
-//!
-//! Beside which characters the marks of a text end.
+//! Writes marks, indexes them by anchor, and resolves them into formatted segments.
 
 use super::mark_positions::MarkPositions;
 use super::{Expand, Segment, TextBody, EMBED, EMBED_CHAR};

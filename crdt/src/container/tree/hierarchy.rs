@@ -1,6 +1,4 @@
-//! Which node of a tree is where: made out of its cells, and kept right when a few of them change.
-//!
-//! The nodes under one, in order, in one piece that grows at both ends.
+//! The parent-child relation of a tree, derived from its cells and updated incrementally.
 
 use std::cmp::Ordering;
 

@@ -1,13 +1,11 @@
-//! Erasing: deleting for good, in journals too.
+//! Erasure: deletion that also removes content from journals.
 //!
-//! Deleting frees content at once. Erasing says besides which dots are not to be shown any more: that
-//! travels and stays, and names dots only. A copy that learns of it lets go of the names of the
-//! containers, and a [`Journal`](crate::Journal) of what it has recorded.
+//! An erasure is a permanent, replicated record of dots, without content. A replica that merges it
+//! drops the affected containers, and a [`Journal`](crate::Journal) redacts its deltas.
 //!
-//! It can name only what the copy knows: of what was written over or undone, as much as its log of removals has; of what was deleted
-//! in a sequence, what is not reclaimed.
-//!
-//! What was erased before is not named again: of neighbours each would name all before it, for good.
+//! It covers only dots that the author still knows: overwritten values in the removal log, and
+//! uncollected tombstones. Dots that are already erased are skipped, or adjacent erasures would
+//! grow quadratically.
 
 use std::ops::Range;
 
@@ -22,9 +20,11 @@ use crate::sequence::{Content, Sequence, Unit};
 use crate::state::ContainerId;
 
 impl Edit<'_> {
-    /// Erases a container with all in it: deletes it so that no journal shows it any more, here or
-    /// where the change is merged. A path into a list erases the element, a path into a tree the node
-    /// with all under it. What others write in it meanwhile stays. Whether there was anything.
+    /// Deletes a container with its contents and removes them from the journal of every replica
+    /// that merges the change. Returns whether there was anything to erase.
+    ///
+    /// A path into a list erases the element, and a path into a tree erases the subtree. Concurrent
+    /// writes survive.
     ///
     /// ```
     /// use driftwood_crdt::{Doc, Kind, Path, ReplicaId};
@@ -38,7 +38,7 @@ impl Edit<'_> {
     /// ```
     ///
     /// # Errors
-    /// As [`MapEdit::set`].
+    /// See [`MapEdit::set`].
     pub fn erase(&mut self, path: &Path) -> Result<bool, EditError> {
         let Some((PathSegment { key, kind }, above)) = path.segments().split_last() else {
             return Ok(false);
@@ -55,9 +55,9 @@ impl Edit<'_> {
 }
 
 impl Edit<'_> {
-    /// Says of dots that were deleted before that journals are not to show them any more: those that
-    /// [`Journal::dots_at`](crate::Journal::dots_at) found, say. What is alive of them, and what is
-    /// not known here, is left out; whether anything was left.
+    /// Erases dots that are already deleted, such as the result of
+    /// [`Journal::dots_at`](crate::Journal::dots_at). Live and unknown dots are ignored. Returns
+    /// whether any dot was erased.
     pub fn erase_dots(&mut self, dots: &DotSet) -> bool {
         let version = self.inner.version();
         let mut dead = DotSet::new();
@@ -148,11 +148,11 @@ impl NodeEdit<'_> {
 }
 
 impl MapEdit<'_> {
-    /// Erases a key with all that is there: as [`Edit::erase`], and the values that were written over there go from
-    /// journals too, from those that have its last value also all former ones. Whether there was anything.
+    /// Erases a key like [`Edit::erase`], and returns whether there was anything to erase. A
+    /// journal that holds the key's last value also drops its earlier values.
     ///
     /// # Errors
-    /// As [`Self::set`].
+    /// See [`Self::set`].
     pub fn erase(&mut self, key: &str) -> Result<bool, EditError> {
         let (first, known) = (self.0.change.last(), self.0.known_at([Key::from(key)]));
         self.delete(key)?;
@@ -161,11 +161,10 @@ impl MapEdit<'_> {
 }
 
 impl ListEdit<'_> {
-    /// Erases the elements of a range of indexes with all in them, and what was deleted there before:
-    /// as [`Edit::erase`].
+    /// Erases a range of elements like [`Edit::erase`], including earlier deletions in the range.
     ///
     /// # Errors
-    /// As [`Self::delete`].
+    /// See [`Self::delete`].
     pub fn erase(&mut self, range: Range<usize>) -> Result<(), EditError> {
         if range.start > range.end || range.end > self.len() {
             // It says what is wrong.
@@ -208,19 +207,19 @@ impl ListEdit<'_> {
 }
 
 impl TextEdit<'_> {
-    /// Erases a range, in Unicode scalar values, and what was deleted there before and is not reclaimed: as
-    /// [`Edit::erase`].
+    /// Erases a range of Unicode scalar values like [`Edit::erase`], including earlier deletions in
+    /// the range whose tombstones remain.
     ///
     /// # Errors
-    /// As [`Self::delete`].
+    /// See [`Self::delete`].
     pub fn erase(&mut self, range: Range<usize>) -> Result<(), EditError> {
         self.erase_in(Unit::Chars, range)
     }
 
-    /// Erases a range, in UTF-16 code units: as [`Self::erase`].
+    /// Like [`Self::erase`], with offsets in UTF-16 code units.
     ///
     /// # Errors
-    /// As [`Self::delete_utf16`].
+    /// See [`Self::delete_utf16`].
     pub fn erase_utf16(&mut self, range: Range<usize>) -> Result<(), EditError> {
         self.erase_in(Unit::Utf16, range)
     }
@@ -240,10 +239,10 @@ impl TextEdit<'_> {
 }
 
 impl SetEdit<'_> {
-    /// Erases a value; whether it was there. As [`Edit::erase`].
+    /// Erases a value like [`Edit::erase`], and returns whether it was present.
     ///
     /// # Errors
-    /// As [`MapEdit::set`].
+    /// See [`MapEdit::set`].
     pub fn erase(&mut self, value: &Value) -> Result<bool, EditError> {
         let first = self.0.change.last();
         self.delete(value)?;
@@ -252,11 +251,10 @@ impl SetEdit<'_> {
 }
 
 impl TreeEdit<'_> {
-    /// Erases a node with its data and all that is seen under it; whether there was anything. As
-    /// [`Edit::erase`].
+    /// Erases a subtree like [`Edit::erase`], and returns whether there was anything to erase.
     ///
     /// # Errors
-    /// As [`MapEdit::set`].
+    /// See [`MapEdit::set`].
     pub fn erase(&mut self, node: Dot) -> Result<bool, EditError> {
         let first = self.0.change.last();
         let tree = tree::tree(&self.0);

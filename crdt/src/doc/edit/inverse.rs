@@ -1,16 +1,10 @@
-//! Taking writes back.
+//! Applies the inverse of a recorded write, for undo and redo.
 //!
-//! Every write makes dots and removes some. It is taken back by a new write that removes those of its
-//! dots that are still alive, and brings back, under new dots, what it removed. That is a write like
-//! any other: to take it back is to redo the first. What somebody else has written since is no part of
-//! it and stays.
+//! The inverse removes the write's surviving dots and reinserts the removed content under new dots.
+//! It is an ordinary write, so inverting it again is a redo. Writes by other replicas are
+//! unaffected.
 //!
-//! Bringing back what was removed from a container, kind by kind.
-//!
-//! Taking back an addition to a counter, or the deletion of one.
-//!
-//! A replica has one tally in a counter, in which all that it added is summed up. So an addition is
-//! taken back from whatever that tally has become, and what was deleted comes on top of it.
+//! A counter holds one running tally per replica, so its inverse adjusts the current tally.
 
 use super::{Edit, NodeEdit};
 use crate::causal::Change;

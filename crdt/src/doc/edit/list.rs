@@ -1,4 +1,4 @@
-//! Changing a list.
+//! Editing lists.
 
 use std::ops::Range;
 
@@ -8,68 +8,68 @@ use super::NodeEdit;
 use crate::container::{Body, Cell, ChangeKind, Element, ListBody, ListPatch};
 use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Value};
 
-/// A list that is being edited.
+/// An editor for a list.
 #[derive(Debug)]
 pub struct ListEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl ListEdit<'_> {
-    /// Inserts a value before an index.
+    /// Inserts a value at `index`.
     ///
     /// # Errors
-    /// Past the end; as [`MapEdit::set`].
+    /// If `index` is out of bounds. See also [`MapEdit::set`].
     pub fn insert(&mut self, index: usize, value: impl Into<Value>) -> Result<(), EditError> {
         let value = value.into();
         value.check()?;
         self.insert_cell(index, Cell::Value(value)).map(drop)
     }
 
-    /// Inserts a value at the end.
+    /// Appends a value.
     ///
     /// # Errors
-    /// As [`MapEdit::set`].
+    /// See [`MapEdit::set`].
     pub fn push(&mut self, value: impl Into<Value>) -> Result<(), EditError> {
         self.insert(self.len(), value)
     }
 
-    /// Inserts an empty container before an index and gives its element's name.
+    /// Inserts an empty container at `index` and returns the element's ID.
     ///
     /// # Errors
-    /// As [`Self::insert`].
+    /// See [`Self::insert`].
     pub fn insert_child(&mut self, index: usize, kind: Kind) -> Result<Dot, EditError> {
         self.insert_cell(index, Cell::Child(kind))
     }
 
-    /// Inserts a map before an index, to be filled.
+    /// Inserts an empty map at `index` and returns its editor.
     ///
     /// # Errors
-    /// As [`Self::insert`].
+    /// See [`Self::insert`].
     pub fn insert_map(&mut self, index: usize) -> Result<MapEdit<'_>, EditError> {
         let dot = self.insert_child(index, Kind::Map)?;
         Ok(MapEdit(self.0.child(dot.into(), Kind::Map)))
     }
 
-    /// Inserts a text before an index, to be filled.
+    /// Inserts an empty text at `index` and returns its editor.
     ///
     /// # Errors
-    /// As [`Self::insert`].
+    /// See [`Self::insert`].
     pub fn insert_text(&mut self, index: usize) -> Result<TextEdit<'_>, EditError> {
         let dot = self.insert_child(index, Kind::Text)?;
         Ok(TextEdit(self.0.child(dot.into(), Kind::Text)))
     }
 
-    /// Inserts a list before an index, to be filled.
+    /// Inserts an empty list at `index` and returns its editor.
     ///
     /// # Errors
-    /// As [`Self::insert`].
+    /// See [`Self::insert`].
     pub fn insert_list(&mut self, index: usize) -> Result<ListEdit<'_>, EditError> {
         let dot = self.insert_child(index, Kind::List)?;
         Ok(ListEdit(self.0.child(dot.into(), Kind::List)))
     }
 
-    /// Deletes the elements of a range of indexes, with all that is seen in them.
+    /// Deletes a range of elements with their contents.
     ///
     /// # Errors
-    /// Past the end, and where the range ends before it starts; as [`MapEdit::set`].
+    /// If the range is reversed or out of bounds. See also [`MapEdit::set`].
     pub fn delete(&mut self, range: Range<usize>) -> Result<(), EditError> {
         if range.start > range.end {
             return Err(EditError::BadRange {
@@ -99,11 +99,11 @@ impl ListEdit<'_> {
         })
     }
 
-    /// Moves the element at `from` so that it is at index `to` afterwards. Of concurrent moves of
-    /// one element the last one counts; what is edited inside of it meanwhile stays.
+    /// Moves the element at `from` so that its index becomes `to`. Among concurrent moves the
+    /// latest wins. Concurrent edits inside the element are preserved.
     ///
     /// # Errors
-    /// Past the end; as [`MapEdit::set`].
+    /// If an index is out of bounds. See also [`MapEdit::set`].
     pub fn move_to(&mut self, from: usize, to: usize) -> Result<(), EditError> {
         let len = self.len();
         if from.max(to) >= len {
@@ -125,7 +125,7 @@ impl ListEdit<'_> {
         })
     }
 
-    /// How many elements there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         list(&self.0).len()
     }
@@ -135,15 +135,15 @@ impl ListEdit<'_> {
         list(&self.0).get(index).map(|(dot, _)| dot)
     }
 
-    /// Whether there are none.
+    /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The container of this kind in the element at an index.
+    /// Returns the container at `index`.
     ///
     /// # Errors
-    /// Past the end; [`EditError::WrongKind`] when something else is there.
+    /// If `index` is out of bounds, or [`EditError::WrongKind`] if the element is not of this kind.
     pub fn child(&mut self, index: usize, kind: Kind) -> Result<NodeEdit<'_>, EditError> {
         match list(&self.0).get(index) {
             Some((dot, Element::Child(found))) if found == kind => {
@@ -160,18 +160,18 @@ impl ListEdit<'_> {
         }
     }
 
-    /// The map in the element at an index.
+    /// Returns the map at `index`.
     ///
     /// # Errors
-    /// As [`Self::child`].
+    /// See [`Self::child`].
     pub fn map(&mut self, index: usize) -> Result<MapEdit<'_>, EditError> {
         Ok(MapEdit(self.child(index, Kind::Map)?))
     }
 
-    /// The text in the element at an index.
+    /// Returns the text at `index`.
     ///
     /// # Errors
-    /// As [`Self::child`].
+    /// See [`Self::child`].
     pub fn text(&mut self, index: usize) -> Result<TextEdit<'_>, EditError> {
         Ok(TextEdit(self.child(index, Kind::Text)?))
     }

@@ -1,13 +1,7 @@
-//! Making a document what an older state of it was, by as little as it takes.
+//! Reverts a document to an earlier state by writing only the differences.
 //!
-//! What is alive in both states stays untouched: it is told by its dots. What came since then is
-//! deleted; what went is written again, under new dots, at its place. Elements and nodes keep their names.
-//!
-//! Bringing back the characters and the marks of a text.
-//!
-//! Bringing back the elements of a list and their order.
-//!
-//! Bringing back the nodes of a tree, where they were.
+//! Dots that are live in both states are untouched. Newer content is deleted, and deleted content
+//! is reinserted under new dots. List elements and tree nodes keep their IDs.
 
 use super::list::ListEdit;
 use super::text::{text, TextEdit};
@@ -28,14 +22,15 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 
 impl Doc {
-    /// Makes the content equal to that of an older state of this document, from a
-    /// [`Journal`](crate::Journal) or a copy, as one new change; gives the delta to send. Elements of
-    /// lists and nodes of trees that had been deleted come back under the names that they had. Costs a walk over
-    /// both; only what differs takes dots.
+    /// Reverts the content to an earlier state of this document, such as one from a
+    /// [`Journal`](crate::Journal), and returns the delta of that edit.
+    ///
+    /// Deleted list elements and tree nodes return under their original IDs. The call traverses
+    /// both documents but writes only the differences.
     ///
     /// # Errors
-    /// [`EditError::Limit`] where a counter's sum would go too far. What was brought back before that
-    /// stays, and its delta comes with the next commit.
+    /// [`EditError::Limit`] if a counter would exceed its limit. Writes made before the error
+    /// remain and become part of the next commit.
     pub fn revert_to(&mut self, old: &Doc, now_ms: u64) -> Result<Delta, EditError> {
         let mut edit = self.edit(now_ms);
         edit.restore(old)?;
@@ -44,10 +39,10 @@ impl Doc {
 }
 
 impl Edit<'_> {
-    /// As [`Doc::revert_to`], as a part of an edit.
+    /// Like [`Doc::revert_to`], as part of this edit.
     ///
     /// # Errors
-    /// As [`Doc::revert_to`].
+    /// See [`Doc::revert_to`].
     pub fn restore(&mut self, old: &Doc) -> Result<(), EditError> {
         let then = PastContainer {
             state: old.inner.store(),

@@ -1,4 +1,5 @@
-//! Changing a text.
+//! Editing texts. `replace_fast` handles unformatted text when no events or undo data are needed,
+//! and `replace_general` handles everything else.
 
 use std::ops::Range;
 
@@ -9,7 +10,7 @@ use crate::model::{DotSet, EditError, Marks, Value};
 use crate::sequence::{Extent, Unit};
 use crate::state::{check_key, LastTextEdit};
 
-/// A text that is being edited.
+/// An editor for a text.
 #[derive(Debug)]
 pub struct TextEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
@@ -17,23 +18,23 @@ impl TextEdit<'_> {
     /// Inserts text at an offset in Unicode scalar values.
     ///
     /// # Errors
-    /// Past the end; as [`MapEdit::set`](crate::MapEdit::set).
+    /// If the offset is out of bounds. See also [`MapEdit::set`](crate::MapEdit::set).
     pub fn insert(&mut self, offset: usize, text: &str) -> Result<(), EditError> {
         self.replace_in(Unit::Chars, offset..offset, text)
     }
 
-    /// Deletes a range, in Unicode scalar values.
+    /// Deletes a range of Unicode scalar values.
     ///
     /// # Errors
-    /// Past the end, and where the range ends before it starts; as [`MapEdit::set`](crate::MapEdit::set).
+    /// If the range is reversed or out of bounds. See also [`MapEdit::set`](crate::MapEdit::set).
     pub fn delete(&mut self, range: Range<usize>) -> Result<(), EditError> {
         self.replace_in(Unit::Chars, range, "")
     }
 
-    /// Deletes a range, in Unicode scalar values, and inserts text there.
+    /// Replaces a range of Unicode scalar values with `text`.
     ///
     /// # Errors
-    /// As [`Self::delete`].
+    /// See [`Self::delete`].
     pub fn replace(&mut self, range: Range<usize>, text: &str) -> Result<(), EditError> {
         self.replace_in(Unit::Chars, range, text)
     }
@@ -41,35 +42,34 @@ impl TextEdit<'_> {
     /// Inserts text at an offset in UTF-16 code units.
     ///
     /// # Errors
-    /// Past the end and inside of a character; as [`MapEdit::set`](crate::MapEdit::set).
+    /// If the offset splits a surrogate pair. See also [`Self::insert`].
     pub fn insert_utf16(&mut self, offset: usize, text: &str) -> Result<(), EditError> {
         self.replace_in(Unit::Utf16, offset..offset, text)
     }
 
-    /// Deletes a range, in UTF-16 code units.
+    /// Deletes a range of UTF-16 code units.
     ///
     /// # Errors
-    /// As [`Self::delete`] and [`Self::insert_utf16`].
+    /// If the range splits a surrogate pair. See also [`Self::delete`].
     pub fn delete_utf16(&mut self, range: Range<usize>) -> Result<(), EditError> {
         self.replace_in(Unit::Utf16, range, "")
     }
 
-    /// Deletes a range, in UTF-16 code units, and inserts text there.
+    /// Replaces a range of UTF-16 code units with `text`.
     ///
     /// # Errors
-    /// As [`Self::delete_utf16`].
+    /// See [`Self::delete_utf16`].
     #[inline(always)]
     pub fn replace_utf16(&mut self, range: Range<usize>, text: &str) -> Result<(), EditError> {
         self.replace_in(Unit::Utf16, range, text)
     }
 
-    /// Marks a range: `value` is what the mark says, [`Value::Null`] takes it away. Gives nothing
-    /// to send where nothing would change by it. `expand` says at which ends the mark takes in what
-    /// is typed there later; [`Expand::usual`] gives what is usual for a name.
+    /// Sets the mark `name` to `value` on a range. [`Value::Null`] removes the mark. A call that
+    /// would change nothing writes nothing. [`Expand::usual`] provides a default for `expand`.
     ///
     /// # Errors
-    /// As [`Self::delete`]; [`EditError::BadMark`] for an empty name, [`EditError::Limit`] for a name
-    /// or value that is too large.
+    /// [`EditError::BadMark`] if the name is empty, or [`EditError::Limit`] if the name or value is
+    /// too large. See also [`Self::delete`].
     pub fn mark(
         &mut self,
         unit: Unit,
@@ -123,18 +123,18 @@ impl TextEdit<'_> {
         Ok(marks)
     }
 
-    /// Takes a mark away from a range.
+    /// Removes a mark from a range.
     ///
     /// # Errors
-    /// As [`Self::mark`].
+    /// See [`Self::mark`].
     pub fn unmark(&mut self, unit: Unit, range: Range<usize>, name: &str) -> Result<(), EditError> {
         self.mark(unit, range, name, Value::Null, Expand::usual(name))
     }
 
-    /// Inserts an embed, an image say: one character that holds a value.
+    /// Inserts an embed: a single character that holds a value, such as an image.
     ///
     /// # Errors
-    /// As [`Self::insert`] and [`Self::mark`].
+    /// See [`Self::insert`] and [`Self::mark`].
     pub fn embed(
         &mut self,
         unit: Unit,
@@ -223,7 +223,7 @@ impl TextEdit<'_> {
         text(&self.0)
     }
 
-    /// How long the text is, in both units.
+    /// Returns the visible length in both units.
     pub fn extent(&self) -> Extent {
         text(&self.0).extent()
     }

@@ -1,20 +1,20 @@
-//! Changing a tree.
+//! Editing trees.
 
 use super::unordered::MapEdit;
 use super::NodeEdit;
 use crate::container::{Body, ChangeKind, Touched, TreeBody};
 use crate::model::{Dot, DotSet, EditError, Kind};
 
-/// A tree that is being edited.
+/// An editor for a tree.
 #[derive(Debug)]
 pub struct TreeEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl TreeEdit<'_> {
-    /// Makes a node: the child at `index` of the node `under`, or at the top. Gives its name.
+    /// Creates a node as child `index` of `under`, or at the top level for `None`. Returns its ID.
     ///
     /// # Errors
-    /// [`EditError::Deleted`] when `under` is not there, [`EditError::OutOfBounds`] past the end of
-    /// its children; as [`MapEdit::set`].
+    /// [`EditError::Deleted`] if `under` does not exist, or [`EditError::OutOfBounds`] if `index`
+    /// is too large. See also [`MapEdit::set`].
     pub fn create(&mut self, under: Option<Dot>, index: usize) -> Result<Dot, EditError> {
         self.create_as(None, under, index)
     }
@@ -32,11 +32,11 @@ impl TreeEdit<'_> {
         })
     }
 
-    /// Moves a node with all under it, so that it is the child at `index` of `under` afterwards. Of
-    /// concurrent moves the last one counts; one that would close a cycle with others does not.
+    /// Moves a subtree so that it becomes child `index` of `under`. Among concurrent moves the
+    /// latest wins, and a move that would close a cycle is ignored.
     ///
     /// # Errors
-    /// [`EditError::Cycle`] when `under` is the node or under it; as [`Self::create`].
+    /// [`EditError::Cycle`] if `under` is inside the subtree. See also [`Self::create`].
     pub fn move_to(
         &mut self,
         node: Dot,
@@ -53,10 +53,10 @@ impl TreeEdit<'_> {
         })
     }
 
-    /// Deletes a node with its data and all that is seen under it; whether it was there.
+    /// Deletes a node with its data and descendants, and returns whether it existed.
     ///
     /// # Errors
-    /// As [`MapEdit::set`].
+    /// See [`MapEdit::set`].
     pub fn delete(&mut self, node: Dot) -> Result<bool, EditError> {
         self.0.check_writable()?;
         let shape = tree(&self.0).shape();
@@ -79,7 +79,7 @@ impl TreeEdit<'_> {
         })
     }
 
-    /// The data of a node.
+    /// Returns the data map of a node.
     pub fn data(&mut self, node: Dot) -> MapEdit<'_> {
         MapEdit(self.0.child(node.into(), Kind::Map))
     }

@@ -1,6 +1,4 @@
-//! Changing a map.
-//!
-//! Changing a set or a counter.
+//! Editing maps, sets and counters.
 
 use super::list::ListEdit;
 use super::text::TextEdit;
@@ -11,16 +9,16 @@ use crate::model::{DotRun, DotSet, EditError, Kind, Value};
 use crate::state::{check_key, RemovedContent};
 use crate::types::Tally;
 
-/// A map that is being edited.
+/// An editor for a map.
 #[derive(Debug)]
 pub struct MapEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl MapEdit<'_> {
-    /// Writes a value in place of all that is seen at this key, containers included.
+    /// Sets `key` to `value`, replacing any values and containers at that key.
     ///
     /// # Errors
-    /// [`EditError::Limit`] for a key or value that is too large, [`EditError::Deleted`] when this
-    /// map is gone. Nothing was changed; so it is with every edit below.
+    /// [`EditError::Limit`] if the write exceeds a limit, or [`EditError::Deleted`] if the
+    /// container is inside a deleted element. A failed write changes nothing.
     pub fn set(&mut self, key: &str, value: impl Into<Value>) -> Result<(), EditError> {
         let value = value.into();
         value.check()?;
@@ -46,10 +44,10 @@ impl MapEdit<'_> {
         Ok(())
     }
 
-    /// Removes a key with all that is seen there; whether there was anything.
+    /// Deletes a key with its contents, and returns whether it existed.
     ///
     /// # Errors
-    /// As [`Self::set`].
+    /// See [`Self::set`].
     pub fn delete(&mut self, key: &str) -> Result<bool, EditError> {
         self.0.check_writable()?;
         if self.0.state.containers.visible_at(self.0.at, key).is_none() {
@@ -70,47 +68,47 @@ impl MapEdit<'_> {
         Ok(true)
     }
 
-    /// The container of any kind at a key. It is there once it is written to.
+    /// Returns the container at `key`. The first write to the container creates it.
     pub fn child(&mut self, key: &str, kind: Kind) -> NodeEdit<'_> {
         self.0.child(key.into(), kind)
     }
 
-    /// Makes sure that a container is at a key, even if it stays empty.
+    /// Creates an empty container at `key` unless it exists.
     ///
     /// # Errors
-    /// As [`Self::set`].
+    /// See [`Self::set`].
     pub fn create(&mut self, key: &str, kind: Kind) -> Result<(), EditError> {
         self.0
             .child(key.into(), kind)
             .write(|_, _| Ok(((), ChangeKind::none(kind))))
     }
 
-    /// The map at a key.
+    /// Returns the map at `key`.
     pub fn map(&mut self, key: &str) -> MapEdit<'_> {
         MapEdit(self.child(key, Kind::Map))
     }
 
-    /// The list at a key.
+    /// Returns the list at `key`.
     pub fn list(&mut self, key: &str) -> ListEdit<'_> {
         ListEdit(self.child(key, Kind::List))
     }
 
-    /// The text at a key.
+    /// Returns the text at `key`.
     pub fn text(&mut self, key: &str) -> TextEdit<'_> {
         TextEdit(self.child(key, Kind::Text))
     }
 
-    /// The set at a key.
+    /// Returns the set at `key`.
     pub fn set_at(&mut self, key: &str) -> SetEdit<'_> {
         SetEdit(self.child(key, Kind::Set))
     }
 
-    /// The tree at a key.
+    /// Returns the tree at `key`.
     pub fn tree(&mut self, key: &str) -> TreeEdit<'_> {
         TreeEdit(self.child(key, Kind::Tree))
     }
 
-    /// The counter at a key.
+    /// Returns the counter at `key`.
     pub fn counter(&mut self, key: &str) -> CounterEdit<'_> {
         CounterEdit(self.child(key, Kind::Counter))
     }
@@ -131,15 +129,15 @@ fn map(body: &mut Body) -> &mut MapBody {
     }
 }
 
-/// A set that is being edited.
+/// An editor for a set.
 #[derive(Debug)]
 pub struct SetEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl SetEdit<'_> {
-    /// Adds a value, or adds it again.
+    /// Adds a value. It survives a concurrent removal, even if it was already present.
     ///
     /// # Errors
-    /// As [`MapEdit::set`](MapEdit::set).
+    /// See [`MapEdit::set`].
     pub fn add(&mut self, value: impl Into<Value>) -> Result<(), EditError> {
         let value = value.into();
         value.check()?;
@@ -154,10 +152,10 @@ impl SetEdit<'_> {
         })
     }
 
-    /// Removes a value; whether it was there.
+    /// Removes a value and returns whether it was present.
     ///
     /// # Errors
-    /// As [`MapEdit::set`](MapEdit::set).
+    /// See [`MapEdit::set`].
     pub fn delete(&mut self, value: &Value) -> Result<bool, EditError> {
         let Body::Set(set) = &self.0.state.get(self.0.at).body else {
             return Ok(false);
@@ -185,7 +183,7 @@ fn dots_of(body: &Body, value: &Value) -> DotSet {
     }
 }
 
-/// A counter that is being edited.
+/// An editor for a counter.
 #[derive(Debug)]
 pub struct CounterEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
@@ -204,8 +202,8 @@ impl CounterEdit<'_> {
     /// Adds a number, which may be negative.
     ///
     /// # Errors
-    /// [`EditError::Limit`] when this replica's sum would pass
-    /// [`COUNTER_MAX`](crate::limits::COUNTER_MAX); as [`MapEdit::set`](MapEdit::set).
+    /// [`EditError::Limit`] if this replica's total would exceed
+    /// [`COUNTER_MAX`](crate::limits::COUNTER_MAX). See also [`MapEdit::set`].
     pub fn add(&mut self, by: i64) -> Result<(), EditError> {
         let replica = self.0.change.replica();
         let own = |body: &Body| match body {

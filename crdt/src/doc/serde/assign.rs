@@ -1,6 +1,4 @@
-//! Making a container equal to a Rust value, by as little as it takes.
-//!
-//! What two sequences have in common.
+//! Diffs a Rust value against a container and writes the differences.
 
 use serde::ser::Error;
 use serde::Serialize;
@@ -17,20 +15,21 @@ use crate::model::{EditError, Kind, Value};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 impl NodeEdit<'_> {
-    /// Makes the container equal to a Rust value and writes only what differs; see
-    /// [`serde`](crate::serde). `None` empties it.
+    /// Makes the container equal to a Rust value, writing only the differences. `None` empties it.
+    /// The call traverses the container. See [`serde`](crate::serde).
     ///
-    /// In a list, elements that are equal stay (beyond some hundred changes: those at its start and
-    /// end). Between them, elements are paired in their order, and changed in place where both are
-    /// containers of a kind. Nothing is moved: what others write meanwhile in an element that comes to stand elsewhere does not
-    /// go along, so reorder with [`ListEdit::move_to`]. In a text, words that are equal stay in the same way, with their
-    /// marks. Costs a walk over the container.
+    /// Equal list elements are kept; beyond a few hundred differences, only the common prefix and
+    /// suffix are. The remaining elements are paired in order, and updated in place if they are
+    /// containers of the same kind. Texts are diffed by word, and equal words keep their marks.
+    ///
+    /// Elements are never moved, so concurrent edits do not follow a reordered element. Reorder
+    /// with [`ListEdit::move_to`].
     ///
     /// # Errors
-    /// [`AssignError::Unsupported`] for a value that a container of this kind cannot hold,
-    /// [`AssignError::Refused`] when it is beyond a limit or the container is gone. Nothing was
-    /// changed then, unless it was a counter's sum or a set's value that went too far, or a list that is not what
-    /// the tree in its place reads as.
+    /// [`AssignError::Unsupported`] if the container cannot hold the value, or
+    /// [`AssignError::Refused`] if a limit is exceeded or the container was deleted. Earlier writes
+    /// remain only if the cause is a counter total, a set value, or a list that differs from the
+    /// tree at its position.
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         let mut shape = Shape::of(value)?;
         if shape == Shape::Absent {
@@ -52,7 +51,7 @@ impl NodeEdit<'_> {
 }
 
 impl MapEdit<'_> {
-    /// Makes the map equal to a Rust value, a struct or a map, and writes only what differs.
+    /// Makes the map equal to a struct or map, writing only the differences.
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ReplicaId};
@@ -67,17 +66,17 @@ impl MapEdit<'_> {
     /// ```
     ///
     /// # Errors
-    /// As [`NodeEdit::assign`].
+    /// See [`NodeEdit::assign`].
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         self.0.assign(value)
     }
 }
 
 impl ListEdit<'_> {
-    /// Makes the list equal to a Rust value, a sequence, and writes only what differs.
+    /// Makes the list equal to a sequence, writing only the differences.
     ///
     /// # Errors
-    /// As [`NodeEdit::assign`].
+    /// See [`NodeEdit::assign`].
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         self.0.assign(value)
     }

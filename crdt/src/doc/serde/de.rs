@@ -1,6 +1,4 @@
-//! The deserializer over a document.
-//!
-//! Reading containers as Rust types.
+//! Deserializes containers into Rust types.
 
 use serde::de::value::SeqDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, MapAccess};
@@ -406,12 +404,11 @@ impl<'de> VariantAccess<'de> for Variant<'de> {
 }
 
 impl<'a> NodeRef<'a> {
-    /// Reads the container and all in it as a Rust type; see [`serde`](crate::serde).
-    ///
-    /// An empty or missing container is `None` for an `Option`.
+    /// Deserializes the container; see [`serde`](crate::serde). An `Option` reads an empty or
+    /// missing container as `None`.
     ///
     /// # Errors
-    /// When something in it is not what the type expects; the error says where.
+    /// If the content does not match the type. The error includes the path.
     pub fn read<T: Deserialize<'a>>(&self) -> Result<T, ReadError> {
         match self.kind() {
             Some(kind) => self.read_as(kind),
@@ -437,7 +434,7 @@ impl<'a> NodeRef<'a> {
 }
 
 impl<'a> MapRef<'a> {
-    /// Reads the map and all in it as a Rust type: a struct or a map; see [`serde`](crate::serde).
+    /// Deserializes the map into a struct or map; see [`serde`](crate::serde).
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ReplicaId};
@@ -450,17 +447,17 @@ impl<'a> MapRef<'a> {
     /// ```
     ///
     /// # Errors
-    /// As [`NodeRef::read`].
+    /// See [`NodeRef::read`].
     pub fn read<T: Deserialize<'a>>(&self) -> Result<T, ReadError> {
         self.0.read_as(Kind::Map)
     }
 }
 
 impl<'a> ListRef<'a> {
-    /// Reads the list and all in it as a Rust type: a sequence; see [`serde`](crate::serde).
+    /// Deserializes the list into a sequence; see [`serde`](crate::serde).
     ///
     /// # Errors
-    /// As [`NodeRef::read`].
+    /// See [`NodeRef::read`].
     pub fn read<T: Deserialize<'a>>(&self) -> Result<T, ReadError> {
         self.0.read_as(Kind::List)
     }

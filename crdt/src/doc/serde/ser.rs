@@ -1,6 +1,4 @@
-//! [`Shape`]: a Rust value as the containers and plain values that it becomes.
-//!
-//! The serializer that makes a [`Shape`].
+//! Serializes a Rust value to a [`Shape`]: the containers and plain values that represent it.
 
 use serde::ser;
 use serde::ser::{Error, Serialize, Serializer};

@@ -1,4 +1,4 @@
-//! [`Value`] and the names of changes in other formats.
+//! Serde implementations for plain values and IDs.
 
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde::{de, Deserialize, Deserializer, Serialize, Serializer};

@@ -1,9 +1,8 @@
-//! Where something was found last: the next edit is mostly near.
+//! Caches that make edits near the previous edit cheap.
 //!
-//! Where elements were typed last, at two places: the next one mostly follows.
-//!
-//! What the nodes do not know yet. Most edits are in the leaf of the last one: only that leaf and the whole are told of them, and
-//! the nodes above it catch up when another leaf is found. Who reads meanwhile makes up for the difference.
+//! - [`Finger`] remembers the last lookup.
+//! - [`InsertCursors`] remember the last two insertion points.
+//! - [`PendingLength`] defers updating a leaf's ancestors until the finger moves to another leaf.
 
 use super::{Leaf, SpanPos, SpanTree, CONTENT_MAX};
 use crate::model::{Dot, DotRun, LocalId, Minute};

@@ -1,4 +1,4 @@
-//! Elements of a leaf deleted, in one pass over their spans.
+//! Turns a range of one leaf into tombstones in a single pass.
 
 use std::ops::Range;
 

@@ -1,8 +1,4 @@
-//! Spans put in, made longer and replaced.
-//!
-//! How the tree grows: leaves and nodes are cut in two, and what is much comes into leaves of its own.
-//!
-//! An index that is filled from its start to its end.
+//! Inserts spans, splits full nodes, and builds a span tree from sorted input.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The keys of a map with their registers, found by key and by dot.
+//! Storage for a map's registers, indexed by key and by dot.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;

@@ -1,6 +1,4 @@
-//! Ordered maps, sets and a sort that take little code for each type they are used with.
-//!
-//! A set is a map to nothing.
+//! Replacements for `BTreeMap` and `BTreeSet` that are optimized for code size.
 
 pub(super) mod sort;
 #[cfg(test)]
@@ -14,8 +12,8 @@ use std::ops::{Bound, Index, RangeBounds};
 /// Entries of a chunk at most: as many as are soon moved, and few in debug builds, so that small tests split them.
 const CHUNK: usize = if cfg!(debug_assertions) { 6 } else { 128 };
 
-/// A sorted list of entries in chunks, of which none is empty. Finding is O(log n); inserting and removing move a chunk
-/// at most, and once in a chunk's worth the list of chunks.
+/// An ordered map stored in non-empty chunks. Lookup is O(log n). An update shifts one chunk, and
+/// occasionally the chunk list.
 #[derive(Clone)]
 pub struct Map<K, V> {
     chunks: Vec<Vec<(K, V)>>,
@@ -48,7 +46,7 @@ fn count(len: usize, before: &mut dyn FnMut(usize) -> bool) -> usize {
 }
 
 impl<K, V> Map<K, V> {
-    /// An empty map.
+    /// Creates an empty map.
     pub const fn new() -> Self {
         Self {
             chunks: Vec::new(),
@@ -56,12 +54,12 @@ impl<K, V> Map<K, V> {
         }
     }
 
-    /// How many entries there are.
+    /// Returns the number of keys.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is no entry.
+    /// Returns `true` if it is empty.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -71,7 +69,7 @@ impl<K, V> Map<K, V> {
         *self = Self::new();
     }
 
-    /// The entries in order.
+    /// Returns the entries in key order.
     pub fn iter(&self) -> Iter<'_, K, V> {
         Iter {
             chunks: &self.chunks,
@@ -80,54 +78,54 @@ impl<K, V> Map<K, V> {
         }
     }
 
-    /// The entries in order, whose values may be changed.
+    /// Iterates over the entries with mutable values.
     pub fn iter_mut(&mut self) -> IterMut<'_, K, V> {
         IterMut(self.chunks.iter_mut().flatten())
     }
 
-    /// The keys in order.
+    /// Returns the keys in sorted order.
     pub fn keys(&self) -> Keys<'_, K, V> {
         Keys(self.iter())
     }
 
-    /// The values in the order of their keys.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> Values<'_, K, V> {
         Values(self.iter())
     }
 
-    /// The values, to be changed.
+    /// Iterates mutably over the values.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.chunks.iter_mut().flatten().map(|(_, value)| value)
     }
 
-    /// The values alone.
+    /// Consumes the map and yields its values.
     pub fn into_values(self) -> impl Iterator<Item = V> {
         self.into_iter().map(|(_, value)| value)
     }
 
-    /// The first entry.
+    /// Returns the smallest entry.
     pub fn first_key_value(&self) -> Option<(&K, &V)> {
         self.iter().next()
     }
 
-    /// The last entry.
+    /// Returns the greatest entry.
     pub fn last_key_value(&self) -> Option<(&K, &V)> {
         self.iter().next_back()
     }
 
-    /// Takes the first entry.
+    /// Removes and returns the smallest entry.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         (self.len > 0).then(|| self.take(EntryPos { chunk: 0, index: 0 }))
     }
 
-    /// Takes the last entry.
+    /// Removes and returns the greatest entry.
     pub fn pop_last(&mut self) -> Option<(K, V)> {
         let chunk = self.chunks.len().checked_sub(1)?;
         let index = self.chunks[chunk].len() - 1;
         Some(self.take(EntryPos { chunk, index }))
     }
 
-    /// Keeps what `keep` wants to.
+    /// Keeps the entries for which `keep` returns `true`.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         for chunk in &mut self.chunks {
             chunk.retain_mut(|(key, value)| keep(key, value));
@@ -230,7 +228,7 @@ impl<K: Ord, V> Map<K, V> {
         place
     }
 
-    /// The value of a key.
+    /// Returns the value of a key. O(log n).
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -239,7 +237,7 @@ impl<K: Ord, V> Map<K, V> {
         Some(&self.chunks[chunk][index].1)
     }
 
-    /// The value of a key, to be changed.
+    /// Returns the value of a key mutably.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -248,7 +246,7 @@ impl<K: Ord, V> Map<K, V> {
         Some(&mut self.chunks[chunk][index].1)
     }
 
-    /// Whether a key is there.
+    /// Returns `true` if the key exists.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -256,7 +254,7 @@ impl<K: Ord, V> Map<K, V> {
         self.find(key).is_ok()
     }
 
-    /// Gives a key a value; the one it had.
+    /// Sets a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.find(&key) {
             Ok(EntryPos { chunk, index }) => {
@@ -270,7 +268,7 @@ impl<K: Ord, V> Map<K, V> {
         }
     }
 
-    /// Removes a key; the value it had.
+    /// Removes a key and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -279,12 +277,12 @@ impl<K: Ord, V> Map<K, V> {
         Some(self.take(place).1)
     }
 
-    /// The place for a key's value.
+    /// Returns the entry of a key for in-place updates.
     pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
         Entry { map: self, key }
     }
 
-    /// The entries whose keys are in a range.
+    /// Iterates over a range of keys.
     pub fn range<Q: Ord + ?Sized, R: RangeBounds<Q>>(&self, range: R) -> Iter<'_, K, V>
     where
         K: Borrow<Q>,
@@ -307,7 +305,7 @@ impl<K: Ord, V> Map<K, V> {
         }
     }
 
-    /// Takes what is at or after a key.
+    /// Removes and returns the entries at or after a key.
     #[must_use]
     pub fn split_off<Q: Ord + ?Sized>(&mut self, key: &Q) -> Self
     where
@@ -328,7 +326,7 @@ impl<K: Ord, V> Map<K, V> {
         rest
     }
 
-    /// Moves all entries of another map here.
+    /// Moves all entries of `other` into `self`.
     pub fn append(&mut self, other: &mut Self) {
         self.extend(std::mem::take(other));
     }
@@ -423,7 +421,7 @@ impl<'a, K, V> IntoIterator for &'a mut Map<K, V> {
     }
 }
 
-/// Entries of a [`Map`] whose values may be changed.
+/// A mutable iterator over a [`Map`].
 pub struct IterMut<'a, K, V>(std::iter::Flatten<std::slice::IterMut<'a, Vec<(K, V)>>>);
 
 impl<'a, K, V> Iterator for IterMut<'a, K, V> {
@@ -435,14 +433,14 @@ impl<'a, K, V> Iterator for IterMut<'a, K, V> {
     }
 }
 
-/// The place for a key's value in a [`Map`].
+/// A vacant or occupied entry of a [`Map`].
 pub struct Entry<'a, K, V> {
     map: &'a mut Map<K, V>,
     key: K,
 }
 
 impl<'a, K: Ord, V> Entry<'a, K, V> {
-    /// The value there, or one made and put there.
+    /// Returns the value, inserting the closure's result if the entry is vacant.
     pub fn or_insert_with(self, make: impl FnOnce() -> V) -> &'a mut V {
         let place = match self.map.find(&self.key) {
             Ok(place) => place,
@@ -451,12 +449,12 @@ impl<'a, K: Ord, V> Entry<'a, K, V> {
         &mut self.map.chunks[place.chunk][place.index].1
     }
 
-    /// The value there, or this one put there.
+    /// Returns the value, inserting the given one if the entry is vacant.
     pub fn or_insert(self, value: V) -> &'a mut V {
         self.or_insert_with(|| value)
     }
 
-    /// The value there, or an empty one put there.
+    /// Returns the value, inserting the default if the entry is vacant.
     pub fn or_default(self) -> &'a mut V
     where
         V: Default,
@@ -464,7 +462,7 @@ impl<'a, K: Ord, V> Entry<'a, K, V> {
         self.or_insert_with(V::default)
     }
 
-    /// Changes the value there, if one is.
+    /// Modifies the value if the entry is occupied.
     #[must_use]
     pub fn and_modify(self, change: impl FnOnce(&mut V)) -> Self {
         if let Some(value) = self.map.get_mut(&self.key) {
@@ -474,7 +472,7 @@ impl<'a, K: Ord, V> Entry<'a, K, V> {
     }
 }
 
-/// Entries of a [`Map`], in order from both ends.
+/// An iterator over a [`Map`].
 pub struct Iter<'a, K, V> {
     chunks: &'a [Vec<(K, V)>],
     from: EntryPos,
@@ -522,10 +520,10 @@ impl<K, V> DoubleEndedIterator for Iter<'_, K, V> {
     }
 }
 
-/// Keys of a [`Map`], or what is in a [`Set`].
+/// An iterator over the keys of a [`Map`] or [`Set`].
 pub struct Keys<'a, K, V>(Iter<'a, K, V>);
 
-/// Values of a [`Map`].
+/// An iterator over the values of a [`Map`].
 pub struct Values<'a, K, V>(Iter<'a, K, V>);
 
 macro_rules! half {
@@ -556,64 +554,64 @@ half!(Keys, K, 0);
 
 half!(Values, V, 1);
 
-/// Things in order, each once.
+/// An ordered set.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Set<T>(Map<T, ()>);
 
 impl<T> Set<T> {
-    /// An empty set.
+    /// Creates an empty set.
     pub const fn new() -> Self {
         Self(Map::new())
     }
 
-    /// How many there are.
+    /// Returns the number of elements.
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns `true` if it is empty.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Removes all.
+    /// Removes all elements.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// All, in order.
+    /// Iterates over the elements in order.
     pub fn iter(&self) -> Keys<'_, T, ()> {
         self.0.keys()
     }
 
-    /// The first.
+    /// Returns the smallest entry.
     pub fn first(&self) -> Option<&T> {
         self.iter().next()
     }
 
-    /// The last.
+    /// Returns the greatest entry.
     pub fn last(&self) -> Option<&T> {
         self.iter().next_back()
     }
 
-    /// Takes the first.
+    /// Removes and returns the smallest entry.
     pub fn pop_first(&mut self) -> Option<T> {
         Some(self.0.pop_first()?.0)
     }
 
-    /// Takes the last.
+    /// Removes and returns the greatest entry.
     pub fn pop_last(&mut self) -> Option<T> {
         Some(self.0.pop_last()?.0)
     }
 
-    /// Keeps what `keep` wants to.
+    /// Keeps the entries for which `keep` returns `true`.
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
         self.0.retain(|item, ()| keep(item));
     }
 }
 
 impl<T: Ord> Set<T> {
-    /// Whether it is there.
+    /// Returns `true` if the set contains the value. O(log n).
     pub fn contains<Q: Ord + ?Sized>(&self, item: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -621,12 +619,12 @@ impl<T: Ord> Set<T> {
         self.0.contains_key(item)
     }
 
-    /// Adds it; whether it is new.
+    /// Adds an element and returns whether it is new.
     pub fn insert(&mut self, item: T) -> bool {
         self.0.insert(item, ()).is_none()
     }
 
-    /// Removes it; whether it was there.
+    /// Removes an element and returns whether it was present.
     pub fn remove<Q: Ord + ?Sized>(&mut self, item: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -634,7 +632,7 @@ impl<T: Ord> Set<T> {
         self.0.remove(item).is_some()
     }
 
-    /// Those in a range.
+    /// Iterates over a range of keys.
     pub fn range<Q: Ord + ?Sized, R: RangeBounds<Q>>(&self, range: R) -> Keys<'_, T, ()>
     where
         T: Borrow<Q>,
@@ -642,7 +640,7 @@ impl<T: Ord> Set<T> {
         Keys(self.0.range(range))
     }
 
-    /// Takes those at or after one.
+    /// Removes and returns the entries at or after a key.
     #[must_use]
     pub fn split_off<Q: Ord + ?Sized>(&mut self, item: &Q) -> Self
     where
@@ -651,17 +649,17 @@ impl<T: Ord> Set<T> {
         Self(self.0.split_off(item))
     }
 
-    /// Moves all of another set here.
+    /// Moves all entries of `other` into `self`.
     pub fn append(&mut self, other: &mut Self) {
         self.0.append(&mut other.0);
     }
 
-    /// Those that another set has not.
+    /// Iterates over the elements that are not in `other`.
     pub fn difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a T> {
         self.iter().filter(|item| !other.contains(*item))
     }
 
-    /// Those that another set has as well.
+    /// Iterates over the elements that are in both sets.
     pub fn intersection<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a T> {
         self.iter().filter(|item| other.contains(*item))
     }
@@ -725,7 +723,7 @@ impl<'a, T> IntoIterator for &'a Set<T> {
     }
 }
 
-/// What was in a [`Set`].
+/// An owning iterator over a [`Set`].
 pub struct IntoIter<T>(<Map<T, ()> as IntoIterator>::IntoIter);
 
 impl<T> Iterator for IntoIter<T> {

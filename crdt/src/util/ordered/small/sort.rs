@@ -1,4 +1,4 @@
-//! Sorting by numbers of items, so that the sort itself is there once.
+//! A sort over indexes, so that all element types share one instantiation.
 
 use std::cmp::Ordering;
 use std::mem;

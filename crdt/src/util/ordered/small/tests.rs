@@ -1,4 +1,4 @@
-//! The tests types.
+//! Compares the small collections with those of the standard library.
 
 use std::collections::{BTreeMap, BTreeSet};
 
