@@ -38,14 +38,13 @@ mod validate;
 
 use std::cmp::Ordering;
 
-use crate::causal::DotStore;
-use crate::model::{Dot, DotRun, EditError, Interval, LocalId, Minute, ReplicaId, VersionVector};
+use crate::model::{Dot, DotRun, EditError, LocalId, Minute, ReplicaId};
 use crate::util::{plain, ChunkedVec};
 use btree::{SpanPos, SpanRef, SpanTree};
 pub(crate) use bulk_load::Prebuilt;
 pub use content::{Chars, Content, Extent, Unit};
 pub(crate) use fast_path::{NewRun, Splice};
-use id_index::{IdIndex, LazyIdIndex};
+use id_index::LazyIdIndex;
 pub(crate) use insert::NewContent;
 pub(crate) use packed::PackedRuns;
 pub use payload::RunItems;
@@ -57,6 +56,12 @@ use run_store::RunStore;
 use span::Span;
 pub(crate) use span::Visibility;
 pub(crate) use validate::{KnownElements, ParentGraph};
+#[cfg(any(test, debug_assertions))]
+use {
+    crate::causal::DotStore,
+    crate::model::{Interval, VersionVector},
+    id_index::IdIndex,
+};
 
 /// A sorted vector whose chunks are tiny in debug builds, so that small tests split them.
 type Chunks<T> = ChunkedVec<

@@ -79,11 +79,11 @@ pub(crate) struct Frozen<B: SequenceBody> {
 #[derive(Clone, Debug)]
 pub(crate) enum FrozenSource<C> {
     /// The page that it came in, which was checked; and what makes the sequence of both.
-    Page(Arc<Chunk>, fn(&Chunk, &C) -> Sequence<C>),
+    Chunk(Arc<Chunk>, fn(&Chunk, &C) -> Sequence<C>),
     /// It is one run, which hangs on nothing: its first element, and when it was inserted.
     Run(Dot, Minute),
     /// They are these, and read in the order of their dots.
-    Straight(PackedRuns),
+    Linear(PackedRuns),
     /// They are these, and what is alive of them in the order of their dots.
     Mixed(Box<(PackedRuns, C)>),
 }
@@ -91,12 +91,12 @@ pub(crate) enum FrozenSource<C> {
 impl<B: SequenceBody> Frozen<B> {
     fn build(&self) -> B {
         B::from(match &self.source {
-            FrozenSource::Page(chunk, make) => make(chunk, &self.shown),
+            FrozenSource::Chunk(chunk, make) => make(chunk, &self.shown),
             FrozenSource::Run(start, minute) => {
                 let run = packed_text::link(*start, *minute, &self.shown);
                 Sequence::of_run(run, &self.shown)
             }
-            FrozenSource::Straight(runs) => Sequence::from_packed(runs, &self.shown),
+            FrozenSource::Linear(runs) => Sequence::from_packed(runs, &self.shown),
             FrozenSource::Mixed(runs) => Sequence::from_packed(&runs.0, &runs.1),
         })
     }
@@ -135,7 +135,7 @@ impl<B: SequenceBody> Lazy<B> {
         shown: B::Content,
         make: fn(&Chunk, &B::Content) -> Sequence<B::Content>,
     ) -> Self {
-        Self::from_frozen(shown, FrozenSource::Page(Arc::new(chunk), make))
+        Self::from_frozen(shown, FrozenSource::Chunk(Arc::new(chunk), make))
     }
 
     pub(super) fn from_frozen(shown: B::Content, source: FrozenSource<B::Content>) -> Self {
@@ -162,7 +162,7 @@ impl<B: SequenceBody> Lazy<B> {
     pub(crate) fn chunk(&self) -> Option<&Arc<Chunk>> {
         match self {
             Self::Frozen(frozen) => match &frozen.source {
-                FrozenSource::Page(chunk, _) => Some(chunk),
+                FrozenSource::Chunk(chunk, _) => Some(chunk),
                 _ => None,
             },
             _ => None,
@@ -255,7 +255,7 @@ impl LazyList {
             if let Some(&number) = ints.split_off_first() {
                 return Some(int(number));
             }
-            chunked(|| loop {
+            outlined(|| loop {
                 let Some(cell) = cells.split_off_first().map(CellRef::Any) else {
                     let (start, part) = parts.as_mut()?.next()?;
                     (next, (ints, cells)) = (Some(start), part.both());
@@ -278,7 +278,7 @@ impl LazyList {
 
 /// Keeps what is called out of its caller, which stays small enough to go into its own.
 #[cfg_attr(not(target_arch = "wasm32"), inline(never))]
-fn chunked<T>(call: impl FnOnce() -> T) -> T {
+fn outlined<T>(call: impl FnOnce() -> T) -> T {
     call()
 }
 

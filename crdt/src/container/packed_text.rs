@@ -67,7 +67,7 @@ impl TextPayload {
         if self.are_linear() {
             let shown = self.runs.contents().next()?.clone();
             let source = if let Some(table) = self.runs.many() {
-                FrozenSource::Straight(table.frame().into())
+                FrozenSource::Linear(table.frame().into())
             } else {
                 let run = self.runs.link(0);
                 FrozenSource::Run(run.dots.start, run.minute)
@@ -128,9 +128,9 @@ impl LazyText {
                 link(*start, *minute, shown),
                 Some(shown),
             )))),
-            FrozenSource::Straight(runs) => Some(RunsView::Dense(runs, shown)),
+            FrozenSource::Linear(runs) => Some(RunsView::Dense(runs, shown)),
             FrozenSource::Mixed(runs) => Some(RunsView::Dense(&runs.0, &runs.1)),
-            FrozenSource::Page(..) => None,
+            FrozenSource::Chunk(..) => None,
         }
     }
 

@@ -269,7 +269,12 @@ impl Doc {
         if let Some(changes) = self.try_merge_compact(bytes, events()) {
             return Ok(changes);
         }
-        Ok(self.take(Delta::decode(bytes)?, events())?)
+        // A large paste is still a single operation, but arrives compressed.
+        let delta = Delta::decode(bytes)?;
+        match self.apply_op(&delta) {
+            Some(changes) => Ok(changes),
+            None => Ok(self.take(delta, events())?),
+        }
     }
 
     /// Merges a delta only if it is another replica's next text keystroke. Otherwise returns `None`

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::OnceLock;
 
 use super::run::{parent_key, ChildEntry, ChildSlot, Run, RunLink};
-use super::{run, Chunks};
+use super::Chunks;
 use crate::model::{Agent, Agents, Dot, DotRun, LocalId, Minute, ReplicaId, Side};
 use crate::util::{ordered, plain, Position};
 
@@ -361,7 +361,7 @@ impl RunStore {
             assert!(kept.iter().eq(children.iter()), "all runs are listed");
         }
         for listed in children.iter() {
-            let (child, parent) = (listed.child(), run::unpacked(listed.parent()));
+            let (child, parent) = (listed.child(), super::run::unpacked(listed.parent()));
             let run = self.run(child);
             assert_eq!(run.seq, child.seq);
             assert_eq!(run.parent(), parent);

@@ -10,7 +10,7 @@ mod small;
 use std::cmp::Ordering;
 
 #[cfg(target_arch = "wasm32")]
-pub use small::{Map, Set};
+pub use small::{Map as BTreeMap, Set as BTreeSet};
 
 #[cfg(not(target_arch = "wasm32"))]
 pub use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ pub use std::collections::{BTreeMap, BTreeSet};
 /// Sorts stably with a comparator.
 pub fn sort_by<T>(items: &mut [T], mut compare: impl FnMut(&T, &T) -> Ordering) {
     #[cfg(target_arch = "wasm32")]
-    sort::sort(items, &mut compare);
+    small::sort::sort(items, &mut compare);
     #[cfg(not(target_arch = "wasm32"))]
     items.sort_by(&mut compare);
 }
@@ -31,7 +31,7 @@ pub fn sort_by_key<T, K: Ord>(items: &mut [T], mut key: impl FnMut(&T) -> K) {
 /// Sorts unstably with a comparator.
 pub fn sort_unstable_by<T>(items: &mut [T], mut compare: impl FnMut(&T, &T) -> Ordering) {
     #[cfg(target_arch = "wasm32")]
-    sort::sort(items, &mut compare);
+    small::sort::sort(items, &mut compare);
     #[cfg(not(target_arch = "wasm32"))]
     items.sort_unstable_by(&mut compare);
 }
@@ -102,7 +102,7 @@ fn sort_many<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
 /// Sorts unstably.
 pub fn sort<T: Ord>(items: &mut [T]) {
     #[cfg(target_arch = "wasm32")]
-    sort::sort(items, &mut T::cmp);
+    small::sort::sort(items, &mut T::cmp);
     #[cfg(not(target_arch = "wasm32"))]
     items.sort_unstable();
 }
