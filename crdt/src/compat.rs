@@ -99,3 +99,6 @@ impl OpHeader {
         self.restore(unsigned, seen)
     }
 }
+
+// `SmallVec` would otherwise add a `RefUnwindSafe` bound to this auto trait.
+impl<C: std::panic::UnwindSafe> std::panic::UnwindSafe for RunItem<C> {}
