@@ -15,3 +15,4 @@ pub(crate) mod snapshot;
 pub(crate) mod text;
 pub(crate) mod tree;
 pub(crate) mod undo;
+pub(crate) mod workspace;

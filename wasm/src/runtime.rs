@@ -5,3 +5,4 @@ pub(crate) mod document;
 pub(crate) mod identity;
 pub(crate) mod retained;
 pub(crate) mod status;
+pub(crate) mod workspace;

@@ -5,6 +5,7 @@ pub(crate) mod database;
 pub(crate) mod fence;
 pub(crate) mod indexeddb;
 pub(crate) mod layout;
+pub(crate) mod listing;
 pub(crate) mod loading;
 pub(crate) mod outbox_entry;
 pub(crate) mod record;

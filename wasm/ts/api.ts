@@ -11,3 +11,4 @@ export type {
   NamedVersion, OpenOptions, Origin, Presence, Range, Seed, Side, Status, StorageOptions, StorageReport, TextChange, TextPatch, TokenProvider,
   TreeChange, TreeNode, TreeSnapshot, UndoManager, UndoOptions, UndoState, Unsubscribe, Value, Write,
 } from "./types.js";
+export type { Workspace, WorkspaceChange, WorkspaceEvents, WorkspaceOptions, WorkspaceStatus } from "./workspace/types.js";

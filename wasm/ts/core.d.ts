@@ -113,6 +113,66 @@ export function listUnsent(setup: Setup): Promise<string[]>;
 export function destroyStored(name: string, setup: Setup): Promise<void>;
 export function wipeStored(setup: Setup): Promise<void>;
 
+/** Receives a workspace's events. The module calls it synchronously, so it must not throw or call back. */
+export interface WorkspaceSink {
+  /** The listing, the status or the queue of downloads may have changed. */
+  wake(): void;
+  entry(name: string, state: string, change: string | undefined): void;
+  /** A local copy has changed, in this tab or another. */
+  written(name: string): void;
+  /** A job: sync this document, then call `jobDone`. */
+  refresh(name: string): void;
+  /** Any local copy may have appeared or disappeared. */
+  rescan(): void;
+  error(error: unknown, isFatal?: boolean): void;
+}
+
+export type WorkspaceAction = "refresh" | "delete" | "discard" | "restore" | "recreate";
+export type StorageWrite = [key: unknown, value: Uint8Array | string];
+/** A local copy. It has no `indexKey` if it is open and not stored. */
+export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown];
+
+export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
+  /** Whether a relay is connected and its listing is current. */
+  readonly listed: boolean;
+  /** The number of documents to download, and of those that failed. */
+  readonly pending: number;
+  readonly failed: number;
+  /** Whether an edit is on its way to storage. */
+  readonly storing: boolean;
+}
+
+export function openWorkspace(prefix: string, setup: Setup, sink: WorkspaceSink): Promise<RawWorkspace>;
+
+/** Documented in `src/bindings/workspace.rs`. */
+export class RawWorkspace {
+  private constructor();
+  attach(): Promise<boolean>;
+  storedNames(): Promise<string[]>;
+  readIndex(bounds: string[]): Promise<[key: [section: string, name: string, prefix?: string], value: Uint8Array | string][]>;
+  isOpen(name: string): boolean;
+  isStale(name: string): boolean;
+  inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
+  takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;
+  listingRecord(): StorageWrite;
+  fence(): unknown;
+  write(writes: StorageWrite[], fence: unknown): Promise<void>;
+  setStored(name: string, version: Uint8Array, isNew: boolean): void;
+  jobDone(name: string, isOk: boolean): void;
+  run(name: string, action: WorkspaceAction): Promise<void>;
+  start(): void;
+  emitEntries(all: boolean): void;
+  setLeading(isLeading: boolean, keepsAll: boolean): void;
+  status(): RawWorkspaceStatus;
+  unsent(): Promise<[name: string, isRefused: boolean][]>;
+  upload(): void;
+  token(): string | undefined;
+  setLogin(login: Login): void;
+  setTokenProvider(provider: () => Promise<Login>): void;
+  setOffline(off: boolean): void;
+  close(): void;
+}
+
 /** 0 map, 1 list, 2 text, 3 set, 4 counter, 5 tree. */
 export type RawKind = 0 | 1 | 2 | 3 | 4 | 5;
 /** A container of this document, for as long as the page lives. */

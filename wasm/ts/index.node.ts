@@ -4,6 +4,8 @@ import { installAttachments } from "./attachments/install.js";
 import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
 import { openAt } from "./open.js";
 import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
+import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
+import { workspaceAt } from "./workspace/workspace.js";
 
 export * from "./api.js";
 
@@ -28,3 +30,7 @@ export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(
 
 /** Closes all documents of a namespace and drops their unsent changes. */
 export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, options);
+
+/** Lists and syncs all documents whose names start with `prefix`; see the browser's entry. */
+export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> =>
+  workspaceAt(locate, prefix, options);

@@ -2,6 +2,8 @@ import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
 import { openAt } from "./open.js";
 import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
 import { foundByVite } from "./vite.js";
+import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
+import { workspaceAt } from "./workspace/workspace.js";
 
 export * from "./api.js";
 
@@ -51,3 +53,18 @@ export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(
  * {@link unsent}. Every tab closes its copies. Without `namespace`, it deletes the default namespace for all users.
  */
 export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, options);
+
+/**
+ * Lists and syncs all documents whose names start with `prefix`, without keeping them open.
+ *
+ * It resolves with the state on this device and never waits for a relay; {@link Workspace.synced} does.
+ *
+ * ```ts
+ * const notes = await workspace("notes/", { relay: "ws://localhost:4455" });
+ * notes.on("change", () => console.log(notes.names()));
+ * ```
+ *
+ * Rejects for the same reasons as {@link open}.
+ */
+export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> =>
+  workspaceAt(locate, prefix, options);

@@ -148,8 +148,13 @@ export async function whileRemoving(setup: Setup, name: string | undefined, remo
   await done;
 }
 
+/** Waits for the calls of `destroy` and `wipe` that are running in a namespace. */
+export async function afterRemovals(setup: Setup): Promise<void> {
+  await Promise.allSettled([...removals].filter((removal) => removal.database === databaseOf(setup)).map(({ done }) => done));
+}
+
 /** Relay addresses in one form and order: who names the same relays shares their connections. */
-function relayAddresses(relay: OpenOptions["relay"]): string[] {
+export function relayAddresses(relay: OpenOptions["relay"]): string[] {
   return [...new Set([relay ?? []].flat().map(relayAddress))].sort();
 }
 

@@ -3,6 +3,7 @@ import { useCallback, useEffect, useState, useSyncExternalStore } from "react";
 
 import { onSaving, type SavingState } from "./badge.js";
 import type { Doc, Status, Unsubscribe } from "./types.js";
+import type { Workspace, WorkspaceStatus } from "./workspace/types.js";
 
 /** What can be shown: a document or a container. */
 export interface Shows<Snapshot> {
@@ -80,5 +81,30 @@ export function useSaving(doc: Pick<Doc, "on" | "saved" | "status">): SavingStat
 export function useOthers<P>(doc: Pick<Doc<any, P>, "on" | "presence">): ReadonlyMap<string, P> {
   const subscribe = useCallback((fn: () => void) => doc.on("presence", fn), [doc]);
   const get = () => doc.presence.others;
+  return useSyncExternalStore(subscribe, get, get);
+}
+
+/** Opens a workspace and closes it again, as {@link useDoc} does for a document. */
+export function useWorkspace<S, T>(open: () => Promise<Workspace<S, T>>, inputs: readonly unknown[]): Workspace<S, T> | undefined {
+  return useDoc(open, inputs);
+}
+
+/** The sorted names of a workspace's documents. Re-renders only when the list changes. */
+export function useNames(workspace: Pick<Workspace, "on" | "names">): readonly string[] {
+  return useWorkspaceValue(workspace, "change", () => workspace.names());
+}
+
+/** The summaries of a workspace's documents, by name. Re-renders only when the list or a summary changes. */
+export function useSummaries<T>(workspace: Pick<Workspace<unknown, T>, "on" | "summaries">): ReadonlyMap<string, T> {
+  return useWorkspaceValue(workspace, "change", () => workspace.summaries());
+}
+
+/** A workspace's connection state, counts and download progress. */
+export function useWorkspaceStatus(workspace: Pick<Workspace, "on" | "status">): WorkspaceStatus {
+  return useWorkspaceValue(workspace, "status", () => workspace.status);
+}
+
+function useWorkspaceValue<V>(workspace: Pick<Workspace, "on">, event: "change" | "status", get: () => V): V {
+  const subscribe = useCallback((fn: () => void) => workspace.on(event, fn), [workspace, event]);
   return useSyncExternalStore(subscribe, get, get);
 }

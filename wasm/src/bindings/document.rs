@@ -328,14 +328,7 @@ impl RawDocument {
     /// Disconnects from the relays or reconnects, for all documents of this client.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        let client = &self.0.client;
-        client.offline.set(off);
-        if off {
-            client.disconnect_relays();
-        } else {
-            client.dial();
-            client.publish_connectivity();
-        }
+        self.0.client.set_offline(off);
     }
 
     /// Replaces the token for all documents of this client. With `if_newer`, a token that expires no later than the

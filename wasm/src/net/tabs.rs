@@ -45,6 +45,8 @@ pub(crate) enum Notice {
     Owner(String, Option<String>),
     /// The sender has no token, and asks for [`Self::Owner`].
     AskOwner(String),
+    /// The stored copies of these documents have changed.
+    Written(Vec<String>),
 }
 
 /// What happens between tabs.

@@ -30,6 +30,7 @@ use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::retained;
 use crate::runtime::status::State;
+use crate::runtime::workspace::Workspaces;
 use crate::setup::Setup;
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::Store;
@@ -83,6 +84,7 @@ pub(crate) struct Client {
     /// Stores relay acknowledgements in batches.
     pub(crate) acks: Timer,
     pub(crate) uploader: Uploader,
+    pub(crate) workspaces: Workspaces,
     /// Returns a promise of a `Login`.
     pub(crate) token_provider: RefCell<Option<Function>>,
     pub(crate) renewal: Timer,
@@ -181,6 +183,9 @@ impl Client {
                 loads: RefCell::default(),
                 acks: Timer::new(callback(|client| client.put_acks())),
                 uploader: Uploader::new(Timer::new(callback(|client| client.upload_outbox()))),
+                workspaces: Workspaces::new(Timer::new(callback(|client| {
+                    client.announce_written()
+                }))),
                 token_provider: RefCell::default(),
                 renewal: Timer::new(callback(|client| {
                     host::spawn(async move { client.renew_token().await });
@@ -278,11 +283,29 @@ impl Client {
         self.wake();
     }
 
-    /// Emits an event on every open document.
+    pub(crate) fn set_offline(&self, off: bool) {
+        self.offline.set(off);
+        if off {
+            self.disconnect_relays();
+        } else {
+            self.dial();
+            self.publish_connectivity();
+        }
+    }
+
+    pub(crate) fn leave_tabs(&self) {
+        self.announce_written();
+        if let Some(tabs) = self.tabs.take() {
+            tabs.leave();
+        }
+    }
+
+    /// Emits an event on every open document and workspace.
     pub(crate) fn emit_all(&self, event: &dyn Fn() -> Event) {
         for document in self.all_documents() {
             document.emit(event());
         }
+        self.workspaces.emit(&event());
     }
 
     /// A copy of the list of open documents, so that the caller may close them while iterating.
@@ -340,9 +363,7 @@ impl Client {
         });
         self.listeners.borrow_mut().clear();
         self.disconnect_relays();
-        if let Some(tabs) = self.tabs.take() {
-            tabs.leave();
-        }
+        self.leave_tabs();
         self.timer.cancel();
         self.acks.cancel();
         self.uploader.rescan.cancel();

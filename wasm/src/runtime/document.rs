@@ -58,6 +58,8 @@ thread_local! {
 pub(crate) struct Stored {
     /// The records that the document in memory contains, and their sizes.
     pub(crate) records: SortedMap<Rc<str>, usize>,
+    /// The revision marker that this tab last read or wrote.
+    pub(crate) revision: String,
     /// Records that could not be read.
     pub(crate) damaged: Vec<Rc<str>>,
     /// Whether a relay has given us everything it had since.

@@ -189,6 +189,9 @@ impl Client {
                     Some(_) => Access::Write,
                 };
             }),
+            NodeEvent::Workspace { .. } => self.workspaces.wake(),
+            NodeEvent::Fetched { documents } => self.workspaces.on_fetched(documents),
+            NodeEvent::Refresh { document } => self.workspaces.on_refresh(&document),
             NodeEvent::Progress { document, .. } => update(&document, &|_| {}),
             NodeEvent::NearLimit {
                 document,

@@ -8,6 +8,9 @@
 //! ["id", replica]          the replica ID pool ("worker-id" in workers)
 //! ["out", name, key]       an outbox entry                                      (layout 2)
 //! ["att…", name, hash, …]  attachments; see `ts/attachments/store.ts`           (layout 2)
+//! ["rev", name]            the revision marker, replaced by every write         (layout 2)
+//! ["idx", name, prefix]    a workspace's index row                              (layout 2)
+//! ["ws", prefix, relays]   a workspace's listing                                (layout 2)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
@@ -25,11 +28,14 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
-use crate::storage::database::{prefix, Database, Operation};
+use crate::storage::database::{between, prefix, Database, Operation};
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry::Entry;
 
 const DOCUMENTS: &str = "doc";
+const REVISIONS: &str = "rev";
+const INDEX: &str = "idx";
+const LISTINGS: &str = "ws";
 const RECORDS: &str = "rec";
 const JOURNALS: &str = "log";
 const OUTBOX: &str = "out";
@@ -38,7 +44,7 @@ const USERS: &str = "user";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
-const ALL_SECTIONS: [&str; 8] = [
+const ALL_SECTIONS: [&str; 10] = [
     TOMBSTONES,
     DOCUMENTS,
     RECORDS,
@@ -47,6 +53,8 @@ const ALL_SECTIONS: [&str; 8] = [
     ATTACHMENTS,
     ATTACHMENT_PARTS,
     ATTACHMENT_OUTBOX,
+    REVISIONS,
+    INDEX,
 ];
 
 /// Identifies a record within its owner's data.
@@ -56,6 +64,8 @@ pub(crate) enum Key {
     Document(DocumentName),
     /// A snapshot or a delta.
     Record(DocumentName, Rc<str>),
+    /// The marker that validates the document's index rows.
+    Revision(DocumentName),
     /// The journal.
     Journal(DocumentName),
     /// The progress of garbage collection.
@@ -70,6 +80,7 @@ impl Key {
             Self::Document(name) => (DOCUMENTS, name, None),
             Self::Record(name, key) => (RECORDS, name, Some(key)),
             Self::Tombstones(name) => (TOMBSTONES, name, None),
+            Self::Revision(name) => (REVISIONS, name, None),
             Self::Journal(name) => (JOURNALS, name, None),
             Self::Outbox(name, key) => (OUTBOX, name, Some(key)),
         }
@@ -119,8 +130,10 @@ pub(crate) fn all_ranges(
 }
 
 /// One owner's stored copy of a document, without its journal.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct StoredCopy {
+    /// Empty if the copy has no revision marker.
+    pub(crate) revision: String,
     pub(crate) owner: Owner,
     pub(crate) metadata: Option<Vec<u8>>,
     pub(crate) records: Records,
@@ -133,13 +146,13 @@ impl StoredCopy {
         owner: Option<&str>,
         name: &DocumentName,
     ) -> Result<Vec<IdbKeyRange>, Failure> {
-        ranges(&[DOCUMENTS, RECORDS, OUTBOX], owner, name)
+        ranges(&[DOCUMENTS, RECORDS, OUTBOX, REVISIONS], owner, name)
     }
 
     /// Collects the rows that belong to `owner`.
     pub(crate) fn from_rows(owner: Owner, rows: &[(JsValue, JsValue)]) -> Self {
-        let [metadata, records, outbox] =
-            [DOCUMENTS, RECORDS, OUTBOX].map(|kind| section(kind, owner.as_deref()));
+        let [metadata, records, outbox, revision] =
+            [DOCUMENTS, RECORDS, OUTBOX, REVISIONS].map(|kind| section(kind, owner.as_deref()));
         let mut copy = Self {
             owner,
             ..Self::default()
@@ -152,6 +165,10 @@ impl StoredCopy {
                 // A value that is not bytes becomes an empty record, which is reported as damaged.
                 let bytes = bytes_of(value).unwrap_or_default();
                 copy.records.push((part(key, 2).into(), bytes));
+            } else if section == revision {
+                copy.revision = bytes_of(value)
+                    .and_then(|it| String::from_utf8(it).ok())
+                    .unwrap_or_default();
             } else if section == outbox {
                 let entry = Entry::decode(value).map(|entry| (part(key, 2).into(), entry));
                 copy.outbox.extend(entry);
@@ -178,6 +195,7 @@ pub(crate) fn adopt(
         Some(&user),
         name,
     )?);
+    let revision = Key::Revision(name.clone()).to_js(Some(&user));
     database.update(&read, move |rows| {
         let (guest, kept): (Vec<_>, Vec<_>) = rows
             .into_iter()
@@ -199,8 +217,51 @@ pub(crate) fn adopt(
             }
             operations.push((key, None));
         }
+        if !operations.is_empty() {
+            // Neither copy's index rows describe the merged document.
+            let marker = host::random_u64().to_string();
+            operations.push((revision, Some(Uint8Array::from(marker.as_bytes()).into())));
+        }
         operations
     })
+}
+
+pub(crate) fn listing_key(owner: Option<&str>, prefix: &str, relays: &[String]) -> JsValue {
+    Array::of3(
+        &section(LISTINGS, owner).into(),
+        &prefix.into(),
+        &relays.join(" ").into(),
+    )
+    .into()
+}
+
+pub(crate) fn index_key(owner: Option<&str>, name: &DocumentName, prefix: &str) -> JsValue {
+    Array::of3(
+        &section(INDEX, owner).into(),
+        &name.as_str().into(),
+        &prefix.into(),
+    )
+    .into()
+}
+
+/// The key ranges of the revision markers, and then of the index rows, for the names in `[first, last]*`.
+pub(crate) fn index_ranges(
+    user: Option<&str>,
+    prefix: &str,
+    bounds: &[String],
+) -> Result<Vec<IdbKeyRange>, Failure> {
+    let mut ranges = Vec::new();
+    for kind in [REVISIONS, INDEX] {
+        for owner in visible_to(user) {
+            let section = section(kind, owner).into();
+            for pair in bounds.chunks_exact(2) {
+                let first = Array::of2(&section, &pair[0].as_str().into());
+                let last = Array::of3(&section, &pair[1].as_str().into(), &prefix.into());
+                ranges.push(between(&first, &last)?);
+            }
+        }
+    }
+    Ok(ranges)
 }
 
 /// The key range to read for [`last_user`].

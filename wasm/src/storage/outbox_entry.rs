@@ -50,6 +50,11 @@ impl Entry {
         relays.any(|relay| setup.relays.iter().any(|other| other == relay))
     }
 
+    /// Whether the changes wait for storage rather than for a relay.
+    pub(crate) fn is_local(&self) -> bool {
+        self.relays.is_empty()
+    }
+
     /// Whether a connection may upload these changes in the background.
     pub(crate) fn is_for(&self, setup: &Setup) -> bool {
         let is_same_user = self.user.is_empty() || setup.user() == Some(&self.user);

@@ -35,6 +35,8 @@ pub(crate) enum Kind {
     Journal = 5,
     /// The progress of garbage collection.
     Tombstones = 6,
+    /// A workspace's listing.
+    Listing = 7,
 }
 
 /// Why a record cannot be used.
@@ -73,6 +75,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         4 => Kind::Replica,
         5 => Kind::Journal,
         6 => Kind::Tombstones,
+        7 => Kind::Listing,
         _ => return Err(Unreadable::Damaged),
     };
     Ok((kind, &record[HEADER..]))

@@ -47,6 +47,10 @@ impl Removal {
         }
     }
 
+    pub(crate) fn is_wipe(&self) -> bool {
+        self.all
+    }
+
     pub(crate) fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
         self.all || self.copies.contains(&copy_hash(name, owner))
     }

@@ -210,7 +210,7 @@ impl Store {
         self.owners.borrow().get(name).cloned().flatten()
     }
 
-    fn fence(&self) -> JsValue {
+    pub(crate) fn fence(&self) -> JsValue {
         removal::key(self.removals.borrow().len())
     }
 
@@ -250,6 +250,23 @@ impl Store {
             .connection()?
             .write_fenced(&operations, &[], Some(&self.fence()))?;
         queued.complete().await.map(drop)
+    }
+
+    /// Writes outside the queue, without retrying. Fails with [`FENCED`] if a copy was removed since `fence` was taken.
+    pub(crate) async fn write_unqueued(
+        self: &Rc<Self>,
+        operations: &[Operation],
+        fence: &JsValue,
+    ) -> Result<(), Failure> {
+        let database = self.connection().inspect_err(|_| self.reopen())?;
+        let result = database
+            .write_fenced(operations, &[], Some(fence))?
+            .complete()
+            .await;
+        if result.is_err() {
+            self.check_removals().await;
+        }
+        result.map(drop)
     }
 
     /// Records the version that will be durable once the queue is written.

@@ -77,6 +77,7 @@ impl Client {
         if owner != before.owner() {
             self.rejoin_tabs();
             self.remember_user();
+            self.workspaces.on_owner_changed(&owner);
             for document in self.all_documents() {
                 self.reconcile(&document, owner.clone());
             }
@@ -260,6 +261,11 @@ impl Client {
             document.filter(|_| self.setup.borrow().user().is_none())
         };
         match notice {
+            Notice::Written(names) => {
+                for name in names {
+                    self.workspaces.on_written(&name);
+                }
+            }
             Notice::Removed(removal) => self.removal_announced(&removal),
             Notice::Owner(name, owner) => {
                 if let Some(document) = tokenless_copy(&name) {

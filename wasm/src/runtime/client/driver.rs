@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Dot, ImportError, MergeError, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, ErrorCode, Input, Level, LinkId, Output, Time};
+use driftwood_sync::{DocumentName, ErrorCode, Input, Level, LinkId, Node, Output, Time};
 use js_sys::Uint8Array;
 use wasm_bindgen::JsValue;
 
@@ -55,7 +55,33 @@ impl Clock {
 impl Client {
     /// Feeds an input to the node and executes the outputs.
     pub(crate) fn input(&self, input: Input) {
+        if let Input::Flushed { document, .. } = &input {
+            self.note_written(document);
+        }
         self.inputs.borrow_mut().push(input);
+        self.pump();
+    }
+
+    /// As [`Self::input`], for the node's other methods. It must not be called while outputs are being executed.
+    pub(crate) fn call_node(&self, call: &mut dyn FnMut(&mut Node, Time) -> Vec<Output>) {
+        let outputs = call(&mut self.node.borrow_mut(), self.clock.now());
+        self.pumping.set(true);
+        self.dispatch(outputs);
+        self.pumping.set(false);
+        self.pump();
+    }
+
+    fn dispatch(&self, outputs: Vec<Output>) {
+        let events: Vec<_> = self.node.borrow_mut().events().collect();
+        for event in events {
+            self.node_event(event);
+        }
+        for output in outputs {
+            self.execute(output);
+        }
+    }
+
+    fn pump(&self) {
         if self.pumping.replace(true) {
             // A re-entrant call. The outer loop handles this input after the current outputs.
             return;
@@ -71,13 +97,7 @@ impl Client {
                     .borrow_mut()
                     .handle(self.clock.now(), input)
                     .collect();
-                let events: Vec<_> = self.node.borrow_mut().events().collect();
-                for event in events {
-                    self.node_event(event);
-                }
-                for output in outputs {
-                    self.execute(output);
-                }
+                self.dispatch(outputs);
             }
         }
         self.pumping.set(false);

@@ -28,6 +28,7 @@ impl Client {
 
     /// Applies a removal to the open documents that are stored, or to those that are in memory only.
     pub(crate) fn apply_removal(&self, removal: &Removal, persistent: bool) {
+        self.workspaces.on_removal(removal, persistent);
         let mut documents = self.documents_under(removal);
         documents.retain(|document| document.persistent.get() == persistent);
         if documents.is_empty() {
@@ -55,16 +56,14 @@ impl Client {
     pub(crate) fn removal_announced(&self, removal: &Removal) {
         retained::remove(&self.setup.borrow().database(), removal);
         self.apply_removal(removal, false);
-        if !self.documents_under(removal).is_empty() {
+        if !self.documents_under(removal).is_empty() || !self.workspaces.is_empty() {
             self.rejoin_tabs();
         }
     }
 
     /// Leaves the sibling tabs until the removal log is applied, so that no removed change travels between tabs.
     pub(crate) fn rejoin_tabs(&self) {
-        if let Some(tabs) = self.tabs.take() {
-            tabs.leave();
-        }
+        self.leave_tabs();
         self.inbox.forget_tabs();
         self.drop_links(&|endpoint| matches!(endpoint, Endpoint::Tab(_)));
         let client = self.shared();

@@ -143,6 +143,7 @@ impl Client {
             tabs::Event::Message(tab, bytes) => self.arrived(Endpoint::Tab(tab), Some(bytes)),
             tabs::Event::Notice(notice) => self.notice(notice),
             tabs::Event::Stored(name) => {
+                self.workspaces.on_written(&name);
                 let name = DocumentName::new(&name).ok();
                 if let Some(document) = name.and_then(|name| self.document(&name)) {
                     Self::spawn_merge_stored(document);

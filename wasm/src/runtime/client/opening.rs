@@ -79,6 +79,9 @@ impl Client {
         if let Some(store) = store {
             store.set_owner(&name, copy.owner);
             document.inherit_outbox(copy.outbox, &version);
+            document.stored.borrow_mut().revision = copy.revision;
+        } else {
+            document.mark_all_unsent();
         }
         self.documents.borrow_mut().insert(name, document.clone());
         self.declare_owner(&document);
@@ -113,7 +116,10 @@ impl Client {
                 ..StoredCopy::default()
             };
             let Some(store) = self.store() else {
-                return Ok((empty, self.store_failure.borrow().clone()));
+                return Ok((
+                    self.workspaces.memory_copy(name, owner),
+                    self.store_failure.borrow().clone(),
+                ));
             };
             let read = self.read(&store, name).await;
             if owner == self.setup.borrow().owner() {
@@ -218,6 +224,7 @@ impl Client {
         }
         if self.has_open(document) {
             document.remember_ids();
+            self.workspaces.keep_in_memory(document);
             if is_unstored {
                 retained::keep(document);
             }
@@ -245,7 +252,11 @@ impl Client {
     }
 
     /// Waits until the current version is stored. Later remote changes do not extend the wait.
-    async fn finish_storing(&self, store: &Rc<Store>, document: &Document) -> Result<(), Failure> {
+    pub(crate) async fn finish_storing(
+        &self,
+        store: &Rc<Store>,
+        document: &Document,
+    ) -> Result<(), Failure> {
         document.put_journal();
         let version = document.doc.borrow().version().clone();
         let journal = document
@@ -319,6 +330,7 @@ impl Client {
                 self.emit_all(&|| Event::Storage(recovered.clone()));
             }
             StoreEvent::Emptied => {
+                self.workspaces.rescan();
                 self.remember_user();
                 let mut documents = self.all_documents();
                 documents.retain(|document| document.persistent.get());

@@ -70,9 +70,7 @@ impl Client {
         for document in self.all_documents() {
             self.hand_over_to_tabs(&document.name);
         }
-        if let Some(tabs) = self.tabs.take() {
-            tabs.leave();
-        }
+        self.leave_tabs();
         self.drop_links(&|endpoint| matches!(endpoint, Endpoint::Tab(_)));
         self.settle_suspension();
     }

@@ -95,6 +95,7 @@ impl Client {
                         .any(|it| self.awaits_storage(it)) =>
                 {
                     self.remember_user();
+                    self.workspaces.on_storage_recovered();
                     self.upload_outbox();
                 }
                 _ => self.schedule_recovery(),

@@ -53,7 +53,7 @@ impl Uploader {
 }
 
 impl Client {
-    fn may_reach_relay(&self) -> bool {
+    pub(crate) fn may_reach_relay(&self) -> bool {
         matches!(self.connectivity().0, State::Connecting | State::Online)
     }
 
@@ -85,7 +85,8 @@ impl Client {
         });
     }
 
-    async fn pending_uploads(&self) -> Vec<(DocumentName, Entry)> {
+    /// The outbox entries that this client may upload.
+    pub(crate) async fn outbox_entries(&self) -> Vec<(DocumentName, Entry)> {
         let setup = self.setup.borrow().clone();
         let mut entries = retained::unsent_for(&setup);
         if let Some(database) = self.store().and_then(|store| store.database()) {
@@ -94,9 +95,16 @@ impl Client {
                 Err(failure) => self.report_upload("the outbox could not be read", &failure),
             }
         }
+        entries.retain(|(_, entry)| {
+            entry.is_for(&setup) || setup.relays.is_empty() && entry.is_local()
+        });
+        entries
+    }
+
+    async fn pending_uploads(&self) -> Vec<(DocumentName, Entry)> {
         let mut pending = SortedMap::new();
-        for (name, entry) in entries {
-            if entry.is_for(&setup) && !self.uploader.refused.borrow().contains(&name) {
+        for (name, entry) in self.outbox_entries().await {
+            if !self.uploader.refused.borrow().contains(&name) {
                 pending.insert(name, entry);
             }
         }
@@ -140,6 +148,7 @@ impl Client {
                     self.upload_failed(&document.name, &failure);
                 }
             }
+            self.workspaces.keep_in_memory(&document);
             self.detach(&document);
         }
         if let Some(store) = self.store().filter(|store| store.failure().is_none()) {

@@ -66,6 +66,8 @@ impl Document {
             .borrow_mut()
             .records
             .insert(key.clone(), bytes.len());
+        self.stored.borrow_mut().revision = key.to_string();
+        store.put(Key::Revision(self.name.clone()), key.as_bytes().to_vec());
         store.put(Key::Record(self.name.clone(), key), bytes);
         if kind == Kind::Snapshot {
             self.collector.verified_ms.set(host::now_ms());

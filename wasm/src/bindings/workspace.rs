@@ -1,0 +1,268 @@
+//! The primitives on which `ts/workspace/` builds. `ts/core.d.ts` has their exact types.
+
+use std::rc::Rc;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::Keep;
+use js_sys::{Array, Function, Promise, Uint8Array};
+use wasm_bindgen::prelude::*;
+
+use crate::bindings::document::document_name;
+use crate::platform::error::Failure;
+use crate::platform::{convert, host};
+use crate::runtime::client::Client;
+use crate::runtime::status::State;
+use crate::runtime::workspace::background::Action;
+use crate::runtime::workspace::{Workspace, WorkspaceSink};
+
+#[derive(serde::Serialize)]
+struct Status {
+    state: State,
+    refusal: Option<Failure>,
+    listed: bool,
+    pending: u32,
+    failed: u32,
+    storing: bool,
+    persistent: bool,
+}
+
+/// Creates a [`RawWorkspace`]. The promise rejects with `FORMAT_TOO_NEW`.
+#[wasm_bindgen(js_name = openWorkspace)]
+pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
+    host::promise(async move {
+        let client = Client::get(convert::deserialize(setup)?).await?;
+        Ok(RawWorkspace(Workspace::new(client, prefix, sink)).into())
+    })
+}
+
+/// A workspace, as the TypeScript wrapper sees it.
+#[wasm_bindgen]
+pub struct RawWorkspace(Rc<Workspace>);
+
+#[wasm_bindgen]
+impl RawWorkspace {
+    /// Connects to storage, and resolves to whether a stored listing was loaded. A failure is retried in the background.
+    pub fn attach(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            Ok(workspace
+                .attach()
+                .await
+                .inspect_err(|_| workspace.client.schedule_recovery())?
+                .into())
+        })
+    }
+
+    /// Resolves to the names of all local copies.
+    #[wasm_bindgen(js_name = storedNames)]
+    pub fn stored_names(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move { Ok(workspace.stored_names().await?.into()) })
+    }
+
+    /// Resolves to the revision markers and index rows of the names in `[first, last]*`.
+    #[wasm_bindgen(js_name = readIndex)]
+    pub fn read_index(&self, bounds: Vec<String>) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            let rows = workspace.read_index(&bounds).await?;
+            Ok(rows
+                .iter()
+                .map(|(key, value)| Array::of2(key, value))
+                .collect::<Array>()
+                .into())
+        })
+    }
+
+    /// Whether a document is open, so that its state in memory supersedes its index row.
+    #[wasm_bindgen(js_name = isOpen)]
+    pub fn is_open(&self, name: &str) -> bool {
+        document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
+    }
+
+    /// Whether the local copy is missing or differs from the relay's.
+    #[wasm_bindgen(js_name = isStale)]
+    pub fn is_stale(&self, name: &str) -> bool {
+        let node = self.0.client.node.borrow();
+        document_name(name).is_ok_and(|name| {
+            node.workspace_entry(&self.0.prefix, &name)
+                .is_some_and(|entry| entry.is_stale(Keep::All))
+        })
+    }
+
+    /// Resolves to a description of a local copy, or to `undefined`.
+    pub fn inspect(&self, name: String, with_content: bool) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            Ok(workspace
+                .inspect(&document_name(&name)?, with_content)
+                .await?
+                .into())
+        })
+    }
+
+    /// Describes the next downloaded document, and appends its records to `writes`.
+    #[wasm_bindgen(js_name = takeFetched)]
+    pub fn take_fetched(&self, with_content: bool, writes: &Array) -> Option<Array> {
+        self.0.take_fetched(with_content, writes)
+    }
+
+    /// The `[key, value]` pair that stores the current listing.
+    #[wasm_bindgen(js_name = listingRecord)]
+    pub fn listing_record(&self) -> Array {
+        let (key, bytes) = self.0.listing_record();
+        Array::of2(&key, &Uint8Array::from(&*bytes))
+    }
+
+    /// The current position in the removal log, for [`Self::write`].
+    pub fn fence(&self) -> JsValue {
+        self.0
+            .store()
+            .map(|store| store.fence())
+            .unwrap_or_default()
+    }
+
+    /// Stores `[key, value]` pairs atomically. Rejects with `FENCED` if a copy was removed since `fence` was taken.
+    pub fn write(&self, writes: Array, fence: JsValue) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            if let Some(store) = workspace.store().filter(|_| !fence.is_undefined()) {
+                let pairs = writes.iter().map(JsCast::unchecked_into::<Array>);
+                let operations: Vec<_> =
+                    pairs.map(|pair| (pair.get(0), Some(pair.get(1)))).collect();
+                store.write_unqueued(&operations, &fence).await?;
+            }
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Records the version of a local copy. With `is_new`, other workspaces and tabs are notified.
+    ///
+    /// # Errors
+    /// `LIMIT_NAME`, `BAD_BYTES`.
+    #[wasm_bindgen(js_name = setStored)]
+    pub fn set_stored(&self, name: &str, version: &[u8], is_new: bool) -> Result<(), Failure> {
+        let name = document_name(name)?;
+        self.0.set_stored(&name, &VersionVector::decode(version)?);
+        if is_new {
+            self.0.client.note_written(&name);
+        }
+        Ok(())
+    }
+
+    /// Ends a download job. The node retries a failed one later.
+    ///
+    /// # Errors
+    /// `LIMIT_NAME`.
+    #[wasm_bindgen(js_name = jobDone)]
+    pub fn job_done(&self, name: &str, is_ok: bool) -> Result<(), Failure> {
+        self.0.job_done(&document_name(name)?, is_ok);
+        Ok(())
+    }
+
+    /// Refreshes, deletes, discards, restores or recreates a document.
+    pub fn run(&self, name: String, action: &str) -> Promise {
+        let action = match action {
+            "delete" => Action::Delete,
+            "discard" => Action::Discard,
+            "restore" => Action::Restore,
+            "recreate" => Action::Recreate,
+            _ => Action::Refresh,
+        };
+        let workspace = self.0.clone();
+        host::promise(async move {
+            workspace.run(&document_name(&name)?, action).await?;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.
+    pub fn start(&self) {
+        self.0.start();
+    }
+
+    /// Passes the changed entries to the sink, followed by all entries if `all` is set.
+    #[wasm_bindgen(js_name = emitEntries)]
+    pub fn emit_entries(&self, all: bool) {
+        self.0.emit_changes();
+        if all {
+            self.0.emit_entries();
+        }
+    }
+
+    /// Starts or stops downloading in this tab.
+    #[wasm_bindgen(js_name = setLeading)]
+    pub fn set_leading(&self, is_leading: bool, keeps_all: bool) {
+        self.0
+            .set_leading(is_leading.then_some(if keeps_all { Keep::All } else { Keep::Opened }));
+    }
+
+    /// The state of the connection, the listing and the jobs.
+    pub fn status(&self) -> JsValue {
+        let client = &self.0.client;
+        let listing = client
+            .node
+            .borrow()
+            .workspace_status(&self.0.prefix)
+            .unwrap_or_default();
+        let (state, _) = client.connectivity();
+        let refusal = match state {
+            State::Refused => client.refusal(),
+            _ => listing
+                .error
+                .map(|error| Failure::new(error.code.as_str(), error.explanation())),
+        };
+        convert::serialize(&Status {
+            state: refusal.as_ref().map_or(state, |_| State::Refused),
+            refusal,
+            listed: listing.listed,
+            pending: listing.pending as u32,
+            failed: listing.failed as u32,
+            storing: self.0.is_storing(),
+            persistent: self.0.store().is_some(),
+        })
+    }
+
+    /// Resolves to `[name, is refused]` for each document with unsent changes.
+    pub fn unsent(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move { Ok(workspace.unsent().await.into()) })
+    }
+
+    /// Starts uploading the outbox, if a relay is reachable.
+    pub fn upload(&self) {
+        self.0.client.upload_outbox();
+    }
+
+    /// The client's current token.
+    pub fn token(&self) -> Option<String> {
+        Some(self.0.client.setup.borrow().login.as_ref()?.token.clone())
+    }
+
+    /// Replaces the client's token.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    #[wasm_bindgen(js_name = setLogin)]
+    pub fn set_login(&self, login: JsValue) -> Result<(), Failure> {
+        self.0.client.set_login(convert::deserialize(login)?);
+        Ok(())
+    }
+
+    /// Sets the function that renews the client's token.
+    #[wasm_bindgen(js_name = setTokenProvider)]
+    pub fn set_token_provider(&self, provider: Function) {
+        self.0.client.set_token_provider(provider);
+    }
+
+    /// Disconnects the client from its relays, or reconnects it.
+    #[wasm_bindgen(js_name = setOffline)]
+    pub fn set_offline(&self, off: bool) {
+        self.0.client.set_offline(off);
+    }
+
+    /// Unsubscribes and releases the client. Call it once.
+    pub fn close(&self) {
+        self.0.close();
+    }
+}

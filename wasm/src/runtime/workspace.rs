@@ -1,0 +1,393 @@
+//! Connects the node's workspace listings and download jobs to `ts/workspace/`, which schedules the work.
+//!
+//! Every tab subscribes to the listing itself. Only the leading tab downloads, and the other tabs learn of the stored
+//! documents through [`Notice::Written`].
+
+pub(crate) mod background;
+pub(crate) mod copies;
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, FetchedDocument, Keep, WorkspaceEntry};
+use wasm_bindgen::prelude::*;
+
+use crate::net::tabs::Notice;
+use crate::platform::error::Failure;
+use crate::platform::host::Timer;
+use crate::runtime::client::account::account_changed;
+use crate::runtime::client::Client;
+use crate::runtime::document::events::Event;
+use crate::setup::Owner;
+use crate::storage::layout;
+use crate::storage::listing::{self, Listing};
+use crate::storage::removal::Removal;
+use crate::storage::store::Store;
+use crate::util::sorted_map::SortedMap;
+
+/// How long the names of written documents are collected before other tabs are notified.
+const NOTICE_DELAY_MS: f64 = 100.0;
+
+#[wasm_bindgen]
+extern "C" {
+    /// The receiver of a workspace's events; see `WorkspaceSink` in `ts/core.d.ts`.
+    pub type WorkspaceSink;
+    #[wasm_bindgen(method)]
+    fn wake(this: &WorkspaceSink);
+    #[wasm_bindgen(method)]
+    fn entry(this: &WorkspaceSink, name: &str, state: &str, change: Option<&str>);
+    #[wasm_bindgen(method)]
+    fn written(this: &WorkspaceSink, name: &str);
+    #[wasm_bindgen(method)]
+    fn refresh(this: &WorkspaceSink, name: &str);
+    #[wasm_bindgen(method)]
+    fn rescan(this: &WorkspaceSink);
+    #[wasm_bindgen(method)]
+    fn error(this: &WorkspaceSink, error: JsValue, is_fatal: bool);
+}
+
+/// One `workspace()` call. Calls with the same client and prefix share the node's listing.
+pub(crate) struct Workspace {
+    pub(crate) client: Rc<Client>,
+    pub(crate) prefix: String,
+    sink: WorkspaceSink,
+    /// The user whose copies are listed together with the guest's.
+    user: RefCell<Owner>,
+    persistent: Cell<bool>,
+    is_evicted: Cell<bool>,
+    /// The listing that is being assembled from storage, until [`Self::start`] passes it to the node.
+    staged: RefCell<Option<Listing>>,
+    /// The documents that this tab downloads. `None` unless it leads.
+    leads: Cell<Option<Keep>>,
+    fetched: RefCell<VecDeque<FetchedDocument>>,
+}
+
+impl Workspace {
+    /// Registers a workspace, which takes over the caller's hold on `client`.
+    pub(crate) fn new(client: Rc<Client>, prefix: String, sink: WorkspaceSink) -> Rc<Self> {
+        let user = RefCell::new(client.setup.borrow().owner());
+        let workspace = Rc::new(Self {
+            client,
+            prefix,
+            sink,
+            user,
+            persistent: Cell::new(false),
+            is_evicted: Cell::new(false),
+            staged: RefCell::new(Some(Listing::new())),
+            leads: Cell::new(None),
+            fetched: RefCell::default(),
+        });
+        workspace
+            .client
+            .workspaces
+            .open
+            .borrow_mut()
+            .push(workspace.clone());
+        workspace
+    }
+
+    pub(crate) fn covers(&self, name: &DocumentName) -> bool {
+        name.as_str().starts_with(&self.prefix)
+    }
+
+    pub(crate) fn store(&self) -> Option<Rc<Store>> {
+        self.client
+            .store()
+            .filter(|_| self.persistent.get() && !self.is_evicted.get())
+    }
+
+    /// Connects to the store if there is one. Returns whether a listing from an earlier visit was loaded.
+    pub(crate) async fn attach(&self) -> Result<bool, Failure> {
+        let Some(store) = self.client.store() else {
+            return self
+                .client
+                .store_failure
+                .borrow()
+                .clone()
+                .map_or(Ok(false), Err);
+        };
+        // The first read replays the removal log, whose past entries must not evict this workspace.
+        let users = store.read_rows(vec![layout::users_range()?]).await?;
+        self.persistent.set(true);
+        let setup = self.client.setup.borrow().clone();
+        self.user.replace(
+            setup
+                .owner()
+                .or_else(|| layout::last_user(&users, &setup.relays)),
+        );
+        let stored = listing::read(&store, &self.listing_key()).await?;
+        let mut staged = self.staged.borrow_mut();
+        let is_loaded = stored.is_some() && staged.is_some();
+        if is_loaded {
+            *staged = stored;
+        }
+        Ok(is_loaded)
+    }
+
+    fn listing_key(&self) -> JsValue {
+        layout::listing_key(
+            self.user.borrow().as_deref(),
+            &self.prefix,
+            &self.client.setup.borrow().relays,
+        )
+    }
+
+    /// The key and value that store the current listing.
+    pub(crate) fn listing_record(&self) -> (JsValue, Vec<u8>) {
+        (
+            self.listing_key(),
+            listing::encode(self.client.node.borrow().workspace_entries(&self.prefix)),
+        )
+    }
+
+    /// Records the version of the local copy, which is empty if there is none.
+    pub(crate) fn set_stored(&self, name: &DocumentName, version: &VersionVector) {
+        if let Some(staged) = &mut *self.staged.borrow_mut() {
+            staged
+                .or_insert_with(name.clone(), || WorkspaceEntry::new(name.clone()))
+                .set_stored(version);
+            return;
+        }
+        // The node tracks the durable version of an open document itself.
+        if self.client.document(name).is_some() {
+            return;
+        }
+        self.client
+            .call_node(&mut |node, now| node.workspace_stored(now, name, version).collect());
+    }
+
+    /// Subscribes to the relay's listing.
+    pub(crate) fn start(&self) {
+        let staged = self.staged.take().unwrap_or_default();
+        self.configure(staged.into_iter().map(|(_, entry)| entry).collect());
+    }
+
+    /// Emits every entry of the listing.
+    pub(crate) fn emit_entries(&self) {
+        for entry in self.client.node.borrow().workspace_entries(&self.prefix) {
+            self.sink
+                .entry(entry.name().as_str(), entry.state().as_str(), None);
+        }
+    }
+
+    /// Emits the changed entries to all workspaces that share the listing.
+    pub(crate) fn emit_changes(&self) {
+        let changes = self
+            .client
+            .node
+            .borrow_mut()
+            .take_workspace_changes(&self.prefix);
+        for workspace in self.sharing_listing() {
+            for change in &changes {
+                let kind = change.kind.map(driftwood_sync::ChangeKind::as_str);
+                workspace.sink.entry(
+                    change.entry.name().as_str(),
+                    change.entry.state().as_str(),
+                    kind,
+                );
+            }
+        }
+    }
+
+    pub(crate) fn set_leading(&self, keep: Option<Keep>) {
+        self.leads.set(keep);
+        self.configure(Vec::new());
+    }
+
+    fn sharing_listing(&self) -> Vec<Rc<Self>> {
+        let mut all = self.client.workspaces.all();
+        all.retain(|it| it.prefix == self.prefix && it.staged.borrow().is_none());
+        all
+    }
+
+    /// Opens, updates or closes the node's listing to suit the workspaces that share it.
+    fn configure(&self, mut entries: Vec<WorkspaceEntry>) {
+        let sharing = self.sharing_listing();
+        let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
+        let keep = if keeps_all { Keep::All } else { Keep::Opened };
+        self.client.call_node(&mut |node, now| {
+            if sharing.is_empty() {
+                node.close_workspace(now, &self.prefix).collect()
+            } else {
+                node.open_workspace(now, &self.prefix, keep, std::mem::take(&mut entries))
+                    .collect()
+            }
+        });
+    }
+
+    pub(crate) fn job_done(&self, name: &DocumentName, is_ok: bool) {
+        self.client
+            .call_node(&mut |node, now| node.workspace_job_done(now, name, is_ok).collect());
+    }
+
+    fn evict(&self, reason: Failure) {
+        self.is_evicted.set(true);
+        self.sink.error(reason.into(), true);
+    }
+
+    /// Unsubscribes and releases the client.
+    pub(crate) fn close(self: &Rc<Self>) {
+        let workspaces = &self.client.workspaces;
+        workspaces
+            .open
+            .borrow_mut()
+            .retain(|it| !Rc::ptr_eq(it, self));
+        self.is_evicted.set(true);
+        self.configure(Vec::new());
+        for document in self.fetched.take() {
+            self.job_done(&document.name, true);
+        }
+        workspaces
+            .memory_copies
+            .borrow_mut()
+            .retain(|name, _| workspaces.worker_for(name).is_some());
+        self.client.release();
+    }
+}
+
+/// The workspaces of a client.
+pub(crate) struct Workspaces {
+    open: RefCell<Vec<Rc<Workspace>>>,
+    /// The encoded closed documents of workspaces that have no store.
+    memory_copies: RefCell<SortedMap<DocumentName, Box<layout::StoredCopy>>>,
+    /// The names for the next [`Notice::Written`].
+    written: RefCell<SortedMap<DocumentName, ()>>,
+    notice: Timer,
+}
+
+impl Workspaces {
+    /// `notice` must call [`Client::announce_written`].
+    pub(crate) fn new(notice: Timer) -> Self {
+        Self {
+            open: RefCell::default(),
+            memory_copies: RefCell::default(),
+            written: RefCell::default(),
+            notice,
+        }
+    }
+
+    fn all(&self) -> Vec<Rc<Workspace>> {
+        self.open.borrow().clone()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.borrow().is_empty()
+    }
+
+    /// The workspace that runs a document's jobs, preferably a leading one.
+    fn worker_for(&self, name: &DocumentName) -> Option<Rc<Workspace>> {
+        self.all()
+            .into_iter()
+            .filter(|it| it.covers(name))
+            .max_by_key(|it| (it.leads.get().is_some(), it.staged.borrow().is_none()))
+    }
+
+    /// Signals that a listing or a status may have changed.
+    pub(crate) fn wake(&self) {
+        self.all().iter().for_each(|it| it.sink.wake());
+    }
+
+    /// Signals that any stored document may have appeared or disappeared.
+    pub(crate) fn rescan(&self) {
+        self.all().iter().for_each(|it| it.sink.rescan());
+    }
+
+    /// Forwards an event that concerns the whole client.
+    pub(crate) fn emit(&self, event: &Event) {
+        if let Event::Error(failure) | Event::Storage(failure) = event {
+            if failure.code != "STORAGE_RECOVERED" {
+                self.all()
+                    .iter()
+                    .for_each(|it| it.sink.error(failure.clone().into(), false));
+            }
+        }
+        self.wake();
+    }
+
+    pub(crate) fn on_fetched(&self, documents: Vec<FetchedDocument>) {
+        for document in documents {
+            if let Some(workspace) = self.worker_for(&document.name) {
+                workspace.fetched.borrow_mut().push_back(document);
+            }
+        }
+        self.wake();
+    }
+
+    pub(crate) fn on_refresh(&self, name: &DocumentName) {
+        if let Some(workspace) = self.worker_for(name) {
+            workspace.sink.refresh(name.as_str());
+        }
+    }
+
+    /// Signals that a local copy has changed, in this tab or another.
+    pub(crate) fn on_written(&self, name: &str) {
+        for workspace in &*self.open.borrow() {
+            if name.starts_with(&workspace.prefix) {
+                workspace.sink.written(name);
+            }
+        }
+    }
+
+    pub(crate) fn on_removal(&self, removal: &Removal, persistent: bool) {
+        if !persistent {
+            self.memory_copies
+                .borrow_mut()
+                .retain(|name, copy| !removal.covers(name, copy.owner.as_deref()));
+        }
+        for workspace in self
+            .all()
+            .iter()
+            .filter(|it| it.persistent.get() == persistent)
+        {
+            if removal.is_wipe() {
+                workspace.evict(Failure::new(
+                    "DESTROYED",
+                    "the workspace was closed because wipe() deleted it from this device",
+                ));
+            } else {
+                workspace.sink.rescan();
+            }
+        }
+    }
+
+    /// A guest's workspace passes to the user who signs in. Another user's workspace is closed.
+    pub(crate) fn on_owner_changed(&self, owner: &Owner) {
+        for workspace in self.all() {
+            let previous = workspace.user.replace(owner.clone());
+            if previous.is_some() && previous != *owner {
+                self.memory_copies.take();
+                workspace.evict(account_changed());
+            }
+        }
+    }
+}
+
+impl Client {
+    /// Reports a changed local copy to the workspaces of this tab now, and to those of other tabs shortly.
+    pub(crate) fn note_written(&self, name: &DocumentName) {
+        self.workspaces.on_written(name.as_str());
+        if self.tabs.borrow().is_some() && self.store().is_some() {
+            let mut written = self.workspaces.written.borrow_mut();
+            if written.is_empty() {
+                self.workspaces.notice.set(NOTICE_DELAY_MS);
+            }
+            written.insert(name.clone(), ());
+        }
+    }
+
+    pub(crate) fn announce_written(&self) {
+        self.workspaces.notice.cancel();
+        let names: Vec<_> = self
+            .workspaces
+            .written
+            .take()
+            .iter()
+            .map(|(name, ())| name.as_str().to_owned())
+            .collect();
+        if let Some(tabs) = self.tabs.borrow().as_ref().filter(|_| !names.is_empty()) {
+            tabs.notify(&Notice::Written(names));
+        }
+    }
+}

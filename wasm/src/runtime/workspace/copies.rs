@@ -1,0 +1,261 @@
+//! Lists, reads and creates the local copies of a workspace's documents without opening them.
+
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, FetchedDocument, Level, WorkspaceEntry};
+use js_sys::{Array, Uint8Array};
+use wasm_bindgen::JsValue;
+
+use super::{Workspace, Workspaces};
+use crate::platform::error::Failure;
+use crate::platform::{convert, host};
+use crate::runtime::client::opening::corrupt;
+use crate::runtime::document::Document;
+use crate::setup::Owner;
+use crate::storage::database::Rows;
+use crate::storage::layout::{self, Key, StoredCopy};
+use crate::storage::loading::{self, Acks, Metadata};
+use crate::storage::record::{self, Kind};
+
+/// The replica ID of documents that are only read.
+const READER: ReplicaId = ReplicaId::new(0);
+
+impl Workspace {
+    /// The names of all local copies, also outside the prefix. A name is repeated if it has several copies.
+    pub(crate) async fn stored_names(&self) -> Result<Array, Failure> {
+        let user = self.user.borrow().clone();
+        let names = Array::new();
+        if let Some(store) = self.store() {
+            for name in layout::list(&*store.connection()?, user.as_deref()).await? {
+                names.push(&name.into());
+            }
+        }
+        for (name, _) in self.client.workspaces.memory_copies.borrow().iter() {
+            names.push(&name.as_str().into());
+        }
+        for document in self.client.all_documents() {
+            names.push(&document.name.as_str().into());
+        }
+        Ok(names)
+    }
+
+    /// The revision markers and index rows in some ranges of names, given as `[first, last]*`.
+    pub(crate) async fn read_index(&self, bounds: &[String]) -> Result<Rows, Failure> {
+        let Some(store) = self.store() else {
+            return Ok(Rows::new());
+        };
+        let ranges = layout::index_ranges(self.user.borrow().as_deref(), &self.prefix, bounds)?;
+        store.connection()?.read(&ranges).await
+    }
+
+    /// Describes the local copy of a document, if there is one; see `CopyInfo` in `ts/core.d.ts`.
+    pub(crate) async fn inspect(
+        &self,
+        name: &DocumentName,
+        with_content: bool,
+    ) -> Result<Option<Array>, Failure> {
+        if let Some(document) = self.client.document(name) {
+            document.commit();
+            let stored = document.stored.borrow();
+            let copy = StoredCopy {
+                owner: document.owner.borrow().clone(),
+                revision: stored.revision.clone(),
+                ..StoredCopy::default()
+            };
+            let info = self.describe(
+                name,
+                &copy,
+                stored.records.values().sum(),
+                &document.doc.borrow(),
+                with_content,
+            );
+            // An index row must describe the stored copy.
+            if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
+                info.set(1, JsValue::UNDEFINED);
+            }
+            return Ok(info);
+        }
+        let copy = match self.store() {
+            Some(store) => self.client.read(&store, name).await?.0,
+            None => self.client.workspaces.memory_copy(name, None),
+        };
+        let loaded = loading::load(READER, &copy.records)?;
+        if !loaded.damaged.is_empty() {
+            let mut failure = corrupt(loaded.damaged.len());
+            failure.message = format!("\"{name}\": {}", failure.message);
+            self.sink.error(failure.into(), false);
+        }
+        Ok(self.describe(
+            name,
+            &copy,
+            loaded.merged.values().sum(),
+            &loaded.doc,
+            with_content,
+        ))
+    }
+
+    fn describe(
+        &self,
+        name: &DocumentName,
+        copy: &StoredCopy,
+        bytes: usize,
+        doc: &Doc,
+        with_content: bool,
+    ) -> Option<Array> {
+        if doc.version().is_empty() {
+            return None;
+        }
+        let content = with_content.then(|| convert::to_js(&doc.top().to_value()));
+        let fields: [JsValue; 6] = [
+            name.as_str().into(),
+            layout::index_key(copy.owner.as_deref(), name, &self.prefix),
+            copy.revision.as_str().into(),
+            Uint8Array::from(&*doc.version().encode()).into(),
+            bytes.into(),
+            content.unwrap_or_default(),
+        ];
+        Some(fields.iter().collect())
+    }
+
+    /// Describes the next downloaded document, and appends the `[key, value]` pairs that store it to `writes`.
+    ///
+    /// A download that cannot become a new copy turns into a refresh job.
+    pub(crate) fn take_fetched(&self, with_content: bool, writes: &Array) -> Option<Array> {
+        loop {
+            let fetched = self.fetched.borrow_mut().pop_front()?;
+            match self.create_copy(&fetched, with_content, writes) {
+                None => self.sink.refresh(fetched.name.as_str()),
+                info => return info,
+            }
+        }
+    }
+
+    fn create_copy(
+        &self,
+        fetched: &FetchedDocument,
+        with_content: bool,
+        writes: &Array,
+    ) -> Option<Array> {
+        let name = &fetched.name;
+        let is_stored = self
+            .client
+            .node
+            .borrow()
+            .workspace_entry(&self.prefix, name)
+            .is_some_and(WorkspaceEntry::is_stored);
+        if is_stored || self.client.document(name).is_some() {
+            return None;
+        }
+        let mut doc = Doc::new(READER);
+        doc.keep_skeletons(true);
+        for delta in &fetched.deltas {
+            doc.merge_quietly(delta).ok()?;
+        }
+        let acks = Acks {
+            relay: doc.version().clone(),
+            ..Acks::default()
+        };
+        let copy = snapshot_copy(&doc, &acks, self.client.setup.borrow().owner());
+        let (key, snapshot) = copy.records.first()?;
+        let info = self.describe(name, &copy, snapshot.len(), &doc, with_content)?;
+        if self.persistent.get() {
+            for (key, bytes) in [
+                (Key::Document(name.clone()), copy.metadata.as_ref()?),
+                (Key::Record(name.clone(), key.clone()), snapshot),
+            ] {
+                writes.push(&Array::of2(
+                    &key.to_js(copy.owner.as_deref()),
+                    &Uint8Array::from(&**bytes),
+                ));
+            }
+        } else {
+            self.client
+                .workspaces
+                .memory_copies
+                .borrow_mut()
+                .insert(name.clone(), Box::new(copy));
+        }
+        Some(info)
+    }
+
+    /// The documents with changes that no relay has acknowledged, and whether their upload was refused.
+    pub(crate) async fn unsent(&self) -> Array {
+        let unsent = Array::new();
+        let add = |name: &DocumentName, is_refused: bool| {
+            if self.covers(name) {
+                unsent.push(&Array::of2(&name.as_str().into(), &is_refused.into()));
+            }
+        };
+        for (name, _) in self.client.outbox_entries().await {
+            // An open document deletes its entry some time after the acknowledgement.
+            if self.client.document(&name).is_none() {
+                add(&name, self.client.uploader.refused.borrow().contains(&name));
+            }
+        }
+        for document in self.client.all_documents() {
+            if document.has_unsent() {
+                add(&document.name, document.refusal().is_some());
+            }
+        }
+        unsent
+    }
+
+    /// Whether an edit is on its way to a working store.
+    pub(crate) fn is_storing(&self) -> bool {
+        self.store().is_some_and(|store| store.failure().is_none())
+            && self.client.all_documents().iter().any(|it| {
+                self.covers(&it.name) && it.persistent.get() && it.unsaved(Level::Local) > 0
+            })
+    }
+}
+
+impl Workspaces {
+    /// The copy that a workspace keeps in memory, or an empty one.
+    pub(crate) fn memory_copy(&self, name: &DocumentName, owner: Owner) -> StoredCopy {
+        let copy = self.memory_copies.borrow().get(name).cloned();
+        StoredCopy {
+            owner,
+            ..*copy.unwrap_or_default()
+        }
+    }
+
+    /// Keeps a closing document in memory if it belongs to a workspace and is not stored.
+    pub(crate) fn keep_in_memory(&self, document: &Document) {
+        let doc = document.doc.borrow();
+        if !document.persistent.get()
+            && !doc.version().is_empty()
+            && self.worker_for(&document.name).is_some()
+        {
+            let copy = snapshot_copy(
+                &doc,
+                &document.saved.borrow().acks,
+                document.owner.borrow().clone(),
+            );
+            self.memory_copies
+                .borrow_mut()
+                .insert(document.name.clone(), Box::new(copy));
+            self.on_written(document.name.as_str());
+        }
+    }
+
+    /// Switches to storage that has become available. Unsent changes reach it through [`crate::runtime::retained`].
+    pub(crate) fn on_storage_recovered(&self) {
+        self.memory_copies.take();
+        self.rescan();
+    }
+}
+
+fn snapshot_copy(doc: &Doc, acks: &Acks, owner: Owner) -> StoredCopy {
+    let snapshot = doc.save_for(&acks.relay);
+    let key = record::key(
+        Kind::Snapshot,
+        &VersionVector::new(),
+        doc.version(),
+        &snapshot,
+    );
+    StoredCopy {
+        owner,
+        metadata: Some(Metadata::encode(acks, host::random_u64())),
+        records: vec![(key.into(), record::encode(Kind::Snapshot, &snapshot))],
+        ..StoredCopy::default()
+    }
+}

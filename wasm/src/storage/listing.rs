@@ -1,0 +1,46 @@
+//! The stored copy of a workspace's listing. It is a cache: losing it costs one full listing from the relay.
+
+use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, WorkspaceEntry};
+use wasm_bindgen::JsValue;
+
+use crate::platform::error::Failure;
+use crate::storage::database::between;
+use crate::storage::layout::bytes_of;
+use crate::storage::record::{self, Kind};
+use crate::storage::store::Store;
+use crate::util::sorted_map::SortedMap;
+
+pub(crate) type Listing = SortedMap<DocumentName, WorkspaceEntry>;
+
+pub(crate) fn encode<'a>(entries: impl Iterator<Item = &'a WorkspaceEntry>) -> Vec<u8> {
+    let mut out = Writer::new();
+    for entry in entries {
+        out.bytes(entry.name().as_str().as_bytes());
+        out.bytes(&entry.encode());
+    }
+    record::encode(Kind::Listing, &out.into_vec())
+}
+
+/// Reads a listing, unless it is missing or damaged. No entry counts as stored, since its copy may have been removed.
+pub(crate) async fn read(store: &Store, key: &JsValue) -> Result<Option<Listing>, Failure> {
+    let rows = store.connection()?.read(&[between(key, key)?]).await?;
+    Ok(rows
+        .first()
+        .and_then(|(_, value)| decode(&bytes_of(value)?)))
+}
+
+fn decode(bytes: &[u8]) -> Option<Listing> {
+    let (Kind::Listing, payload) = record::decode(bytes).ok()? else {
+        return None;
+    };
+    let (mut input, mut listing) = (Reader::new(payload), Listing::new());
+    while let Ok(name) = input.bytes() {
+        let name = DocumentName::new(std::str::from_utf8(name).ok()?).ok()?;
+        let mut entry = WorkspaceEntry::decode(name.clone(), input.bytes().ok()?).ok()?;
+        entry.set_stored(&VersionVector::new());
+        listing.insert(name, entry);
+    }
+    Some(listing)
+}

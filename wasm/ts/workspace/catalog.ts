@@ -1,0 +1,87 @@
+/** The names and summaries that the app sees, and their changes since the last event. */
+import type { WorkspaceChange } from "./types.js";
+
+/** All that stays in memory of a local copy. */
+export interface LocalCopy {
+  readonly revision: number;
+  readonly bytes: number;
+  readonly summary: unknown;
+}
+
+export class Catalog {
+  readonly live = new Set<string>();
+  readonly deleted = new Set<string>();
+  readonly copies = new Map<string, LocalCopy>();
+  /** The number of live documents with a local copy. */
+  stored = 0;
+  bytes = 0;
+  /** For each name that changed, the set that held it at the last event. */
+  readonly #previous = new Map<string, Set<string> | undefined>();
+  #names: readonly string[] | undefined;
+  #summaries: ReadonlyMap<string, unknown> | undefined;
+
+  names(): readonly string[] {
+    return (this.#names ??= Object.freeze([...this.live].sort()));
+  }
+
+  summaries(): ReadonlyMap<string, unknown> {
+    if (this.#summaries !== undefined) return this.#summaries;
+    const summaries = new Map<string, unknown>();
+    for (const name of this.names()) {
+      const summary = this.copies.get(name)?.summary;
+      if (summary !== undefined) summaries.set(name, summary);
+    }
+    return (this.#summaries = summaries);
+  }
+
+  /** Applies an entry of the listing. */
+  setEntry(name: string, state: string, change: string | undefined): void {
+    const from = this.#setOf(name);
+    const to = state === "live" ? this.live : state === "deleted" ? this.deleted : undefined;
+    const hasCopy = this.copies.has(name);
+    if (from !== to || (change === "changed" && !hasCopy)) this.#touch(name);
+    if (from === to) return;
+    from?.delete(name);
+    to?.add(name);
+    if (hasCopy) this.stored += Number(to === this.live) - Number(from === this.live);
+    this.#names = this.#summaries = undefined;
+  }
+
+  setCopy(name: string, copy: LocalCopy | undefined): void {
+    const old = this.copies.get(name);
+    const hasSameSummary = JSON.stringify(old?.summary) === JSON.stringify(copy?.summary);
+    if (!hasSameSummary) this.#summaries = undefined;
+    if (!hasSameSummary || old?.revision !== copy?.revision) this.#touch(name);
+    this.bytes += (copy?.bytes ?? 0) - (old?.bytes ?? 0);
+    if (this.live.has(name)) this.stored += Number(copy !== undefined) - Number(old !== undefined);
+    if (copy === undefined) this.copies.delete(name);
+    else this.copies.set(name, hasSameSummary ? { ...copy, summary: old?.summary } : copy);
+  }
+
+  takeChange(): WorkspaceChange | undefined {
+    const change: Record<keyof WorkspaceChange, string[]> = { created: [], changed: [], deleted: [], restored: [] };
+    for (const [name, from] of this.#previous) {
+      if (from === this.live) (this.live.has(name) ? change.changed : change.deleted).push(name);
+      else if (this.live.has(name)) {
+        change.created.push(name);
+        if (from === this.deleted) change.restored.push(name);
+      }
+    }
+    this.#previous.clear();
+    return Object.values(change).some((names) => names.length > 0) ? change : undefined;
+  }
+
+  clear(): void {
+    for (const name of [...this.live, ...this.deleted]) this.setEntry(name, "absent", undefined);
+    this.copies.clear();
+    this.bytes = 0;
+  }
+
+  #setOf(name: string): Set<string> | undefined {
+    return this.live.has(name) ? this.live : this.deleted.has(name) ? this.deleted : undefined;
+  }
+
+  #touch(name: string): void {
+    if (!this.#previous.has(name)) this.#previous.set(name, this.#setOf(name));
+  }
+}

@@ -1,0 +1,323 @@
+/** Runs a workspace's background work, and publishes its changes and status. */
+import { openWorkspace, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
+import { Listeners } from "../emitter.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { fromModule, onPoison } from "../load.js";
+import { parseToken } from "../login.js";
+import { Catalog } from "./catalog.js";
+import { Leadership } from "./leadership.js";
+import { type IndexOptions, LocalIndex } from "./local-index.js";
+import { Alarm, nextTask } from "./scheduling.js";
+import type { WorkspaceEvents, WorkspaceStatus } from "./types.js";
+
+const EVENT_DELAY_MS = 50;
+/** The least time between two index updates while a user types, and the polling interval for work in other tabs. */
+const UPDATE_INTERVAL_MS = 200;
+/** The delay before the listing is stored, and before failed work is repeated. */
+const IDLE_INTERVAL_MS = 5_000;
+/** How long a tab waits for a leader that stores nothing. */
+const TAKEOVER_MS = 10_000;
+
+interface Waiter {
+  readonly resolve: () => void;
+  readonly reject: (error: DriftwoodError) => void;
+}
+
+export class Synchronizer implements WorkspaceSink {
+  readonly catalog = new Catalog();
+  readonly events: { [E in keyof WorkspaceEvents]: Listeners<[WorkspaceEvents[E]]> } = {
+    change: new Listeners(), status: new Listeners(), error: new Listeners(),
+  };
+  raw!: RawWorkspace;
+  status!: WorkspaceStatus;
+  #index: LocalIndex | undefined;
+  readonly #lifetime = new AbortController();
+  readonly #leadership = new Leadership(() => {
+    if (this.#isRunning) this.raw.setLeading(this.#leadership.isLeader, this.keepsAll);
+    this.wake();
+  });
+  readonly #workAlarm = new Alarm(() => this.wake());
+  readonly #publishAlarm = new Alarm(() => this.publish());
+  readonly #takeoverAlarm = new Alarm(() => this.#leadership.takeOver());
+  readonly #unwatchPanic = onPoison((error) => this.error(error, true));
+  readonly #waiters = new Set<Waiter>();
+  /** Refresh jobs that have not started. */
+  readonly #refreshes = new Set<string>();
+  /** Errors from before the app could add a listener. */
+  #earlyErrors: DriftwoodError[] | undefined = [];
+  #lastError: DriftwoodError | undefined;
+  /** Maps each unsent document to whether the relay refused it. */
+  #unsent = new Map<string, boolean>();
+  #isRunning = false;
+  #isWakeQueued = false;
+  #isWorking = false;
+  #isStoringListing = false;
+  #hasWork = false;
+  #needsScan = false;
+  #isLoaded = false;
+  #updateDueMs = 0;
+  #retryDueMs = 0;
+  #listingDueMs = Infinity;
+  #closing: Promise<void> | undefined;
+
+  constructor(private readonly prefix: string, private readonly setup: Setup, private readonly keepsAll: boolean) {}
+
+  /** Reads the local state and subscribes to the relay. If storage fails, the workspace starts without it. */
+  async start(options: IndexOptions): Promise<void> {
+    this.raw = await openWorkspace(this.prefix, this.setup, this).catch((error: unknown) => {
+      this.#unwatchPanic();
+      throw error;
+    });
+    this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#lifetime.signal, this);
+    await this.#scan(this.#index).catch((error: unknown) => this.#retryLater(error));
+    await nextTask();
+    this.checkOpen();
+    this.raw.start();
+    await nextTask();
+    this.checkOpen();
+    this.raw.emitEntries(true);
+    this.#listingDueMs = this.#isLoaded ? Infinity : 0;
+    this.#isRunning = true;
+    if (this.#unsent.size > 0) this.raw.upload();
+    this.publish();
+    this.wake();
+    setTimeout(() => {
+      const errors = this.#earlyErrors ?? [];
+      this.#earlyErrors = undefined;
+      for (const error of errors) this.events.error.call(error);
+    });
+  }
+
+  checkOpen(): void {
+    this.#lifetime.signal.throwIfAborted();
+  }
+
+  wake(): void {
+    if (this.#isWakeQueued) return;
+    this.#isWakeQueued = true;
+    queueMicrotask(() => {
+      this.#isWakeQueued = false;
+      if (!this.#isRunning) return;
+      this.#elect();
+      this.#startRefreshes();
+      this.#publishAlarm.within(EVENT_DELAY_MS);
+      this.#hasWork = true;
+      if (!this.#isWorking) void this.#work(this.#index as LocalIndex);
+    });
+  }
+
+  entry(name: string, state: string, change: string | undefined): void {
+    this.catalog.setEntry(name, state, change);
+    if (this.#listingDueMs === Infinity) this.#listingDueMs = performance.now() + IDLE_INTERVAL_MS;
+    this.wake();
+  }
+
+  written(name: string): void {
+    this.#index?.dirty.add(name);
+    this.wake();
+  }
+
+  refresh(name: string): void {
+    this.#refreshes.add(name);
+    this.wake();
+  }
+
+  rescan(): void {
+    this.#needsScan = true;
+    this.#retryDueMs = 0;
+    this.wake();
+  }
+
+  error(cause: unknown, isFatal = false): void {
+    if (this.#lifetime.signal.aborted) return;
+    const error = (this.#lastError = asDriftwoodError(cause));
+    if (this.#earlyErrors === undefined) queueMicrotask(() => this.events.error.call(error));
+    else this.#earlyErrors.push(error);
+    if (!isFatal) return;
+    this.#stop(error);
+    if (error.code === "PANIC") this.#closing = Promise.resolve();
+    queueMicrotask(() => {
+      void this.close();
+      this.catalog.clear();
+      this.#emit({ ...this.status, state: "offline", synced: false, documents: 0, stored: 0, unsent: 0, bytes: 0, progress: undefined, leader: false });
+    });
+  }
+
+  /** Only a connected tab competes, so that one which is offline, refused or suspended holds up no other. */
+  #elect(): void {
+    const { state, persistent } = this.raw.status();
+    if (state !== "online") return this.#leadership.resign();
+    const token = this.raw.token();
+    const scope = { ...this.setup, login: token && parseToken(token).identity, prefix: this.prefix, keepsAll: this.keepsAll };
+    // Tabs share downloads only if they share storage and can notify each other, which Node processes cannot.
+    this.#leadership.compete(persistent && "indexedDB" in globalThis ? `dw-workspace:${JSON.stringify(scope)}` : undefined);
+  }
+
+  /** A follower holds each job until the leader has updated the copy, or until it leads itself. */
+  #startRefreshes(): void {
+    for (const name of this.#refreshes) {
+      const isStale = this.raw.isStale(name);
+      if (isStale && !this.#leadership.isLeader) continue;
+      this.#refreshes.delete(name);
+      if (isStale) this.#refresh(name).catch((error: unknown) => this.error(error));
+      else this.raw.jobDone(name, true);
+    }
+  }
+
+  async #refresh(name: string): Promise<void> {
+    await nextTask();
+    const error = await this.raw.run(name, "refresh").then(() => undefined, fromModule);
+    if (error?.code === "OFFLINE" && this.#isRunning) return this.refresh(name);
+    if (error !== undefined) this.error(new DriftwoodError(error.code, `"${name}" could not be synced: ${error.message}`));
+    this.raw.jobDone(name, error === undefined || !this.#isRunning);
+  }
+
+  /** Does all storage work in sequence, so that an older read never overwrites a newer one in the catalog. */
+  async #work(index: LocalIndex): Promise<void> {
+    this.#isWorking = true;
+    try {
+      while (this.#hasWork && this.#isRunning) {
+        this.#hasWork = false;
+        if (this.#needsScan && this.#isDue(this.#retryDueMs)) await this.#scan(index);
+        if (await index.storeDownloads()) this.#hasWork = true;
+        if (index.dirty.size + this.#unsent.size > 0 && this.#isDue(this.#updateDueMs)) await this.#update(index);
+        if (this.raw.status().listed && this.#isDue(this.#listingDueMs)) await this.#storeListing();
+      }
+    } catch (error) {
+      this.#retryLater(error);
+    }
+    this.#isWorking = false;
+    if (this.#waiters.size > 0) this.publish();
+    else if (this.#isRunning) this.#publishAlarm.within(EVENT_DELAY_MS);
+  }
+
+  /** Whether a deadline has passed. If not, the work loop runs again when it does. */
+  #isDue(dueMs: number): boolean {
+    const remainingMs = dueMs - performance.now();
+    if (remainingMs > 0 && this.#isRunning) this.#workAlarm.within(remainingMs);
+    return remainingMs <= 0 && this.#isRunning;
+  }
+
+  #retryLater(cause: unknown): void {
+    const error = fromModule(cause);
+    this.error(error);
+    this.#settle(error);
+    this.#needsScan = true;
+    this.#retryDueMs = performance.now() + IDLE_INTERVAL_MS;
+    if (this.#isRunning) this.#workAlarm.within(IDLE_INTERVAL_MS);
+  }
+
+  async #scan(index: LocalIndex): Promise<void> {
+    this.#needsScan = false;
+    if (await this.raw.attach().catch((error: unknown) => this.error(error))) this.#isLoaded = true;
+    this.#unsent = new Map(await this.raw.unsent());
+    const { state, persistent } = this.raw.status();
+    // Without a relay, these are documents that were closed before storage became available.
+    if (state === "local" && persistent) for (const name of this.#unsent.keys()) await this.raw.run(name, "refresh");
+    await index.scan();
+  }
+
+  async #update(index: LocalIndex): Promise<void> {
+    await index.update();
+    this.#unsent = new Map(await this.raw.unsent());
+    this.#updateDueMs = this.#waiters.size > 0 && this.#unsent.size === 0 ? 0 : performance.now() + UPDATE_INTERVAL_MS;
+    if (this.#unsent.size === 0 || !this.#isRunning) return;
+    // No event tells of the acknowledgements that other tabs receive.
+    this.#workAlarm.within(this.raw.status().state === "online" && this.#isUploading() ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);
+  }
+
+  #isUploading(): boolean {
+    return [...this.#unsent.values()].includes(false);
+  }
+
+  async #storeListing(): Promise<void> {
+    this.#listingDueMs = Infinity;
+    this.#isStoringListing = true;
+    await nextTask();
+    // The listing is a cache. If it cannot be stored, the relay sends it again.
+    await this.raw.write([this.raw.listingRecord()], this.raw.fence()).catch(() => undefined);
+    this.#isStoringListing = false;
+  }
+
+  /** Emits the pending change and status, and settles `synced()` if no work remains. */
+  publish(): void {
+    if (!this.#isRunning) return;
+    this.raw.emitEntries(false);
+    const raw = this.raw.status();
+    const { live, stored, bytes } = this.catalog;
+    const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
+    const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
+    const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || raw.storing || this.#index?.dirty.size !== 0;
+    const isIdle = !isBusy && (isLocal || (raw.listed && pending === 0 && !this.#isUploading()));
+    const failure = this.#failure(raw, isIdle);
+    const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
+    const done = Math.max(previous.done, previous.total - pending);
+    if (pending === 0 || done > previous.done) this.#takeoverAlarm.cancel();
+    if (pending > 0 && !leader) this.#takeoverAlarm.within(TAKEOVER_MS);
+    this.#isLoaded ||= raw.listed || isLocal;
+    if (isIdle && raw.listed && this.#waiters.size > 0 && this.#listingDueMs < Infinity) {
+      // After synced(), a reload must find the whole list.
+      this.#listingDueMs = 0;
+      this.wake();
+    } else if ((isIdle && !this.#isWorking) || failure !== undefined) this.#settle(failure);
+    this.#emit({
+      state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#isLoaded,
+      documents: live.size, stored, unsent: this.#unsent.size, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
+    });
+  }
+
+  /** The reason why the workspace cannot finish syncing. */
+  #failure({ state, refusal, failed }: RawWorkspaceStatus, isIdle: boolean): DriftwoodError | undefined {
+    if (refusal !== undefined) return new DriftwoodError(refusal.code, refusal.message);
+    if (!isIdle || state === "local") return undefined;
+    const [refused] = this.#unsent.keys();
+    if (refused !== undefined) return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${refused}"; open the document for details`);
+    return failed > 0 ? (this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${failed} documents could not be downloaded`)) : undefined;
+  }
+
+  #emit(status: WorkspaceStatus): void {
+    const [change, isNew] = [this.catalog.takeChange(), JSON.stringify(status) !== JSON.stringify(this.status)];
+    if (isNew) this.status = Object.freeze(status);
+    if (change !== undefined) this.events.change.call(change);
+    if (isNew) this.events.status.call(this.status);
+  }
+
+  synced(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.checkOpen();
+      this.#waiters.add({ resolve, reject });
+      this.#updateDueMs = 0;
+      if (this.#unsent.size > 0) this.raw.upload();
+      this.wake();
+    });
+  }
+
+  #settle(error: DriftwoodError | undefined): void {
+    for (const { resolve, reject } of this.#waiters) {
+      if (error === undefined) resolve();
+      else reject(error);
+    }
+    this.#waiters.clear();
+  }
+
+  #stop(reason: DriftwoodError): void {
+    this.#isRunning = false;
+    this.#lifetime.abort(reason);
+    this.#unwatchPanic();
+    this.#leadership.resign();
+    for (const alarm of [this.#workAlarm, this.#publishAlarm, this.#takeoverAlarm]) alarm.cancel();
+    this.#settle(reason);
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #close(): Promise<void> {
+    const hasNewListing = this.#isRunning && this.#isLoaded && this.#listingDueMs < Infinity;
+    this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
+    if (hasNewListing) await this.#storeListing();
+    this.raw.close();
+    for (const name of this.#refreshes) this.raw.jobDone(name, true);
+  }
+}

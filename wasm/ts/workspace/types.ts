@@ -1,0 +1,91 @@
+import type { DriftwoodError } from "../error.js";
+import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe } from "../types.js";
+
+/** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
+export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<OpenOptions, "relay" | "token" | "namespace" | "storage" | "wasm"> {
+  /** `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device. */
+  readonly keep?: "all" | "opened";
+  /** Derives a small JSON value, such as a title, from a document's content. It must be synchronous. Results are stored. */
+  readonly summarize?: (content: Partial<S>, name: string) => T;
+  /** Stored summaries are recomputed when this value or the source text of `summarize` changes. */
+  readonly summaryVersion?: string | number;
+}
+
+/** The documents that changed since the previous event. */
+export interface WorkspaceChange {
+  /** Names that entered the list. If the content is still downloading, `changed` reports its arrival. */
+  readonly created: readonly string[];
+  /** Documents whose local copy changed, or, if there is none, whose copy on the relay changed. */
+  readonly changed: readonly string[];
+  /** Names that left the list, because the document was deleted or purged or the user lost access. */
+  readonly deleted: readonly string[];
+  /** The names in `created` that belong to previously deleted documents. */
+  readonly restored: readonly string[];
+}
+
+export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
+  /** Whether the list, the kept documents and the summaries are current, and all changes are uploaded. */
+  readonly synced: boolean;
+  /** Whether the list has been complete, now or on an earlier visit. If false, an empty list may still be loading. */
+  readonly loaded: boolean;
+  /** The number of listed documents. */
+  readonly documents: number;
+  /** The number of listed documents that are on this device. */
+  readonly stored: number;
+  /** The number of documents, open or closed, with an edit or deletion that no relay has acknowledged. */
+  readonly unsent: number;
+  /** The approximate size of the local copies, including deleted documents and excluding attachments. */
+  readonly bytes: number;
+  /** Counts documents while a download is running. */
+  readonly progress: { readonly done: number; readonly total: number } | undefined;
+  /** Whether this tab downloads on behalf of all tabs. Only a connected tab can lead. */
+  readonly leader: boolean;
+}
+
+export interface WorkspaceEvents {
+  change: WorkspaceChange;
+  status: WorkspaceStatus;
+  /** A connection, storage or summary error. After `DESTROYED` or `ACCOUNT_CHANGED` the workspace is closed. */
+  error: DriftwoodError;
+}
+
+/** All documents whose names start with a prefix. Every name in this interface includes the prefix. */
+export interface Workspace<S = DocSnapshot, T = never> {
+  readonly prefix: string;
+  /** The same frozen object until a field changes. */
+  readonly status: WorkspaceStatus;
+  /** The sorted names. Returns the same array until the list changes. */
+  names(): readonly string[];
+  /** The sorted names of the deleted documents, which {@link restore} can bring back. */
+  deletedNames(): readonly string[];
+  has(name: string): boolean;
+  /** The summaries of the listed documents that are on this device. Returns the same map until one changes. */
+  summaries(): ReadonlyMap<string, T>;
+  /** The content of the local copy, even of a deleted document, without opening it. `undefined` if there is no copy. */
+  read(name: string): Promise<Partial<S> | undefined>;
+  /** An opaque string that changes with the local copy and survives reloads. `undefined` if there is no copy. */
+  revision(name: string): string | undefined;
+  /**
+   * Opens a document, which the caller must close. A new document is listed after its first edit.
+   * Opening a deleted name discards the old content, so that the name starts again as an empty document.
+   */
+  open<D = S, P = unknown>(name: string, options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal">): Promise<Doc<D, P>>;
+  /**
+   * Deletes a document on all devices, and resolves when the deletion is stored locally. Any edit that this device has not
+   * seen restores the document. The content is kept for that purpose, unless `discard` is set.
+   *
+   * Rejects with `FORBIDDEN`, with a storage error, or with `OFFLINE` if the document has to be downloaded first.
+   */
+  delete(name: string, options?: { readonly discard?: boolean }): Promise<void>;
+  /** Reverses {@link delete}, and rejects for the same reasons. */
+  restore(name: string): Promise<void>;
+  on<E extends keyof WorkspaceEvents>(event: E, listener: (event: WorkspaceEvents[E]) => void): Unsubscribe;
+  /** Waits for `status.synced`. Stays pending while offline. Rejects if the relay refuses, or if a document cannot be synced. */
+  synced(): Promise<void>;
+  /** As {@link Doc.offline}. The workspace shares its connection with its documents. */
+  offline(off: boolean): void;
+  /** As {@link Doc.setToken}. */
+  setToken(token: string): void;
+  /** Stops listing and downloading. Open documents stay open. */
+  close(): Promise<void>;
+}

@@ -1,0 +1,102 @@
+/** `workspace()`: checks its arguments and builds the public object. */
+import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
+import type { Login, WorkspaceAction } from "../core.js";
+import { DriftwoodError } from "../error.js";
+import { guardedAsync, load, type Locate } from "../load.js";
+import { parseToken, requestLogin } from "../login.js";
+import { afterRemovals, openAt, relayAddresses } from "../open.js";
+import { storageSetup } from "../storage/setup.js";
+import type { Doc, OpenOptions } from "../types.js";
+import type { IndexOptions } from "./local-index.js";
+import { Synchronizer } from "./synchronizer.js";
+import type { Workspace, WorkspaceOptions } from "./types.js";
+
+const PREFIX_BYTES_MAX = 256;
+
+export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> {
+  if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
+    throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
+  }
+  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "summarize", "summaryVersion"]);
+  const { keep = "all", summarize, summaryVersion, token, ...connection } = options ?? {};
+  checkedName(keep, ["all", "opened"], "keep");
+  if (summarize !== undefined) checkedFunction(summarize, "summarize");
+  const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
+  const storage = storageSetup(connection.storage);
+
+  const errors: unknown[] = [];
+  if (relays.length > 0 && typeof WebSocket === "undefined") {
+    errors.push(new DriftwoodError("NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"));
+  }
+  const [login] = await Promise.all([firstLogin(token, errors), load(locate, connection.wasm)]);
+  await afterRemovals({ namespace, ...storage });
+  const synchronizer = new Synchronizer(prefix, { namespace, relays, login, ...storage }, keep === "all");
+  for (const error of errors) synchronizer.error(error);
+  await guardedAsync(() => synchronizer.start({ summarize, summaryVersion } as IndexOptions));
+  if (typeof token === "function") synchronizer.raw.setTokenProvider(requestLogin.bind(undefined, token));
+  return facade(prefix, synchronizer, (name, extra) => {
+    // The current token selects the workspace's own connection.
+    const current = synchronizer.raw.token();
+    return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) });
+  });
+}
+
+/** If the token function fails, the workspace starts without a token, as a document does. */
+async function firstLogin(token: OpenOptions["token"], errors: unknown[]): Promise<Login | undefined> {
+  if (typeof token === "function") return requestLogin(token).catch((error: unknown) => void errors.push(error));
+  return token === undefined ? undefined : parseToken(token);
+}
+
+function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: string, options?: OpenOptions) => Promise<Doc>): Workspace<S, T> {
+  const { raw, catalog, events } = synchronizer;
+  const check = (name: string): void => {
+    synchronizer.checkOpen();
+    if (!checkedCharacters(name, "the document name").startsWith(prefix)) {
+      throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is outside this workspace; pass the full name, which starts with "${prefix}"`);
+    }
+  };
+  const run = async (name: string, action: WorkspaceAction): Promise<void> => {
+    check(name);
+    await guardedAsync(() => raw.run(name, action));
+    synchronizer.publish();
+  };
+  return {
+    prefix,
+    get status() { return synchronizer.status; },
+    names: () => catalog.names(),
+    deletedNames: () => [...catalog.deleted].sort(),
+    has: (name) => catalog.live.has(name),
+    summaries: () => catalog.summaries() as ReadonlyMap<string, T>,
+    revision: (name) => catalog.copies.get(name)?.revision.toString(36),
+    async read(name) {
+      check(name);
+      return (await guardedAsync(() => raw.inspect(name, true)))?.[5] as Partial<S> | undefined;
+    },
+    async open<D, P>(name: string, options?: OpenOptions<P>) {
+      check(name);
+      checkOptions("workspace.open", options, ["presence", "journal"]);
+      raw.emitEntries(false);
+      if (catalog.deleted.has(name)) await run(name, "recreate");
+      return (await open(name, options)) as unknown as Doc<D, P>;
+    },
+    async delete(name, options) {
+      checkOptions("workspace.delete", options, ["discard"]);
+      await run(name, options?.discard === true ? "discard" : "delete");
+    },
+    restore: (name) => run(name, "restore"),
+    on(event, listener) {
+      checkedName(event, Object.keys(events), "the event");
+      return events[event].add(listener);
+    },
+    synced: () => synchronizer.synced(),
+    offline(off) {
+      synchronizer.checkOpen();
+      raw.setOffline(off);
+    },
+    setToken(token) {
+      synchronizer.checkOpen();
+      raw.setLogin(parseToken(token));
+    },
+    close: () => synchronizer.close(),
+  };
+}
