@@ -8,7 +8,7 @@ use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
-use crate::runtime::client::Client;
+use crate::runtime::client::{Client, Endpoint};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::retained;
@@ -69,7 +69,15 @@ impl Client {
         }
         let client = self.retain();
         host::spawn(async move {
-            while client.connectivity().0 == State::Connecting {
+            // A client without open documents never becomes `Online`, because the relay has nothing to answer.
+            let has_socket = || {
+                client
+                    .links
+                    .borrow()
+                    .values()
+                    .any(|it| matches!(it, Endpoint::Relay(_)))
+            };
+            while client.connectivity().0 == State::Connecting && !has_socket() {
                 client.activity(RESCAN_MS).await;
             }
             while client.uploader.is_due.take() {
