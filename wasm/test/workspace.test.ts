@@ -88,7 +88,7 @@ test.each([["open", false], ["workspace", true]])("a bundle that imports %s cont
     write: false,
   });
   // One string from each module of ts/workspace.
-  for (const marker of ["outside this workspace", "dw-workspace", "SUMMARY_FAILED", "takeChange", "takeOver", "port2"]) {
+  for (const marker of ["outside this workspace", "dw-workspace", "SUMMARY_FAILED", "takeChange", "takeOver", ".ring("]) {
     expect(output[0].code.includes(marker), marker).toBe(isIncluded);
   }
 });

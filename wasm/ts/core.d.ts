@@ -113,7 +113,7 @@ export function listUnsent(setup: Setup): Promise<string[]>;
 export function destroyStored(name: string, setup: Setup): Promise<void>;
 export function wipeStored(setup: Setup): Promise<void>;
 
-/** Receives a workspace's events. The module calls it synchronously, so it must not throw or call back. */
+/** Receives a workspace's events. The module calls it synchronously, so it must not throw or call the workspace. */
 export interface WorkspaceSink {
   /** The listing, the status or the queue of downloads may have changed. */
   wake(): void;
@@ -124,6 +124,8 @@ export interface WorkspaceSink {
   refresh(name: string): void;
   /** Any local copy may have appeared or disappeared. */
   rescan(): void;
+  /** Decodes the document snapshot of this length from the shared buffer. */
+  content(length: number): unknown;
   error(error: unknown, isFatal?: boolean): void;
 }
 

@@ -140,19 +140,6 @@ impl RawDocument {
     }
 }
 
-/// All nodes in pre-order, with their zero-based depth.
-pub(crate) fn in_order(tree: TreeRef<'_>) -> Vec<(Dot, u32)> {
-    let mut nodes = Vec::new();
-    let mut open: Vec<(Dot, u32)> = Vec::new();
-    open.extend(tree.children(None).iter().rev().map(|&node| (node, 0)));
-    while let Some((node, depth)) = open.pop() {
-        nodes.push((node, depth));
-        let children = tree.children(Some(node)).iter().rev();
-        open.extend(children.map(|&child| (child, depth + 1)));
-    }
-    nodes
-}
-
 impl RawDocument {
     fn in_tree<T>(
         &self,

@@ -7,6 +7,7 @@ pub(crate) mod handles;
 pub(crate) mod journal;
 pub(crate) mod merging;
 pub(crate) mod outbox;
+pub(crate) mod snapshot;
 pub(crate) mod undo;
 
 use std::cell::{Cell, RefCell};

@@ -43,6 +43,8 @@ extern "C" {
     #[wasm_bindgen(method)]
     fn refresh(this: &WorkspaceSink, name: &str);
     #[wasm_bindgen(method)]
+    fn content(this: &WorkspaceSink, len: usize) -> JsValue;
+    #[wasm_bindgen(method)]
     fn rescan(this: &WorkspaceSink);
     #[wasm_bindgen(method)]
     fn error(this: &WorkspaceSink, error: JsValue, is_fatal: bool);

@@ -4,6 +4,7 @@ import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { fromModule, onPoison } from "../load.js";
 import { parseToken } from "../login.js";
+import { takeSnapshot } from "../snapshot.js";
 import { Catalog } from "./catalog.js";
 import { Leadership } from "./leadership.js";
 import { type IndexOptions, LocalIndex } from "./local-index.js";
@@ -120,6 +121,10 @@ export class Synchronizer implements WorkspaceSink {
   refresh(name: string): void {
     this.#refreshes.add(name);
     this.wake();
+  }
+
+  content(length: number): unknown {
+    return takeSnapshot(length, () => { throw new DriftwoodError("INTERNAL", "a document snapshot contains a container handle"); });
   }
 
   rescan(): void {
@@ -314,7 +319,7 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   async #close(): Promise<void> {
-    const hasNewListing = this.#isRunning && this.#isLoaded && this.#listingDueMs < Infinity;
+    const hasNewListing = this.#isRunning && this.#isLoaded && this.status.state !== "local" && this.#listingDueMs < Infinity;
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
     if (hasNewListing) await this.#storeListing();
     this.raw.close();

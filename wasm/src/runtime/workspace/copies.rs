@@ -7,8 +7,9 @@ use wasm_bindgen::JsValue;
 
 use super::{Workspace, Workspaces};
 use crate::platform::error::Failure;
-use crate::platform::{convert, host};
+use crate::platform::host;
 use crate::runtime::client::opening::corrupt;
+use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
@@ -104,7 +105,7 @@ impl Workspace {
         if doc.version().is_empty() {
             return None;
         }
-        let content = with_content.then(|| convert::to_js(&doc.top().to_value()));
+        let content = with_content.then(|| self.sink.content(write_document(doc)));
         let fields: [JsValue; 6] = [
             name.as_str().into(),
             layout::index_key(copy.owner.as_deref(), name, &self.prefix),

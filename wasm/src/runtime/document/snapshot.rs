@@ -1,0 +1,260 @@
+//! Serializes a container's content into one buffer for `ts/snapshot.ts`, which avoids a boundary call per value.
+//!
+//! Each 32-bit word holds a [`Tag`] and a count or small integer. The strings follow the words, concatenated into
+//! chunks that JavaScript decodes in one call each. `cuts` holds the chunk lengths.
+
+use driftwood_crdt::{Doc, Dot, ItemRef, Key, Kind, NodeRef, Segment, Step, TreeRef, Value};
+
+use crate::platform::convert;
+use crate::platform::shared_buffer;
+use crate::runtime::document::handles::{Handle, Handles};
+
+/// The type of a word. The numbers must match `ts/snapshot.ts`.
+#[derive(Clone, Copy)]
+pub(crate) enum Tag {
+    Nothing,
+    Null,
+    False,
+    True,
+    /// The number is in the word.
+    Int,
+    /// 64 bits follow.
+    Float,
+    BigInt,
+    /// The count is the length in UTF-16 code units.
+    String,
+    /// The count is the length. The bytes follow.
+    Bytes,
+    List,
+    /// Keys, which are strings, each with its value.
+    Map,
+    /// Nodes, parents first: id, depth, data.
+    Tree,
+    /// A container whose snapshot the wrapper has.
+    Known,
+    /// A container that the wrapper knows, and its snapshot.
+    First,
+}
+
+/// Bits of the tag.
+const SHIFT: u32 = 4;
+
+/// A count from here on has a word of its own.
+const MANY: usize = (1 << (32 - SHIFT)) - 1;
+
+/// The chunk size in bytes, unless one string is longer. A JavaScript substring keeps its whole chunk alive.
+const PIECE: usize = 2_048;
+
+/// A snapshot in the making.
+pub(crate) struct Snapshot<'h> {
+    words: Vec<u8>,
+    text: String,
+    cuts: Vec<u8>,
+    /// Where the last piece of text ends.
+    cut: usize,
+    pub(crate) handles: &'h mut Handles,
+}
+
+impl Snapshot<'_> {
+    pub(crate) fn word(&mut self, tag: Tag, count: usize) {
+        let low = count.min(MANY);
+        self.raw((low as u32) << SHIFT | tag as u32);
+        if low == MANY {
+            self.raw(count as u32);
+        }
+    }
+
+    fn raw(&mut self, word: u32) {
+        self.words.extend_from_slice(&word.to_le_bytes());
+    }
+
+    fn long(&mut self, tag: Tag, bits: [u8; 8]) {
+        self.raw(tag as u32);
+        self.words.extend_from_slice(&bits);
+    }
+
+    fn int(&mut self, int: i64) {
+        let small = int as i32;
+        if i64::from(small) == int && small << SHIFT >> SHIFT == small {
+            self.raw((small << SHIFT).cast_unsigned() | Tag::Int as u32);
+        } else if let Some(number) = convert::to_number(&Value::Int(int)) {
+            self.long(Tag::Float, number.to_le_bytes());
+        } else {
+            self.long(Tag::BigInt, int.to_le_bytes());
+        }
+    }
+
+    fn string(&mut self, text: &str) {
+        self.word(Tag::String, text.chars().map(char::len_utf16).sum());
+        if self.text.len() + text.len() > self.cut + PIECE {
+            self.end_piece();
+        }
+        self.text.push_str(text);
+    }
+
+    fn end_piece(&mut self) {
+        let len = self.text.len() - self.cut;
+        if len > 0 {
+            self.cuts.extend_from_slice(&(len as u32).to_le_bytes());
+            self.cut = self.text.len();
+        }
+    }
+
+    fn value(&mut self, value: &Value) {
+        match value {
+            Value::Null => self.word(Tag::Null, 0),
+            Value::Bool(flag) => self.word(if *flag { Tag::True } else { Tag::False }, 0),
+            Value::Int(int) => self.int(*int),
+            Value::Float(number) => self.long(Tag::Float, number.to_le_bytes()),
+            Value::String(text) => self.string(text),
+            Value::Bytes(bytes) => {
+                self.word(Tag::Bytes, bytes.len());
+                self.words.extend_from_slice(bytes);
+                self.words.resize(self.words.len().next_multiple_of(4), 0);
+            }
+            Value::List(values) => {
+                self.word(Tag::List, values.len());
+                for value in values {
+                    self.value(value);
+                }
+            }
+            Value::Map(values) => {
+                self.word(Tag::Map, values.len());
+                for (key, value) in values {
+                    self.string(key);
+                    self.value(value);
+                }
+            }
+        }
+    }
+
+    /// Writes a text segment's content and attributes.
+    pub(crate) fn segment(&mut self, Segment { text, embed, marks }: &Segment) {
+        match embed {
+            None => self.string(text),
+            Some(embed @ Value::Map(_)) => self.value(embed),
+            // Other values are wrapped, so that they cannot be mistaken for text.
+            Some(other) => {
+                self.word(Tag::Map, 1);
+                self.string("embed");
+                self.value(other);
+            }
+        }
+        if marks.is_empty() {
+            return self.word(Tag::Nothing, 0);
+        }
+        self.word(Tag::Map, marks.len());
+        for (name, value) in marks {
+            self.string(name);
+            self.value(value);
+        }
+    }
+
+    /// Writes an item. `place` returns its parent and key, if it may have a handle.
+    pub(crate) fn item(&mut self, item: ItemRef<'_>, place: &dyn Fn() -> Option<(Handle, Key)>) {
+        match item {
+            ItemRef::Int(int) => self.int(int),
+            ItemRef::Value(value) => self.value(value),
+            ItemRef::Container(node, kind) => {
+                let handle = place()
+                    .and_then(|(around, key)| self.handles.child(around, &Step { key, kind }));
+                if let Some(handle) = handle {
+                    let is_first = self.handles.take_snapshot(handle);
+                    let tag = if is_first { Tag::First } else { Tag::Known };
+                    self.word(tag, handle as usize);
+                    if !is_first {
+                        return;
+                    }
+                }
+                self.container(node, kind, handle);
+            }
+        }
+    }
+
+    pub(crate) fn container(&mut self, node: NodeRef<'_>, kind: Kind, handle: Option<Handle>) {
+        let known = handle.filter(|&handle| self.handles.has_children(handle));
+        match kind {
+            Kind::Map => {
+                let items = node.as_map().items();
+                self.word(Tag::Map, items.len());
+                for (key, item) in items {
+                    self.string(key);
+                    self.item(item, &|| Some((known?, key.into())));
+                }
+            }
+            Kind::List => {
+                let list = node.as_list();
+                self.word(Tag::List, list.len());
+                let mut ids = known.map(|_| list.ids()).into_iter().flatten();
+                for item in list.items() {
+                    let id = ids.next();
+                    self.item(item, &|| Some((known?, id?.into())));
+                }
+            }
+            Kind::Text => self.string(&node.as_text().to_string()),
+            Kind::Set => {
+                let set = node.as_set();
+                self.word(Tag::List, set.len());
+                set.iter().for_each(|value| self.value(value));
+            }
+            Kind::Counter => {
+                self.long(Tag::Float, (node.as_counter().value() as f64).to_le_bytes());
+            }
+            Kind::Tree => {
+                let tree = node.as_tree();
+                let nodes = in_order(tree);
+                self.word(Tag::Tree, nodes.len());
+                for (node, depth) in nodes {
+                    self.string(&crate::platform::convert::format_dot(node));
+                    self.int(depth.into());
+                    let data = ItemRef::Container(tree.data(node).into(), Kind::Map);
+                    self.item(data, &|| Some((known?, node.into())));
+                }
+            }
+        }
+    }
+
+    /// Writes the word count, the chunk count, the words, the chunk lengths and the text.
+    fn finish(mut self, out: &mut Vec<u8>) {
+        self.end_piece();
+        for part in [&self.words, &self.cuts] {
+            out.extend_from_slice(&((part.len() / 4) as u32).to_le_bytes());
+        }
+        for part in [&self.words, &self.cuts, self.text.as_bytes()] {
+            out.extend_from_slice(part);
+        }
+    }
+}
+
+/// Writes the snapshot that `put` builds to the shared buffer, and returns its length in bytes.
+pub(crate) fn write(handles: &mut Handles, put: impl FnOnce(&mut Snapshot<'_>)) -> usize {
+    let mut snapshot = Snapshot {
+        words: Vec::new(),
+        text: String::new(),
+        cuts: Vec::new(),
+        cut: 0,
+        handles,
+    };
+    put(&mut snapshot);
+    shared_buffer::write_result(|out| snapshot.finish(out))
+}
+
+/// As [`write()`], for a whole document and without reference to the wrapper's cached snapshots.
+pub(crate) fn write_document(doc: &Doc) -> usize {
+    write(&mut Handles::default(), |snapshot| {
+        snapshot.container(doc.top().into(), Kind::Map, None);
+    })
+}
+
+/// All nodes in pre-order, with their zero-based depth.
+fn in_order(tree: TreeRef<'_>) -> Vec<(Dot, u32)> {
+    let mut nodes = Vec::new();
+    let mut open: Vec<(Dot, u32)> = Vec::new();
+    open.extend(tree.children(None).iter().rev().map(|&node| (node, 0)));
+    while let Some((node, depth)) = open.pop() {
+        nodes.push((node, depth));
+        let children = tree.children(Some(node)).iter().rev();
+        open.extend(children.map(|&child| (child, depth + 1)));
+    }
+    nodes
+}
