@@ -32,7 +32,7 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
   readonly documents: number;
   /** The number of listed documents that are on this device. */
   readonly stored: number;
-  /** The number of documents, open or closed, with an edit or deletion that no relay has acknowledged. */
+  /** The number of documents, open or closed, with an edit or deletion that no relay has acknowledged. Attachments do not count. */
   readonly unsent: number;
   /** The approximate size of the local copies, including deleted documents and excluding attachments. */
   readonly bytes: number;

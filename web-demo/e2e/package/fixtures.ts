@@ -77,7 +77,7 @@ export const test = base.extend({
       contexts.add(context);
       const page = await context.newPage();
       // Firefox reports failed connections to a stopped relay as page errors.
-      page.on("pageerror", (error) => String(error).includes("/sync") || errors.push(error));
+      page.on("pageerror", (error) => /\/sync|CORS request did not succeed/.test(String(error)) || errors.push(error));
       await page.goto(`http://127.0.0.1:${server.address().port}/`);
       return new Tab(page);
     });
