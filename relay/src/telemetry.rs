@@ -3,4 +3,5 @@
 pub mod logging;
 pub(crate) mod metrics;
 pub(crate) mod otlp;
+mod snapshot;
 pub(crate) mod traces;

@@ -2,42 +2,61 @@
 //! person.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, ErrorCode, MarkId, Output, Reporter};
-use prometheus_client::encoding::text::encode;
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::{Registry, Unit};
 
+use super::snapshot::{Data, Histogram, Metric, Point, Snapshot, BOUNDS};
 use super::traces::Traces;
-
-/// Seconds: from what a fast disk needs to what nobody should have to wait.
-const SECONDS: [f64; 14] = [
-    0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0,
-];
 
 /// The first byte of messages that carry a delta, or a part of one.
 const DELTA_TAGS: [u8; 3] = [0x04, 0x0d, 0x15];
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Refusal {
-    code: String,
+/// A counter with one label.
+#[derive(Default)]
+pub(crate) struct LabelledCounter(Mutex<BTreeMap<&'static str, u64>>);
+
+impl LabelledCounter {
+    pub(crate) fn inc(&self, label: &'static str) {
+        *self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(label)
+            .or_default() += 1;
+    }
+
+    fn data(&self, key: &'static str) -> Data {
+        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Data::Counter(
+            counts
+                .iter()
+                .map(|(&label, &value)| Point {
+                    label: Some((key, label)),
+                    value,
+                })
+                .collect(),
+        )
+    }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Kind {
-    kind: &'static str,
-}
+/// A latency histogram. That of `prometheus_client` does not expose its buckets.
+#[derive(Default)]
+struct Latency(Mutex<Histogram>);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Over {
-    transport: &'static str,
+impl Latency {
+    fn observe(&self, seconds: f64) {
+        let mut histogram = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        histogram.sum += seconds;
+        histogram.counts[BOUNDS.partition_point(|&bound| bound < seconds)] += 1;
+    }
+
+    fn data(&self) -> Data {
+        Data::Histogram(*self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
 }
 
 /// What changes only when somebody looks.
@@ -66,60 +85,21 @@ pub(crate) struct Report {
 }
 
 /// The counters of one relay.
+#[derive(Default)]
 pub(crate) struct Metrics {
-    registry: Registry,
     /// Where that is wanted, also what took how long.
     traces: Traces,
-    links: Family<Kind, Gauge<i64, AtomicI64>>,
-    transports: Family<Over, Gauge<i64, AtomicI64>>,
-    documents: Gauge,
-    near_limit: Family<Kind, Gauge<i64, AtomicI64>>,
-    backlog_bytes: Gauge,
-    congested: Gauge,
-    unstored_bytes: Gauge,
-    gossip_lag: Gauge<f64, AtomicU64>,
     deltas_in: Counter,
     deltas_out: Counter,
     stored: Counter,
     bytes_in: Counter,
     bytes_out: Counter,
-    refusals: Family<Refusal, Counter>,
-    logins: Family<Kind, Counter>,
-    webhooks: Family<Kind, Counter>,
-    acknowledged: Histogram,
-    fsync: Histogram,
-    replicated: Histogram,
-}
-
-impl Default for Metrics {
-    fn default() -> Self {
-        let histogram = || Histogram::new(SECONDS);
-        let mut metrics = Self {
-            registry: Registry::with_prefix("driftwood"),
-            traces: Traces::default(),
-            links: Family::default(),
-            transports: Family::default(),
-            documents: Gauge::default(),
-            near_limit: Family::default(),
-            backlog_bytes: Gauge::default(),
-            congested: Gauge::default(),
-            unstored_bytes: Gauge::default(),
-            gossip_lag: Gauge::default(),
-            deltas_in: Counter::default(),
-            deltas_out: Counter::default(),
-            stored: Counter::default(),
-            bytes_in: Counter::default(),
-            bytes_out: Counter::default(),
-            refusals: Family::default(),
-            logins: Family::default(),
-            webhooks: Family::default(),
-            acknowledged: histogram(),
-            fsync: histogram(),
-            replicated: histogram(),
-        };
-        metrics.register();
-        metrics
-    }
+    refusals: LabelledCounter,
+    logins: LabelledCounter,
+    webhooks: LabelledCounter,
+    acknowledged: Latency,
+    fsync: Latency,
+    replicated: Latency,
 }
 
 impl Metrics {
@@ -135,78 +115,46 @@ impl Metrics {
         &self.traces
     }
 
-    fn register(&mut self) {
-        let all = &mut self.registry;
-        all.register("connections", "Open connections", self.links.clone());
-        let help = "Open connections by transport";
-        all.register("connections_over", help, self.transports.clone());
-        all.register("documents", "Stored documents", self.documents.clone());
-        let help = "Documents at 75 % or more of a limit";
-        all.register("documents_near_limit", help, self.near_limit.clone());
-        let help = "Data queued for sending";
-        all.register_with_unit("backlog", help, Unit::Bytes, self.backlog_bytes.clone());
-        let help = "Connections paused by backpressure";
-        all.register("congested_connections", help, self.congested.clone());
-        let help = "Data queued for writing to disk";
-        all.register_with_unit("unstored", help, Unit::Bytes, self.unstored_bytes.clone());
-        let help = "Age of the oldest change that no other relay has";
-        all.register_with_unit("gossip_lag", help, Unit::Seconds, self.gossip_lag.clone());
-        let help = "Deltas received, or parts of one";
-        all.register("deltas_in", help, self.deltas_in.clone());
-        let help = "Deltas sent, or parts of one";
-        all.register("deltas_out", help, self.deltas_out.clone());
-        let help = "Deltas with new changes sent to the store";
-        all.register("deltas_stored", help, self.stored.clone());
-        let help = "Messages received";
-        all.register_with_unit("received", help, Unit::Bytes, self.bytes_in.clone());
-        let help = "Messages sent";
-        all.register_with_unit("sent", help, Unit::Bytes, self.bytes_out.clone());
-        let help = "Refusals by error code";
-        all.register("refusals", help, self.refusals.clone());
-        let help = "Login attempts by outcome";
-        all.register("logins", help, self.logins.clone());
-        let help = "Webhook requests by outcome";
-        all.register("webhooks", help, self.webhooks.clone());
-        let help = "Latency from receiving a change to acknowledging it";
-        let unit = Unit::Seconds;
-        all.register_with_unit("acknowledgement", help, unit, self.acknowledged.clone());
-        let help = "Duration of one fsync";
-        all.register_with_unit("fsync", help, Unit::Seconds, self.fsync.clone());
-        let help = "Latency from the local fsync to a peer relay's acknowledgement";
-        all.register_with_unit("replication", help, Unit::Seconds, self.replicated.clone());
-    }
-
-    /// All of it in the text format of `OpenMetrics`, which Prometheus reads.
-    pub(crate) fn text(&self, report: &Report) -> String {
-        let links = |kind, count: usize| {
-            let kind = Kind { kind };
-            self.links.get_or_create(&kind).set(whole(count));
-        };
-        links("client", report.clients);
-        links("relay", report.relays);
-        let over = |transport, count: usize| {
-            let over = Over { transport };
-            self.transports.get_or_create(&over).set(whole(count));
-        };
-        let all = report.clients + report.relays;
-        over("quic", report.over_quic);
-        over("websocket", all.saturating_sub(report.over_quic));
-        self.documents.set(whole(report.documents));
-        for (kind, count) in [
+    pub(super) fn snapshot(&self, report: &Report) -> Snapshot {
+        let websockets = (report.clients + report.relays).saturating_sub(report.over_quic);
+        let kinds = [("client", report.clients), ("relay", report.relays)];
+        let transports = [("quic", report.over_quic), ("websocket", websockets)];
+        let limits = [
             ("replicas", report.near_replica_limit),
             ("size", report.near_size_limit),
-        ] {
-            self.near_limit
-                .get_or_create(&Kind { kind })
-                .set(whole(count));
-        }
-        self.backlog_bytes.set(whole(report.backlog_bytes));
-        self.congested.set(whole(report.congested));
-        self.unstored_bytes.set(whole(report.unstored_bytes));
-        self.gossip_lag.set(report.gossip_lag.as_secs_f64());
-        let mut text = String::new();
-        encode(&mut text, &self.registry).expect("writing to a text does not fail");
-        text
+        ];
+        let lag = Data::FloatGauge(report.gossip_lag.as_secs_f64());
+        #[rustfmt::skip]
+        let table = [
+            ("connections", "Open connections", gauges("kind", kinds)),
+            ("connections_over", "Open connections by transport", gauges("transport", transports)),
+            ("documents", "Stored documents", gauge(report.documents as u64)),
+            ("documents_near_limit", "Documents at 75 % or more of a limit", gauges("kind", limits)),
+            ("backlog_bytes", "Data queued for sending", gauge(report.backlog_bytes as u64)),
+            ("congested_connections", "Connections paused by backpressure", gauge(report.congested as u64)),
+            ("unstored_bytes", "Data queued for writing to disk", gauge(report.unstored_bytes as u64)),
+            ("gossip_lag_seconds", "Age of the oldest change that no other relay has", lag),
+            ("deltas_in", "Deltas received, or parts of one", counter(&self.deltas_in)),
+            ("deltas_out", "Deltas sent, or parts of one", counter(&self.deltas_out)),
+            ("deltas_stored", "Deltas with new changes sent to the store", counter(&self.stored)),
+            ("received_bytes", "Messages received", counter(&self.bytes_in)),
+            ("sent_bytes", "Messages sent", counter(&self.bytes_out)),
+            ("refusals", "Refusals by error code", self.refusals.data("code")),
+            ("logins", "Login attempts by outcome", self.logins.data("kind")),
+            ("webhooks", "Webhook requests by outcome", self.webhooks.data("kind")),
+            ("acknowledgement_seconds", "Latency from receiving a change to acknowledging it", self.acknowledged.data()),
+            ("fsync_seconds", "Duration of one fsync", self.fsync.data()),
+            ("replication_seconds", "Latency from the local fsync to a peer relay's acknowledgement", self.replicated.data()),
+        ];
+        let mut metrics = Vec::from(table.map(|(name, help, data)| Metric { name, help, data }));
+        metrics
+            .retain(|metric| !matches!(&metric.data, Data::Counter(points) if points.is_empty()));
+        Snapshot(metrics)
+    }
+
+    /// The body of `/metrics`.
+    pub(crate) fn text(&self, report: &Report) -> String {
+        self.snapshot(report).into_text()
     }
 
     pub(crate) fn received(&self, message: &[u8]) {
@@ -234,18 +182,17 @@ impl Metrics {
     }
 
     fn refused(&self, code: ErrorCode) {
-        let code = code.as_str().to_owned();
-        self.refusals.get_or_create(&Refusal { code }).inc();
+        self.refusals.inc(code.as_str());
     }
 
     pub(crate) fn login(&self, good: bool) {
         let kind = if good { "accepted" } else { "refused" };
-        self.logins.get_or_create(&Kind { kind }).inc();
+        self.logins.inc(kind);
     }
 
     pub(crate) fn webhook(&self, taken: bool) {
         let kind = if taken { "taken" } else { "failed" };
-        self.webhooks.get_or_create(&Kind { kind }).inc();
+        self.webhooks.inc(kind);
     }
 
     pub(crate) fn acknowledged(&self, taken: Instant) {
@@ -261,8 +208,26 @@ impl Metrics {
     }
 }
 
-fn whole(number: usize) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
+fn counter(counter: &Counter) -> Data {
+    Data::Counter(vec![Point {
+        label: None,
+        value: counter.get(),
+    }])
+}
+
+fn gauge(value: u64) -> Data {
+    Data::Gauge(vec![Point { label: None, value }])
+}
+
+fn gauges(key: &'static str, values: [(&'static str, usize); 2]) -> Data {
+    Data::Gauge(
+        values
+            .map(|(label, value)| Point {
+                label: Some((key, label)),
+                value: value as u64,
+            })
+            .into(),
+    )
 }
 
 /// Changes that are safe here and, as far as is known, on no other relay.

@@ -190,11 +190,7 @@ impl Exporter {
         let Some(destination) = &self.collector.metrics else {
             return Ok(());
         };
-        let span = metrics::Span {
-            start: self.begun,
-            end: unix_nanos(),
-        };
-        let metrics = metrics::metrics(&self.metrics.text(report), span);
+        let metrics = metrics::encode(&self.metrics.snapshot(report), self.begun..unix_nanos());
         let message = self.wrap(&metrics);
         destination.post(message).await
     }
