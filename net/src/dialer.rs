@@ -91,12 +91,26 @@ impl Address {
     }
 
     /// The host name or IP address, without brackets.
-    fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         let host = self.uri.host().unwrap_or_default();
         let inner = host
             .strip_prefix('[')
             .and_then(|rest| rest.strip_suffix(']'));
         inner.unwrap_or(host)
+    }
+
+    /// The URL under which the relay serves its HTTP routes, without a trailing slash.
+    pub fn http_base(&self) -> String {
+        let scheme = if self.is_secure() { "https" } else { "http" };
+        let (host, path) = (
+            self.uri.host().unwrap_or_default(),
+            self.uri.path().trim_end_matches('/'),
+        );
+        format!(
+            "{scheme}://{host}:{}{}",
+            self.port(),
+            path.strip_suffix("/sync").unwrap_or(path)
+        )
     }
 
     fn port(&self) -> u16 {
@@ -395,6 +409,17 @@ async fn stopped(stop: &mut watch::Receiver<Option<Close>>) -> Close {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_http_base_keeps_a_path_prefix() {
+        for (text, base) in [
+            ("ws://[::1]:4455", "http://[::1]:4455"),
+            ("wss://a.example/team/sync", "https://a.example:443/team"),
+            ("quic://sync", "https://sync:443"),
+        ] {
+            assert_eq!(Address::parse(text).expect(text).http_base(), base);
+        }
+    }
 
     #[test]
     fn addresses_get_the_path_when_they_have_none() {

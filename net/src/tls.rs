@@ -309,6 +309,11 @@ impl Trust {
         Ok(Self::of(roots))
     }
 
+    /// The rustls settings, for an HTTP client that should trust the same authorities.
+    pub fn client_config(&self) -> ClientConfig {
+        ClientConfig::clone(self.tls.config())
+    }
+
     fn of(roots: RootCertStore) -> Self {
         Self {
             #[cfg(feature = "quic")]

@@ -1,6 +1,7 @@
 //! How the commands reach a relay that is running: a socket in its data folder, which only who owns the
 //! folder can open. Without one, nobody runs, and the folder can be opened.
 
+pub(crate) mod attachments;
 pub(crate) mod backup;
 pub(crate) mod drop_privileges;
 pub(crate) mod inspect;
@@ -8,10 +9,13 @@ pub(crate) mod inspect;
 mod socket;
 
 use std::io::Write;
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use driftwood_store::Store;
 use serde::{Deserialize, Serialize};
+
+use crate::attachments::AttachmentStore;
 
 /// What a command asks.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,13 +42,15 @@ pub(crate) enum Request {
 pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
+    data: &Path,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<bool> {
+    let files = &AttachmentStore::open(data)?;
     match request {
-        Request::Backup => backup::write(store, out, stop).map(|_| true),
-        Request::Verify => inspect::verify(store, out, stop),
-        Request::Inspect { document } => inspect::run(store, document.as_deref(), out),
+        Request::Backup => backup::write(store, files, out, stop).map(|_| true),
+        Request::Verify => inspect::verify(store, files, out, stop),
+        Request::Inspect { document } => inspect::run(store, files, document.as_deref(), out),
         Request::NearLimits { document_bytes } => near_limits(store, document_bytes, out),
         Request::Purge { .. } => unreachable!("that is for whoever owns the node"),
     }
@@ -65,10 +71,6 @@ pub(crate) use self::socket::{ask, AdminSocket};
 
 /// Asks the relay that runs on this folder; here, none can be asked.
 #[cfg(not(unix))]
-pub(crate) fn ask(
-    _: &std::path::Path,
-    _: &Request,
-    _: &mut dyn Write,
-) -> anyhow::Result<Option<bool>> {
+pub(crate) fn ask(_: &Path, _: &Request, _: &mut dyn Write) -> anyhow::Result<Option<bool>> {
     Ok(None)
 }

@@ -258,6 +258,7 @@ struct File {
     auth_rule: Vec<String>,
     authorize_url: Option<String>,
     authorize_cache_seconds: Option<std::num::NonZeroU32>,
+    max_attachment_bytes: Option<capacity::Size>,
     max_document_bytes: Option<capacity::Size>,
     #[serde(default)]
     quota: Vec<String>,
@@ -369,6 +370,9 @@ impl Settings {
             max_document_bytes: flags
                 .max_document_bytes
                 .or(file.max_document_bytes.map(capacity::Size::into_text)),
+            max_attachment_bytes: flags
+                .max_attachment_bytes
+                .or(file.max_attachment_bytes.map(capacity::Size::into_text)),
             quota: listed(flags.quota, file.quota),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),

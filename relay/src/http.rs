@@ -7,6 +7,7 @@ pub(crate) mod proxy;
 
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +33,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::WebSocketStream;
 
+use self::api::attachments::AttachmentApi;
 use self::api::Api;
 use self::connection_limit::LimitedStream;
 use self::origin::Origins;
@@ -57,6 +59,21 @@ const PROXY_IDLE_TIME: Duration = Duration::from_secs(620);
 /// The longest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
+/// Counts a connection's attachment bytes, so that a long transfer can outlast [`USE_TIME`].
+#[derive(Clone, Default)]
+struct Progress(Arc<AtomicUsize>);
+
+impl Progress {
+    fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether at least 64 KiB were transferred since the last call.
+    fn has_advanced(&self) -> bool {
+        self.0.swap(0, Ordering::Relaxed) >= 64 << 10
+    }
+}
+
 /// What every request shares.
 #[derive(Clone)]
 pub(crate) struct HttpState {
@@ -69,6 +86,8 @@ pub(crate) struct HttpState {
     pub(crate) access: Option<Arc<Access>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) api: Arc<Api>,
+    /// `None` without a data folder.
+    pub(crate) attachments: Option<Arc<AttachmentApi>>,
     /// Where it speaks TLS.
     pub(crate) acceptor: Option<Acceptor>,
     /// Becomes true when the relay ends.
@@ -117,6 +136,8 @@ impl HttpState {
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let mut ending = self.ending.clone();
+        let progress = Progress::default();
+        let attachments = any(api::attachments::handle).layer(Extension(progress.clone()));
         let router = Router::new()
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(ready))
@@ -125,6 +146,8 @@ impl HttpState {
             .route("/api/documents", api::list_route())
             .route("/api/documents/{*name}", api::document_route())
             .route("/api/revocations", api::revocations::route())
+            .route("/api/attachments", attachments.clone())
+            .route("/api/attachments/{*rest}", attachments)
             .fallback(api::not_found)
             .layer(from_fn_with_state((self.clone(), address), identify));
         let router = if self.metrics.traces().is_enabled() {
@@ -149,7 +172,10 @@ impl HttpState {
             let mut served = timeout(use_time, connection.as_mut()).await;
             if served.is_err() {
                 connection.as_mut().graceful_shutdown();
-                served = timeout(USE_TIME, connection).await;
+                served = timeout(USE_TIME, connection.as_mut()).await;
+            }
+            while served.is_err() && progress.has_advanced() {
+                served = timeout(USE_TIME, connection.as_mut()).await;
             }
             if let Ok(Err(error)) = served {
                 tracing::debug!(%error, "http connection failed");
@@ -169,7 +195,10 @@ async fn identify(
     next: Next,
 ) -> Response<Body> {
     let remote = state.proxies.remote(peer, request.headers());
-    let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz");
+    // A refused preflight would hide the error from the page.
+    let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz")
+        || (request.method() == Method::OPTIONS
+            && request.uri().path().starts_with("/api/attachments"));
     if remote.forwarded && state.access.is_none() && !state.allow_anyone && !is_probe {
         let message = "forwarded request refused because authentication is off; start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
         tracing::warn!(address = %remote.address, "{message}");
@@ -191,10 +220,18 @@ async fn trace_request(
         "/api/revocations" => "/api/revocations",
         "/api/documents" => "/api/documents",
         path if path.starts_with("/api/documents/") => "/api/documents/{name}",
+        path if path.starts_with("/api/attachments") => "/api/attachments",
         _ => "",
     };
     // Others are whatever somebody made up.
-    let methods = [Method::GET, Method::POST, Method::DELETE, Method::OPTIONS];
+    let methods = [
+        Method::GET,
+        Method::HEAD,
+        Method::POST,
+        Method::PUT,
+        Method::DELETE,
+        Method::OPTIONS,
+    ];
     let method = methods.iter().find(|method| *method == request.method());
     let method = method.map_or("_OTHER", Method::as_str);
     let begun = Instant::now();

@@ -24,6 +24,7 @@ pub mod server;
 
 mod access;
 mod admin;
+mod attachments;
 mod auth;
 mod compat;
 mod http;

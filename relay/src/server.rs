@@ -2,22 +2,21 @@
 
 mod error;
 mod listeners;
+mod peers;
 pub(crate) mod setup;
 mod tcp;
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_net::connection::{Event, Links, WeakLinks, GOING_AWAY};
-use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
-use driftwood_net::quic::Endpoint;
-use driftwood_net::tls::{Identity, Trust};
+use driftwood_net::connection::{Event, Links, GOING_AWAY};
+use driftwood_net::tls::Identity;
 use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Input, LinkKind, Node, NodeId, RelayId, Role, Token};
+use driftwood_sync::{MarkId, Node, NodeId, RelayId, Role};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch as signal, Semaphore};
 use tokio::task::JoinSet;
@@ -25,12 +24,15 @@ use tokio::time::timeout;
 
 pub use self::error::ServeError;
 use self::listeners::{local, Listeners};
+use self::peers::Peers;
 use crate::access::{Access, Sessions};
+use crate::attachments::replication::Replicator;
+use crate::attachments::Attachments;
 pub use crate::auth::KeyError;
+use crate::http::api::attachments::AttachmentApi;
 use crate::http::api::Api;
 pub use crate::http::origin::OriginError;
 use crate::http::origin::Origins;
-use crate::http::proxy::TrustedProxies;
 use crate::http::{connection_limit, HttpState};
 use crate::pipeline::committer::{Committer, Done};
 use crate::pipeline::event_loop::EventLoop;
@@ -64,25 +66,17 @@ const KEY_SET_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// A relay that listens, and serves once [`serve`](Server::serve) is awaited.
 pub struct Server {
-    listener: TcpListener,
+    listeners: Listeners,
     permits: Arc<Semaphore>,
-    address: SocketAddr,
-    quic: Option<Endpoint>,
-    origins: Arc<Origins>,
-    proxies: Arc<TrustedProxies>,
-    allow_anyone: bool,
-    peers: Vec<Address>,
-    trust: Option<Trust>,
+    http: HttpState,
+    /// Tells connections that the relay is shutting down.
+    end: signal::Sender<bool>,
+    peers: Peers,
     identity: Option<Arc<Identity>>,
-    peer_token: Option<PathBuf>,
-    links: Links,
     events: mpsc::Receiver<Event>,
-    handle: Handle,
     requests: mpsc::Receiver<Request>,
     committer: Committer,
     sessions: Option<Sessions>,
-    metrics: Arc<Metrics>,
-    api: Arc<Api>,
     webhook: Option<Webhook>,
     exporter: Option<Exporter>,
     #[cfg(unix)]
@@ -140,7 +134,7 @@ impl Server {
             admin_socket: crate::admin::AdminSocket::open(
                 &config.data,
                 store,
-                server.handle.clone(),
+                server.http.handle.clone(),
             ),
             ..server
         };
@@ -162,12 +156,7 @@ impl Server {
         relay: RelayId,
         data: Option<&Path>,
     ) -> Result<Self, ServeError> {
-        let peers: Vec<Address> = config
-            .peers
-            .iter()
-            .map(|peer| Address::parse(peer))
-            .collect::<Result<_, _>>()
-            .map_err(ServeError::Peer)?;
+        let peers = Peers::new(config)?;
         let origins = Arc::new(Origins::new(&config.allow_origins)?);
         let proxies = Arc::new(setup::proxies(options)?);
         let outbound = setup::outbound(options)?;
@@ -178,24 +167,18 @@ impl Server {
             _ => Traces::default(),
         };
         let metrics = Arc::new(Metrics::traced(traces.clone()));
-        let token = config.peer_token.as_deref().map(read_token).transpose()?;
+        let token = peers.token()?;
         let identity = setup::identity(config)?;
-        let trust = config.peer_ca.as_deref().map(Trust::from_file);
-        let trust = trust.transpose().map_err(ServeError::PeerCa)?;
-        if sessions.is_some() && token.is_none() && !peers.is_empty() {
+        if sessions.is_some() && token.is_none() && !config.peers.is_empty() {
             return Err(ServeError::NoPeerToken);
         }
         let webhook = config.webhook.as_deref();
         let webhook =
             webhook.map(|url| Webhook::new(url, config.webhook_key.as_deref(), &outbound));
         let webhook = webhook.transpose()?;
-        let Listeners {
-            listener,
-            address,
-            quic,
-        } = Listeners::open(config, identity.as_ref()).await?;
+        let listeners = Listeners::open(config, identity.as_ref()).await?;
         if sessions.is_none() {
-            check_exposure(config, [Some(address), quic.as_ref().and_then(local)])?;
+            check_exposure(config, &listeners)?;
         }
 
         let settings = driftwood_sync::Config {
@@ -212,14 +195,8 @@ impl Server {
             traces.connection(link, kind, transport, ended);
         });
         let (handle, requests) = Handle::new();
-        let exporter = collector.map(|collector| {
-            Exporter::new(
-                collector,
-                relay,
-                Arc::clone(&metrics),
-                report_source(handle.clone()),
-            )
-        });
+        let report = report_source(handle.clone());
+        let exporter = collector.map(|it| Exporter::new(it, relay, Arc::clone(&metrics), report));
         let mut node = Node::new(settings);
         let capacity = setup::capacity(options)?;
         let api = Arc::new(Api::new(Arc::clone(&store), capacity.document_bytes()));
@@ -228,31 +205,41 @@ impl Server {
             node.defer_opens();
         }
         let to_do = restore(&mut node, &*store)?;
-        tracing::info!(%address, %relay, documents = node.document_count(), peers = peers.len(), "listening");
-        let (committer, done) = Committer::start(&store, &metrics).map_err(ServeError::Thread)?;
+        let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
+        tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), "listening");
+        let (committer, done) = Committer::start(&store, &metrics, purge_hook(attachments.clone()))
+            .map_err(ServeError::Thread)?;
         for task in to_do {
             committer.ask(task);
         }
-        Ok(Self {
-            listener,
-            permits: connection_limit::permits(),
-            address,
-            quic,
+        let access = sessions.as_ref().map(|it| Arc::clone(&it.access));
+        let attachments =
+            attachments.map(|it| Replicator::new(it, access.clone(), config.peer_token.clone()));
+        let (end, ending) = signal::channel(false);
+        let http = HttpState {
+            links,
+            handle,
             origins,
             proxies,
             allow_anyone: config.insecure_allow_anyone,
+            access,
+            metrics,
+            api,
+            attachments: attachments.map(|it| Arc::new(AttachmentApi::new(Arc::new(it)))),
+            acceptor: identity.as_ref().map(Identity::acceptor),
+            ending,
+        };
+        Ok(Self {
+            listeners,
+            permits: connection_limit::permits(),
+            http,
+            end,
             peers,
-            trust,
             identity,
-            peer_token: config.peer_token.clone(),
-            links,
             events,
-            handle,
             requests,
             committer,
             sessions,
-            metrics,
-            api,
             webhook,
             exporter,
             #[cfg(unix)]
@@ -269,12 +256,12 @@ impl Server {
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.listeners.address
     }
 
     /// Where it listens for QUIC, if it does.
     pub fn quic_address(&self) -> Option<SocketAddr> {
-        self.quic.as_ref().and_then(local)
+        self.listeners.quic.as_ref().and_then(local)
     }
 
     /// Serves until `shutdown` resolves; then closes every connection with 1001 after what is
@@ -283,10 +270,9 @@ impl Server {
     /// # Errors
     /// When the store cannot go on. Nothing that is not on disk has been acknowledged.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
-        let (end, ending) = signal::channel(false);
         let (stop_dialling, stopped) = signal::channel(None);
-        let metrics = self.metrics;
-        let access = self.sessions.as_ref().map(|it| Arc::clone(&it.access));
+        let (http, end) = (self.http, self.end);
+        let metrics = Arc::clone(&http.metrics);
         let peer_states = PeerStates::default();
         let changed = self.webhook.is_some().then(Arc::<Changed>::default);
         let mut event_loop = EventLoop::new(
@@ -302,24 +288,12 @@ impl Server {
         }
         let (mut events, mut done) = (self.events, self.done);
 
-        let store = self.api.store();
-        let state = HttpState {
-            links: self.links.clone(),
-            handle: self.handle,
-            origins: self.origins,
-            proxies: self.proxies,
-            allow_anyone: self.allow_anyone,
-            access: access.clone(),
-            metrics: Arc::clone(&metrics),
-            api: self.api,
-            ending,
-            acceptor: self.identity.as_ref().map(Identity::acceptor),
-        };
+        let store = http.api.store();
         let mut tasks = JoinSet::new();
-        let goodbyes = self.quic.clone();
-        if let Some(endpoint) = self.quic {
-            let ending = state.ending.clone();
-            tasks.spawn(quic::accept(endpoint, self.links.clone(), ending));
+        let goodbyes = self.listeners.quic.clone();
+        if let Some(endpoint) = self.listeners.quic {
+            let ending = http.ending.clone();
+            tasks.spawn(quic::accept(endpoint, http.links.clone(), ending));
         }
         #[cfg(unix)]
         if let Some(admin_socket) = self.admin_socket {
@@ -330,28 +304,15 @@ impl Server {
         }
         // Beside the tasks that end with the last connection: it says how that went.
         let exporter = self.exporter.map(Exporter::start);
-        tasks.spawn(accept(self.listener, self.permits, state));
-        for peer in self.peers {
-            let (links, stop, peer_states) =
-                (self.links.clone(), stopped.clone(), peer_states.clone());
-            let options = DialOptions {
-                kind: LinkKind::Mesh,
-                trust: self.trust.clone(),
-                quic_pause: QUIC_RETRY_INTERVAL,
-            };
-            tasks.spawn(async move {
-                let report = |state| log_peer_state(&peer, &state, &peer_states);
-                keep_connected(peer.clone(), options, links, stop, report).await;
-            });
+        let replicator = http.attachments.as_ref().map(|api| &api.replicator);
+        if let Some(replicator) = replicator {
+            tasks.spawn(Arc::clone(&replicator.attachments).sweep());
         }
-        follow_keys(&mut tasks, access, self.identity);
-        if let Some(path) = self.peer_token {
-            let links = self.links.downgrade();
-            let files = vec![path.clone()];
-            tasks.spawn(watch(files, async move || renew(&path, &links).await));
-        }
-        // From here on the connections hold the only senders: when they are gone, the events end.
-        drop(self.links);
+        self.peers
+            .connect(&mut tasks, &http.links, replicator, &peer_states, &stopped);
+        follow_keys(&mut tasks, http.access.clone(), self.identity);
+        // Only listeners and connections hold event senders now, so the queue ends when they do.
+        tasks.spawn(accept(self.listeners.listener, self.permits, http));
 
         let served = tokio::select! {
             broken = event_loop.run(&mut events, self.requests, &mut done) => Err(broken),
@@ -390,7 +351,11 @@ impl Server {
 }
 
 /// Without authentication, a non-loopback address needs `--insecure-allow-anyone`.
-fn check_exposure(config: &Config, addresses: [Option<SocketAddr>; 2]) -> Result<(), ServeError> {
+fn check_exposure(config: &Config, listeners: &Listeners) -> Result<(), ServeError> {
+    let addresses = [
+        Some(listeners.address),
+        listeners.quic.as_ref().and_then(local),
+    ];
     for address in addresses
         .into_iter()
         .flatten()
@@ -402,6 +367,10 @@ fn check_exposure(config: &Config, addresses: [Option<SocketAddr>; 2]) -> Result
         tracing::warn!(%address, "authentication is off: anyone who can connect has full access");
     }
     Ok(())
+}
+
+fn purge_hook(attachments: Option<Arc<Attachments>>) -> impl Fn(&[MarkId]) -> std::io::Result<()> {
+    move |ids| attachments.as_ref().map_or(Ok(()), |it| it.purge(ids))
 }
 
 fn report_source(handle: Handle) -> ReportSource {
@@ -423,29 +392,6 @@ fn follow_keys(
     if let Some(identity) = identity {
         let files = identity.files();
         tasks.spawn(watch(files, async move || identity.reload()));
-    }
-}
-
-/// A token, without the line break that most files end with.
-fn read_token(path: &Path) -> Result<Vec<u8>, ServeError> {
-    let text = driftwood_net::secret::read(path).map_err(|error| ServeError::PeerToken {
-        path: path.to_owned(),
-        error,
-    })?;
-    Ok(text.into_bytes())
-}
-
-/// The token for other relays is another one.
-async fn renew(path: &Path, links: &WeakLinks) {
-    match read_token(path) {
-        Ok(token) => {
-            tracing::info!("reloaded the peer token");
-            let token = Token(token);
-            links.send(Input::Token { token }).await;
-        }
-        Err(error) => {
-            tracing::warn!(%error, "cannot reload the peer token; keeping the previous one");
-        }
     }
 }
 
@@ -488,25 +434,4 @@ fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
     let error = store.check_place().err().unwrap_or(broken);
     tracing::error!(%error, "fatal storage error; no further writes are acknowledged");
     error
-}
-
-fn log_peer_state(peer: &Address, state: &LinkState, peer_states: &PeerStates) {
-    let name = peer.to_string();
-    match state {
-        LinkState::Connecting => {
-            peer_states.begin(name);
-            tracing::debug!(%peer, "connecting to peer");
-        }
-        LinkState::Online { over } => {
-            peer_states.note(name, None);
-            tracing::info!(%peer, %over, "linked");
-        }
-        LinkState::Offline { reason, retry_in } => {
-            match (peer_states.note(name, Some(reason)), retry_in) {
-                (_, None) => tracing::warn!(%peer, reason, "peer link failed permanently"),
-                (true, _) => tracing::warn!(%peer, reason, "peer link is down; retrying"),
-                (false, _) => tracing::debug!(%peer, reason, "peer link is still down"),
-            }
-        }
-    }
 }

@@ -1,13 +1,18 @@
-//! All documents in one file, or one stream, to be read anywhere.
+//! The backup format, and copying between stores.
 //!
-//! `driftwood-backup 1`, a line break, then frames of `length (4) ‖ crc32 (4) ‖ body`, numbers little
-//! endian. The first byte of a body says what it is: 0 a delta (`str name`, then its bytes), in the order in
-//! which they are merged and with the documents one after the other; 1 the end (`varint documents ‖ varint
-//! deltas ‖ varint documents that were left out as damaged`); 2 a mark of a document that was purged,
-//! before the end. What has no end was cut off.
+//! A backup is the line `driftwood-backup N` followed by frames of `length (4) ‖ crc32 (4) ‖ body`, little endian.
+//! The first byte of a body is its type:
 //!
-//! Whose the replica ids are is left out: a relay that comes back with an old state has to take what its
-//! readers bring back, whoever wrote it.
+//! ```text
+//! 0 delta       str document ‖ delta; grouped by document, in merge order
+//! 3 attachment  str document ‖ SHA-256 (32) ‖ varint size; the content follows the frame
+//! 2 purge       the purge record
+//! 1 end         varint documents ‖ varint deltas ‖ varint damaged documents
+//!               in format 2 also: varint attachments ‖ varint damaged attachments
+//! ```
+//!
+//! Format 2 adds attachments. A store without any is written in format 1, which version 0.1 can restore.
+//! Replica ownership is omitted, because a restored relay must accept newer changes from any client that has them.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -19,12 +24,16 @@ use driftwood_crdt::{Delta, Doc};
 use driftwood_store::{empty_document, Store, StoreError};
 use driftwood_sync::{DocumentName, Mark, MarkId};
 
+use super::attachments;
+use crate::attachments::{Attachment, AttachmentStore, Sha256};
 use crate::util::merge;
 
 const MAGIC: &[u8] = b"driftwood-backup 1\n";
+const MAGIC_2: &[u8] = b"driftwood-backup 2\n";
 const DELTA: u8 = 0;
 const END: u8 = 1;
 const MARK: u8 = 2;
+const ATTACHMENT: u8 = 3;
 
 /// As many bytes are restored before a sync.
 const FLUSH_BYTES: usize = 16 << 20;
@@ -36,16 +45,32 @@ pub(crate) struct Summary {
     pub(crate) deltas: u64,
     /// Documents that are damaged in the store and not in the backup.
     pub(crate) skipped: u64,
+    pub(crate) attachments: u64,
+    pub(crate) skipped_attachments: u64,
+}
+
+impl Summary {
+    pub(crate) fn is_complete(&self) -> bool {
+        self.skipped == 0 && self.skipped_attachments == 0
+    }
+
+    pub(crate) fn add_attachments(&mut self, verified: &attachments::Verified) {
+        self.attachments += verified.intact.len() as u64;
+        self.skipped_attachments += verified.damaged.len() as u64;
+    }
 }
 
 /// Writes all documents of a store, each as it is at its moment. Takes memory for one of them.
 pub(crate) fn write(
     store: &dyn Store,
+    files: &AttachmentStore,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<Summary> {
     let mut summary = Summary::default();
-    out.write_all(MAGIC)?;
+    let inventory = crate::attachments::block_on(files.inventory())?;
+    let has_attachments = !(inventory.files.is_empty() && inventory.orphans.is_empty());
+    out.write_all(if has_attachments { MAGIC_2 } else { MAGIC })?;
     for stored in store.documents()? {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         let deltas = match store.load(&stored.name) {
@@ -67,6 +92,21 @@ pub(crate) fn write(
             frame(out, &body.into_vec())?;
         }
     }
+    // Listed after the documents, to include the files that those refer to.
+    if has_attachments {
+        let verified = attachments::verify(store, files, stop)?;
+        summary.add_attachments(&verified);
+        for file in verified.intact {
+            ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
+            let mut body = Body::new();
+            body.byte(ATTACHMENT);
+            body.str(file.document.as_str());
+            body.raw(&file.sha256.0);
+            body.varint(file.size);
+            frame(out, &body.into_vec())?;
+            attachments::export(files, &file, out)?;
+        }
+    }
     for mark in store.marks()? {
         let mut body = Body::new();
         body.byte(MARK);
@@ -77,6 +117,10 @@ pub(crate) fn write(
     body.byte(END);
     for number in [summary.documents, summary.deltas, summary.skipped] {
         body.varint(number);
+    }
+    if has_attachments {
+        body.varint(summary.attachments);
+        body.varint(summary.skipped_attachments);
     }
     frame(out, &body.into_vec())?;
     out.flush()?;
@@ -100,10 +144,11 @@ pub(crate) enum Part<'a> {
 /// Reads a backup to its end and hands on every part; fails on anything that is not whole.
 pub(crate) fn read(
     mut input: impl Read,
+    files: Option<&AttachmentStore>,
     mut each: impl FnMut(Part<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Summary> {
     let mut magic = [0; MAGIC.len()];
-    let is_backup = input.read_exact(&mut magic).is_ok() && magic == MAGIC;
+    let is_backup = input.read_exact(&mut magic).is_ok() && (magic == MAGIC || magic == MAGIC_2);
     ensure!(
         is_backup,
         "not a Driftwood backup, or written by a newer version"
@@ -122,11 +167,26 @@ pub(crate) fn read(
                 last = Some(name);
             }
             MARK => each(Part::Mark(Mark::decode(fields.raw(fields.remaining())?)?))?,
+            ATTACHMENT if magic == MAGIC_2 => {
+                let file = Attachment {
+                    document: DocumentName::new(fields.str()?)?,
+                    sha256: Sha256(fields.raw(32)?.try_into()?),
+                    size: fields.varint()?,
+                };
+                attachments::import(&file, &mut input, files)?;
+                summary.attachments += 1;
+            }
             END => {
-                let said = (fields.varint()?, fields.varint()?);
+                let totals = (fields.varint()?, fields.varint()?);
                 summary.skipped = fields.varint()?;
+                let mut attachments = 0;
+                if magic == MAGIC_2 {
+                    attachments = fields.varint()?;
+                    summary.skipped_attachments = fields.varint()?;
+                }
                 ensure!(
-                    said == (summary.documents, summary.deltas),
+                    totals == (summary.documents, summary.deltas)
+                        && attachments == summary.attachments,
                     "the backup's contents do not match its recorded totals"
                 );
                 ensure!(
@@ -161,7 +221,7 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
 /// Merges everything in a backup, to see that it can be.
 pub(crate) fn verify(input: impl Read) -> anyhow::Result<Summary> {
     let mut open: Option<(DocumentName, Doc)> = None;
-    read(input, |part| {
+    read(input, None, |part| {
         let Part::Delta(name, bytes) = part else {
             return Ok(());
         };
@@ -174,10 +234,14 @@ pub(crate) fn verify(input: impl Read) -> anyhow::Result<Summary> {
 }
 
 /// Puts everything in a backup into an empty store, and returns when it is on disk.
-pub(crate) fn restore(input: impl Read, store: &dyn Store) -> anyhow::Result<Summary> {
+pub(crate) fn restore(
+    input: impl Read,
+    store: &dyn Store,
+    files: &AttachmentStore,
+) -> anyhow::Result<Summary> {
     let mut unflushed = 0;
     let mut purged = BTreeSet::new();
-    let summary = read(input, |part| {
+    let summary = read(input, Some(files), |part| {
         let (name, bytes) = match part {
             Part::Delta(name, bytes) => (name, bytes),
             Part::Mark(mark) => {
@@ -196,6 +260,9 @@ pub(crate) fn restore(input: impl Read, store: &dyn Store) -> anyhow::Result<Sum
     })?;
     // It may have been purged while the backup was made.
     remove_purged(store, &purged)?;
+    for id in purged {
+        files.remove_document(id)?;
+    }
     store.flush()?;
     Ok(summary)
 }
@@ -311,33 +378,58 @@ mod tests {
         store
     }
 
-    fn backup(store: &dyn Store) -> Vec<u8> {
+    fn files(contents: &[&'static [u8]]) -> (tempfile::TempDir, AttachmentStore) {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let files = AttachmentStore::open(folder.path()).expect("opened");
+        for &(mut content) in contents {
+            let file = Attachment {
+                document: DocumentName::new("trip").expect("a name"),
+                sha256: ring::digest::digest(&ring::digest::SHA256, content).into(),
+                size: content.len() as u64,
+            };
+            attachments::import(&file, &mut content, Some(&files)).expect("stored");
+        }
+        (folder, files)
+    }
+
+    #[test]
+    fn the_format_is_2_only_with_attachments() {
+        assert!(backup(&store(), &files(&[]).1).starts_with(MAGIC));
+        assert!(backup(&store(), &files(&[b""]).1).starts_with(MAGIC_2));
+    }
+
+    fn backup(store: &dyn Store, files: &AttachmentStore) -> Vec<u8> {
         let mut bytes = Vec::new();
-        write(store, &mut bytes, &AtomicBool::new(false)).expect("written");
+        write(store, files, &mut bytes, &AtomicBool::new(false)).expect("written");
         bytes
     }
 
     #[test]
     fn what_was_backed_up_comes_back_byte_for_byte() {
         let (store, other) = (store(), MemoryStore::new());
-        let bytes = backup(&store);
+        let bytes = backup(&store, &files(&[b"", b"photo"]).1);
+        let (_folder, restored) = files(&[]);
         let whole = Summary {
             documents: 2,
             deltas: 6,
-            skipped: 0,
+            attachments: 2,
+            ..Summary::default()
         };
         assert_eq!(verify(&bytes[..]).expect("whole"), whole);
-        assert_eq!(restore(&bytes[..], &other).expect("restored"), whole);
+        assert_eq!(
+            restore(&bytes[..], &other, &restored).expect("restored"),
+            whole
+        );
         assert_eq!(
             other.documents().expect("read"),
             store.documents().expect("read")
         );
-        assert_eq!(backup(&other), bytes);
+        assert_eq!(backup(&other, &restored), bytes);
     }
 
     #[test]
     fn every_cut_and_every_flipped_byte_is_noticed() {
-        let bytes = backup(&store());
+        let bytes = backup(&store(), &files(&[b"photo"]).1);
         for end in 0..bytes.len() {
             assert!(verify(&bytes[..end]).is_err(), "cut at {end}");
         }

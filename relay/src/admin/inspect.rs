@@ -8,14 +8,28 @@ use anyhow::{Context as _, Result};
 use driftwood_store::{Store, Stored};
 use driftwood_sync::{DocumentName, MarkId};
 
-use super::backup;
+use super::{attachments, backup};
+use crate::attachments::{block_on, AttachmentStore};
 
 /// Lists all documents, or tells of one. `false` when one is damaged.
-pub(crate) fn run(store: &dyn Store, document: Option<&str>, out: &mut dyn Write) -> Result<bool> {
-    match document {
-        Some(document) => one(store, document, out),
-        None => all(store, out),
+pub(crate) fn run(
+    store: &dyn Store,
+    files: &AttachmentStore,
+    document: Option<&str>,
+    out: &mut dyn Write,
+) -> Result<bool> {
+    let (intact, files) = match document {
+        Some(document) => (
+            one(store, document, out)?,
+            block_on(files.files(&DocumentName::new(document)?))?,
+        ),
+        None => (all(store, out)?, block_on(files.inventory())?.files),
+    };
+    if !files.is_empty() {
+        let bytes: u64 = files.iter().map(|file| file.size).sum();
+        writeln!(out, "{bytes:>12} bytes in {} attachments", files.len())?;
     }
+    Ok(intact)
 }
 
 fn all(store: &dyn Store, out: &mut dyn Write) -> Result<bool> {
@@ -110,7 +124,12 @@ fn changes(stored: &Stored) -> u64 {
 }
 
 /// Merges every document, and tells of those that cannot be. `false` when there are any.
-pub(crate) fn verify(store: &dyn Store, out: &mut dyn Write, stop: &AtomicBool) -> Result<bool> {
+pub(crate) fn verify(
+    store: &dyn Store,
+    files: &AttachmentStore,
+    out: &mut dyn Write,
+    stop: &AtomicBool,
+) -> Result<bool> {
     let summary = backup::verify_store(store, stop, |name, why| {
         writeln!(out, "`{}`: {why}", name.as_str().escape_debug())?;
         Ok(())
@@ -120,5 +139,13 @@ pub(crate) fn verify(store: &dyn Store, out: &mut dyn Write, stop: &AtomicBool) 
         "{} documents in {} deltas, {} damaged",
         summary.documents, summary.deltas, summary.skipped
     )?;
-    Ok(summary.skipped == 0)
+    let attachments::Verified { intact, damaged } = attachments::verify(store, files, stop)?;
+    for message in &damaged {
+        writeln!(out, "{message}")?;
+    }
+    let total = intact.len() + damaged.len();
+    if total > 0 {
+        writeln!(out, "{total} attachments, {} damaged", damaged.len())?;
+    }
+    Ok(summary.skipped == 0 && damaged.is_empty())
 }

@@ -47,7 +47,7 @@ fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T>
 /// The socket of a relay that runs.
 pub(crate) struct AdminSocket {
     listener: UnixListener,
-    path: PathBuf,
+    data: PathBuf,
     store: Arc<dyn Store>,
     handle: Handle,
     stop: Arc<AtomicBool>,
@@ -66,7 +66,7 @@ impl AdminSocket {
         match bound {
             Ok(listener) => Some(Self {
                 listener,
-                path,
+                data: data.to_owned(),
                 store,
                 handle,
                 stop: Arc::default(),
@@ -87,11 +87,11 @@ impl AdminSocket {
                 continue;
             };
             let (store, stop) = (Arc::clone(&self.store), Arc::clone(&self.stop));
-            let handle = self.handle.clone();
+            let (handle, data) = (self.handle.clone(), self.data.clone());
             tokio::task::spawn_blocking(move || {
                 let answered = stream.into_std().map_err(anyhow::Error::from);
                 let answered =
-                    answered.and_then(|stream| answer(&stream, (&*store, &handle), &stop));
+                    answered.and_then(|stream| answer(&stream, (&*store, &handle), &data, &stop));
                 if let Err(error) = answered {
                     tracing::info!(%error, "admin command failed");
                 }
@@ -103,7 +103,7 @@ impl AdminSocket {
 impl Drop for AdminSocket {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        let _ = fs::remove_file(&self.path);
+        let _ = fs::remove_file(self.data.join(NAME));
     }
 }
 
@@ -134,6 +134,7 @@ fn purge(
 fn answer(
     stream: &UnixStream,
     (store, handle): (&dyn Store, &Handle),
+    data: &Path,
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
     stream.set_nonblocking(false)?;
@@ -160,7 +161,7 @@ fn answer(
                 &mut out,
             )
         }
-        request => execute(request, store, &mut out, stop),
+        request => execute(request, store, data, &mut out, stop),
     };
     if !binary {
         out.write_all(&[MARK])?;

@@ -62,7 +62,7 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     if let Err(error) = setup::proxies(options) {
         findings.wrong(&error.to_string())?;
     }
-    if let Err(error) = setup::capacity(options) {
+    if let Err(error) = setup::capacity(options).and(setup::attachment_limit(options)) {
         findings.wrong(&error.to_string())?;
     }
     let outbound = setup::outbound(options).or_else(|error| {
@@ -89,7 +89,11 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
     match maintenance::inspect(config, None, &mut said) {
         Ok(whole) => {
             let said = String::from_utf8_lossy(&said);
-            let sum = said.lines().last().unwrap_or_default().trim();
+            let totals = said
+                .lines()
+                .map(str::trim)
+                .filter(|line| line.split(' ').nth(1) == Some("bytes"));
+            let sum = totals.collect::<Vec<_>>().join(", ");
             let kind = driftwood_store::kind_of(&config.data)?.map_or("none", Kind::name);
             findings.good(&format!("{path}: {sum}, backend `{kind}`"))?;
             near_limits(config, options, findings)?;

@@ -11,6 +11,7 @@ use driftwood_store::files::create_private;
 use super::print_line;
 use crate::admin::drop_privileges::{self, AsOwner};
 use crate::admin::{self, backup, Request};
+use crate::attachments::AttachmentStore;
 use crate::settings::Config;
 
 pub(super) fn inspect(
@@ -60,13 +61,13 @@ pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyho
         let _ = fs::remove_file(partial);
     })?;
     print_line(out, &describe(&summary))?;
-    if summary.skipped > 0 {
+    if !summary.is_complete() {
         print_line(
             out,
-            "run `driftwood-relay verify` to list the damaged documents",
+            "run `driftwood-relay verify` to list the damaged documents and attachments",
         )?;
     }
-    Ok(summary.skipped == 0)
+    Ok(summary.is_complete())
 }
 
 /// Writes a backup and reads it again.
@@ -77,7 +78,7 @@ fn write_backup(config: &Config, made: &File, path: &Path) -> anyhow::Result<bac
     drop(writer);
     made.sync_all()?;
     let written = File::open(path)?;
-    let summary = backup::read(BufReader::new(written), |_| Ok(()));
+    let summary = backup::read(BufReader::new(written), None, |_| Ok(()));
     summary.context("the backup is incomplete; try again")
 }
 
@@ -96,7 +97,9 @@ pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyh
             data.display()
         );
     }
-    let summary = driftwood_store::populate(data, || backup::restore(input, &*store))?;
+    let summary = driftwood_store::populate(data, || {
+        backup::restore(input, &*store, &AttachmentStore::open(data)?)
+    })?;
     print_line(out, &describe(&summary))?;
     Ok(true)
 }
@@ -129,26 +132,37 @@ pub(super) fn migrate(
     );
     let summary = driftwood_store::populate(to, || {
         driftwood_store::copy_relay_id(from, to)?;
-        backup::copy(&*old, &*new, |name, why| {
+        let mut summary = backup::copy(&*old, &*new, |name, why| {
             print_line(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
-        })
+        })?;
+        let files = admin::attachments::copy(
+            &*old,
+            &AttachmentStore::open(from)?,
+            &AttachmentStore::open(to)?,
+        )?;
+        for message in &files.damaged {
+            print_line(out, message)?;
+        }
+        summary.add_attachments(&files);
+        anyhow::Ok(summary)
     })?;
     print_line(out, &describe(&summary))?;
-    Ok(summary.skipped == 0)
+    Ok(summary.is_complete())
 }
 
 fn describe(summary: &backup::Summary) -> String {
-    let backup::Summary {
-        documents,
-        deltas,
-        skipped,
-    } = summary;
-    let damaged = if *skipped > 0 {
-        format!(", {skipped} damaged documents skipped")
-    } else {
-        String::new()
-    };
-    format!("{documents} documents in {deltas} deltas{damaged}")
+    let mut parts = vec![format!(
+        "{} documents in {} deltas",
+        summary.documents, summary.deltas
+    )];
+    for (count, label) in [
+        (summary.attachments, "attachments"),
+        (summary.skipped, "damaged documents skipped"),
+        (summary.skipped_attachments, "damaged attachments skipped"),
+    ] {
+        parts.extend((count > 0).then(|| format!("{count} {label}")));
+    }
+    parts.join(", ")
 }
 
 /// The answer of the relay that runs on this folder, or else of the folder.
@@ -174,5 +188,5 @@ pub(super) fn answer(
         data.display()
     );
     let store = driftwood_store::open(data, config.store)?;
-    admin::execute(request, &*store, out, &AtomicBool::new(false))
+    admin::execute(request, &*store, data, out, &AtomicBool::new(false))
 }

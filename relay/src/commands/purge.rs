@@ -10,6 +10,7 @@ use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request};
+use crate::attachments::AttachmentStore;
 use crate::pipeline::purge_status::{self, PurgeStatus};
 use crate::settings::Config;
 
@@ -53,7 +54,14 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
         if !lift {
             purge_status::warn_if_unknown(&*store, &name, out)?;
         }
-        let mut purge = offline(&*store, own, &name, lift, &config.peers)?;
+        let mut purge = offline(
+            &*store,
+            &AttachmentStore::open(data)?,
+            own,
+            &name,
+            lift,
+            &config.peers,
+        )?;
         purge.exclude(&args.gone);
         purge.print(out)?;
         purge.is_done()
@@ -76,6 +84,7 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
 /// On a folder that no relay runs on. Other relays learn of it from the next that does.
 fn offline(
     store: &dyn Store,
+    attachments: &AttachmentStore,
     own: RelayId,
     name: &DocumentName,
     lift: bool,
@@ -108,6 +117,9 @@ fn offline(
         store.purge(&BTreeSet::from([id]))?;
     }
     store.flush()?;
+    if mark.is_purged() {
+        attachments.remove_document(id)?;
+    }
     ensure!(
         store.scrub()?,
         "a damaged segment may still hold part of the document; run `driftwood-relay migrate` to copy the intact data to a new folder"

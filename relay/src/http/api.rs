@@ -4,6 +4,7 @@
 //! was lost or purged can be named twice; it is answered when it is on disk, and from there goes the way of all
 //! changes. Documents are put together from the store for each request and not kept.
 
+pub(crate) mod attachments;
 mod caller;
 mod change;
 mod etag;
@@ -13,7 +14,7 @@ pub(crate) mod revocations;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::body::{to_bytes, Body};
@@ -26,7 +27,7 @@ use driftwood_store::{empty_document, Store, StoreError, Stored};
 use driftwood_sync::{DocumentName, ErrorCode, Limits, MarkId, Meters, Right};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use self::caller::Caller;
@@ -38,6 +39,7 @@ use super::proxy::Remote;
 use super::HttpState;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
+use crate::util::keyed_lock::KeyedLock;
 use crate::util::merge;
 
 /// The largest body of a request.
@@ -76,7 +78,7 @@ pub(crate) struct Api {
     response_budget: ResponseBudget,
     /// The changes of a document are made one after the other: each needs to know what the one before took. Here
     /// are those that are written to.
-    writers: std::sync::Mutex<BTreeMap<DocumentName, Weak<Mutex<()>>>>,
+    writers: KeyedLock<DocumentName>,
     meters: std::sync::Mutex<Meters>,
 }
 
@@ -374,7 +376,7 @@ impl Api {
             last: std::sync::Mutex::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             response_budget: ResponseBudget::new(RESPONSE_BUDGET_BYTES),
-            writers: std::sync::Mutex::default(),
+            writers: KeyedLock::default(),
             meters: std::sync::Mutex::default(),
         }
     }
@@ -403,18 +405,7 @@ impl Api {
 
     /// Waits until nobody else writes to the document.
     async fn lock_document(&self, document: &DocumentName) -> Result<OwnedMutexGuard<()>, Problem> {
-        let writer = {
-            // Nothing panics between two writes.
-            let mut writers = self.writers.lock().unwrap_or_else(PoisonError::into_inner);
-            writers.retain(|_, writer| writer.strong_count() > 0);
-            let known = writers.get(document).and_then(Weak::upgrade);
-            known.unwrap_or_else(|| {
-                let writer = Arc::default();
-                writers.insert(document.clone(), Arc::downgrade(&writer));
-                writer
-            })
-        };
-        let turn = timeout(TURN_TIME_MAX, writer.lock_owned()).await;
+        let turn = timeout(TURN_TIME_MAX, self.writers.lock(document.clone())).await;
         turn.map_err(|_| Problem::Busy)
     }
 

@@ -133,6 +133,7 @@ impl Committer {
     pub(crate) fn start(
         store: &Arc<dyn Store>,
         metrics: &Arc<Metrics>,
+        purge_attachments: impl Fn(&[MarkId]) -> std::io::Result<()> + Send + 'static,
     ) -> std::io::Result<(Self, mpsc::UnboundedReceiver<Done>)> {
         let (done, results) = mpsc::unbounded_channel();
         let (tasks, to_append) = blocking::channel();
@@ -182,7 +183,7 @@ impl Committer {
         )?;
         spawn(
             "store-purge",
-            Box::new(move |store, done| scrub(store, &to_scrub, done)),
+            Box::new(move |store, done| scrub(store, &to_scrub, purge_attachments, done)),
         )?;
         let stop = Arc::clone(&stopping);
         spawn(

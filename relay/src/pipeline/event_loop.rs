@@ -154,6 +154,7 @@ impl EventLoop {
     fn on_request(&mut self, request: Request) {
         // A send fails only if the requester has gone.
         match request {
+            Request::WithNode(call) => call(&mut self.node),
             Request::Commit { commit, answer } => self.commit(commit, answer, None),
             Request::Purge {
                 document,

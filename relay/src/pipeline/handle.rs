@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::{DocumentName, ProtocolError};
+use driftwood_sync::{DocumentName, Node, ProtocolError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout, Instant};
 
@@ -19,6 +19,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const PURGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) enum Request {
+    WithNode(Box<dyn FnOnce(&mut Node) + Send>),
     Commit {
         commit: Commit,
         answer: oneshot::Sender<Result<(), ProtocolError>>,
@@ -57,6 +58,15 @@ impl Handle {
         let (answer, answered) = oneshot::channel();
         self.0.send(request(answer)).await.ok()?;
         answered.await.ok()
+    }
+
+    /// Runs `call` on the event loop. It must not block or make the node produce outputs.
+    pub(crate) async fn with_node<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Node) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.call(|answer| Request::WithNode(Box::new(|node| drop(answer.send(call(node))))))
+            .await
     }
 
     /// Applies a change and waits until it is durable or refused.

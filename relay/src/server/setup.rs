@@ -7,13 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_net::tls::Identity;
-use driftwood_sync::Capacity;
+use driftwood_sync::{Capacity, Node};
 
 use super::ServeError;
 use crate::access::{Access, Authorizer, Sessions};
+use crate::attachments::{AttachmentStore, Attachments};
 use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
+use crate::pipeline::handle::Handle;
 use crate::settings::{capacity, Config, Options};
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::otlp::Collector;
 use crate::util::http_client::Outbound;
 
@@ -52,6 +55,34 @@ pub(crate) fn capacity(options: &Options) -> Result<Capacity, ServeError> {
         all = all.with_quota(capacity::quota(quota).map_err(|error| invalid("--quota", error))?);
     }
     Ok(all)
+}
+
+pub(crate) fn attachment_limit(options: &Options) -> Result<u64, ServeError> {
+    capacity::attachment_bytes(options.max_attachment_bytes.as_deref())
+        .map_err(|error| invalid("--max-attachment-bytes", error))
+}
+
+/// `None` without a data folder.
+pub(super) async fn attachments(
+    options: &Options,
+    data: Option<&Path>,
+    node: &mut Node,
+    handle: &Handle,
+    metrics: &Arc<Metrics>,
+) -> Result<Option<Arc<Attachments>>, ServeError> {
+    let limit = attachment_limit(options)?;
+    let Some(data) = data else { return Ok(None) };
+    let unusable = |error| {
+        invalid(
+            "--data",
+            format!("has an unusable attachments folder: {error}"),
+        )
+    };
+    let store = AttachmentStore::open(data).map_err(unusable)?;
+    Attachments::start(store, limit, node, handle.clone(), Arc::clone(metrics))
+        .await
+        .map(Some)
+        .map_err(unusable)
 }
 
 /// `None` when authentication is off.

@@ -1,4 +1,4 @@
-//! Parses `--max-document-bytes` and `--quota`.
+//! Parses size limits and quotas.
 
 use driftwood_sync::{Capacity, Quota};
 use serde::Deserialize;
@@ -55,6 +55,10 @@ pub(crate) fn document_bytes(text: Option<&str>) -> Result<u64, String> {
             Capacity::DOCUMENT_BYTES_MAX >> 20
         )),
     }
+}
+
+pub(crate) fn attachment_bytes(text: Option<&str>) -> Result<u64, String> {
+    text.map_or(Ok(1 << 30), size)
 }
 
 /// Parses `PREFIX:bytes=SIZE,documents=N`; either limit may be left out.

@@ -57,6 +57,15 @@ pub struct Options {
     )]
     pub max_document_bytes: Option<String>,
 
+    /// Largest attachment that clients may upload [default: 1 GiB]
+    #[arg(
+        global = true,
+        long,
+        value_name = "SIZE",
+        env = "DRIFTWOOD_MAX_ATTACHMENT_BYTES"
+    )]
+    pub max_attachment_bytes: Option<String>,
+
     /// Storage quota for a prefix, such as `users/*/:bytes=100MiB,documents=500`; repeatable
     #[arg(
         global = true,

@@ -2,12 +2,14 @@
 //! person.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, ErrorCode, MarkId, Output, Reporter};
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
 
 use super::snapshot::{Data, Histogram, Metric, Point, Snapshot, BOUNDS};
 use super::traces::Traces;
@@ -84,11 +86,23 @@ pub(crate) struct Report {
     pub(crate) gossip_lag: Duration,
 }
 
+#[derive(Default)]
+pub(crate) struct AttachmentMetrics {
+    pub(crate) files: Gauge<u64, AtomicU64>,
+    pub(crate) stored_bytes: Gauge<u64, AtomicU64>,
+    pub(crate) unreplicated: Gauge<u64, AtomicU64>,
+    pub(crate) uploads: Gauge<u64, AtomicU64>,
+    pub(crate) received_bytes: Counter,
+    pub(crate) sent_bytes: Counter,
+    pub(crate) errors: LabelledCounter,
+}
+
 /// The counters of one relay.
 #[derive(Default)]
 pub(crate) struct Metrics {
     /// Where that is wanted, also what took how long.
     traces: Traces,
+    pub(crate) attachments: AttachmentMetrics,
     deltas_in: Counter,
     deltas_out: Counter,
     stored: Counter,
@@ -123,6 +137,7 @@ impl Metrics {
             ("replicas", report.near_replica_limit),
             ("size", report.near_size_limit),
         ];
+        let attachments = &self.attachments;
         let lag = Data::FloatGauge(report.gossip_lag.as_secs_f64());
         #[rustfmt::skip]
         let table = [
@@ -145,6 +160,13 @@ impl Metrics {
             ("acknowledgement_seconds", "Latency from receiving a change to acknowledging it", self.acknowledged.data()),
             ("fsync_seconds", "Duration of one fsync", self.fsync.data()),
             ("replication_seconds", "Latency from the local fsync to a peer relay's acknowledgement", self.replicated.data()),
+            ("attachments", "Stored attachments", gauge(attachments.files.get())),
+            ("attachments_unreplicated", "Attachments not known to be on another relay", gauge(attachments.unreplicated.get())),
+            ("attachment_stored_bytes", "Size of stored attachments", gauge(attachments.stored_bytes.get())),
+            ("attachment_uploads", "Unfinished uploads", gauge(attachments.uploads.get())),
+            ("attachment_received_bytes", "Attachment data received", counter(&attachments.received_bytes)),
+            ("attachment_sent_bytes", "Attachment data sent", counter(&attachments.sent_bytes)),
+            ("attachment_errors", "Failed attachment requests by code", attachments.errors.data("code")),
         ];
         let mut metrics = Vec::from(table.map(|(name, help, data)| Metric { name, help, data }));
         metrics

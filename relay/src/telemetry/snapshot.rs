@@ -86,8 +86,11 @@ impl Collector for Snapshot {
                 }),
                 Data::FloatGauge(value) => out.encode_gauge(value),
                 Data::Histogram(Histogram { sum, counts }) => {
-                    let buckets: Vec<_> =
-                        BOUNDS.into_iter().chain([f64::INFINITY]).zip(*counts).collect();
+                    let buckets: Vec<_> = BOUNDS
+                        .into_iter()
+                        .chain([f64::INFINITY])
+                        .zip(*counts)
+                        .collect();
                     out.encode_histogram::<NoLabelSet>(*sum, counts.iter().sum(), &buckets, None)
                 }
             }?;

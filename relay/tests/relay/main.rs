@@ -3,6 +3,7 @@
 #[cfg(target_os = "linux")]
 mod abuse;
 mod api;
+mod attachments;
 mod bad_input;
 mod capacity;
 mod checkpoints;

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::problem::Problem;
 use crate::access::{Login, Target};
+use crate::attachments::replication::PEER_HEADER;
 use crate::http::proxy::Remote;
 use crate::http::{bearer, HttpState};
 
@@ -30,6 +31,10 @@ impl Caller {
         if let Some(access) = &state.access {
             let login = access.login(bearer(headers), Some(remote.address));
             return Ok(Self(Some(login.map_err(Problem::Login)?)));
+        }
+        // A peer may use any host name. Pages cannot set a header that starts with `Sec-`.
+        if headers.contains_key(PEER_HEADER) {
+            return Ok(Self(None));
         }
         // After DNS rebinding a page sends no Origin, but its own name as Host.
         let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());

@@ -53,7 +53,7 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    fn status(&self) -> StatusCode {
+    pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::Origin | Self::Forbidden => StatusCode::FORBIDDEN,
             Self::Login(_) => StatusCode::UNAUTHORIZED,

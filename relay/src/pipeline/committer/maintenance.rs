@@ -91,7 +91,12 @@ fn wait(woken: &blocking::Receiver<()>, until: Option<Instant>) -> bool {
 }
 
 /// Erases purged data from disk.
-pub(super) fn scrub(store: &dyn Store, to_scrub: &blocking::Receiver<Vec<MarkId>>, done: &Results) {
+pub(super) fn scrub(
+    store: &dyn Store,
+    to_scrub: &blocking::Receiver<Vec<MarkId>>,
+    purge_attachments: impl Fn(&[MarkId]) -> std::io::Result<()>,
+    done: &Results,
+) {
     let mut ids = Vec::new();
     loop {
         let more = if ids.is_empty() {
@@ -105,6 +110,10 @@ pub(super) fn scrub(store: &dyn Store, to_scrub: &blocking::Receiver<Vec<MarkId>
             Err(RecvTimeoutError::Disconnected) => return,
         }
         ids.extend(to_scrub.try_iter().flatten());
+        if let Err(error) = purge_attachments(&ids) {
+            tracing::warn!(%error, "cannot remove purged attachments yet; retrying");
+            continue;
+        }
         match store.scrub() {
             Ok(true) => {
                 let ids = std::mem::take(&mut ids);

@@ -97,7 +97,7 @@ fn what_is_read_before_its_sync_is_handed_out_after_it() {
     let gated = Arc::new(Gated::default());
     let store: Arc<dyn Store> = Arc::clone(&gated) as Arc<dyn Store>;
     let (committer, mut results) =
-        Committer::start(&store, &Arc::default()).expect("threads start");
+        Committer::start(&store, &Arc::default(), |_| Ok(())).expect("threads start");
     let document = DocumentName::new("trip").expect("a name");
     let mut doc = Doc::new(ReplicaId::new(7));
     let mut edit = doc.edit(1_000);

@@ -1,0 +1,119 @@
+//! The attachment side of `backup`, `restore`, `migrate` and `verify`. All functions block.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{ensure, Result};
+use bytes::Bytes;
+use driftwood_store::Store;
+use driftwood_sync::MarkId;
+use futures_util::{stream, TryStreamExt as _};
+use ring::digest::{Context, SHA256};
+
+use crate::attachments::{
+    block_on, Attachment, AttachmentError, AttachmentStore, Inventory, PART_BYTES,
+};
+
+/// The result of hashing every stored attachment.
+pub(crate) struct Verified {
+    pub(crate) intact: Vec<Attachment>,
+    /// One message per damaged file.
+    pub(crate) damaged: Vec<String>,
+}
+
+/// Hashes the attachments of all documents that are not purged.
+pub(crate) fn verify(
+    store: &dyn Store,
+    attachments: &AttachmentStore,
+    stop: &AtomicBool,
+) -> Result<Verified> {
+    let purged: BTreeSet<_> = store
+        .marks()?
+        .iter()
+        .filter(|it| it.is_purged())
+        .map(|it| it.id)
+        .collect();
+    let Inventory {
+        mut files, orphans, ..
+    } = block_on(attachments.inventory())?;
+    files.retain(|file| !purged.contains(&MarkId::of(&file.document)));
+    let damaged = orphans
+        .iter()
+        .map(|path| format!("attachments/{path}: the `name` file beside it is missing or damaged"));
+    let mut verified = Verified {
+        intact: Vec::new(),
+        damaged: damaged.collect(),
+    };
+    for file in files {
+        ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
+        match block_on(attachments.verify(&file)) {
+            Ok(()) => verified.intact.push(file),
+            // Purged since the listing.
+            Err(AttachmentError::Missing) => {}
+            Err(error) => {
+                let (name, id) = (
+                    file.document.as_str().escape_debug(),
+                    MarkId::of(&file.document),
+                );
+                verified.damaged.push(format!(
+                    "`{name}`: attachments/{id}/{}: {error}",
+                    file.sha256
+                ));
+            }
+        }
+    }
+    Ok(verified)
+}
+
+pub(super) fn export(
+    attachments: &AttachmentStore,
+    file: &Attachment,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let mut chunks = attachments.read(file, 0..file.size);
+    while let Some(chunk) = block_on(chunks.try_next())? {
+        out.write_all(&chunk)?;
+    }
+    Ok(())
+}
+
+/// Reads a file's content from a backup and checks its hash. Stores it in `target`, if there is one.
+pub(super) fn import(
+    file: &Attachment,
+    input: &mut impl Read,
+    target: Option<&AttachmentStore>,
+) -> Result<()> {
+    let chunks = (0..file.size).step_by(PART_BYTES as usize).map(|offset| {
+        let mut chunk = vec![0; file.part_len(offset) as usize];
+        input.read_exact(&mut chunk).map(|()| Bytes::from(chunk))
+    });
+    if let Some(target) = target {
+        return Ok(block_on(
+            target.write(file, stream::iter(chunks).err_into()),
+        )?);
+    }
+    let mut hash = Context::new(&SHA256);
+    for chunk in chunks {
+        hash.update(&anyhow::Context::context(chunk, "the backup is truncated")?);
+    }
+    ensure!(
+        file.sha256 == hash.finish().into(),
+        "the backup is damaged: attachment {} does not match its hash",
+        file.sha256
+    );
+    Ok(())
+}
+
+/// Copies the intact attachments to another data folder.
+pub(crate) fn copy(
+    store: &dyn Store,
+    from: &AttachmentStore,
+    to: &AttachmentStore,
+) -> Result<Verified> {
+    let verified = verify(store, from, &AtomicBool::new(false))?;
+    for file in &verified.intact {
+        block_on(to.write(file, from.read(file, 0..file.size)))?;
+    }
+    Ok(verified)
+}

@@ -1,0 +1,365 @@
+//! Attachments: immutable files, named by SHA-256 within their document.
+//!
+//! An upload is staged as fixed-size parts. Its last part triggers assembly, which hashes all parts and publishes
+//! the file atomically. All durable state is in the object store, so an upload survives a restart.
+//! The in-memory [`Catalog`] is rebuilt from it at start-up.
+//!
+//! Every write holds its document's lock and checks for a purge under it. A purge takes the same lock, so nothing
+//! is written after it.
+
+mod catalog;
+mod error;
+mod folder;
+mod id;
+pub(crate) mod replication;
+mod store;
+
+use std::future::Future;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use driftwood_net::clock;
+use driftwood_sync::{DocumentName, MarkId, Node};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{watch, Semaphore};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use self::catalog::Catalog;
+pub(crate) use self::error::{AttachmentError, Result};
+pub(crate) use self::id::{Attachment, Sha256, Upload, PART_BYTES};
+pub(crate) use self::store::{block_on, AttachmentStore, Inventory};
+use crate::pipeline::handle::Handle;
+use crate::telemetry::metrics::Metrics;
+use crate::util::keyed_lock::KeyedLock;
+
+/// An upload is deleted after this long without a new part.
+const UPLOAD_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// The length of a long poll. It stays below common proxy timeouts.
+const POLL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Concurrent assemblies of multi-part files. Each buffers about 5 MiB.
+const ASSEMBLIES_MAX: usize = 4;
+
+/// The state of an attachment on one relay.
+#[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// The file is verified and durable.
+    pub(crate) stored: bool,
+    /// Another relay has it too.
+    pub(crate) replicated: bool,
+    /// The number of durable bytes.
+    pub(crate) offset: u64,
+}
+
+/// The attachments of a running relay.
+pub(crate) struct Attachments {
+    pub(crate) store: AttachmentStore,
+    pub(crate) max_bytes: u64,
+    catalog: Mutex<Catalog>,
+    /// Wakes long polls when a file is stored, replicated or purged.
+    changed: watch::Sender<()>,
+    locks: KeyedLock<MarkId>,
+    assemblies: Semaphore,
+    handle: Handle,
+    metrics: Arc<Metrics>,
+}
+
+impl Attachments {
+    /// Cleans up after the previous process, and charges the stored attachments to the node's quotas.
+    pub(crate) async fn start(
+        store: AttachmentStore,
+        max_bytes: u64,
+        node: &mut Node,
+        handle: Handle,
+        metrics: Arc<Metrics>,
+    ) -> Result<Arc<Self>> {
+        store.folder.remove_temporary_files()?;
+        let inventory = store.inventory().await?;
+        for path in &inventory.orphans {
+            tracing::warn!(%path, "the `name` file beside this attachment is damaged; it is not replicated or backed up");
+        }
+        let mut catalog = Catalog::new(inventory, Arc::clone(&metrics));
+        for document in catalog.documents() {
+            if node.is_purged(&document) {
+                // A relay without attachment support may have confirmed this purge.
+                store.remove_document(MarkId::of(&document))?;
+                catalog.remove_document(MarkId::of(&document));
+            } else {
+                node.set_attachment_bytes(&document, catalog.usage(&document));
+            }
+        }
+        Ok(Arc::new(Self {
+            store,
+            max_bytes,
+            catalog: Mutex::new(catalog),
+            changed: watch::Sender::new(()),
+            locks: KeyedLock::default(),
+            assemblies: Semaphore::new(ASSEMBLIES_MAX),
+            handle,
+            metrics,
+        }))
+    }
+
+    /// Fails if the document is purged.
+    pub(crate) async fn check_document(&self, document: &DocumentName) -> Result<()> {
+        let document = document.clone();
+        let purged = self
+            .handle
+            .with_node(move |node| node.is_purged(&document))
+            .await;
+        if purged.ok_or(AttachmentError::Unavailable)? {
+            return Err(AttachmentError::Purged);
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn status(&self, document: &DocumentName, sha256: Sha256) -> Result<Status> {
+        self.check_document(document).await?;
+        let size = self.store.size(document, sha256).await?;
+        // A file becomes visible just before its directory is synced, and enters the catalog just after.
+        let replicated = self.catalog().is_replicated(document, sha256);
+        Ok(size
+            .zip(replicated)
+            .map(|(offset, replicated)| Status {
+                stored: true,
+                replicated,
+                offset,
+            })
+            .unwrap_or_default())
+    }
+
+    /// Returns the status once `done` accepts it, or after [`POLL_TIMEOUT`].
+    pub(crate) async fn wait(
+        &self,
+        document: &DocumentName,
+        sha256: Sha256,
+        done: fn(Status) -> bool,
+    ) -> Result<Status> {
+        let mut status = self.status(document, sha256).await?;
+        if !done(status) {
+            self.poll(|catalog| {
+                let replicated = catalog.is_replicated(document, sha256);
+                done(Status {
+                    stored: replicated.is_some(),
+                    replicated: replicated == Some(true),
+                    ..status
+                })
+            })
+            .await;
+            status = self.status(document, sha256).await?;
+        }
+        Ok(status)
+    }
+
+    /// Returns the offset at which an upload continues, or the reason why it would be refused.
+    pub(crate) async fn resume(self: &Arc<Self>, upload: &Upload) -> Result<Status> {
+        self.locked(upload, async |this, upload| {
+            if let Some(status) = this.already_stored(&upload).await? {
+                return Ok(status);
+            }
+            this.admit(&upload, false).await?;
+            let offset = this.store.staged_bytes(&upload).await?;
+            // The parts and the assembled file briefly exist together.
+            let size = upload.file.size;
+            this.store
+                .folder
+                .check_space(size.saturating_add(size - offset))?;
+            Ok(Status {
+                offset,
+                ..Status::default()
+            })
+        })
+        .await
+    }
+
+    /// Durably stores the part at `offset`, which must have the length [`Attachment::part_len`].
+    pub(crate) async fn write_part(
+        self: &Arc<Self>,
+        upload: &Upload,
+        offset: u64,
+        part: Bytes,
+    ) -> Result<Status> {
+        self.metrics
+            .attachments
+            .received_bytes
+            .inc_by(part.len() as u64);
+        self.locked(upload, async move |this, upload| {
+            if let Some(status) = this.already_stored(&upload).await? {
+                return Ok(status);
+            }
+            this.store.check_offset(&upload, offset).await?;
+            this.admit(&upload, true).await?;
+            let written = this.store_part(&upload, offset, part).await;
+            let is_over = match &written {
+                Ok(status) => status.stored,
+                Err(AttachmentError::HashMismatch | AttachmentError::Missing) => true,
+                Err(_) => offset == 0,
+            };
+            if is_over {
+                this.discard(&upload).await?;
+            }
+            written
+        })
+        .await
+    }
+
+    async fn store_part(&self, upload: &Upload, offset: u64, part: Bytes) -> Result<Status> {
+        let end = offset + part.len() as u64;
+        if end < upload.file.size {
+            self.store.stage(upload, offset, part).await?;
+            return Ok(Status {
+                offset: end,
+                ..Status::default()
+            });
+        }
+        let _permit = self.assemblies.acquire_many(u32::from(offset > 0)).await;
+        self.store.assemble(upload, part).await?;
+        self.catalog().add_file(&upload.file, upload.is_from_peer());
+        self.changed.send_replace(());
+        Ok(Status {
+            stored: true,
+            replicated: upload.is_from_peer(),
+            offset: end,
+        })
+    }
+
+    /// Ends an upload whose file another upload has stored.
+    async fn already_stored(self: &Arc<Self>, upload: &Upload) -> Result<Option<Status>> {
+        let status = self
+            .status(&upload.file.document, upload.file.sha256)
+            .await?;
+        if !status.stored {
+            return Ok(None);
+        }
+        if self.catalog().last_write(upload).is_some() {
+            self.discard(upload).await?;
+        }
+        if status.offset != upload.file.size {
+            return Err(AttachmentError::HashMismatch);
+        }
+        if upload.is_from_peer() {
+            self.peer_has(&upload.file);
+        }
+        Ok(Some(status))
+    }
+
+    /// Checks the size limit and quotas, and optionally reserves the file's whole size. Peers are exempt from both
+    /// checks, because another relay has already acknowledged the file.
+    async fn admit(self: &Arc<Self>, upload: &Upload, reserve: bool) -> Result<()> {
+        if !upload.is_from_peer() && upload.file.size > self.max_bytes {
+            return Err(AttachmentError::TooLarge {
+                size: upload.file.size,
+                limit: self.max_bytes,
+            });
+        }
+        self.store.folder.check_space(upload.file.size)?;
+        let (this, upload) = (Arc::clone(self), upload.clone());
+        let admitted = self.handle.with_node(move |node| {
+            let (mut catalog, document) = (this.catalog(), &upload.file.document);
+            if !upload.is_from_peer() && catalog.last_write(&upload).is_none() {
+                node.admit_attachment(document, upload.file.charge())?;
+            }
+            if reserve {
+                catalog.touch_upload(&upload, clock::system());
+                node.set_attachment_bytes(document, catalog.usage(document));
+            }
+            Ok(())
+        });
+        admitted.await.ok_or(AttachmentError::Unavailable)?
+    }
+
+    /// Deletes an upload's parts and releases its reservation. The caller holds the document's lock.
+    async fn discard(self: &Arc<Self>, upload: &Upload) -> Result<()> {
+        let (store, staged) = (self.store.clone(), upload.clone());
+        spawn_blocking(move || store.remove_upload(&staged)).await??;
+        self.catalog().remove_upload(upload);
+        self.update_quota(upload.file.document.clone()).await;
+        Ok(())
+    }
+
+    async fn update_quota(self: &Arc<Self>, document: DocumentName) {
+        let this = Arc::clone(self);
+        self.handle
+            .with_node(move |node| {
+                node.set_attachment_bytes(&document, this.catalog().usage(&document));
+            })
+            .await;
+    }
+
+    /// Durably deletes the files and uploads of purged documents. Blocks.
+    pub(crate) fn purge(self: &Arc<Self>, ids: &[MarkId]) -> std::io::Result<()> {
+        for &id in ids {
+            let _lock = block_on(self.locks.lock(id));
+            self.store.remove_document(id)?;
+            let removed = self.catalog().remove_document(id);
+            if let Some(document) = removed {
+                block_on(self.update_quota(document));
+            }
+        }
+        self.changed.send_replace(());
+        Ok(())
+    }
+
+    /// Deletes abandoned uploads periodically. Never returns.
+    pub(crate) async fn sweep(self: Arc<Self>) {
+        loop {
+            let uploads = self.catalog().uploads();
+            for upload in uploads {
+                let _lock = self.locks.lock(MarkId::of(&upload.file.document)).await;
+                let last_write = self.catalog().last_write(&upload);
+                if last_write.is_some_and(|time| clock::system() - time > UPLOAD_LIFETIME) {
+                    if let Err(error) = self.discard(&upload).await {
+                        tracing::warn!(%error, "cannot delete an abandoned upload");
+                    }
+                }
+            }
+            sleep(SWEEP_INTERVAL).await;
+        }
+    }
+
+    /// Records that a peer has a file. Returns whether this relay has it too.
+    fn peer_has(&self, file: &Attachment) -> bool {
+        let was_replicated = self.catalog().set_replicated(file);
+        if was_replicated == Some(false) {
+            self.changed.send_replace(());
+        }
+        was_replicated.is_some()
+    }
+
+    /// Waits until `done` is true, for at most [`POLL_TIMEOUT`].
+    async fn poll(&self, done: impl Fn(&Catalog) -> bool) {
+        let mut changes = self.changed.subscribe();
+        let _ = timeout(
+            POLL_TIMEOUT,
+            changes.wait_for(move |()| done(&self.catalog())),
+        )
+        .await;
+    }
+
+    /// Runs `work` under the document's lock. It gets its own task, so that a dropped request cannot release the lock
+    /// while a write is in flight.
+    async fn locked<F>(
+        self: &Arc<Self>,
+        upload: &Upload,
+        work: impl FnOnce(Arc<Self>, Upload) -> F,
+    ) -> Result<Status>
+    where
+        F: Future<Output = Result<Status>> + Send + 'static,
+    {
+        let lock = self.locks.lock(MarkId::of(&upload.file.document)).await;
+        let work = work(Arc::clone(self), upload.clone());
+        tokio::spawn(async move {
+            let _lock = lock;
+            work.await
+        })
+        .await?
+    }
+
+    fn catalog(&self) -> MutexGuard<'_, Catalog> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,176 @@
+//! The in-memory index of attachments: quota usage, replication state and the order of arrival.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use driftwood_sync::{DocumentName, MarkId, Time};
+
+use super::{Attachment, Inventory, Sha256, Upload};
+use crate::telemetry::metrics::Metrics;
+
+pub(super) struct Catalog {
+    documents: BTreeMap<MarkId, Document>,
+    /// Every file by sequence number. Peers follow this order.
+    feed: BTreeMap<u64, Attachment>,
+    last_sequence: u64,
+    metrics: Arc<Metrics>,
+}
+
+struct Document {
+    name: DocumentName,
+    files: BTreeMap<Sha256, File>,
+    /// The time of each unfinished upload's latest part.
+    uploads: BTreeMap<Upload, Time>,
+    /// The quota charge of all files and uploads.
+    usage: u64,
+}
+
+struct File {
+    sequence: u64,
+    replicated: bool,
+}
+
+impl Catalog {
+    pub(super) fn new(inventory: Inventory, metrics: Arc<Metrics>) -> Self {
+        let mut catalog = Self {
+            documents: BTreeMap::new(),
+            feed: BTreeMap::new(),
+            last_sequence: 0,
+            metrics,
+        };
+        for file in inventory.files {
+            catalog.add_file(&file, false);
+        }
+        for (upload, written) in inventory.parts {
+            catalog.touch_upload(&upload, written);
+        }
+        catalog
+    }
+
+    pub(super) fn documents(&self) -> Vec<DocumentName> {
+        self.documents
+            .values()
+            .map(|document| document.name.clone())
+            .collect()
+    }
+
+    pub(super) fn usage(&self, document: &DocumentName) -> u64 {
+        self.get(document).map_or(0, |document| document.usage)
+    }
+
+    /// The files after a sequence number, in order.
+    pub(super) fn after(&self, sequence: u64) -> impl Iterator<Item = (&u64, &Attachment)> {
+        self.feed
+            .range((Bound::Excluded(sequence), Bound::Unbounded))
+    }
+
+    pub(super) fn add_file(&mut self, file: &Attachment, replicated: bool) {
+        let sequence = self.last_sequence + 1;
+        let document = self.entry(&file.document);
+        if document.files.contains_key(&file.sha256) {
+            return;
+        }
+        document.files.insert(
+            file.sha256,
+            File {
+                sequence,
+                replicated,
+            },
+        );
+        document.usage += file.charge();
+        self.feed.insert(sequence, file.clone());
+        self.last_sequence = sequence;
+        let gauges = &self.metrics.attachments;
+        gauges.files.inc();
+        gauges.stored_bytes.inc_by(file.size);
+        gauges.unreplicated.inc_by(u64::from(!replicated));
+    }
+
+    /// `None` if the file is unknown.
+    pub(super) fn is_replicated(&self, document: &DocumentName, sha256: Sha256) -> Option<bool> {
+        Some(self.get(document)?.files.get(&sha256)?.replicated)
+    }
+
+    /// Returns the previous state, or `None` if the file is unknown.
+    pub(super) fn set_replicated(&mut self, file: &Attachment) -> Option<bool> {
+        let document = self.documents.get_mut(&MarkId::of(&file.document))?;
+        let before = std::mem::replace(&mut document.files.get_mut(&file.sha256)?.replicated, true);
+        self.metrics
+            .attachments
+            .unreplicated
+            .dec_by(u64::from(!before));
+        Some(before)
+    }
+
+    pub(super) fn uploads(&self) -> Vec<Upload> {
+        self.documents
+            .values()
+            .flat_map(|document| document.uploads.keys())
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn last_write(&self, upload: &Upload) -> Option<Time> {
+        self.get(&upload.file.document)?
+            .uploads
+            .get(upload)
+            .copied()
+    }
+
+    /// Records a write to an upload. The first one reserves the file's size.
+    pub(super) fn touch_upload(&mut self, upload: &Upload, time: Time) {
+        let document = self.entry(&upload.file.document);
+        if let Some(latest) = document.uploads.get_mut(upload) {
+            *latest = time.max(*latest);
+            return;
+        }
+        document.uploads.insert(upload.clone(), time);
+        document.usage += upload.file.charge();
+        self.metrics.attachments.uploads.inc();
+    }
+
+    pub(super) fn remove_upload(&mut self, upload: &Upload) {
+        let id = MarkId::of(&upload.file.document);
+        let Some(document) = self.documents.get_mut(&id) else {
+            return;
+        };
+        if document.uploads.remove(upload).is_some() {
+            document.usage -= upload.file.charge();
+            self.metrics.attachments.uploads.dec();
+        }
+        if document.usage == 0 {
+            self.documents.remove(&id);
+        }
+    }
+
+    /// Returns the document's name if it had attachments.
+    pub(super) fn remove_document(&mut self, id: MarkId) -> Option<DocumentName> {
+        let document = self.documents.remove(&id)?;
+        let gauges = &self.metrics.attachments;
+        gauges.uploads.dec_by(document.uploads.len() as u64);
+        for file in document.files.values() {
+            gauges.files.dec();
+            gauges
+                .stored_bytes
+                .dec_by(self.feed.remove(&file.sequence).map_or(0, |file| file.size));
+            gauges.unreplicated.dec_by(u64::from(!file.replicated));
+        }
+        Some(document.name)
+    }
+
+    fn get(&self, document: &DocumentName) -> Option<&Document> {
+        self.documents.get(&MarkId::of(document))
+    }
+
+    fn entry(&mut self, name: &DocumentName) -> &mut Document {
+        self.documents
+            .entry(MarkId::of(name))
+            .or_insert_with(|| Document {
+                name: name.clone(),
+                files: BTreeMap::new(),
+                uploads: BTreeMap::new(),
+                usage: 0,
+            })
+    }
+}

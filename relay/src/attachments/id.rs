@@ -1,0 +1,121 @@
+//! Identifiers of attachments and uploads.
+
+use std::fmt;
+use std::str::FromStr;
+
+use driftwood_sync::DocumentName;
+use ring::digest::{digest, Digest, SHA256};
+use serde::{Deserialize, Serialize};
+
+/// The unit of resumption. It equals nginx's default limit for a request body.
+pub(crate) const PART_BYTES: u64 = 1 << 20;
+
+/// The least that a file counts towards a quota, so that a quota also bounds the number of files.
+const CHARGE_MIN: u64 = 4096;
+
+const PEER: &str = "peer";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Sha256(pub(crate) [u8; 32]);
+
+impl From<Digest> for Sha256 {
+    fn from(digest: Digest) -> Self {
+        Self(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+}
+
+impl FromStr for Sha256 {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err("an attachment's name must be its SHA-256 as 64 hexadecimal digits");
+        }
+        Ok(Self(std::array::from_fn(|index| {
+            u8::from_str_radix(&text[2 * index..][..2], 16).expect("checked above")
+        })))
+    }
+}
+
+impl fmt::Display for Sha256 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// One file of one document. Its JSON form is `[document, sha256, size]`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "(String, String, u64)", into = "(String, String, u64)")]
+pub(crate) struct Attachment {
+    pub(crate) document: DocumentName,
+    pub(crate) sha256: Sha256,
+    pub(crate) size: u64,
+}
+
+impl Attachment {
+    /// The length of the part that starts at `offset`.
+    pub(crate) fn part_len(&self, offset: u64) -> u64 {
+        self.size.saturating_sub(offset).min(PART_BYTES)
+    }
+
+    /// The offset of the last part. An empty file has one empty part.
+    pub(super) fn last_part(&self) -> u64 {
+        self.size.saturating_sub(1) / PART_BYTES * PART_BYTES
+    }
+
+    /// The bytes that the file counts towards quotas.
+    pub(super) fn charge(&self) -> u64 {
+        self.size.max(CHARGE_MIN)
+    }
+}
+
+impl TryFrom<(String, String, u64)> for Attachment {
+    type Error = String;
+
+    fn try_from((document, sha256, size): (String, String, u64)) -> Result<Self, String> {
+        let document = DocumentName::new(&document).map_err(|error| error.to_string())?;
+        Ok(Self {
+            document,
+            sha256: sha256.parse()?,
+            size,
+        })
+    }
+}
+
+impl From<Attachment> for (String, String, u64) {
+    fn from(file: Attachment) -> Self {
+        (
+            file.document.to_string(),
+            file.sha256.to_string(),
+            file.size,
+        )
+    }
+}
+
+/// One user's upload of a file. Users do not share parts, so one cannot corrupt another's upload.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Upload {
+    pub(crate) file: Attachment,
+    /// A hash of the user ID, or [`PEER`].
+    pub(super) uploader: String,
+}
+
+impl Upload {
+    pub(crate) fn by_user(file: Attachment, user: &str) -> Self {
+        let mut uploader = Sha256::from(digest(&SHA256, user.as_bytes())).to_string();
+        uploader.truncate(32);
+        Self { file, uploader }
+    }
+
+    /// A copy from a relay that has the file.
+    pub(crate) fn by_peer(file: Attachment) -> Self {
+        Self {
+            file,
+            uploader: PEER.into(),
+        }
+    }
+
+    pub(crate) fn is_from_peer(&self) -> bool {
+        self.uploader == PEER
+    }
+}

@@ -1,0 +1,127 @@
+//! Replicates attachments between linked relays, over HTTP.
+//!
+//! Only the relay that dialled knows an address, so it drives both directions. It follows the peer's feed and pulls
+//! the files that it lacks. It also offers its own feed and pushes the files that the peer lacks. A copied file joins
+//! the receiver's feed, so it reaches every relay of a connected mesh. Feed positions are valid for one process,
+//! identified by an *epoch*; after a restart, the relays compare their whole lists.
+
+mod peer;
+mod session;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use driftwood_net::{random, secret};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::session::replicate;
+use super::{Attachment, Attachments, POLL_TIMEOUT};
+use crate::access::Access;
+
+/// Marks a request from a peer. The `Sec-` prefix keeps browsers from sending it.
+pub(crate) const PEER_HEADER: &str = "sec-driftwood-peer";
+pub(crate) const OFFSET_HEADER: &str = "upload-offset";
+
+/// With the longest escaped names, a page of this many files stays under 1 MiB.
+const PAGE_FILES: usize = 500;
+
+/// The body of `POST /api/attachments/exchange`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Request {
+    epoch: u64,
+    /// Files that the caller has.
+    offer: Vec<Attachment>,
+    /// Long-polls the feed after this sequence number.
+    after: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Reply {
+    epoch: u64,
+    /// Authenticates the responder, as on a sync link.
+    token: Option<String>,
+    /// The offered files that the responder lacks.
+    missing: Vec<Attachment>,
+    /// The responder also dials the caller and will pull them, so pushing would send them twice.
+    pulling: bool,
+    feed: Page,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Page {
+    files: Vec<Attachment>,
+    next: u64,
+}
+
+/// This relay's side of all exchanges.
+pub(crate) struct Replicator {
+    pub(crate) attachments: Arc<Attachments>,
+    epoch: u64,
+    access: Option<Arc<Access>>,
+    token_file: Option<PathBuf>,
+    /// The time of the latest successful pull from each peer epoch.
+    pulls: Mutex<BTreeMap<u64, Instant>>,
+}
+
+impl Replicator {
+    pub(crate) fn new(
+        attachments: Arc<Attachments>,
+        access: Option<Arc<Access>>,
+        token_file: Option<PathBuf>,
+    ) -> Self {
+        Self {
+            attachments,
+            epoch: random(),
+            access,
+            token_file,
+            pulls: Mutex::default(),
+        }
+    }
+
+    /// Answers a peer. With authentication on, the caller must have verified that it is a relay.
+    pub(crate) async fn answer(&self, mut request: Request) -> Reply {
+        request
+            .offer
+            .retain(|file| request.epoch != self.epoch && !self.attachments.peer_has(file));
+        let feed = match request.after {
+            Some(after) => self.page(after).await,
+            None => Page::default(),
+        };
+        Reply {
+            epoch: self.epoch,
+            token: self.access.as_ref().and_then(|_| self.token()),
+            missing: request.offer,
+            pulling: self.recent_pulls().contains_key(&request.epoch),
+            feed,
+        }
+    }
+
+    /// Long-polls the local feed.
+    async fn page(&self, after: u64) -> Page {
+        self.attachments
+            .poll(|catalog| catalog.after(after).next().is_some())
+            .await;
+        let mut page = Page {
+            files: Vec::new(),
+            next: after,
+        };
+        for (&sequence, file) in self.attachments.catalog().after(after).take(PAGE_FILES) {
+            page.files.push(file.clone());
+            page.next = sequence;
+        }
+        page
+    }
+
+    /// Read on each use, because the file can be replaced. Its watcher logs read errors.
+    fn token(&self) -> Option<String> {
+        secret::read(self.token_file.as_ref()?).ok()
+    }
+
+    fn recent_pulls(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
+        let mut pulls = self.pulls.lock().unwrap_or_else(PoisonError::into_inner);
+        pulls.retain(|_, time| time.elapsed() < 2 * POLL_TIMEOUT);
+        pulls
+    }
+}

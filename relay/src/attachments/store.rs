@@ -1,0 +1,337 @@
+//! The layout of attachments in an object store.
+//!
+//! ```text
+//! DOCUMENT/name                           the document's name
+//! DOCUMENT/SHA256                         a verified file
+//! DOCUMENT/SHA256-SIZE-UPLOADER/OFFSET    a part of an unfinished upload
+//! ```
+//!
+//! `DOCUMENT` is the name hash that purge records use, so no path contains user text. Objects are written whole and
+//! atomically, and a file is published only after the very bytes written to it matched its hash.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::io;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use driftwood_sync::{DocumentName, MarkId, Time};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayloadMut};
+use ring::digest::{Context, SHA256};
+
+use super::folder::Folder;
+use super::{Attachment, AttachmentError, Result, Sha256, Upload, PART_BYTES};
+
+const NAME: &str = "name";
+const READ_BYTES: u64 = 256 << 10;
+
+/// The smallest multipart chunk that every object store accepts.
+const MULTIPART_BYTES: usize = 5 << 20;
+
+/// Runs a store operation from blocking code. Outside a tokio runtime, the file operations run on the calling thread.
+pub(crate) fn block_on<T>(operation: impl Future<Output = T>) -> T {
+    futures_executor::block_on(tokio::task::unconstrained(operation))
+}
+
+/// The result of listing the store.
+#[derive(Default)]
+pub(crate) struct Inventory {
+    pub(crate) files: Vec<Attachment>,
+    /// One entry per staged part, with its modification time.
+    pub(super) parts: Vec<(Upload, Time)>,
+    /// Files whose document name is missing or damaged.
+    pub(crate) orphans: Vec<Path>,
+}
+
+#[derive(Clone)]
+pub(crate) struct AttachmentStore {
+    objects: Arc<dyn ObjectStore>,
+    pub(super) folder: Folder,
+}
+
+impl AttachmentStore {
+    /// Opens the attachments of a data folder whose document store the caller has open.
+    pub(crate) fn open(data: &std::path::Path) -> Result<Self> {
+        let folder = Folder::create(data)?;
+        let objects = Arc::new(LocalFileSystem::new_with_prefix(&folder.0)?.with_fsync(true));
+        Ok(Self { objects, folder })
+    }
+
+    pub(super) async fn size(
+        &self,
+        document: &DocumentName,
+        sha256: Sha256,
+    ) -> Result<Option<u64>> {
+        let meta = optional(self.objects.head(&path(document, sha256)).await)?;
+        Ok(meta.map(|meta| meta.size))
+    }
+
+    pub(super) async fn read_part(&self, file: &Attachment, offset: u64) -> Result<Bytes> {
+        let chunks: Vec<_> = self
+            .read(file, offset..offset + file.part_len(offset))
+            .try_collect()
+            .await?;
+        Ok(chunks.concat().into())
+    }
+
+    /// Streams a range in chunks. No file stays open between chunks, so a purge also ends a download.
+    pub(crate) fn read(
+        &self,
+        file: &Attachment,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes>> {
+        let (objects, path, end) = (
+            Arc::clone(&self.objects),
+            path(&file.document, file.sha256),
+            range.end,
+        );
+        stream::iter(range.step_by(READ_BYTES as usize))
+            .then(move |start| {
+                let (objects, path) = (Arc::clone(&objects), path.clone());
+                async move {
+                    Ok(objects
+                        .get_range(&path, start..end.min(start + READ_BYTES))
+                        .await?)
+                }
+            })
+            .boxed()
+    }
+
+    /// Checks a stored file against its hash.
+    pub(crate) async fn verify(&self, file: &Attachment) -> Result<()> {
+        let (mut chunks, mut hash) = (self.read(file, 0..file.size), Context::new(&SHA256));
+        while let Some(chunk) = chunks.try_next().await? {
+            hash.update(&chunk);
+        }
+        check_hash(file, hash)
+    }
+
+    /// Durably publishes a file if `chunks` match its hash.
+    pub(crate) async fn write(
+        &self,
+        file: &Attachment,
+        chunks: impl Stream<Item = Result<Bytes>>,
+    ) -> Result<()> {
+        self.folder.check_space(file.size)?;
+        self.write_name(&file.document).await?;
+        let mut writer = self
+            .objects
+            .put_multipart(&path(&file.document, file.sha256))
+            .await?;
+        let written = async {
+            let (mut chunks, mut hash) = (pin!(chunks), Context::new(&SHA256));
+            let mut buffer = PutPayloadMut::new();
+            while let Some(chunk) = chunks.try_next().await? {
+                if buffer.content_length() >= MULTIPART_BYTES {
+                    writer
+                        .put_part(std::mem::take(&mut buffer).freeze())
+                        .await?;
+                }
+                hash.update(&chunk);
+                buffer.push(chunk);
+            }
+            check_hash(file, hash)?;
+            writer.put_part(buffer.freeze()).await?;
+            writer.complete().await?;
+            Ok(())
+        }
+        .await;
+        if written.is_err() {
+            // If this fails too, the next start removes the temporary file.
+            let _ = writer.abort().await;
+        }
+        written
+    }
+
+    pub(super) async fn stage(&self, upload: &Upload, offset: u64, part: Bytes) -> Result<()> {
+        if offset == 0 {
+            self.write_name(&upload.file.document).await?;
+        }
+        self.objects
+            .put(&part_path(upload, offset), part.into())
+            .await?;
+        Ok(())
+    }
+
+    /// Publishes the staged parts followed by `last`, which is never staged.
+    pub(super) async fn assemble(&self, upload: &Upload, last: Bytes) -> Result<()> {
+        let offsets = (0..upload.file.last_part()).step_by(PART_BYTES as usize);
+        let staged = stream::iter(offsets)
+            .then(|offset| async move { Ok(self.get(&part_path(upload, offset)).await?) });
+        self.write(&upload.file, staged.chain(stream::iter([Ok(last)])).boxed())
+            .await
+    }
+
+    /// The offset of the first part that is not staged.
+    pub(super) async fn staged_bytes(&self, upload: &Upload) -> Result<u64> {
+        let parts = self.list(&upload_path(upload)).await?;
+        let offsets: BTreeSet<u64> = parts
+            .iter()
+            .filter_map(|part| part.location.filename()?.parse().ok())
+            .collect();
+        let last = upload.file.last_part();
+        Ok((0..last)
+            .step_by(PART_BYTES as usize)
+            .find(|offset| !offsets.contains(offset))
+            .unwrap_or(last))
+    }
+
+    /// Accepts the first part, or one whose predecessor is staged.
+    pub(super) async fn check_offset(&self, upload: &Upload, offset: u64) -> Result<()> {
+        let follows = match offset.checked_sub(PART_BYTES) {
+            Some(previous) => {
+                optional(self.objects.head(&part_path(upload, previous)).await)?.is_some()
+            }
+            None => offset == 0,
+        };
+        if follows {
+            return Ok(());
+        }
+        Err(AttachmentError::Offset(self.staged_bytes(upload).await?))
+    }
+
+    /// Deletes an upload's parts, and the document's name if nothing else is left. Blocks.
+    pub(super) fn remove_upload(&self, upload: &Upload) -> io::Result<()> {
+        self.folder.remove(upload_path(upload).as_ref())?;
+        let id = MarkId::of(&upload.file.document);
+        let is_empty = self
+            .folder
+            .entries(&id.to_string())?
+            .all(|name| name.is_ok_and(|name| name == NAME));
+        if is_empty {
+            self.remove_document(id)?;
+        }
+        Ok(())
+    }
+
+    /// Durably deletes everything stored for a document. Blocks.
+    pub(crate) fn remove_document(&self, id: MarkId) -> io::Result<()> {
+        self.folder.remove(&id.to_string())
+    }
+
+    /// A document's files, sorted by hash.
+    pub(crate) async fn files(&self, document: &DocumentName) -> Result<Vec<Attachment>> {
+        let mut inventory = Inventory::default();
+        self.scan(&MarkId::of(document).to_string(), &mut inventory)
+            .await?;
+        Ok(inventory.files)
+    }
+
+    /// Lists the whole store. Objects outside the layout are ignored.
+    pub(crate) async fn inventory(&self) -> Result<Inventory> {
+        let mut inventory = Inventory::default();
+        for prefix in self
+            .objects
+            .list_with_delimiter(None)
+            .await?
+            .common_prefixes
+        {
+            if u128::from_str_radix(prefix.as_ref(), 16).is_ok() {
+                self.scan(prefix.as_ref(), &mut inventory).await?;
+            }
+        }
+        Ok(inventory)
+    }
+
+    async fn scan(&self, id: &str, inventory: &mut Inventory) -> Result<()> {
+        let mut objects = self.list(&id.into()).await?;
+        objects.sort_by(|a, b| a.location.cmp(&b.location));
+        let document = self.read_name(id).await?;
+        for object in objects {
+            let fields: Vec<_> = object.location.as_ref().split(['/', '-']).collect();
+            let Some(Ok(sha256)) = fields.get(1).map(|field| field.parse()) else {
+                continue;
+            };
+            match (document.clone(), &fields[2..]) {
+                (None, []) => inventory.orphans.push(object.location),
+                (Some(document), []) => inventory.files.push(Attachment {
+                    document,
+                    sha256,
+                    size: object.size,
+                }),
+                (Some(document), &[size, uploader, _offset]) => {
+                    let Ok(size) = size.parse() else { continue };
+                    let upload = Upload {
+                        file: Attachment {
+                            document,
+                            sha256,
+                            size,
+                        },
+                        uploader: uploader.into(),
+                    };
+                    let written_ms = object
+                        .last_modified
+                        .timestamp_millis()
+                        .try_into()
+                        .unwrap_or(0);
+                    inventory
+                        .parts
+                        .push((upload, Time::from_millis(written_ms)));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_name(&self, id: &str) -> Result<Option<DocumentName>> {
+        let bytes = optional(self.get(&Path::from_iter([id, NAME])).await)?;
+        let name = bytes.and_then(|bytes| DocumentName::new(str::from_utf8(&bytes).ok()?).ok());
+        Ok(name.filter(|name| MarkId::of(name).to_string() == id))
+    }
+
+    async fn write_name(&self, document: &DocumentName) -> Result<()> {
+        if self
+            .read_name(&MarkId::of(document).to_string())
+            .await?
+            .is_none()
+        {
+            self.objects
+                .put(&path(document, NAME), document.to_string().into())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn get(&self, path: &Path) -> object_store::Result<Bytes> {
+        self.objects.get(path).await?.bytes().await
+    }
+
+    async fn list(&self, prefix: &Path) -> object_store::Result<Vec<ObjectMeta>> {
+        self.objects.list(Some(prefix)).try_collect().await
+    }
+}
+
+fn path(document: &DocumentName, name: impl std::fmt::Display) -> Path {
+    format!("{}/{name}", MarkId::of(document)).into()
+}
+
+fn upload_path(Upload { file, uploader }: &Upload) -> Path {
+    path(
+        &file.document,
+        format!("{}-{}-{uploader}", file.sha256, file.size),
+    )
+}
+
+fn part_path(upload: &Upload, offset: u64) -> Path {
+    format!("{}/{offset}", upload_path(upload)).into()
+}
+
+fn check_hash(file: &Attachment, hash: Context) -> Result<()> {
+    (file.sha256 == hash.finish().into())
+        .then_some(())
+        .ok_or(AttachmentError::HashMismatch)
+}
+
+fn optional<T>(result: object_store::Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}

@@ -1,0 +1,232 @@
+//! The routes under `/api/attachments`. `docs/relay/attachments.md` specifies them.
+
+mod download;
+mod rejection;
+mod upload;
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use axum::body::{to_bytes, Body};
+use axum::extract::{Extension, Query, State};
+use axum::http::{header, request, HeaderValue, Method, Request};
+use driftwood_sync::{DocumentName, Meters, Right};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use self::rejection::Rejection;
+use super::caller::Caller;
+use super::problem::Problem;
+use super::{json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX};
+use crate::attachments::replication::{Replicator, PEER_HEADER};
+use crate::attachments::{Attachment, Attachments, Sha256, Status, Upload, PART_BYTES};
+use crate::http::proxy::Remote;
+use crate::http::{HttpState, Progress};
+
+/// Upload parts held in memory at a time.
+const BUFFERS_MAX: usize = 256;
+
+/// State shared by all attachment requests.
+pub(crate) struct AttachmentApi {
+    pub(crate) replicator: Arc<Replicator>,
+    buffers: Semaphore,
+    /// Separate from the other limiters, so that an upload does not delay the user's edits.
+    rate_limiter: Mutex<Meters>,
+}
+
+impl AttachmentApi {
+    pub(crate) fn new(replicator: Arc<Replicator>) -> Self {
+        Self {
+            replicator,
+            buffers: Semaphore::new(BUFFERS_MAX),
+            rate_limiter: Mutex::default(),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Parameters {
+    document: Option<String>,
+    size: Option<u64>,
+    wait: Option<Wait>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Wait {
+    Stored,
+    Replicated,
+}
+
+/// An authenticated request.
+struct Call<'a> {
+    state: &'a HttpState,
+    api: &'a AttachmentApi,
+    attachments: &'a Arc<Attachments>,
+    caller: Caller,
+    address: IpAddr,
+    head: &'a request::Parts,
+    parameters: Parameters,
+    progress: Progress,
+}
+
+/// Handles every attachment request, so that every response has the CORS and sandbox headers.
+pub(crate) async fn handle(
+    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    request: Request<Body>,
+) -> Answer {
+    let (head, body) = request.into_parts();
+    let routed = route(&state, remote, &head, body).await;
+    let mut response = routed.unwrap_or_else(|rejection| rejection.into_response(&state.metrics));
+    // Any origin may read a response: a refused origin gets only its error, and cookies are never used.
+    for (name, value) in [
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "*"),
+        (
+            header::CONTENT_SECURITY_POLICY,
+            "sandbox; default-src 'none'",
+        ),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ] {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn route(
+    state: &HttpState,
+    remote: Remote,
+    head: &request::Parts,
+    body: Body,
+) -> Result<Answer, Rejection> {
+    if head.method == Method::OPTIONS {
+        return Ok(preflight());
+    }
+    let api = state.attachments.as_deref().ok_or(Rejection::Unsupported)?;
+    let attachments = &api.replicator.attachments;
+    let Query(parameters) = Query::<Parameters>::try_from_uri(&head.uri)
+        .map_err(|error| Problem::Bad(error.body_text()))?;
+    let path: Vec<_> = head.uri.path().split('/').skip(3).collect();
+    let mut limits = json!({ "max_bytes": attachments.max_bytes, "part_bytes": PART_BYTES });
+    if head.method == Method::GET && path.is_empty() && parameters.document.is_none() {
+        return Ok(json_response(&limits, None));
+    }
+    let call = Call {
+        state,
+        api,
+        attachments,
+        caller: Caller::authenticate(state, remote, &head.headers)?,
+        address: remote.address,
+        head,
+        parameters,
+        progress: head.extensions.get().cloned().unwrap_or_default(),
+    };
+    let reply = match (head.method.as_str(), &path[..]) {
+        ("GET", []) => {
+            limits["attachments"] = call.list().await?;
+            limits
+        }
+        ("POST", ["exchange"]) => call.exchange(body).await?,
+        ("GET" | "HEAD", [hash]) => return download::respond(&call, parse_hash(hash)?).await,
+        ("POST", [hash]) => json!(attachments.resume(&call.upload(hash).await?).await?),
+        ("PUT", [hash]) => json!(upload::receive(&call, &call.upload(hash).await?, body).await?),
+        ("GET", [hash, "status"]) => json!(call.status(parse_hash(hash)?).await?),
+        (_, [] | [_, "status"]) => return Err(Rejection::Method("GET")),
+        (_, [_]) => return Err(Rejection::Method("GET, HEAD, POST, PUT")),
+        _ => return Err(Problem::NoRoute.into()),
+    };
+    Ok(json_response(&reply, None))
+}
+
+impl Call<'_> {
+    /// The request's document, if the caller has `right` on it.
+    async fn document(&self, right: Right) -> Result<DocumentName, Problem> {
+        let name = super::document(
+            self.parameters
+                .document
+                .as_deref()
+                .ok_or_else(|| required("document"))?,
+        )?;
+        self.caller.require(self.state, &name, right).await?;
+        Ok(name)
+    }
+
+    async fn upload(&self, hash: &str) -> Result<Upload, Problem> {
+        let file = Attachment {
+            sha256: parse_hash(hash)?,
+            size: self.parameters.size.ok_or_else(|| required("size"))?,
+            document: self.document(Right::Write).await?,
+        };
+        if self.head.headers.contains_key(PEER_HEADER) {
+            self.require_relay()?;
+            return Ok(Upload::by_peer(file));
+        }
+        Ok(Upload::by_user(
+            file,
+            self.caller.principal().map_or("", |user| user),
+        ))
+    }
+
+    async fn list(&self) -> Result<serde_json::Value, Rejection> {
+        let document = self.document(Right::Read).await?;
+        self.attachments.check_document(&document).await?;
+        let files = self.attachments.store.files(&document).await?;
+        Ok(files
+            .iter()
+            .map(|file| json!({ "sha256": file.sha256.to_string(), "size": file.size }))
+            .collect())
+    }
+
+    async fn status(&self, sha256: Sha256) -> Result<Status, Rejection> {
+        let document = self.document(Right::Read).await?;
+        let done: fn(Status) -> bool = match self.parameters.wait {
+            None => |_| true,
+            Some(Wait::Stored) => |status| status.stored,
+            Some(Wait::Replicated) => |status| status.replicated || !status.stored,
+        };
+        Ok(self.attachments.wait(&document, sha256, done).await?)
+    }
+
+    async fn exchange(&self, body: Body) -> Result<serde_json::Value, Problem> {
+        self.require_relay()?;
+        let body = timeout(BODY_TIME_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
+        let body = body.ok().and_then(Result::ok).ok_or(Problem::Body)?;
+        let request =
+            serde_json::from_slice(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+        Ok(json!(self.api.replicator.answer(request).await))
+    }
+
+    fn require_relay(&self) -> Result<(), Problem> {
+        let is_relay = self
+            .caller
+            .0
+            .as_ref()
+            .is_none_or(|login| login.rights.relay);
+        is_relay.then_some(()).ok_or(Problem::Forbidden)
+    }
+}
+
+fn parse_hash(text: &str) -> Result<Sha256, Problem> {
+    text.parse()
+        .map_err(|error: &str| Problem::Bad(error.into()))
+}
+
+fn required(parameter: &str) -> Problem {
+    Problem::Bad(format!("the query parameter `{parameter}` is required"))
+}
+
+fn preflight() -> Answer {
+    axum::http::Response::builder()
+        .status(204)
+        .header(header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, POST, PUT")
+        // The wildcard admits the headers that tracing libraries add, but does not cover Authorization.
+        .header(header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *")
+        .header(header::ACCESS_CONTROL_MAX_AGE, 7200)
+        .body(Body::empty())
+        .expect("valid headers")
+}

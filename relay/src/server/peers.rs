@@ -1,0 +1,134 @@
+//! Outgoing links to the relays named by `--peer`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use driftwood_net::connection::{Close, Links, WeakLinks};
+use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
+use driftwood_net::tls::Trust;
+use driftwood_sync::{Input, LinkKind, Token};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::ServeError;
+use crate::attachments::replication::{replicate, Replicator};
+use crate::pipeline::purge_status::PeerStates;
+use crate::settings::Config;
+use crate::util::file_watch;
+
+pub(super) struct Peers {
+    addresses: Vec<Address>,
+    trust: Option<Trust>,
+    token_file: Option<PathBuf>,
+}
+
+impl Peers {
+    pub(super) fn new(config: &Config) -> Result<Self, ServeError> {
+        let addresses: Result<_, _> = config
+            .peers
+            .iter()
+            .map(|peer| Address::parse(peer))
+            .collect();
+        let trust = config.peer_ca.as_deref().map(Trust::from_file).transpose();
+        Ok(Self {
+            addresses: addresses.map_err(ServeError::Peer)?,
+            trust: trust.map_err(ServeError::PeerCa)?,
+            token_file: config.peer_token.clone(),
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.addresses.is_empty()
+    }
+
+    pub(super) fn token(&self) -> Result<Option<Vec<u8>>, ServeError> {
+        self.token_file.as_deref().map(read_token).transpose()
+    }
+
+    /// Spawns each peer's sync link and attachment replication, and a watcher for the token file.
+    pub(super) fn connect(
+        self,
+        tasks: &mut JoinSet<()>,
+        links: &Links,
+        replicator: Option<&Arc<Replicator>>,
+        states: &PeerStates,
+        stop: &watch::Receiver<Option<Close>>,
+    ) {
+        for address in self.addresses {
+            let linked = watch::Sender::new(false);
+            if let Some(replicator) = replicator {
+                tasks.spawn(replicate(
+                    Arc::clone(replicator),
+                    address.clone(),
+                    self.trust.clone(),
+                    linked.subscribe(),
+                ));
+            }
+            let options = DialOptions {
+                kind: LinkKind::Mesh,
+                trust: self.trust.clone(),
+                quic_pause: QUIC_RETRY_INTERVAL,
+            };
+            let (peer, states) = (address.clone(), states.clone());
+            let report = move |state| {
+                linked.send_replace(matches!(state, LinkState::Online { .. }));
+                log_peer_state(&peer, &state, &states);
+            };
+            tasks.spawn(keep_connected(
+                address,
+                options,
+                links.clone(),
+                stop.clone(),
+                report,
+            ));
+        }
+        if let Some(path) = self.token_file {
+            let links = links.downgrade();
+            tasks.spawn(file_watch::watch(vec![path.clone()], async move || {
+                reload_token(&path, &links).await;
+            }));
+        }
+    }
+}
+
+fn read_token(path: &Path) -> Result<Vec<u8>, ServeError> {
+    let text = driftwood_net::secret::read(path).map_err(|error| ServeError::PeerToken {
+        path: path.to_owned(),
+        error,
+    })?;
+    Ok(text.into_bytes())
+}
+
+async fn reload_token(path: &Path, links: &WeakLinks) {
+    match read_token(path) {
+        Ok(token) => {
+            tracing::info!("reloaded the peer token");
+            let token = Token(token);
+            links.send(Input::Token { token }).await;
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot reload the peer token; keeping the previous one");
+        }
+    }
+}
+
+fn log_peer_state(peer: &Address, state: &LinkState, peer_states: &PeerStates) {
+    let name = peer.to_string();
+    match state {
+        LinkState::Connecting => {
+            peer_states.begin(name);
+            tracing::debug!(%peer, "connecting to peer");
+        }
+        LinkState::Online { over } => {
+            peer_states.note(name, None);
+            tracing::info!(%peer, %over, "linked");
+        }
+        LinkState::Offline { reason, retry_in } => {
+            match (peer_states.note(name, Some(reason)), retry_in) {
+                (_, None) => tracing::warn!(%peer, reason, "peer link failed permanently"),
+                (true, _) => tracing::warn!(%peer, reason, "peer link is down; retrying"),
+                (false, _) => tracing::debug!(%peer, reason, "peer link is still down"),
+            }
+        }
+    }
+}
