@@ -1,5 +1,5 @@
-//! How the commands reach a relay that is running: a socket in its data folder, which only who owns the
-//! folder can open. Without one, nobody runs, and the folder can be opened.
+//! Maintenance requests. A running relay executes them behind its admin socket; otherwise the command opens the
+//! data folder itself.
 
 pub(crate) mod attachments;
 pub(crate) mod backup;
@@ -17,18 +17,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::attachments::AttachmentStore;
 
-/// What a command asks.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// All documents, as a backup.
     Backup,
-    /// Merge all documents, and tell of those that cannot be.
+    /// Check all documents and attachments.
     Verify,
-    /// List documents, or tell of one.
+    /// List all documents, or describe one.
     Inspect { document: Option<String> },
     /// List the documents that are near the replica limit or this size limit.
     NearLimits { document_bytes: u64 },
-    /// Purge a document or lift that, and wait so many seconds for the other relays.
+    /// Purge a document or lift its purge, and wait up to `wait` seconds for other relays.
     Purge {
         document: String,
         lift: bool,
@@ -38,7 +37,7 @@ pub(crate) enum Request {
     },
 }
 
-/// Does what is asked, wherever the store is. `false` when something was found to be wrong.
+/// Executes a request. Returns `false` if it found a problem.
 pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
@@ -69,7 +68,7 @@ fn near_limits(store: &dyn Store, bytes_max: u64, out: &mut dyn Write) -> anyhow
 #[cfg(unix)]
 pub(crate) use self::socket::{ask, AdminSocket};
 
-/// Asks the relay that runs on this folder; here, none can be asked.
+/// This platform has no admin socket.
 #[cfg(not(unix))]
 pub(crate) fn ask(_: &Path, _: &Request, _: &mut dyn Write) -> anyhow::Result<Option<bool>> {
     Ok(None)

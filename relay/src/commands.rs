@@ -1,4 +1,4 @@
-//! What `driftwood-relay` does beside running: one file a command.
+//! The subcommands of `driftwood-relay`.
 
 mod doctor;
 mod maintenance;
@@ -12,7 +12,7 @@ use clap::Subcommand;
 
 use crate::settings::{Config, Options};
 
-/// What to do instead of running a relay.
+/// A maintenance command.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create an access token or a signing key
@@ -24,7 +24,7 @@ pub enum Command {
     },
     /// Check settings, keys, data and connectivity, and suggest fixes
     Doctor,
-    /// Write all documents to a backup file; the relay may be running
+    /// Write all documents and attachments to a backup file; the relay may be running
     Backup {
         /// The backup file, which must not exist yet
         file: PathBuf,
@@ -45,7 +45,7 @@ pub enum Command {
         #[arg(long, value_name = "FOLDER")]
         to: PathBuf,
     },
-    /// Check that every document in the data folder or a backup loads; the relay may be running
+    /// Check every document and attachment in the data folder or a backup; the relay may be running
     Verify {
         /// The backup [default: the data folder]
         file: Option<PathBuf>,
@@ -53,10 +53,10 @@ pub enum Command {
 }
 
 impl Command {
-    /// Does it; what is asked for is written to `out`. `false` when it found something that is wrong.
+    /// Runs the command and writes its output to `out`. Returns `false` if it found a problem.
     ///
     /// # Errors
-    /// Why it could not be done, for people.
+    /// If the command cannot run. The message is meant for the user.
     pub fn run(self, config: &Config, out: &mut dyn Write) -> anyhow::Result<bool> {
         self.run_with_options(config, &Options::default(), out)
     }
@@ -84,7 +84,7 @@ impl Command {
     }
 }
 
-/// Writes a line, unless nobody reads any more.
+/// Writes a line, ignoring a closed pipe.
 fn print_line(out: &mut dyn Write, line: &str) -> anyhow::Result<()> {
     match writeln!(out, "{line}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),

@@ -1,5 +1,4 @@
-//! What the relay is told: by flags, by the environment, by a TOML file, and else by these
-//! defaults.
+//! Reads a relay's settings from flags, environment variables and a TOML file, in that order of precedence.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +11,7 @@ use crate::commands::Command;
 use crate::settings::capacity;
 pub use crate::settings::{Config, Options, Rates};
 
-/// A configuration that cannot be used.
+/// An error in reading the settings.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -20,15 +19,15 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         error: std::io::Error,
     },
-    /// The file is not what it should be.
+    /// The file has a syntax error, an unknown key or an invalid value.
     #[error("{}: {error}", .path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Where and why.
+        /// The position and cause.
         error: toml::de::Error,
     },
 }
@@ -281,8 +280,7 @@ impl File {
 }
 
 impl Args {
-    /// What the command line and the environment say. A variable that is set to nothing, as compose files do that,
-    /// says nothing.
+    /// Parses the command line and the environment, and exits on a usage error. Empty variables count as unset.
     pub fn read() -> Self {
         let is_nothing = |arg: &Arg| arg.get_env().and_then(std::env::var_os) == Some("".into());
         let command = Self::command();
@@ -290,7 +288,7 @@ impl Args {
         Self::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
     }
 
-    /// Adds the file and the defaults to what flags and environment say.
+    /// Combines the arguments with the settings file and the defaults.
     ///
     /// # Errors
     /// When the file cannot be read or has an unknown key, or a setting of [`Options`] is given,
@@ -299,7 +297,7 @@ impl Args {
         self.settings.into_config()
     }
 
-    /// Whether the configuration is only to be printed.
+    /// Whether `--print-config` was given.
     pub fn print_config(&self) -> bool {
         self.settings.print_config
     }

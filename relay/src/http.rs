@@ -1,4 +1,4 @@
-//! The HTTP side of the port: `/healthz`, and `/sync`, which turns into a WebSocket.
+//! The HTTP server: routing, health checks, metrics and the WebSocket upgrade at `/sync`.
 
 pub(crate) mod api;
 pub(crate) mod connection_limit;
@@ -44,12 +44,11 @@ use crate::pipeline::handle::Handle;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
-/// How long the head of a request may take, and a TLS handshake before it. What comes after an upgrade has the protocol's own
-/// deadline.
+/// The timeout for a TLS handshake, and again for a request's headers.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A connection that has not become a WebSocket is used for so long, and then has as long again for its last answer: who does
-/// not read that keeps it in memory.
+/// The lifetime of a plain HTTP connection. Its last response gets the same time again, because an unread response
+/// holds memory.
 const USE_TIME: Duration = Duration::from_secs(120);
 
 /// How long a trusted proxy's connection may stay idle. The proxy must be the one to close it, or a
@@ -74,7 +73,7 @@ impl Progress {
     }
 }
 
-/// What every request shares.
+/// State shared by all requests.
 #[derive(Clone)]
 pub(crate) struct HttpState {
     pub(crate) links: Links,
@@ -88,14 +87,14 @@ pub(crate) struct HttpState {
     pub(crate) api: Arc<Api>,
     /// `None` without a data folder.
     pub(crate) attachments: Option<Arc<AttachmentApi>>,
-    /// Where it speaks TLS.
+    /// `None` without TLS.
     pub(crate) acceptor: Option<Acceptor>,
     /// Becomes true when the relay ends.
     pub(crate) ending: watch::Receiver<bool>,
 }
 
 impl HttpState {
-    /// Whether a request comes from a page that may connect, or from no page.
+    /// Whether a request has an allowed origin, or none.
     pub(crate) fn allows_origin(&self, headers: &HeaderMap) -> bool {
         let Some(origin) = headers.get(header::ORIGIN) else {
             return true;
@@ -208,7 +207,7 @@ async fn identify(
     next.run(request).await
 }
 
-/// Notes a request, but those that only ask how it goes. Its path may have a name in it.
+/// Records a span for each request except probes. It uses the route, because paths contain document names.
 async fn trace_request(
     State(metrics): State<Arc<Metrics>>,
     request: Request<Body>,
@@ -223,7 +222,7 @@ async fn trace_request(
         path if path.starts_with("/api/attachments") => "/api/attachments",
         _ => "",
     };
-    // Others are whatever somebody made up.
+    // Clients can invent methods, so the rest share one value.
     let methods = [
         Method::GET,
         Method::HEAD,
@@ -253,7 +252,7 @@ async fn trace_request(
     response
 }
 
-/// Whether it does its work: its data folder is there, and the task that owns the documents answers in time.
+/// Ready means that the data folder exists and the event loop responds.
 async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> {
     if let Err(gone) = state.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
@@ -264,7 +263,6 @@ async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> 
     }
 }
 
-/// What it counts, for whoever runs it.
 async fn metrics(
     State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
@@ -373,8 +371,7 @@ async fn sync(
     response
 }
 
-/// Waits for the WebSocket and gives it a task of its own, which is no larger than a link needs: there are
-/// many, and most do nothing for long.
+/// Completes the upgrade and runs the link in a new, smaller task, which saves memory on idle connections.
 async fn link(
     links: Links,
     mut ending: watch::Receiver<bool>,

@@ -1,10 +1,8 @@
-//! The Driftwood relay: stores what it is sent, acknowledges what is safe on disk, passes it on to
-//! those who have the document open, and keeps other relays up to date.
+//! The Driftwood relay. It stores changes and attachments, acknowledges them once they are durable, and forwards
+//! them to clients and other relays.
 //!
-//! A relay runs one [`Node`](driftwood_sync::Node), the protocol's state machine, in one task:
-//! [`server`] feeds it what sockets, timers and the [`store`] have to say, and carries out what it
-//! answers. Each connection is a task of its own with a bounded queue. The same pieces drive a
-//! client: see [`driver`].
+//! Use [`server::Server`] to embed a relay in a program, with settings from [`config`]. To sync documents with a
+//! relay, use the `driftwood-client` crate.
 //!
 //! ```no_run
 //! use driftwood_relay::config::Config;

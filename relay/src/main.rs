@@ -1,5 +1,4 @@
-//! The `driftwood-relay` program: reads its configuration, runs the relay, ends on SIGINT,
-//! SIGTERM and SIGHUP.
+//! The `driftwood-relay` binary. It runs a command, or serves until SIGINT, SIGTERM or SIGHUP.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod allocator;
@@ -24,7 +23,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs what was asked for; `false` when it found something that is wrong.
+/// Runs the relay or a command. Returns `false` if the command found a problem.
 fn start() -> anyhow::Result<bool> {
     let args = Args::read();
     let print = args.print_config();
@@ -40,19 +39,17 @@ fn start() -> anyhow::Result<bool> {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     allocator::release_freed_memory().context("cannot start the allocator thread")?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-    // As a task of the runtime, not on the thread that waits for it: then a message goes from a
-    // connection's task to the node's and on to others without waking a thread each time.
+    // Running on a worker thread lets messages pass between tasks without waking another thread.
     let served = runtime.block_on(runtime.spawn(run(config, options)));
     served.context("the relay panicked")??;
     Ok(true)
 }
 
 async fn run(config: Config, options: Options) -> anyhow::Result<()> {
-    // From here on, so that a signal during a long start ends it cleanly as well.
+    // Installed first, so that a signal during a slow start also shuts down cleanly.
     let shutdown = shutdown_signal()?;
     let server = Server::bind_with_options(&config, &options, None).await?;
-    // For people and for programs that start a relay: once this line is there, it can be reached.
-    // Nobody has to read it.
+    // Scripts wait for this line. A closed stdout is not an error.
     let mut out = std::io::stdout();
     let scheme = if server.is_secure() { "wss" } else { "ws" };
     let _ = writeln!(out, "listening on {scheme}://{}/sync", server.address());

@@ -1,4 +1,4 @@
-//! Starting, serving and ending a relay.
+//! Starts, runs and shuts down a relay.
 
 mod error;
 mod listeners;
@@ -48,23 +48,22 @@ use crate::util::file_watch::{folder_removed, watch};
 pub use crate::webhook::WebhookError;
 use crate::webhook::{Changed, Webhook};
 
-/// How long open connections may take to say goodbye when the relay ends.
+/// The time that connections get to close during shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How long the last packets of QUIC may take.
 const GOODBYE_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// After an accept that failed for want of file descriptors or memory, wait this long for some to
-/// be given back.
+/// The pause after a failed accept, which usually means a lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// That there is no place for more connections is said this often at most.
+/// The interval between warnings about the connection limit.
 const FULL_AGAIN: Duration = Duration::from_secs(60);
 
 /// After a start, connections wait this long for the provider's keys instead of being refused.
 const KEY_SET_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// A relay that listens, and serves once [`serve`](Server::serve) is awaited.
+/// A relay with bound sockets. It handles connections once [`serve`](Server::serve) is awaited.
 pub struct Server {
     listeners: Listeners,
     permits: Arc<Semaphore>,
@@ -94,7 +93,7 @@ pub async fn run(config: &Config, shutdown: impl Future<Output = ()>) -> Result<
 }
 
 impl Server {
-    /// Opens the store in `config.data` and starts to listen.
+    /// Opens the store in `config.data` and binds the sockets.
     ///
     /// # Errors
     /// When the store cannot be opened, the address is taken or a peer's address is malformed.
@@ -102,7 +101,8 @@ impl Server {
         Self::bind_with_options(config, &Options::default(), None).await
     }
 
-    /// [`bind`](Self::bind) with further settings, on the caller's store if one is given.
+    /// Like [`bind`](Self::bind), with further settings. If `store` is given, the relay has no data folder, as with
+    /// [`bind_with`](Self::bind_with).
     ///
     /// # Errors
     /// As [`bind`](Self::bind), and when an option is invalid.
@@ -141,7 +141,8 @@ impl Server {
         Ok(server)
     }
 
-    /// [`bind`](Self::bind) on a store of the caller's.
+    /// Like [`bind`](Self::bind), with the caller's store. The relay then has no data folder, and therefore no
+    /// attachments, admin socket or persistent revocations.
     ///
     /// # Errors
     /// When the store cannot be read, the address is taken or a peer's address is malformed.
@@ -249,26 +250,26 @@ impl Server {
         })
     }
 
-    /// Whether it speaks TLS.
+    /// Whether the relay serves TLS.
     pub fn is_secure(&self) -> bool {
         self.identity.is_some()
     }
 
-    /// Where it listens.
+    /// The bound TCP address.
     pub fn address(&self) -> SocketAddr {
         self.listeners.address
     }
 
-    /// Where it listens for QUIC, if it does.
+    /// The bound UDP address, if QUIC is enabled.
     pub fn quic_address(&self) -> Option<SocketAddr> {
         self.listeners.quic.as_ref().and_then(local)
     }
 
-    /// Serves until `shutdown` resolves; then closes every connection with 1001 after what is
-    /// queued for it, and returns when everything received is on disk.
+    /// Serves until `shutdown` resolves. It then makes received changes durable, flushes each connection and closes
+    /// it with code 1001.
     ///
     /// # Errors
-    /// When the store cannot go on. Nothing that is not on disk has been acknowledged.
+    /// If the store fails. Only durable changes have been acknowledged.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
         let (stop_dialling, stopped) = signal::channel(None);
         let (http, end) = (self.http, self.end);
@@ -302,7 +303,7 @@ impl Server {
         if let (Some(webhook), Some(changed)) = (self.webhook, changed) {
             tasks.spawn(async move { webhook.run(&changed, &metrics).await });
         }
-        // Beside the tasks that end with the last connection: it says how that went.
+        // The exporter outlives the other tasks, so that it can report the shutdown.
         let exporter = self.exporter.map(Exporter::start);
         let replicator = http.attachments.as_ref().map(|api| &api.replicator);
         if let Some(replicator) = replicator {
@@ -324,7 +325,7 @@ impl Server {
         event_loop.finish();
         let drained = async {
             if served.is_ok() {
-                // What was received gets its acknowledgement yet.
+                // Acknowledge the changes that were already received.
                 event_loop.settle(&mut done).await?;
             }
             let _ = end.send(true);
@@ -340,7 +341,7 @@ impl Server {
         if let Some(endpoint) = goodbyes {
             let _ = timeout(GOODBYE_TIME_MAX, endpoint.wait_idle()).await;
         }
-        // So that the last to let go of it is a thread that may block.
+        // Closing the store blocks, so a committer thread must hold the last reference.
         drop(store);
         let joined = tokio::task::spawn_blocking(move || event_loop.into_committer().join()).await;
         if joined.is_err() {
@@ -380,7 +381,7 @@ fn report_source(handle: Handle) -> ReportSource {
     })
 }
 
-/// Keeps the keys of logins and the relay's certificate as their sources have them.
+/// Reloads token keys and the certificate when they change.
 fn follow_keys(
     tasks: &mut JoinSet<()>,
     access: Option<Arc<Access>>,
@@ -395,7 +396,7 @@ fn follow_keys(
     }
 }
 
-/// Takes connections until the relay ends. Who finds no place waits at the door until others have gone.
+/// Accepts connections until shutdown. At the connection limit, new ones wait in the listen backlog.
 async fn accept(listener: TcpListener, permits: Arc<Semaphore>, state: HttpState) {
     let mut ending = state.ending.clone();
     if let Some(set) = state.access.as_ref().and_then(|it| it.keys.published()) {
@@ -428,9 +429,8 @@ async fn accept(listener: TcpListener, permits: Arc<Semaphore>, state: HttpState
     }
 }
 
-/// Logs why the store cannot go on.
 fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
-    // Where the folder is gone, that is why whatever failed did.
+    // A deleted folder is the root cause of any other error.
     let error = store.check_place().err().unwrap_or(broken);
     tracing::error!(%error, "fatal storage error; no further writes are acknowledged");
     error

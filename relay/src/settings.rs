@@ -12,18 +12,18 @@ use serde::Serialize;
 pub use self::options::Options;
 pub use self::rates::Rates;
 
-/// What `quic` says where it is not wanted.
+/// The value of `quic` that disables QUIC.
 pub(crate) const QUIC_OFF: &str = "off";
 
-/// How to run a relay.
+/// The basic settings of a relay. [`Options`] has the rest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Config {
     /// `host:port` to listen on; port 0 takes a free one.
     pub listen: String,
-    /// The folder of the store.
+    /// The data folder.
     pub data: PathBuf,
-    /// How the store keeps documents; `None` as the folder does, or else in a log.
+    /// The storage backend. `None` uses the folder's existing backend, or the log for a new folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<Kind>,
     /// Addresses of other relays to link to.
@@ -33,50 +33,50 @@ pub struct Config {
     /// allows any.
     #[serde(rename = "allow-origin")]
     pub allow_origins: Vec<String>,
-    /// Files of the keys that tokens are checked with; without any, everybody may do everything.
+    /// Files with keys that verify tokens. Without any key source, authentication is off.
     #[serde(rename = "auth-key")]
     pub auth_keys: Vec<PathBuf>,
-    /// Where more keys are published, as a JSON Web Key Set.
+    /// The URL of a JSON Web Key Set with further keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_keys_url: Option<String>,
-    /// By which name this relay goes in the claim `aud`. Tokens that have it are refused where it is not this one.
+    /// The expected `aud` claim. Tokens for another audience are refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_audience: Option<String>,
-    /// The file of the token that other relays are shown.
+    /// The file with the token that authenticates this relay to its peers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_token: Option<PathBuf>,
-    /// The files of the certificate, with its chain, and of its key, both in PEM.
+    /// The PEM file with the TLS certificate chain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cert: Option<PathBuf>,
-    /// See `tls_cert`.
+    /// The PEM file with the TLS private key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_key: Option<PathBuf>,
-    /// `host:port` to listen on for QUIC, or `off`; `None` as `listen`, where there is a certificate.
+    /// The `host:port` for QUIC, or `off`. `None` uses `listen` if there is a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quic: Option<String>,
-    /// The certificates in PEM that peers are believed by, in place of the public ones.
+    /// A PEM file with the CA certificates for peers, which replace the public roots.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_ca: Option<PathBuf>,
-    /// Where to tell which documents have changed.
+    /// The URL that receives the names of changed documents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook: Option<String>,
-    /// The file of the key that this is signed with.
+    /// The file with the webhook's signing key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook_key: Option<PathBuf>,
-    /// Where to send numbers and traces (OTLP over HTTP).
+    /// The OTLP/HTTP collector for metrics and traces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp_endpoint: Option<String>,
-    /// Listen beyond this machine although nobody has to log in.
+    /// Whether to serve remote clients although authentication is off.
     pub insecure_allow_anyone: bool,
-    /// What clients may bring.
+    /// Rate limits for clients.
     #[serde(flatten)]
     pub rates: Rates,
-    /// What to log: `error`, `warn`, `info`, `debug`, `trace`, or per module as in `RUST_LOG`.
+    /// The log level (`error`, `warn`, `info`, `debug` or `trace`), or a filter in `RUST_LOG` syntax.
     pub log: String,
 }
 
 impl Config {
-    /// As a file for `--config`.
+    /// Formats the settings as a `--config` file.
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("settings are texts, numbers and lists")
     }

@@ -1,9 +1,8 @@
-//! Tells another server which documents have changed, and which were purged.
+//! Notifies an HTTP endpoint of changed and purged documents.
 //!
-//! Names are gathered for a second and sent together, each once, signed, and again until the server says
-//! that it has them. What came up meanwhile waits in a set of names, so that a server that is down for long
-//! costs no more than the names of what changed. A relay that is restarted forgets them: the list of
-//! documents with their versions says then what is new.
+//! Names are batched for a second, signed, and retried until the endpoint accepts them. Pending names form a set,
+//! so a long outage costs one entry per document. They are lost on a restart; the receiver can catch up from the
+//! document listing.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -23,22 +22,22 @@ use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
-/// So long names are gathered.
+/// The batching window.
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// Names in one request, at most.
 const BATCH_MAX: usize = 1_000;
 
-/// What has become of a document: what came last counts.
+/// A document's latest event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangeKind {
     /// It has changed.
     New,
-    /// It was deleted for good.
+    /// It was purged.
     Purged,
 }
 
-/// The documents that have changed and were not told of yet.
+/// The documents with a pending notification.
 #[derive(Default)]
 pub(crate) struct Changed {
     names: Mutex<BTreeMap<DocumentName, ChangeKind>>,
@@ -52,7 +51,7 @@ impl Changed {
         }
     }
 
-    /// The next names to be told: from the last one on, and round, so that none waits for others that change all the time.
+    /// Takes the next batch in round-robin order, so that busy documents cannot starve others.
     fn take(&self, last: Option<&DocumentName>) -> Vec<(DocumentName, ChangeKind)> {
         let mut names = self.names();
         let after = names.range::<DocumentName, _>((last.map_or(Unbounded, Excluded), Unbounded));
@@ -72,7 +71,7 @@ impl Changed {
     }
 }
 
-/// Where to tell it, and what to sign with.
+/// The endpoint and its signing keys.
 pub(crate) struct Webhook {
     url: Endpoint,
     key_file: PathBuf,
@@ -81,20 +80,20 @@ pub(crate) struct Webhook {
     signers: Vec<Signer>,
 }
 
-/// Why it cannot be told.
+/// An invalid webhook setting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WebhookError {
-    /// It is no address on the web.
+    /// The address is not an HTTP or HTTPS URL.
     #[error("--webhook `{0}` is not an address such as https://app.example/hook")]
     Address(String),
-    /// Nobody could know that it came from here.
+    /// No signing key was given.
     #[error(
         "--webhook needs --webhook-key FILE for signing; create one with \
          `driftwood-relay token --new-key hs256 FILE`"
     )]
     NoKey,
-    /// The key cannot be used.
+    /// The signing key is unreadable or invalid.
     #[error("--webhook-key {0}")]
     Key(KeyError),
 }
@@ -129,12 +128,12 @@ impl Webhook {
         }
     }
 
-    /// Whether the server is there; nothing is told.
+    /// Checks that the endpoint is reachable, without sending a notification.
     pub(crate) async fn reach(&self) -> Result<(), FetchError> {
         self.url.reach().await
     }
 
-    /// Tells what changes, for as long as the relay runs.
+    /// Delivers notifications. Never returns.
     pub(crate) async fn run(mut self, changed: &Changed, metrics: &Metrics) {
         loop {
             changed.news.notified().await;
@@ -207,7 +206,7 @@ impl Webhook {
         }
     }
 
-    /// Signed anew each time, so that the receiver can refuse what is old.
+    /// Signs each attempt with the current time, so that the receiver can reject replays.
     fn request(&self, id: &str, body: &str) -> RequestBuilder {
         let seconds = clock::system().as_millis() / 1_000;
         let signature = self.signers[0].sign(format!("{seconds}.{body}").as_bytes());

@@ -35,7 +35,7 @@ const END: u8 = 1;
 const MARK: u8 = 2;
 const ATTACHMENT: u8 = 3;
 
-/// As many bytes are restored before a sync.
+/// The bytes restored between two syncs.
 const FLUSH_BYTES: usize = 16 << 20;
 
 /// What a backup holds.
@@ -60,7 +60,7 @@ impl Summary {
     }
 }
 
-/// Writes all documents of a store, each as it is at its moment. Takes memory for one of them.
+/// Writes a backup, holding one document in memory at a time. Each document is consistent in itself.
 pub(crate) fn write(
     store: &dyn Store,
     files: &AttachmentStore,
@@ -141,7 +141,7 @@ pub(crate) enum Part<'a> {
     Mark(Mark),
 }
 
-/// Reads a backup to its end and hands on every part; fails on anything that is not whole.
+/// Reads and checks a whole backup. Passes records to `each`, and stores attachments in `files` if that is given.
 pub(crate) fn read(
     mut input: impl Read,
     files: Option<&AttachmentStore>,
@@ -218,7 +218,7 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
     Ok(body)
 }
 
-/// Merges everything in a backup, to see that it can be.
+/// Checks that every document in a backup can be merged.
 pub(crate) fn verify(input: impl Read) -> anyhow::Result<Summary> {
     let mut open: Option<(DocumentName, Doc)> = None;
     read(input, None, |part| {

@@ -1,5 +1,5 @@
-//! Commands that root runs on the store of somebody else, mostly of the user that the relay runs as. What root made
-//! there the relay could not open afterwards; so the command acts as the store's owner while it works on it.
+//! Switches to the data folder's owner while root runs a command. Otherwise the command would create files that the
+//! relay cannot open.
 
 #[cfg(target_os = "linux")]
 pub(crate) use self::thread::{create_with_owner_of, AsOwner};
@@ -19,7 +19,7 @@ mod thread {
 
     use driftwood_store::{make_folder, FORMAT_FILE};
 
-    /// As long as it is there, this thread, and those that it starts, act as the owner of a store.
+    /// While this guard lives, the current thread and the threads that it starts run as the store's owner.
     pub(crate) struct AsOwner {
         /// The group from before, if anything was changed.
         before: Option<Gid>,
@@ -28,11 +28,11 @@ mod thread {
     }
 
     impl AsOwner {
-        /// Begins it, if root asks and the store in this folder is somebody else's. Where there is none yet, the owner
-        /// of the folder counts, or of the one that it is to be made in.
+        /// Switches user if the process is root and the store has another owner. Without a store, it uses the owner
+        /// of the folder or its nearest existing parent.
         ///
         /// # Errors
-        /// When the system does not let this be.
+        /// If the system refuses the switch.
         pub(crate) fn of(folder: &Path) -> io::Result<Self> {
             let mut owner = Self {
                 before: None,
@@ -62,11 +62,11 @@ mod thread {
         }
     }
 
-    /// Makes a folder that belongs to whom the store in another one does, if root asks. So does one that is there, if it is root's
-    /// and empty.
+    /// As root, gives `new` the owner of the store in `like`. The folder must be missing, or empty and owned by
+    /// root.
     ///
     /// # Errors
-    /// When it cannot be made or given away.
+    /// If it cannot be created or its owner cannot be changed.
     pub(crate) fn create_with_owner_of(new: &Path, like: &Path) -> io::Result<()> {
         let Some((user, group)) = non_root_owner(like).filter(|_| geteuid().is_root()) else {
             return Ok(());
@@ -85,7 +85,7 @@ mod thread {
         given.try_for_each(|folder| chown(folder, Some(user), Some(group)))
     }
 
-    /// Whose a store is or would be, and which group's; none if it is root.
+    /// The user and group that own a store; `None` for root.
     fn non_root_owner(folder: &Path) -> Option<(u32, u32)> {
         // A relay may run as root on a folder that is somebody else's.
         let meta = fs::metadata(folder.join(FORMAT_FILE)).or_else(|_| {
@@ -106,7 +106,7 @@ mod thread {
 #[cfg(not(target_os = "linux"))]
 pub(crate) use self::process::{create_with_owner_of, AsOwner};
 
-/// Elsewhere a thread cannot be somebody else.
+/// Other systems have no per-thread user ID.
 #[cfg(not(target_os = "linux"))]
 mod process {
     use std::io;

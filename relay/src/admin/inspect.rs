@@ -1,4 +1,4 @@
-//! What a store holds, for people: names, sizes, versions; never content.
+//! The reports of `inspect` and `verify`. They show names, sizes and versions, but never content.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -11,7 +11,7 @@ use driftwood_sync::{DocumentName, MarkId};
 use super::{attachments, backup};
 use crate::attachments::{block_on, AttachmentStore};
 
-/// Lists all documents, or tells of one. `false` when one is damaged.
+/// Lists all documents, or describes one. Returns `false` if one is damaged.
 pub(crate) fn run(
     store: &dyn Store,
     files: &AttachmentStore,
@@ -123,7 +123,7 @@ fn changes(stored: &Stored) -> u64 {
     stored.version.iter().map(|(_, seq)| seq).sum()
 }
 
-/// Merges every document, and tells of those that cannot be. `false` when there are any.
+/// Merges every document and hashes every attachment. Returns `false` if any is damaged.
 pub(crate) fn verify(
     store: &dyn Store,
     files: &AttachmentStore,

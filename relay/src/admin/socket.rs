@@ -19,19 +19,19 @@ use super::{execute, Request};
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::{warn_if_unknown, Lift};
 
-/// Follows the text of an answer and comes before what became of it.
+/// Separates a response's output from its status.
 const MARK: u8 = 0;
 
-/// What became of it when it could not be done; why follows.
+/// The status of a failed request, followed by the error.
 const FAILED: &str = "failed ";
 
 const NAME: &str = "relay.sock";
 
-/// Whoever asks and then does not listen is not waited for.
+/// The read and write timeout.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Does something with the socket of a folder. An address has room for about 100 bytes; where the path is longer, a
-/// link to the folder stands for it meanwhile.
+/// Calls `act` with the socket's path. A socket address holds about 100 bytes, so a longer path goes through a
+/// temporary symlink.
 fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let path = data.join(NAME);
     if SocketAddr::from_pathname(&path).is_ok() {
@@ -54,8 +54,7 @@ pub(crate) struct AdminSocket {
 }
 
 impl AdminSocket {
-    /// Opens it; there is none where the system does not let it be. The store is ours, so what lies there is
-    /// of a process that is gone.
+    /// Binds the socket, or logs the failure. The caller holds the folder's lock, so an existing socket is stale.
     pub(crate) fn open(data: &Path, store: Arc<dyn Store>, handle: Handle) -> Option<Self> {
         let path = data.join(NAME);
         let _ = fs::remove_file(&path);

@@ -1,4 +1,4 @@
-//! What a token says, and the rights that follow from it.
+//! Token claims and the rights that they grant.
 
 use std::str::FromStr;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::TokenError;
 
-/// How far ahead another machine's clock may be when it says from when on a token is good.
+/// The tolerated clock skew for `nbf`.
 const SKEW_MS: u64 = 60_000;
 
 /// The longest name of a principal, in bytes: it is stored beside every replica it writes under.
@@ -16,11 +16,11 @@ const PRINCIPAL_BYTES_MAX: usize = 256;
 /// The claims of a token that mean something here; all others are left alone.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Claims {
-    /// Who it is.
+    /// The user ID.
     pub(crate) sub: String,
-    /// When it ends.
+    /// The expiry time.
     pub(crate) exp: Seconds,
-    /// When it begins.
+    /// The start of validity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) nbf: Option<Seconds>,
     /// When it was issued.
@@ -30,7 +30,7 @@ pub(crate) struct Claims {
         skip_serializing_if = "Option::is_none"
     )]
     pub(crate) iat: Option<Seconds>,
-    /// For which relays it is. Whether it is for this one was seen to before.
+    /// The audience, which has already been checked.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     pub(crate) aud: Option<String>,
     /// `relay`, for another relay. Any other value belongs to the issuer and is ignored.
@@ -40,7 +40,7 @@ pub(crate) struct Claims {
         skip_serializing_if = "Option::is_none"
     )]
     pub(crate) role: Option<String>,
-    /// What they may do.
+    /// Rights to documents.
     #[serde(default)]
     pub(crate) docs: Vec<DocClaim>,
 }
@@ -109,7 +109,7 @@ impl Claims {
         })
     }
 
-    /// What they allow at this time.
+    /// The rights, if the token is valid at `now`.
     pub(crate) fn rights(self, now: Time) -> Result<Rights, TokenError> {
         let expires = Time::from_millis(self.exp.as_millis());
         if now >= expires {
@@ -139,7 +139,7 @@ impl Claims {
     }
 }
 
-/// Whether they may administer every document there is and will be.
+/// Whether the rights include `admin` on every document.
 pub(crate) fn is_global_admin(rights: &Rights) -> bool {
     let all = |grant: &Grant| matches!(&grant.scope, Scope::Prefix(prefix) if prefix.is_empty());
     let mut grants = rights.grants.iter();

@@ -1,5 +1,5 @@
-//! The signatures of tokens, by ring: what jsonwebtoken itself offers are a library in C, or eight
-//! crates of which one (`rsa`) has an advisory without a fix. TLS has ring here anyway.
+//! A `jsonwebtoken` crypto provider built on ring, which TLS already needs. The crate's own providers require
+//! another C library or the `rsa` crate, which has an unfixed advisory.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error, ErrorKind};

@@ -1,4 +1,4 @@
-//! Keys in files: JSON Web Keys (RFC 7517, 8037), one or a set of them.
+//! Reads and generates JSON Web Keys and key sets (RFC 7517, RFC 8037).
 
 use std::fs;
 use std::io::Write as _;
@@ -21,13 +21,13 @@ const SEED_BYTES: usize = 32;
 /// The kinds of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum KeyKind {
-    /// One secret that makes tokens and checks them.
+    /// A shared secret that signs and verifies tokens.
     Hs256,
-    /// A pair: the private half makes tokens, and the public half is all that a relay needs.
+    /// A key pair. The private key signs tokens, and a relay needs only the public key.
     Eddsa,
 }
 
-/// A key that cannot be used. Says what to do, and nothing of the key.
+/// An unreadable or invalid key. The message never contains key material.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", .path.display())]
 pub struct KeyError {
@@ -44,7 +44,7 @@ impl KeyError {
     }
 }
 
-/// A key that checks tokens, and makes them if it has the means.
+/// A verification key, with its signing key if available.
 pub(crate) struct Key {
     pub(super) id: Option<String>,
     pub(super) algorithm: Algorithm,
@@ -162,7 +162,7 @@ pub(super) fn read_set(path: &Path) -> Result<Vec<Key>, KeyError> {
     keys.collect()
 }
 
-/// The public keys of a set that are of a kind used here. A secret that somebody publishes is none.
+/// The supported public keys of a key set. Published secrets are ignored.
 pub(super) fn public_set(text: &[u8]) -> Result<Vec<Key>, &'static str> {
     #[derive(Deserialize)]
     struct Set {

@@ -1,4 +1,4 @@
-//! `driftwood-relay doctor`: what is wrong, and what to do about it.
+//! `driftwood-relay doctor`: checks settings, data and connectivity, and suggests remedies.
 
 mod peer;
 mod web;
@@ -20,7 +20,7 @@ use crate::settings::{capacity, Config, Options, QUIC_OFF};
 use crate::telemetry::logging;
 use crate::util::http_client::Outbound;
 
-/// Less room than this on the disk is worth a word.
+/// Free disk space below this is reported.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
@@ -28,7 +28,7 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// A certificate that should have been renewed: they are good for 90 days, or soon 47, and renewed at a third.
 const EXPIRES_SOON: i64 = 7 * DAY_SECONDS;
 
-/// What is found, and how bad it is.
+/// Prints findings and tracks the exit status.
 struct Findings<'a> {
     out: &'a mut dyn Write,
     good: bool,
@@ -200,7 +200,7 @@ fn peer_token(
     }
 }
 
-/// Who can reach it.
+/// Checks whether the relay is exposed without authentication.
 fn reach(config: &Config, guarded: bool, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     let is_local = |listen: &str| {
         let addresses = listen.to_socket_addrs();

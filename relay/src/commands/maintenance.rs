@@ -1,4 +1,4 @@
-//! `inspect`, `backup`, `restore` and `verify`: on a folder, or with the relay that runs on it.
+//! The commands `inspect`, `verify`, `backup`, `restore` and `migrate`.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write};
@@ -37,7 +37,7 @@ pub(super) fn verify(
     Ok(true)
 }
 
-/// Writes beside the file first: what has its name is whole.
+/// Writes to a temporary name first, so that a file with the final name is always complete.
 pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyhow::Result<bool> {
     ensure!(
         !file.exists(),
@@ -47,13 +47,13 @@ pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyho
     let mut partial = file.as_os_str().to_owned();
     partial.push(".partial");
     let partial = Path::new(&partial);
-    // One that was cut off may have left it, and it would stay as open to others as it is.
+    // Remove the leftover of an interrupted backup, whose permissions may be too open.
     let _ = fs::remove_file(partial);
     let made = create_private(partial);
     let made = made.with_context(|| format!("cannot create {}", partial.display()))?;
     let written = write_backup(config, &made, partial).and_then(|summary| {
         fs::rename(partial, file)?;
-        // Else its name might be gone after a power cut, and what it is a backup of by then too.
+        // Make the rename durable.
         driftwood_store::sync_folder(&file.with_file_name("."))?;
         Ok(summary)
     });
@@ -84,7 +84,7 @@ fn write_backup(config: &Config, made: &File, path: &Path) -> anyhow::Result<bac
 
 pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyhow::Result<bool> {
     let open = || File::open(file).with_context(|| format!("cannot read {}", file.display()));
-    // First all of it is looked at: half a backup is not restored.
+    // Verify first, so that a damaged backup is not partly restored.
     let checked = backup::verify(BufReader::new(open()?));
     checked.with_context(|| format!("{} cannot be used", file.display()))?;
     let input = BufReader::new(open()?);
@@ -104,7 +104,7 @@ pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyh
     Ok(true)
 }
 
-/// Puts all documents, and whose the replica ids are, into a new folder.
+/// Copies documents, attachments and replica ownership to a new folder.
 pub(super) fn migrate(
     config: &Config,
     from: &Path,
@@ -165,7 +165,7 @@ fn describe(summary: &backup::Summary) -> String {
     parts.join(", ")
 }
 
-/// The answer of the relay that runs on this folder, or else of the folder.
+/// Sends the request to the running relay, or executes it on the folder if none is running.
 pub(super) fn answer(
     config: &Config,
     request: Request,
@@ -181,7 +181,7 @@ pub(super) fn answer(
         data.display()
     );
     let _owner = AsOwner::of(data)?;
-    // As where a disk was not mounted: a backup of nothing would pass for one.
+    // An unmounted disk must not produce an empty backup that looks valid.
     ensure!(
         !matches!(request, Request::Backup) || driftwood_store::kind_of(data)?.is_some(),
         "there is no store in {}; check --data",

@@ -1,4 +1,4 @@
-//! `driftwood-relay purge`: deletes a document for good, here and on all relays.
+//! `driftwood-relay purge`: permanently deletes a document on all linked relays.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -14,7 +14,7 @@ use crate::attachments::AttachmentStore;
 use crate::pipeline::purge_status::{self, PurgeStatus};
 use crate::settings::Config;
 
-/// What to purge.
+/// The arguments of `purge`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The document
@@ -81,7 +81,7 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
     Ok(done)
 }
 
-/// On a folder that no relay runs on. Other relays learn of it from the next that does.
+/// Purges in a stopped relay's folder. Peers learn of it when the relay starts.
 fn offline(
     store: &dyn Store,
     attachments: &AttachmentStore,
@@ -102,7 +102,7 @@ fn offline(
             count: Mark::count_after(count, time),
             time,
             by: own,
-            // Who had to do with it before has to again.
+            // Every relay in the earlier record must confirm again.
             relays: known.map_or_else(Default::default, |mark| {
                 mark.relays
                     .into_keys()

@@ -1,4 +1,4 @@
-//! `driftwood-relay token`: makes keys, and tokens with them.
+//! `driftwood-relay token`: generates signing keys and issues tokens.
 
 use std::io::Write;
 use std::path::PathBuf;

@@ -1,8 +1,7 @@
-//! Documents over plain HTTP, for servers and scripts: to list them, read one as JSON, change one.
+//! The HTTP API for backends and scripts: list, read, change and purge documents as JSON.
 //!
-//! A change is written under a replica id that this process drew for the document, so that nothing that
-//! was lost or purged can be named twice; it is answered when it is on disk, and from there goes the way of all
-//! changes. Documents are put together from the store for each request and not kept.
+//! Each request loads its document from the store. Changes use a replica ID drawn per process and document, so a
+//! dot is never reused after data loss or a purge. A change is answered once it is durable.
 
 pub(crate) mod attachments;
 mod caller;
@@ -45,25 +44,24 @@ use crate::util::merge;
 /// The largest body of a request.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// Who sends slower than this is not waited for.
+/// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Documents that are put together at a time: each may take much memory.
+/// The number of documents loaded at a time, which bounds memory.
 const READERS_MAX: usize = 2;
 
-/// Documents that were put together and not fetched yet take so much; one that is larger goes by itself.
+/// The memory for unsent responses. A larger response is sent alone.
 const RESPONSE_BUDGET_BYTES: usize = 256 << 20;
 
-/// Who waits longer for a turn is told to come again.
+/// The longest wait for a lock or a reader before the response is 503.
 const TURN_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Relays that have not purged a document after this are said not to have.
+/// The wait for other relays to confirm a purge.
 const PURGE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Documents on one page of the list, when nobody says.
+/// The default page size of a listing.
 const PAGE: usize = 1_000;
 
-/// And at most.
 const PAGE_MAX: usize = 10_000;
 
 type Answer = Response<Body>;
@@ -76,8 +74,7 @@ pub(crate) struct Api {
     last: std::sync::Mutex<BTreeMap<MarkId, Dot>>,
     readers: Arc<Semaphore>,
     response_budget: ResponseBudget,
-    /// The changes of a document are made one after the other: each needs to know what the one before took. Here
-    /// are those that are written to.
+    /// Serializes the writes to each document, because each needs the previous one's last dot.
     writers: KeyedLock<DocumentName>,
     meters: std::sync::Mutex<Meters>,
 }
@@ -95,7 +92,6 @@ pub(crate) fn document_route() -> MethodRouter<(HttpState, IpAddr)> {
         .fallback(async || Problem::Method.answer())
 }
 
-/// Where nothing is.
 pub(crate) async fn not_found() -> Answer {
     Problem::NoRoute.answer()
 }
@@ -117,7 +113,7 @@ impl ListQuery {
         caller: &Caller,
         max: usize,
     ) -> Result<Vec<DocumentName>, StoreError> {
-        // Nothing comes between a text and the same with a zero behind it.
+        // Appending a zero byte gives the next possible name.
         let behind = |name: &str| format!("{name}\0");
         let mut from = self.after.as_deref().map(behind).unwrap_or_default();
         from = from.max(self.prefix.clone());
@@ -258,7 +254,7 @@ async fn write(
             serde_json::from_str(&body).map_err(|error| Problem::Bad(error.to_string()))?;
         let seen = EntityTags::read(&head.headers, &header::IF_MATCH);
         let known = EntityTags::read(&head.headers, &header::IF_NONE_MATCH);
-        // Whoever asked may hang up: what was begun is brought to its end all the same.
+        // A separate task completes the change even if the client disconnects.
         let task = tokio::spawn(apply_changes(state, name, changes, (seen, known)));
         task.await.map_err(|_| Problem::Busy)?
     };
@@ -267,7 +263,7 @@ async fn write(
         .unwrap_or_else(|problem: Problem| problem.answer())
 }
 
-/// Deletes a document for good, on all relays; says which have done it.
+/// Purges a document and reports which relays have confirmed.
 async fn purge(
     State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
@@ -318,7 +314,7 @@ async fn apply_changes(
             }
             let mut doc = doc.unwrap_or_else(empty_document);
             let only_at = is_exact.then(|| doc.version().clone());
-            // Others may have what the store has not any more.
+            // If the store lost our last change, peers may still have it, so the replica ID cannot be reused.
             let before = before.filter(|&last| doc.version().contains(last));
             let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
             let _nothing = doc.set_replica(replica);
@@ -328,7 +324,7 @@ async fn apply_changes(
         })
         .await?;
     if !delta.is_empty() {
-        // What is not stored may have been told all the same: the next change has another id then.
+        // A change that fails may already have been forwarded. The next one then needs a new replica ID.
         api.last().remove(&id);
         let commit = Commit {
             document: name.clone(),
@@ -339,7 +335,7 @@ async fn apply_changes(
         match state.handle.commit(commit).await.ok_or(Problem::Busy)? {
             Ok(()) => api.last().insert(id, last),
             Err(error) if error.code == ErrorCode::Gap => {
-                // Nobody has heard of it.
+                // The change was not forwarded.
                 api.last().extend(before.map(|before| (id, before)));
                 return Err(Problem::Changed);
             }
@@ -390,7 +386,7 @@ impl Api {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a change of so many bytes, if they may still write.
+    /// Applies the rate limits.
     fn count(
         &self,
         who: (IpAddr, Option<&Arc<str>>),
@@ -403,13 +399,12 @@ impl Api {
         admitted.map_err(Problem::RateLimited)
     }
 
-    /// Waits until nobody else writes to the document.
     async fn lock_document(&self, document: &DocumentName) -> Result<OwnedMutexGuard<()>, Problem> {
         let turn = timeout(TURN_TIME_MAX, self.writers.lock(document.clone())).await;
         turn.map_err(|_| Problem::Busy)
     }
 
-    /// Does something with the store, which blocks.
+    /// Runs blocking work on the store.
     async fn read<R: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Store) -> Result<R, Problem> + Send + 'static,

@@ -1,5 +1,4 @@
-//! Files that others may not read, and how many may be open at a time. Each connection is one; so there are only as
-//! many as leave the store its own, whoever may want more.
+//! Limits connections to the process's file descriptor limit, minus a reserve for the store.
 
 use std::io;
 use std::pin::Pin;
@@ -10,10 +9,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// So many are not for connections; where there are few, half.
+/// Descriptors reserved for files, up to half of the limit.
 const RESERVE: usize = 128;
 
-/// Places for connections, after the limit was raised as far as the system lets it be.
+/// Raises the descriptor limit as far as allowed, and returns one permit per connection.
 pub(crate) fn permits() -> Arc<Semaphore> {
     let most = raise_limit().min(Semaphore::MAX_PERMITS);
     Arc::new(Semaphore::new(most - RESERVE.min(most / 2)))
@@ -23,7 +22,7 @@ pub(crate) fn permits() -> Arc<Semaphore> {
 fn raise_limit() -> usize {
     use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
     let limit = getrlimit(Resource::Nofile);
-    // macOS has no limit that it lets be reached.
+    // macOS refuses its own hard limit.
     for current in [limit.maximum, Some(10_240)] {
         let raised = Rlimit { current, ..limit };
         let more = current.is_none_or(|new| limit.current.is_some_and(|old| old < new));
@@ -42,7 +41,7 @@ fn raise_limit() -> usize {
     usize::MAX
 }
 
-/// A connection in its place, which is free again when it is gone.
+/// A connection that holds its permit until it is dropped.
 pub(crate) struct LimitedStream {
     stream: TcpStream,
     _permit: OwnedSemaphorePermit,

@@ -1,10 +1,9 @@
-//! Which web pages may connect: browsers send their cookies and reach loopback from any page, so
-//! the page's origin is checked before a WebSocket is made.
+//! The origin allow-list. Any web page can open a WebSocket to any host, including loopback, so the relay checks
+//! the `Origin` header.
 
 use driftwood_net::is_loopback;
 
-/// The origins that may connect. Programs that send no `Origin` header are no browsers and may
-/// always connect.
+/// The allowed origins. Requests without an `Origin` header are not checked against it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origins {
     /// Pages served from this machine.
@@ -15,7 +14,7 @@ pub(crate) enum Origins {
     Listed(Vec<String>),
 }
 
-/// No page has such an origin.
+/// An `--allow-origin` value that is not a valid web origin.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "--allow-origin `{0}` is not a valid origin; expected scheme://host[:port] such as https://notes.example, file:// or `*`"
@@ -53,8 +52,7 @@ impl Origins {
         }
     }
 
-    /// Whether what was asked under this name (`Host`) can have come from no other page: this machine's names lead
-    /// nowhere else, and what serves a page that may connect may be asked too.
+    /// Whether a `Host` header names this machine or an allowed origin's host. This defeats DNS rebinding.
     pub(crate) fn allow_host(&self, named: &str) -> bool {
         let named = format!("http://{}", named.to_ascii_lowercase());
         let Some(named) = host(&named) else {

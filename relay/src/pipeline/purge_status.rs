@@ -1,4 +1,4 @@
-//! Who has carried out a purge, for people and programs.
+//! Reports which relays have confirmed a purge, as text or JSON.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,13 +13,13 @@ use serde_json::json;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lift(pub(crate) bool);
 
-/// What is known of a document that was purged once.
+/// The progress of a purge, or of lifting one.
 #[derive(Debug, Clone)]
 pub(crate) struct PurgeStatus {
-    /// Whether it is, or else lifted.
+    /// `false` if the purge was lifted.
     pub(crate) purged: bool,
     relays: Vec<Relay>,
-    /// Peers that may have it and have not said which relay they are.
+    /// Peers whose relay ID is not known yet.
     unreached: Vec<String>,
 }
 
@@ -30,18 +30,18 @@ struct Relay {
     place: String,
 }
 
-/// The peers that are dialled: why each is away, or nothing where it answers.
+/// The configured peers, each with the reason why it is offline, if it is.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerStates(Arc<Mutex<BTreeMap<String, Option<String>>>>);
 
 impl PeerStates {
-    /// One is dialled, from whom nothing may have been heard yet.
+    /// Registers a peer as offline until its first connection.
     pub(crate) fn begin(&self, peer: String) {
         let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         peers.entry(peer).or_insert_with(|| Some(String::new()));
     }
 
-    /// What became of it; whether that is news. One that is away is dialled again every second or two.
+    /// Records a peer's state. Returns whether it changed.
     pub(crate) fn note(&self, peer: String, away: Option<&str>) -> bool {
         let away = away.map(str::to_owned);
         let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -56,7 +56,7 @@ impl PeerStates {
 }
 
 impl PurgeStatus {
-    /// As the relay that runs knows it.
+    /// The status on a running relay.
     pub(crate) fn of(node: &Node, mark: &Mark, links: &Outboxes, peer_states: &PeerStates) -> Self {
         let own = node.config().relay;
         let mut places = BTreeMap::from([(own, "this relay".to_owned())]);
@@ -74,7 +74,7 @@ impl PurgeStatus {
         Self::new(mark, &places, unreached)
     }
 
-    /// As a folder tells that no relay runs on.
+    /// The status in a stopped relay's folder.
     pub(crate) fn offline(mark: &Mark, own: RelayId, peers: &[String]) -> Self {
         let places = BTreeMap::from([(own, "this folder".to_owned())]);
         Self::new(mark, &places, peers.to_vec())
@@ -93,7 +93,7 @@ impl PurgeStatus {
         }
     }
 
-    /// Speaks of these relays no more: they are gone for good.
+    /// Stops waiting for decommissioned relays.
     pub(crate) fn exclude(&mut self, gone: &[String]) {
         let is_gone = |relay: &Relay| gone.contains(&relay.id.to_string());
         self.relays.retain(|relay| relay.done || !is_gone(relay));
@@ -104,7 +104,6 @@ impl PurgeStatus {
         self.unreached.is_empty() && self.relays.iter().all(|relay| relay.done)
     }
 
-    /// Tells people.
     pub(crate) fn print(&self, out: &mut dyn Write) -> std::io::Result<()> {
         let done = if self.purged { "purged" } else { "lifted" };
         for relay in &self.relays {
@@ -117,7 +116,6 @@ impl PurgeStatus {
         Ok(())
     }
 
-    /// Tells programs.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         let relays = self.relays.iter().map(|relay| {
             json!({ "relay": relay.id.to_string(), "done": relay.done, "place": relay.place })
@@ -132,7 +130,7 @@ impl PurgeStatus {
     }
 }
 
-/// Says so where there is nothing to purge under a name: it may be misspelt, and the right one untouched.
+/// Warns if the document never existed, because its name may be misspelt.
 pub(crate) fn warn_if_unknown(
     store: &dyn Store,
     name: &DocumentName,

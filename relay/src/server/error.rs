@@ -1,4 +1,4 @@
-//! Why a relay did not start, or stopped.
+//! Errors that prevent a relay from starting or force it to stop.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,30 +10,30 @@ use driftwood_store::StoreError;
 
 use super::{KeyError, OriginError, OtlpError, WebhookError};
 
-/// Why a relay did not start, or stopped.
+/// An error from starting or running a relay.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// The store cannot be opened or cannot go on.
+    /// The store cannot be opened or has failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The address cannot be listened on.
+    /// The TCP address cannot be bound.
     #[error("cannot listen on {listen}: {error}; {}", super::tcp::advice(error))]
     Listen {
         /// The address.
         listen: String,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The address cannot be listened on for QUIC.
+    /// The UDP address for QUIC cannot be bound.
     #[error("cannot listen on {listen} over UDP: {error}; choose another address with --quic, or `--quic off`")]
     Quic {
         /// The address.
         listen: String,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// There is no QUIC without a certificate.
+    /// QUIC was requested without a certificate.
     #[error("--quic needs --tls-cert and --tls-key")]
     QuicWithoutCertificate,
     /// A peer's address is malformed.
@@ -44,13 +44,13 @@ pub enum ServeError {
     Setting {
         /// The setting's flag.
         flag: &'static str,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// A key cannot be used.
+    /// A token verification key is invalid.
     #[error("--auth-key {0}")]
     Key(KeyError),
-    /// What may connect is no origin.
+    /// An allowed origin is malformed.
     #[error(transparent)]
     Origin(#[from] OriginError),
     /// The token for other relays cannot be read.
@@ -58,37 +58,37 @@ pub enum ServeError {
     PeerToken {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// Relays where one has to log in do not talk to each other without tokens.
+    /// Authentication is on and peers are configured, but there is no peer token.
     #[error(
         "--peer needs --peer-token FILE when authentication is on; create one with \
          `driftwood-relay token --key FILE --sub NAME --relay`"
     )]
     NoPeerToken,
-    /// Everybody could reach it, and nobody would have to log in.
+    /// The address is reachable from other machines, but authentication is off.
     #[error(
         "--listen {address} is reachable from other machines but authentication is off; pass --auth-issuer, or --auth-key with a key from `driftwood-relay token --new-key \
          eddsa FILE`, or --insecure-allow-anyone to give everyone full access"
     )]
     Open {
-        /// Where it would have listened.
+        /// The non-loopback address.
         address: SocketAddr,
     },
     /// The certificate or its key cannot be used.
     #[error("--tls-cert, --tls-key: {0}")]
     Certificate(TlsError),
-    /// One of the two is not enough.
+    /// Only one of the certificate and its key was given.
     #[error("--tls-cert and --tls-key must be given together")]
     HalfCertificate,
-    /// Nobody can be told what changes.
+    /// The webhook settings are invalid.
     #[error(transparent)]
     Webhook(#[from] WebhookError),
-    /// Numbers and traces cannot be sent there.
+    /// The OTLP settings are invalid.
     #[error(transparent)]
     Otlp(#[from] OtlpError),
-    /// What peers are believed by cannot be used.
+    /// The CA file for peers is invalid.
     #[error("--peer-ca {0}")]
     PeerCa(TlsError),
     /// The threads of the store cannot be started.

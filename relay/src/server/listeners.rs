@@ -1,4 +1,4 @@
-//! What a relay listens on: TCP, and UDP for QUIC.
+//! Binds the relay's TCP socket, and its UDP socket for QUIC.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
@@ -13,10 +13,9 @@ use super::tcp::listen;
 use super::ServeError;
 use crate::settings::{Config, QUIC_OFF};
 
-/// With port 0 the one that is free for TCP may not be for UDP: then another one is tried, so often.
+/// With port 0, the free TCP port may be taken for UDP. This limits the retries.
 const PORTS_TRIED_MAX: usize = 16;
 
-/// What a relay listens on.
 pub(crate) struct Listeners {
     pub(crate) listener: TcpListener,
     pub(crate) address: SocketAddr,
@@ -58,7 +57,7 @@ impl Listeners {
     }
 }
 
-/// Listens for QUIC beside TCP, or where the settings say.
+/// Binds QUIC to the configured address, or else to the TCP address.
 fn open_quic(
     config: &Config,
     identity: Option<&Arc<Identity>>,

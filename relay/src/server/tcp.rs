@@ -1,12 +1,11 @@
-//! The door: who waits there, and how many.
+//! Binds a TCP listener with a large backlog.
 
 use std::io;
 use std::net::SocketAddr;
 
 use tokio::net::{lookup_host, TcpListener, TcpSocket};
 
-/// So many connections wait to be accepted at most, if the system lets them: a crowd that comes back at
-/// once is turned away beyond that, and tries again only a second later.
+/// The listen backlog. In a reconnect storm, clients beyond it wait a second for a retransmission.
 const BACKLOG: u32 = 4096;
 
 /// Listens on the first of the addresses of `host:port` that can be listened on.
@@ -21,7 +20,7 @@ pub(crate) async fn listen(at: &str) -> io::Result<TcpListener> {
     Err(refused)
 }
 
-/// What to do where an address cannot be listened on.
+/// The remedy to suggest for a bind error.
 pub(crate) fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrInUse => {

@@ -1,23 +1,22 @@
-//! How much clients may bring.
+//! Rate limits per user and per IP address.
 
 use driftwood_sync::{Allowance, Limits, Pace};
 use serde::Serialize;
 
-/// So many changes may always come at once. A token counts as 100 (docs/reference/protocol.md): where not even one had room, nobody could
-/// log in.
+/// The smallest burst. A login costs 100 changes, so a much smaller burst would refuse every login.
 const BURST_CHANGES_MIN: u64 = 500;
 
-/// What clients may bring in a second, and five times as much at once, or 500 changes if that is more; 0 is no limit.
+/// Rate limits per second; 0 disables a limit. A burst may use five seconds' allowance, and at least 500 changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Rates {
-    /// Changes of all clients of one principal.
+    /// Changes per user, across all connections.
     pub principal_changes: u64,
-    /// Bytes of all clients of one principal.
+    /// Bytes per user, across all connections.
     pub principal_bytes: u64,
-    /// Changes of all clients of one address.
+    /// Changes per IP address.
     pub address_changes: u64,
-    /// Bytes of all clients of one address.
+    /// Bytes per IP address.
     pub address_bytes: u64,
 }
 

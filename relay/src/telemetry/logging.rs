@@ -1,5 +1,5 @@
-//! Logs: for people on a terminal, as JSON lines elsewhere. Always on the error stream; never
-//! content or tokens.
+//! Logging to standard error: text on a terminal, JSON lines otherwise. Logs never contain document content or
+//! tokens.
 
 use std::io::{stderr, IsTerminal as _};
 
@@ -8,21 +8,21 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{fmt, EnvFilter};
 
-/// What is no level.
+/// An invalid log filter.
 #[derive(Debug, thiserror::Error)]
 pub enum LevelError {
-    /// A word that would be taken for a module, of which there would be nothing to log.
+    /// A bare word that is not a level. As a module name, it would silence the log.
     #[error(
         "`{0}` is not a log level; expected error, warn, info, debug, trace, off, or a filter such as \
          driftwood_relay=debug"
     )]
     Unknown(String),
-    /// It is malformed.
+    /// The filter has a syntax error.
     #[error(transparent)]
     Malformed(#[from] ParseError),
 }
 
-/// Starts logging what `filter` lets through, for the whole process.
+/// Installs the process-wide logger. `filter` is a level or a list of `target=level` directives.
 ///
 /// # Errors
 /// When the filter cannot be understood.

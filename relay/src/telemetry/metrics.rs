@@ -1,5 +1,4 @@
-//! What the relay counts, for `/metrics`: numbers and error codes, never a name of a document or a
-//! person.
+//! The relay's counters, gauges and histograms. Labels never contain document names or user IDs.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -61,7 +60,7 @@ impl Latency {
     }
 }
 
-/// What changes only when somebody looks.
+/// Gauges that the event loop computes on request.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Report {
     /// Documents that are held.
@@ -100,7 +99,6 @@ pub(crate) struct AttachmentMetrics {
 /// The counters of one relay.
 #[derive(Default)]
 pub(crate) struct Metrics {
-    /// Where that is wanted, also what took how long.
     traces: Traces,
     pub(crate) attachments: AttachmentMetrics,
     deltas_in: Counter,
@@ -117,7 +115,6 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Those of a relay that notes spans there.
     pub(crate) fn traced(traces: Traces) -> Self {
         Self {
             traces,
@@ -252,10 +249,10 @@ fn gauges(key: &'static str, values: [(&'static str, usize); 2]) -> Data {
     )
 }
 
-/// Changes that are safe here and, as far as is known, on no other relay.
+/// Tracks durable changes that no other relay has acknowledged.
 #[derive(Default)]
 pub(crate) struct ReplicationLag {
-    /// Another relay is dialled, or has ever said that it has something. Nothing is gathered for nobody.
+    /// A peer is configured or has sent an acknowledgement. A lone relay tracks nothing.
     meshed: bool,
     documents: BTreeMap<DocumentName, (Instant, VersionVector)>,
 }
@@ -271,7 +268,7 @@ impl ReplicationLag {
         self.meshed
     }
 
-    /// More of this document is safe here, and `missing` is what others lack of that. They may be faster.
+    /// Records a local flush. `missing` is the part that no peer has acknowledged yet.
     pub(crate) fn flushed(
         &mut self,
         document: &DocumentName,

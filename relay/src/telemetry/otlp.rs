@@ -1,7 +1,7 @@
-//! Numbers and traces for a collector: OTLP over HTTP, as protobuf.
+//! Exports metrics and traces over OTLP/HTTP with protobuf.
 //!
-//! The messages are few and only written, so `protobuf` writes them and `fetch` carries them; tests read them
-//! with the schema's own types. A collector that is away costs the spans that have no room, and nothing else.
+//! A small writer encodes the few messages needed, and tests decode them with the official schema. While the
+//! collector is down, spans beyond the buffer are dropped and the relay is otherwise unaffected.
 
 mod collector;
 mod metrics;
@@ -26,13 +26,13 @@ use super::traces::{Operation, Span, Traces, Value};
 /// Fetches the event loop's gauges.
 pub(crate) type ReportSource = Box<dyn Fn() -> BoxFuture<'static, Option<Report>> + Send + Sync>;
 
-/// So long spans are gathered.
+/// The batching window for spans.
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// Spans in one request, at most.
 const BATCH_MAX: usize = 512;
 
-/// What is left when the relay ends has so long to go out.
+/// The timeout of the final export.
 const LAST_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The kinds of spans in OTLP, and the status of one that failed.
@@ -41,11 +41,11 @@ const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
 const FAILED: u64 = 2;
 
-/// Why nothing can be exported.
+/// An invalid OTLP setting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OtlpError {
-    /// It is no address on the web.
+    /// The endpoint is not an HTTP or HTTPS base URL.
     #[error("--otlp-endpoint `{0}` is not an address such as http://localhost:4318")]
     Address(String),
     /// An `OTEL_*` environment variable is invalid.
@@ -58,10 +58,8 @@ pub enum OtlpError {
     },
 }
 
-/// What was exported was not taken.
 struct ExportError {
     reason: String,
-    /// It may be taken another time.
     retryable: bool,
     /// From `Retry-After`.
     wait: Duration,
@@ -74,7 +72,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Sends how it went at the last, and what is left, in [`LAST_TIME_MAX`].
+    /// Sends the final metrics and remaining spans, within [`LAST_TIME_MAX`].
     pub(crate) async fn finish(self, last: Report) {
         let _ = self.end.send(last);
         if self.task.await.is_err() {
@@ -95,7 +93,7 @@ pub(crate) struct Exporter {
     due: Instant,
     /// These are being sent, or could not be.
     sending: Vec<Span>,
-    /// The collector did not take what it was sent last.
+    /// Set while exports fail.
     backoff: Option<Backoff>,
 }
 
@@ -136,7 +134,7 @@ impl Exporter {
         Running { end, task }
     }
 
-    /// Exports until `end` says how it went at the last.
+    /// Exports until `end` delivers the final report.
     async fn run(mut self, mut end: oneshot::Receiver<Report>) {
         let last = loop {
             tokio::select! {
@@ -185,7 +183,7 @@ impl Exporter {
         self.note(numbers.and(spans));
     }
 
-    /// They need not be kept: the next ones say all of it again.
+    /// Metrics are cumulative, so a failed export needs no retry.
     async fn send_metrics(&mut self, report: &Report) -> Result<(), ExportError> {
         let Some(destination) = &self.collector.metrics else {
             return Ok(());
@@ -226,7 +224,7 @@ impl Exporter {
         }
     }
 
-    /// Says once that the collector is away, and once that it is back.
+    /// Updates the backoff, and logs the start and end of an outage.
     fn note(&mut self, taken: Result<(), ExportError>) {
         match taken {
             Ok(()) => {

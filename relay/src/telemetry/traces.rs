@@ -1,8 +1,7 @@
-//! What took how long, for whoever runs the relay: noted where it happens, sent by `otlp`.
+//! Records spans for the OTLP exporter.
 //!
-//! Where nobody asked for it, nothing is noted. Else a change does not cost a span: each kind has so many a
-//! second, and beyond that only what took long. Never content or tokens; names of documents where logs have
-//! them.
+//! Recording is off unless a collector is configured. Each operation has a budget of spans per second, and a
+//! separate budget for slow ones. Spans can contain document names, but never content or tokens.
 
 mod open_spans;
 
@@ -19,16 +18,16 @@ use tokio::sync::Notify;
 
 pub(crate) use self::open_spans::OpenSpans;
 
-/// As many wait to be sent; what comes then is lost.
+/// The capacity of the buffer. Further spans are dropped.
 pub(crate) const SPANS_MAX: usize = 2048;
 
-/// What takes this long is looked at by somebody.
+/// The threshold for a slow span.
 const SLOW: Duration = Duration::from_millis(100);
 
-/// As many of those are noted a second, of each kind.
+/// Slow spans recorded per second and operation.
 const SLOW_MAX: u32 = 50;
 
-/// What is noted.
+/// The operation that a span covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
     /// A connection, from its first to its last byte.
@@ -39,11 +38,11 @@ pub(crate) enum Operation {
     Commit,
     /// The sync of the disk among that.
     Fsync,
-    /// A document, or a piece of it, read for somebody who lacks it.
+    /// Reading the changes that a peer lacks.
     Load,
-    /// What has changed was asked of another relay.
+    /// Incremental anti-entropy with another relay.
     Gossip,
-    /// All that is held was compared with another relay.
+    /// Set reconciliation with another relay.
     Survey,
     /// A request that came.
     Request,
@@ -69,7 +68,7 @@ impl Operation {
         }
     }
 
-    /// As many are noted in a second.
+    /// The sampling budget.
     fn per_second(self) -> u32 {
         match self {
             // There are two hundred a second where people type.
@@ -81,7 +80,7 @@ impl Operation {
     }
 }
 
-/// What is said of a span.
+/// An attribute's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Value {
     Text(String),
@@ -113,7 +112,6 @@ impl From<usize> for Value {
     }
 }
 
-/// What it is named, and what it is.
 pub(crate) type Attribute = (&'static str, Value);
 
 /// Which span, of which trace.
@@ -126,7 +124,7 @@ pub(crate) struct SpanId {
 /// What a span is part of.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Parent {
-    /// Nothing: it begins a trace.
+    /// The span starts a trace.
     Root,
     /// The connection, whose own span comes when it ends.
     Link(LinkId),
@@ -134,7 +132,6 @@ pub(crate) enum Parent {
     Span(SpanId),
 }
 
-/// Something that took its time.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
     pub(crate) what: Operation,
@@ -178,7 +175,7 @@ impl Timing {
     }
 }
 
-/// Where spans are noted; clones are the same. The default notes nothing.
+/// The span recorder. Clones share one buffer, and the default records nothing.
 #[derive(Clone, Default)]
 pub(crate) struct Traces(Option<Arc<Shared>>);
 
@@ -245,7 +242,6 @@ impl Traces {
         });
     }
 
-    /// Notes what happens.
     pub(crate) fn enabled() -> Self {
         Self(Some(Arc::new(Shared {
             seed: random(),
@@ -260,7 +256,7 @@ impl Traces {
         self.0.is_some()
     }
 
-    /// Notes one that has ended; none if there were enough of its kind.
+    /// Records a finished span. Returns `None` if it was not sampled.
     pub(crate) fn record<const N: usize>(
         &self,
         what: Operation,
@@ -294,7 +290,7 @@ impl Traces {
         Some(id)
     }
 
-    /// The oldest so many.
+    /// Removes up to `max` of the oldest spans.
     pub(crate) fn take(&self, max: usize) -> Vec<Span> {
         let Some(shared) = &self.0 else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Files that are replaced while the relay runs: certificates, tokens. And a data folder that is taken away.
+//! Polls for replaced certificates, keys and tokens, and for a deleted data folder.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 use driftwood_store::{Store, StoreError};
 use tokio::time::{interval, Interval, MissedTickBehavior};
 
-/// How often to look. A look at a file costs microseconds, and works wherever the file lies.
+/// Polling is cheap and works on every file system.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
-/// A file that is away is being replaced, unless it still is after so many looks.
+/// A missing file counts as deleted after this many polls. Before that, it may be in the middle of a replacement.
 const MISSING_POLLS_MAX: u32 = 3;
 
 /// A file's modification time and length.
@@ -20,7 +20,7 @@ pub(crate) fn stamp(file: &Path) -> Option<FileStamp> {
     Some((meta.modified().ok()?, meta.len()))
 }
 
-/// Calls `changed` whenever one of the files is another one than before, or gone. Never ends.
+/// Calls `changed` whenever a file is modified or deleted. Never returns.
 pub(crate) async fn watch(files: Vec<PathBuf>, mut changed: impl AsyncFnMut()) {
     let stamps = || -> Vec<_> { files.iter().map(|file| stamp(file)).collect() };
     let mut known = stamps();

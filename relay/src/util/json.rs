@@ -1,4 +1,4 @@
-//! Plain values of documents as JSON and back, for other programs.
+//! Conversions between document values and JSON.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use driftwood_crdt::{Doc, ItemRef, Kind, Value};
 use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
 
-/// A plain value as JSON; bytes become a list of numbers.
+/// Converts a value to JSON. Bytes become an array of numbers.
 pub fn from_value(value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,
@@ -25,7 +25,7 @@ pub fn from_value(value: &Value) -> Json {
     }
 }
 
-/// JSON as a plain value.
+/// Converts JSON to a value.
 pub fn to_value(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,

@@ -1,4 +1,4 @@
-//! Whether another relay can be reached, and lets this one in.
+//! Checks that a peer is reachable and accepts this relay's token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +9,13 @@ use driftwood_net::random;
 use driftwood_net::tls::Trust;
 use driftwood_sync::{Config, DocumentName, ErrorCode, Input, LinkId, NodeId, Role};
 
-/// Who has said nothing for so long is not there.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Somebody without documents, who only wants to know whether the door opens.
+/// A client without documents that records the outcome of its connection.
 #[derive(Default)]
 struct Probe {
     answer: Option<Result<(), String>>,
-    /// Somebody is there. Why they hang up they say before, and that may be heard after.
+    /// The connection was established. The peer's error message can then arrive after the disconnect.
     is_online: bool,
 }
 
@@ -71,7 +70,7 @@ impl Host for Probe {
     }
 }
 
-/// Opens a document there that nobody has; why it cannot, for people.
+/// Opens a random document on the peer. The error is meant for the user.
 pub(super) async fn probe(
     peer: &str,
     token: Option<Vec<u8>>,

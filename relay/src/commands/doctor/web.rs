@@ -1,4 +1,4 @@
-//! What the relay needs from other servers.
+//! Checks the key set, authorization, webhook and OTLP endpoints.
 
 use std::future::Future;
 
@@ -10,7 +10,7 @@ use crate::telemetry::otlp::Collector;
 use crate::util::http_client::Outbound;
 use crate::webhook::Webhook;
 
-/// Waits for an answer from elsewhere. On a thread of its own, wherever that is called from.
+/// Blocks on a future. It uses its own thread, so the caller may be inside a runtime.
 pub(super) fn wait<T: Send>(future: impl Future<Output = T> + Send) -> anyhow::Result<T> {
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
@@ -50,7 +50,6 @@ pub(super) fn key_set(
     }
 }
 
-/// The server that is told what changes.
 pub(super) fn webhook(
     config: &Config,
     outbound: &Outbound,
@@ -71,7 +70,6 @@ pub(super) fn webhook(
     }
 }
 
-/// The collector of numbers and traces.
 pub(super) fn collector(
     config: &Config,
     options: &Options,

@@ -1,4 +1,4 @@
-//! What a request changes: operations in JSON, on containers that are named by the way to them.
+//! The JSON operations of a write request, and how they are applied to a document.
 
 use driftwood_crdt::serde::AssignError;
 use driftwood_crdt::{limits, Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path};
@@ -26,7 +26,7 @@ enum Change {
     },
     /// Deletes a key of a map.
     Delete { at: ContainerPath, key: String },
-    /// Deletes so much of a text, then inserts there.
+    /// Splices a text.
     Text {
         at: ContainerPath,
         index: usize,
@@ -35,7 +35,7 @@ enum Change {
         #[serde(default)]
         insert: String,
     },
-    /// Deletes so many elements of a list, then inserts there.
+    /// Splices a list.
     List {
         at: ContainerPath,
         index: usize,
@@ -68,7 +68,7 @@ enum KindName {
     Counter,
 }
 
-/// The way to a container: a name at the top of the document, then keys of maps and indexes of lists.
+/// A root name, followed by map keys and list indexes.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "Vec<PathSegment>")]
 struct ContainerPath {
@@ -197,8 +197,8 @@ impl ContainerPath {
         within(edit.at(&first), &self.steps, kind, then)
     }
 
-    /// Refuses a way on which something of another kind is. A document can hold both, but shows only what
-    /// was written last: either what is there would be hidden, or what is written now.
+    /// Refuses a path through a value of another kind. A document shows only the latest kind, so one of the two
+    /// would be hidden.
     fn check(&self, doc: &Doc, kind: Kind) -> Result<(), AssignError> {
         let mut wanted = kind_before(&self.steps, kind);
         let mut found = doc.top().get(&self.root);

@@ -1,4 +1,4 @@
-//! What goes wrong with a request, and how that is answered.
+//! Errors of the HTTP API and their responses.
 
 use std::time::Duration;
 
@@ -9,7 +9,6 @@ use serde_json::json;
 
 use super::{change, json_response, Answer, BODY_BYTES_MAX};
 
-/// Why a request is not answered with what it asks for.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
     #[error("origin not allowed; see --allow-origin")]
@@ -93,7 +92,7 @@ impl Problem {
     }
 }
 
-/// In whole seconds, and none too few.
+/// Rounds up.
 fn seconds(wait: &Duration) -> u64 {
     wait.as_secs() + 1
 }

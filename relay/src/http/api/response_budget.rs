@@ -1,21 +1,20 @@
-//! A bound on the answers that wait in memory for those who asked and do not read.
+//! Bounds the memory of responses that clients have not read yet.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// So many bytes of an answer take no room, so that small ones always get through.
+/// The part of each response that is free, so that small ones always succeed.
 const SMALL: usize = 64 << 10;
 
-/// The room that is left for them.
 #[derive(Clone)]
 pub(super) struct ResponseBudget {
     room: Arc<Semaphore>,
     bytes_max: usize,
 }
 
-/// An answer, which gives its room back when it goes.
+/// A body that returns its share of the budget when dropped.
 struct BudgetedBody {
     text: String,
     _room: OwnedSemaphorePermit,
@@ -33,7 +32,7 @@ impl ResponseBudget {
         Self { room, bytes_max }
     }
 
-    /// The bytes of an answer, if there is room for it. One that is larger than all of that takes all.
+    /// Returns `None` if the budget is exhausted. A body larger than the budget takes all of it.
     pub(super) fn hold(&self, text: String) -> Option<Bytes> {
         let bytes = u32::try_from(text.len().saturating_sub(SMALL).min(self.bytes_max)).ok()?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;

@@ -1,4 +1,4 @@
-//! Writing protobuf: the three wire types that these messages are made of, and nothing else.
+//! A minimal protobuf writer for the varint, 64-bit and length-delimited wire types.
 
 const VARINT: u64 = 0;
 const FIXED: u64 = 1;

@@ -1,4 +1,4 @@
-//! What the node has begun and has not ended yet.
+//! Tracks loads and anti-entropy exchanges in progress, and records their spans when they end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
