@@ -9,7 +9,6 @@ pub(crate) mod inspect;
 mod socket;
 
 use std::io::Write;
-use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use driftwood_store::Store;
@@ -41,11 +40,10 @@ pub(crate) enum Request {
 pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
-    data: &Path,
+    files: &AttachmentStore,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<bool> {
-    let files = &AttachmentStore::open(data)?;
     match request {
         Request::Backup => backup::write(store, files, out, stop).map(|_| true),
         Request::Verify => inspect::verify(store, files, out, stop),
@@ -70,6 +68,10 @@ pub(crate) use self::socket::{ask, AdminSocket};
 
 /// This platform has no admin socket.
 #[cfg(not(unix))]
-pub(crate) fn ask(_: &Path, _: &Request, _: &mut dyn Write) -> anyhow::Result<Option<bool>> {
+pub(crate) fn ask(
+    _: &std::path::Path,
+    _: &Request,
+    _: &mut dyn Write,
+) -> anyhow::Result<Option<bool>> {
     Ok(None)
 }

@@ -5,13 +5,15 @@
 //! The in-memory [`Catalog`] is rebuilt from it at start-up.
 //!
 //! Every write holds its document's lock and checks for a purge under it. A purge takes the same lock, so nothing
-//! is written after it.
+//! is written after it. Relays that share a bucket do not share locks, so they check again after each write.
 
 mod catalog;
 mod error;
 mod folder;
 mod id;
+pub(crate) mod location;
 pub(crate) mod replication;
+mod s3;
 mod store;
 
 use std::future::Future;
@@ -40,6 +42,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// The length of a long poll. It stays below common proxy timeouts.
 const POLL_TIMEOUT: Duration = Duration::from_secs(20);
+const BUCKET_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Concurrent assemblies of multi-part files. Each buffers about 5 MiB.
 const ASSEMBLIES_MAX: usize = 4;
@@ -49,7 +52,7 @@ const ASSEMBLIES_MAX: usize = 4;
 pub(crate) struct Status {
     /// The file is verified and durable.
     pub(crate) stored: bool,
-    /// Another relay has it too.
+    /// It survives the loss of this relay: it is on a peer or in a bucket.
     pub(crate) replicated: bool,
     /// The number of durable bytes.
     pub(crate) offset: u64,
@@ -77,12 +80,12 @@ impl Attachments {
         handle: Handle,
         metrics: Arc<Metrics>,
     ) -> Result<Arc<Self>> {
-        store.folder.remove_temporary_files()?;
-        let inventory = store.inventory().await?;
-        for path in &inventory.orphans {
-            tracing::warn!(%path, "the `name` file beside this attachment is damaged; it is not replicated or backed up");
+        let mut catalog = Catalog::new(Arc::clone(&metrics));
+        // A bucket is listed in the background, by `sweep`.
+        if let Some(folder) = &store.folder {
+            folder.remove_temporary_files()?;
+            catalog.add(store.inventory().await?, false);
         }
-        let mut catalog = Catalog::new(inventory, Arc::clone(&metrics));
         for document in catalog.documents() {
             if node.is_purged(&document) {
                 // A relay without attachment support may have confirmed this purge.
@@ -121,7 +124,11 @@ impl Attachments {
         self.check_document(document).await?;
         let size = self.store.size(document, sha256).await?;
         // A file becomes visible just before its directory is synced, and enters the catalog just after.
-        let replicated = self.catalog().is_replicated(document, sha256);
+        let replicated = if self.store.is_bucket() {
+            Some(true)
+        } else {
+            self.catalog().is_replicated(document, sha256)
+        };
         Ok(size
             .zip(replicated)
             .map(|(offset, replicated)| Status {
@@ -140,7 +147,14 @@ impl Attachments {
         done: fn(Status) -> bool,
     ) -> Result<Status> {
         let mut status = self.status(document, sha256).await?;
-        if !done(status) {
+        if self.store.is_bucket() {
+            // Nothing announces another relay's uploads.
+            let deadline = tokio::time::Instant::now() + POLL_TIMEOUT;
+            while !done(status) && tokio::time::Instant::now() < deadline {
+                sleep(BUCKET_POLL_INTERVAL).await;
+                status = self.status(document, sha256).await?;
+            }
+        } else if !done(status) {
             self.poll(|catalog| {
                 let replicated = catalog.is_replicated(document, sha256);
                 done(Status {
@@ -165,9 +179,7 @@ impl Attachments {
             let offset = this.store.staged_bytes(&upload).await?;
             // The parts and the assembled file briefly exist together.
             let size = upload.file.size;
-            this.store
-                .folder
-                .check_space(size.saturating_add(size - offset))?;
+            this.store.check_space(size.saturating_add(size - offset))?;
             Ok(Status {
                 offset,
                 ..Status::default()
@@ -202,7 +214,17 @@ impl Attachments {
             if is_over {
                 this.discard(&upload).await?;
             }
-            written
+            if this.store.is_bucket() {
+                this.remove_if_purged(&upload.file.document).await?;
+            }
+            match written {
+                // Another relay has finished or discarded the upload.
+                Err(AttachmentError::Missing) => this
+                    .already_stored(&upload)
+                    .await?
+                    .ok_or(AttachmentError::Offset(0)),
+                written => written,
+            }
         })
         .await
     }
@@ -218,11 +240,12 @@ impl Attachments {
         }
         let _permit = self.assemblies.acquire_many(u32::from(offset > 0)).await;
         self.store.assemble(upload, part).await?;
-        self.catalog().add_file(&upload.file, upload.is_from_peer());
+        let replicated = upload.is_from_peer() || self.store.is_bucket();
+        self.catalog().add_file(&upload.file, replicated);
         self.changed.send_replace(());
         Ok(Status {
             stored: true,
-            replicated: upload.is_from_peer(),
+            replicated,
             offset: end,
         })
     }
@@ -256,7 +279,7 @@ impl Attachments {
                 limit: self.max_bytes,
             });
         }
-        self.store.folder.check_space(upload.file.size)?;
+        self.store.check_space(upload.file.size)?;
         let (this, upload) = (Arc::clone(self), upload.clone());
         let admitted = self.handle.with_node(move |node| {
             let (mut catalog, document) = (this.catalog(), &upload.file.document);
@@ -304,9 +327,52 @@ impl Attachments {
         Ok(())
     }
 
-    /// Deletes abandoned uploads periodically. Never returns.
+    /// Deletes what was written during another relay's purge, and then fails. The caller holds the document's lock.
+    async fn remove_if_purged(self: &Arc<Self>, document: &DocumentName) -> Result<()> {
+        let checked = self.check_document(document).await;
+        if matches!(checked, Err(AttachmentError::Purged)) {
+            let (store, id) = (self.store.clone(), MarkId::of(document));
+            spawn_blocking(move || store.remove_document(id)).await??;
+            self.catalog().remove_document(id);
+            self.update_quota(document.clone()).await;
+        }
+        checked
+    }
+
+    /// Updates the catalog and the quotas with other relays' writes to the bucket.
+    async fn refresh(self: &Arc<Self>) -> Result<()> {
+        if !self.store.is_bucket() {
+            return Ok(());
+        }
+        let counts = self.store.object_counts().await?;
+        let outdated = self.catalog().outdated(counts);
+        for id in outdated {
+            let _lock = self.locks.lock(id).await;
+            let mut inventory = Inventory::default();
+            let stored = self.store.scan(id, &mut inventory).await?;
+            let known = self.catalog().remove_document(id);
+            self.catalog().add(inventory, true);
+            let Some(document) = stored.or(known) else {
+                continue;
+            };
+            match self.remove_if_purged(&document).await {
+                Ok(()) => self.update_quota(document).await,
+                Err(AttachmentError::Purged) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.changed.send_replace(());
+        Ok(())
+    }
+
+    /// Periodically refreshes the catalog and deletes abandoned uploads. Never returns.
     pub(crate) async fn sweep(self: Arc<Self>) {
         loop {
+            if let Err(error) = self.refresh().await {
+                tracing::warn!(%error, "cannot list the attachments; quotas may be out of date");
+                sleep(POLL_TIMEOUT).await;
+                continue;
+            }
             let uploads = self.catalog().uploads();
             for upload in uploads {
                 let _lock = self.locks.lock(MarkId::of(&upload.file.document)).await;

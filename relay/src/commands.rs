@@ -73,13 +73,13 @@ impl Command {
     ) -> anyhow::Result<bool> {
         match self {
             Self::Token(args) => token::run(args, out).map(|()| true),
-            Self::Inspect { document } => maintenance::inspect(config, document, out),
+            Self::Inspect { document } => maintenance::inspect(config, options, document, out),
             Self::Doctor => doctor::run(config, options, out),
-            Self::Backup { file } => maintenance::backup(config, &file, out),
-            Self::Restore { file } => maintenance::restore(config, &file, out),
-            Self::Purge(args) => purge::run(args, config, out),
-            Self::Migrate { from, to } => maintenance::migrate(config, &from, &to, out),
-            Self::Verify { file } => maintenance::verify(config, file.as_deref(), out),
+            Self::Backup { file } => maintenance::backup(config, options, &file, out),
+            Self::Restore { file } => maintenance::restore(config, options, &file, out),
+            Self::Purge(args) => purge::run(args, config, options, out),
+            Self::Migrate { from, to } => maintenance::migrate(config, options, &from, &to, out),
+            Self::Verify { file } => maintenance::verify(config, options, file.as_deref(), out),
         }
     }
 }

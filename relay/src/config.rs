@@ -257,6 +257,7 @@ struct File {
     auth_rule: Vec<String>,
     authorize_url: Option<String>,
     authorize_cache_seconds: Option<std::num::NonZeroU32>,
+    attachments: Option<String>,
     max_attachment_bytes: Option<capacity::Size>,
     max_document_bytes: Option<capacity::Size>,
     #[serde(default)]
@@ -371,6 +372,7 @@ impl Settings {
             max_attachment_bytes: flags
                 .max_attachment_bytes
                 .or(file.max_attachment_bytes.map(capacity::Size::into_text)),
+            attachments: flags.attachments.or(file.attachments),
             quota: listed(flags.quota, file.quota),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),

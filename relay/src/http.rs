@@ -85,7 +85,7 @@ pub(crate) struct HttpState {
     pub(crate) access: Option<Arc<Access>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) api: Arc<Api>,
-    /// `None` without a data folder.
+    /// `None` without a data folder or a bucket.
     pub(crate) attachments: Option<Arc<AttachmentApi>>,
     /// `None` without TLS.
     pub(crate) acceptor: Option<Acceptor>,

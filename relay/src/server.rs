@@ -131,11 +131,15 @@ impl Server {
         .await?;
         #[cfg(unix)]
         let server = Self {
-            admin_socket: crate::admin::AdminSocket::open(
-                &config.data,
-                store,
-                server.http.handle.clone(),
-            ),
+            admin_socket: server.http.attachments.as_ref().and_then(|api| {
+                let files = api.replicator.attachments.store.clone();
+                crate::admin::AdminSocket::open(
+                    &config.data,
+                    store,
+                    files,
+                    server.http.handle.clone(),
+                )
+            }),
             ..server
         };
         Ok(server)

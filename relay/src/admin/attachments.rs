@@ -105,7 +105,7 @@ pub(super) fn import(
     Ok(())
 }
 
-/// Copies the intact attachments to another data folder.
+/// Copies the intact attachments to another store.
 pub(crate) fn copy(
     store: &dyn Store,
     from: &AttachmentStore,
@@ -113,7 +113,10 @@ pub(crate) fn copy(
 ) -> Result<Verified> {
     let verified = verify(store, from, &AtomicBool::new(false))?;
     for file in &verified.intact {
-        block_on(to.write(file, from.read(file, 0..file.size)))?;
+        // Source and target can be the same bucket.
+        if block_on(to.size(&file.document, file.sha256))? != Some(file.size) {
+            block_on(to.write(file, from.read(file, 0..file.size)))?;
+        }
     }
     Ok(verified)
 }

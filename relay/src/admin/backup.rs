@@ -380,7 +380,7 @@ mod tests {
 
     fn files(contents: &[&'static [u8]]) -> (tempfile::TempDir, AttachmentStore) {
         let folder = tempfile::tempdir().expect("temporary folder");
-        let files = AttachmentStore::open(folder.path()).expect("opened");
+        let files = AttachmentStore::in_folder(folder.path()).expect("opened");
         for &(mut content) in contents {
             let file = Attachment {
                 document: DocumentName::new("trip").expect("a name"),

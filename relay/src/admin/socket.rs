@@ -16,6 +16,7 @@ use driftwood_sync::DocumentName;
 use tokio::net::UnixListener;
 
 use super::{execute, Request};
+use crate::attachments::AttachmentStore;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::{warn_if_unknown, Lift};
 
@@ -47,7 +48,8 @@ fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T>
 /// The socket of a relay that runs.
 pub(crate) struct AdminSocket {
     listener: UnixListener,
-    data: PathBuf,
+    path: PathBuf,
+    files: AttachmentStore,
     store: Arc<dyn Store>,
     handle: Handle,
     stop: Arc<AtomicBool>,
@@ -55,7 +57,12 @@ pub(crate) struct AdminSocket {
 
 impl AdminSocket {
     /// Binds the socket, or logs the failure. The caller holds the folder's lock, so an existing socket is stale.
-    pub(crate) fn open(data: &Path, store: Arc<dyn Store>, handle: Handle) -> Option<Self> {
+    pub(crate) fn open(
+        data: &Path,
+        store: Arc<dyn Store>,
+        files: AttachmentStore,
+        handle: Handle,
+    ) -> Option<Self> {
         let path = data.join(NAME);
         let _ = fs::remove_file(&path);
         let bound = at(data, |path| UnixListener::bind(path)).and_then(|listener| {
@@ -65,7 +72,8 @@ impl AdminSocket {
         match bound {
             Ok(listener) => Some(Self {
                 listener,
-                data: data.to_owned(),
+                path,
+                files,
                 store,
                 handle,
                 stop: Arc::default(),
@@ -86,11 +94,11 @@ impl AdminSocket {
                 continue;
             };
             let (store, stop) = (Arc::clone(&self.store), Arc::clone(&self.stop));
-            let (handle, data) = (self.handle.clone(), self.data.clone());
+            let (handle, files) = (self.handle.clone(), self.files.clone());
             tokio::task::spawn_blocking(move || {
                 let answered = stream.into_std().map_err(anyhow::Error::from);
                 let answered =
-                    answered.and_then(|stream| answer(&stream, (&*store, &handle), &data, &stop));
+                    answered.and_then(|stream| answer(&stream, (&*store, &handle), &files, &stop));
                 if let Err(error) = answered {
                     tracing::info!(%error, "admin command failed");
                 }
@@ -102,7 +110,7 @@ impl AdminSocket {
 impl Drop for AdminSocket {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        let _ = fs::remove_file(self.data.join(NAME));
+        let _ = fs::remove_file(&self.path);
     }
 }
 
@@ -133,7 +141,7 @@ fn purge(
 fn answer(
     stream: &UnixStream,
     (store, handle): (&dyn Store, &Handle),
-    data: &Path,
+    files: &AttachmentStore,
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
     stream.set_nonblocking(false)?;
@@ -160,7 +168,7 @@ fn answer(
                 &mut out,
             )
         }
-        request => execute(request, store, data, &mut out, stop),
+        request => execute(request, store, files, &mut out, stop),
     };
     if !binary {
         out.write_all(&[MARK])?;

@@ -32,20 +32,37 @@ struct File {
 }
 
 impl Catalog {
-    pub(super) fn new(inventory: Inventory, metrics: Arc<Metrics>) -> Self {
-        let mut catalog = Self {
+    pub(super) fn new(metrics: Arc<Metrics>) -> Self {
+        Self {
             documents: BTreeMap::new(),
             feed: BTreeMap::new(),
             last_sequence: 0,
             metrics,
-        };
+        }
+    }
+
+    pub(super) fn add(&mut self, inventory: Inventory, replicated: bool) {
+        for path in inventory.orphans {
+            tracing::warn!(%path, "the `name` file beside this attachment is damaged; it is not replicated or backed up");
+        }
         for file in inventory.files {
-            catalog.add_file(&file, false);
+            self.add_file(&file, replicated);
         }
         for (upload, written) in inventory.parts {
-            catalog.touch_upload(&upload, written);
+            self.touch_upload(&upload, written);
         }
-        catalog
+    }
+
+    /// The documents that have unfinished uploads, or another number of objects than `counts` says.
+    pub(super) fn outdated(&self, mut counts: BTreeMap<MarkId, usize>) -> Vec<MarkId> {
+        let mut outdated = Vec::new();
+        for (id, document) in &self.documents {
+            if counts.remove(id) != Some(document.files.len()) || !document.uploads.is_empty() {
+                outdated.push(*id);
+            }
+        }
+        outdated.extend(counts.into_keys());
+        outdated
     }
 
     pub(super) fn documents(&self) -> Vec<DocumentName> {

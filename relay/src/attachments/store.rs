@@ -9,7 +9,7 @@
 //! `DOCUMENT` is the name hash that purge records use, so no path contains user text. Objects are written whole and
 //! atomically, and a file is published only after the very bytes written to it matched its hash.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::ops::Range;
@@ -22,7 +22,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayloadMut};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayloadMut};
 use ring::digest::{Context, SHA256};
 
 use super::folder::Folder;
@@ -34,8 +34,9 @@ const READ_BYTES: u64 = 256 << 10;
 /// The smallest multipart chunk that every object store accepts.
 const MULTIPART_BYTES: usize = 5 << 20;
 
-/// Runs a store operation from blocking code. Outside a tokio runtime, the file operations run on the calling thread.
+/// Runs a store operation from blocking code. Without a runtime or a bucket, file operations run on the calling thread.
 pub(crate) fn block_on<T>(operation: impl Future<Output = T>) -> T {
+    let _context = super::s3::RUNTIME.get().map(tokio::runtime::Runtime::enter);
     futures_executor::block_on(tokio::task::unconstrained(operation))
 }
 
@@ -52,18 +53,39 @@ pub(crate) struct Inventory {
 #[derive(Clone)]
 pub(crate) struct AttachmentStore {
     objects: Arc<dyn ObjectStore>,
-    pub(super) folder: Folder,
+    /// `None` for a bucket.
+    pub(super) folder: Option<Folder>,
 }
 
 impl AttachmentStore {
-    /// Opens the attachments of a data folder whose document store the caller has open.
-    pub(crate) fn open(data: &std::path::Path) -> Result<Self> {
+    pub(crate) fn in_folder(data: &std::path::Path) -> Result<Self> {
         let folder = Folder::create(data)?;
         let objects = Arc::new(LocalFileSystem::new_with_prefix(&folder.0)?.with_fsync(true));
-        Ok(Self { objects, folder })
+        Ok(Self {
+            objects,
+            folder: Some(folder),
+        })
     }
 
-    pub(super) async fn size(
+    pub(super) fn in_bucket(bucket: impl ObjectStore) -> Self {
+        Self {
+            objects: Arc::new(bucket),
+            folder: None,
+        }
+    }
+
+    /// Whether other relays may write to this store too.
+    pub(super) fn is_bucket(&self) -> bool {
+        self.folder.is_none()
+    }
+
+    pub(super) fn check_space(&self, bytes: u64) -> Result<()> {
+        self.folder
+            .as_ref()
+            .map_or(Ok(()), |folder| folder.check_space(bytes))
+    }
+
+    pub(crate) async fn size(
         &self,
         document: &DocumentName,
         sha256: Sha256,
@@ -80,7 +102,7 @@ impl AttachmentStore {
         Ok(chunks.concat().into())
     }
 
-    /// Streams a range in chunks. No file stays open between chunks, so a purge also ends a download.
+    /// Streams a range in chunks.
     pub(crate) fn read(
         &self,
         file: &Attachment,
@@ -91,6 +113,19 @@ impl AttachmentStore {
             path(&file.document, file.sha256),
             range.end,
         );
+        if self.is_bucket() && !range.is_empty() {
+            let options = GetOptions {
+                range: Some(range.into()),
+                ..GetOptions::default()
+            };
+            let response = async move { objects.get_opts(&path, options).await };
+            return stream::once(response)
+                .map_ok(object_store::GetResult::into_stream)
+                .try_flatten()
+                .err_into()
+                .boxed();
+        }
+        // No file stays open between chunks, so slow downloads hold no descriptors and a purge ends them.
         stream::iter(range.step_by(READ_BYTES as usize))
             .then(move |start| {
                 let (objects, path) = (Arc::clone(&objects), path.clone());
@@ -118,8 +153,18 @@ impl AttachmentStore {
         file: &Attachment,
         chunks: impl Stream<Item = Result<Bytes>>,
     ) -> Result<()> {
-        self.folder.check_space(file.size)?;
+        self.check_space(file.size)?;
         self.write_name(&file.document).await?;
+        if file.size <= PART_BYTES {
+            let content = chunks.try_collect::<Vec<_>>().await?.concat();
+            let mut hash = Context::new(&SHA256);
+            hash.update(&content);
+            check_hash(file, hash)?;
+            self.objects
+                .put(&path(&file.document, file.sha256), content.into())
+                .await?;
+            return Ok(());
+        }
         let mut writer = self
             .objects
             .put_multipart(&path(&file.document, file.sha256))
@@ -143,7 +188,7 @@ impl AttachmentStore {
         }
         .await;
         if written.is_err() {
-            // If this fails too, the next start removes the temporary file.
+            // If this fails too, the next start or the bucket's lifecycle rule cleans up.
             let _ = writer.abort().await;
         }
         written
@@ -198,10 +243,13 @@ impl AttachmentStore {
 
     /// Deletes an upload's parts, and the document's name if nothing else is left. Blocks.
     pub(super) fn remove_upload(&self, upload: &Upload) -> io::Result<()> {
-        self.folder.remove(upload_path(upload).as_ref())?;
+        self.remove(&upload_path(upload))?;
+        // In a bucket, another relay may be about to store a file that needs the name.
+        let Some(folder) = &self.folder else {
+            return Ok(());
+        };
         let id = MarkId::of(&upload.file.document);
-        let is_empty = self
-            .folder
+        let is_empty = folder
             .entries(&id.to_string())?
             .all(|name| name.is_ok_and(|name| name == NAME));
         if is_empty {
@@ -212,34 +260,70 @@ impl AttachmentStore {
 
     /// Durably deletes everything stored for a document. Blocks.
     pub(crate) fn remove_document(&self, id: MarkId) -> io::Result<()> {
-        self.folder.remove(&id.to_string())
+        self.remove(&id.to_string().into())
+    }
+
+    fn remove(&self, prefix: &Path) -> io::Result<()> {
+        if let Some(folder) = &self.folder {
+            return folder.remove(prefix.as_ref());
+        }
+        let paths = self
+            .objects
+            .list(Some(prefix))
+            .map_ok(|object| object.location)
+            .boxed();
+        Ok(block_on(
+            self.objects
+                .delete_stream(paths)
+                .map_ok(drop)
+                .try_collect::<()>(),
+        )?)
+    }
+
+    /// Counts each document's files and parts, with one listing of the whole store.
+    pub(super) async fn object_counts(&self) -> Result<BTreeMap<MarkId, usize>> {
+        let (mut objects, mut counts) = (self.objects.list(None), BTreeMap::new());
+        while let Some(object) = objects.try_next().await? {
+            if let Some(id) = document_id(&object.location) {
+                *counts.entry(id).or_default() +=
+                    usize::from(object.location.filename() != Some(NAME));
+            }
+        }
+        Ok(counts)
+    }
+
+    pub(super) async fn document_ids(&self) -> Result<Vec<MarkId>> {
+        let listing = self.objects.list_with_delimiter(None).await?;
+        Ok(listing
+            .common_prefixes
+            .iter()
+            .filter_map(document_id)
+            .collect())
     }
 
     /// A document's files, sorted by hash.
     pub(crate) async fn files(&self, document: &DocumentName) -> Result<Vec<Attachment>> {
         let mut inventory = Inventory::default();
-        self.scan(&MarkId::of(document).to_string(), &mut inventory)
-            .await?;
+        self.scan(MarkId::of(document), &mut inventory).await?;
         Ok(inventory.files)
     }
 
     /// Lists the whole store. Objects outside the layout are ignored.
     pub(crate) async fn inventory(&self) -> Result<Inventory> {
         let mut inventory = Inventory::default();
-        for prefix in self
-            .objects
-            .list_with_delimiter(None)
-            .await?
-            .common_prefixes
-        {
-            if u128::from_str_radix(prefix.as_ref(), 16).is_ok() {
-                self.scan(prefix.as_ref(), &mut inventory).await?;
-            }
+        for id in self.document_ids().await? {
+            self.scan(id, &mut inventory).await?;
         }
         Ok(inventory)
     }
 
-    async fn scan(&self, id: &str, inventory: &mut Inventory) -> Result<()> {
+    /// Adds one document's objects to `inventory`, and returns its name.
+    pub(super) async fn scan(
+        &self,
+        id: MarkId,
+        inventory: &mut Inventory,
+    ) -> Result<Option<DocumentName>> {
+        let id = &*id.to_string();
         let mut objects = self.list(&id.into()).await?;
         objects.sort_by(|a, b| a.location.cmp(&b.location));
         let document = self.read_name(id).await?;
@@ -277,7 +361,7 @@ impl AttachmentStore {
                 _ => {}
             }
         }
-        Ok(())
+        Ok(document)
     }
 
     async fn read_name(&self, id: &str) -> Result<Option<DocumentName>> {
@@ -310,6 +394,15 @@ impl AttachmentStore {
 
 fn path(document: &DocumentName, name: impl std::fmt::Display) -> Path {
     format!("{}/{name}", MarkId::of(document)).into()
+}
+
+fn document_id(path: &Path) -> Option<MarkId> {
+    let hex = path
+        .as_ref()
+        .split('/')
+        .next()
+        .filter(|hex| hex.len() == 32)?;
+    Some(MarkId(u128::from_str_radix(hex, 16).ok()?.to_be_bytes()))
 }
 
 fn upload_path(Upload { file, uploader }: &Upload) -> Path {

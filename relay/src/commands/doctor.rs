@@ -59,6 +59,12 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
         findings.wrong(&error.to_string())?;
     }
     data(config, options, &mut findings)?;
+    if let Some(url) = &options.attachments {
+        match crate::attachments::location::open_bucket(url, options) {
+            Ok(_) => findings.good(&format!("{url} can store attachments"))?,
+            Err(error) => findings.wrong(&format!("{error:#}"))?,
+        }
+    }
     if let Err(error) = setup::proxies(options) {
         findings.wrong(&error.to_string())?;
     }
@@ -86,7 +92,7 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
         ));
     }
     let mut said = Vec::new();
-    match maintenance::inspect(config, None, &mut said) {
+    match maintenance::inspect(config, options, None, &mut said) {
         Ok(whole) => {
             let said = String::from_utf8_lossy(&said);
             let totals = said
@@ -131,6 +137,7 @@ fn near_limits(
     let mut warnings = Vec::new();
     match maintenance::answer(
         config,
+        options,
         Request::NearLimits { document_bytes },
         &mut warnings,
     ) {

@@ -11,24 +11,26 @@ use driftwood_store::files::create_private;
 use super::print_line;
 use crate::admin::drop_privileges::{self, AsOwner};
 use crate::admin::{self, backup, Request};
-use crate::attachments::AttachmentStore;
-use crate::settings::Config;
+use crate::attachments::location;
+use crate::settings::{Config, Options};
 
 pub(super) fn inspect(
     config: &Config,
+    options: &Options,
     document: Option<String>,
     out: &mut dyn Write,
 ) -> anyhow::Result<bool> {
-    answer(config, Request::Inspect { document }, out)
+    answer(config, options, Request::Inspect { document }, out)
 }
 
 pub(super) fn verify(
     config: &Config,
+    options: &Options,
     file: Option<&Path>,
     out: &mut dyn Write,
 ) -> anyhow::Result<bool> {
     let Some(file) = file else {
-        return answer(config, Request::Verify, out);
+        return answer(config, options, Request::Verify, out);
     };
     let opened = File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
     let summary = backup::verify(BufReader::new(opened));
@@ -38,7 +40,12 @@ pub(super) fn verify(
 }
 
 /// Writes to a temporary name first, so that a file with the final name is always complete.
-pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyhow::Result<bool> {
+pub(super) fn backup(
+    config: &Config,
+    options: &Options,
+    file: &Path,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
     ensure!(
         !file.exists(),
         "{} already exists; choose another name",
@@ -51,7 +58,7 @@ pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyho
     let _ = fs::remove_file(partial);
     let made = create_private(partial);
     let made = made.with_context(|| format!("cannot create {}", partial.display()))?;
-    let written = write_backup(config, &made, partial).and_then(|summary| {
+    let written = write_backup(config, options, &made, partial).and_then(|summary| {
         fs::rename(partial, file)?;
         // Make the rename durable.
         driftwood_store::sync_folder(&file.with_file_name("."))?;
@@ -71,9 +78,14 @@ pub(super) fn backup(config: &Config, file: &Path, out: &mut dyn Write) -> anyho
 }
 
 /// Writes a backup and reads it again.
-fn write_backup(config: &Config, made: &File, path: &Path) -> anyhow::Result<backup::Summary> {
+fn write_backup(
+    config: &Config,
+    options: &Options,
+    made: &File,
+    path: &Path,
+) -> anyhow::Result<backup::Summary> {
     let mut writer = BufWriter::new(made);
-    answer(config, Request::Backup, &mut writer)?;
+    answer(config, options, Request::Backup, &mut writer)?;
     writer.flush()?;
     drop(writer);
     made.sync_all()?;
@@ -82,7 +94,12 @@ fn write_backup(config: &Config, made: &File, path: &Path) -> anyhow::Result<bac
     summary.context("the backup is incomplete; try again")
 }
 
-pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyhow::Result<bool> {
+pub(super) fn restore(
+    config: &Config,
+    options: &Options,
+    file: &Path,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
     let open = || File::open(file).with_context(|| format!("cannot read {}", file.display()));
     // Verify first, so that a damaged backup is not partly restored.
     let checked = backup::verify(BufReader::new(open()?));
@@ -97,9 +114,8 @@ pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyh
             data.display()
         );
     }
-    let summary = driftwood_store::populate(data, || {
-        backup::restore(input, &*store, &AttachmentStore::open(data)?)
-    })?;
+    let files = location::open_for_writing(data, options)?;
+    let summary = driftwood_store::populate(data, || backup::restore(input, &*store, &files))?;
     print_line(out, &describe(&summary))?;
     Ok(true)
 }
@@ -107,6 +123,7 @@ pub(super) fn restore(config: &Config, file: &Path, out: &mut dyn Write) -> anyh
 /// Copies documents, attachments and replica ownership to a new folder.
 pub(super) fn migrate(
     config: &Config,
+    options: &Options,
     from: &Path,
     to: &Path,
     out: &mut dyn Write,
@@ -130,16 +147,14 @@ pub(super) fn migrate(
         "{} has documents; choose a new folder (--to)",
         to.display()
     );
+    let target = location::open_for_writing(to, options)?;
     let summary = driftwood_store::populate(to, || {
         driftwood_store::copy_relay_id(from, to)?;
         let mut summary = backup::copy(&*old, &*new, |name, why| {
             print_line(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
         })?;
-        let files = admin::attachments::copy(
-            &*old,
-            &AttachmentStore::open(from)?,
-            &AttachmentStore::open(to)?,
-        )?;
+        let files =
+            admin::attachments::copy(&*old, &location::open_recorded(from, options)?, &target)?;
         for message in &files.damaged {
             print_line(out, message)?;
         }
@@ -168,6 +183,7 @@ fn describe(summary: &backup::Summary) -> String {
 /// Sends the request to the running relay, or executes it on the folder if none is running.
 pub(super) fn answer(
     config: &Config,
+    options: &Options,
     request: Request,
     out: &mut dyn Write,
 ) -> anyhow::Result<bool> {
@@ -188,5 +204,11 @@ pub(super) fn answer(
         data.display()
     );
     let store = driftwood_store::open(data, config.store)?;
-    admin::execute(request, &*store, data, out, &AtomicBool::new(false))
+    admin::execute(
+        request,
+        &*store,
+        &location::open(data, options)?,
+        out,
+        &AtomicBool::new(false),
+    )
 }

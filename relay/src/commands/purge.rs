@@ -10,9 +10,9 @@ use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request};
-use crate::attachments::AttachmentStore;
+use crate::attachments::{location, AttachmentStore};
 use crate::pipeline::purge_status::{self, PurgeStatus};
-use crate::settings::Config;
+use crate::settings::{Config, Options};
 
 /// The arguments of `purge`.
 #[derive(Debug, clap::Args)]
@@ -30,7 +30,12 @@ pub struct Args {
     gone: Vec<String>,
 }
 
-pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::Result<bool> {
+pub(super) fn run(
+    args: Args,
+    config: &Config,
+    options: &Options,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
     let name = DocumentName::new(&args.document)?;
     let lift = args.lift;
     let request = Request::Purge {
@@ -56,7 +61,7 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
         }
         let mut purge = offline(
             &*store,
-            &AttachmentStore::open(data)?,
+            &location::open(data, options)?,
             own,
             &name,
             lift,

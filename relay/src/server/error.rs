@@ -39,6 +39,9 @@ pub enum ServeError {
     /// A peer's address is malformed.
     #[error("--peer {0}")]
     Peer(DialError),
+    /// The attachment storage cannot be used.
+    #[error("{0}")]
+    Attachments(String),
     /// A setting is invalid.
     #[error("{flag} {problem}")]
     Setting {

@@ -11,7 +11,7 @@ use driftwood_sync::{Capacity, Node};
 
 use super::ServeError;
 use crate::access::{Access, Authorizer, Sessions};
-use crate::attachments::{AttachmentStore, Attachments};
+use crate::attachments::{location, Attachments};
 use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
 use crate::pipeline::handle::Handle;
@@ -62,7 +62,7 @@ pub(crate) fn attachment_limit(options: &Options) -> Result<u64, ServeError> {
         .map_err(|error| invalid("--max-attachment-bytes", error))
 }
 
-/// `None` without a data folder.
+/// `None` without a data folder or a bucket.
 pub(super) async fn attachments(
     options: &Options,
     data: Option<&Path>,
@@ -71,18 +71,22 @@ pub(super) async fn attachments(
     metrics: &Arc<Metrics>,
 ) -> Result<Option<Arc<Attachments>>, ServeError> {
     let limit = attachment_limit(options)?;
-    let Some(data) = data else { return Ok(None) };
-    let unusable = |error| {
-        invalid(
-            "--data",
-            format!("has an unusable attachments folder: {error}"),
-        )
+    let (options, data) = (options.clone(), data.map(Path::to_owned));
+    let store = tokio::task::spawn_blocking(move || match data {
+        Some(data) => Some(location::open_for_writing(&data, &options)),
+        None => Some(location::open_bucket(
+            options.attachments.as_ref()?,
+            &options,
+        )),
+    });
+    let Some(store) = store.await.map_err(|_panic| ServeError::Opening)? else {
+        return Ok(None);
     };
-    let store = AttachmentStore::open(data).map_err(unusable)?;
+    let store = store.map_err(|error| ServeError::Attachments(format!("{error:#}")))?;
     Attachments::start(store, limit, node, handle.clone(), Arc::clone(metrics))
         .await
         .map(Some)
-        .map_err(unusable)
+        .map_err(|error| ServeError::Attachments(error.to_string()))
 }
 
 /// `None` when authentication is off.

@@ -57,6 +57,15 @@ pub struct Options {
     )]
     pub max_document_bytes: Option<String>,
 
+    /// Keep attachments in S3-compatible storage, configured by the `AWS_*` variables [default: the data folder]
+    #[arg(
+        global = true,
+        long,
+        value_name = "s3://BUCKET[/PREFIX]",
+        env = "DRIFTWOOD_ATTACHMENTS"
+    )]
+    pub attachments: Option<String>,
+
     /// Largest attachment that clients may upload [default: 1 GiB]
     #[arg(
         global = true,

@@ -52,20 +52,28 @@ impl Outbound {
         tls::outbound_config(ca_files).map(Self)
     }
 
+    /// A client builder with the certificates and proxy rules for `url`.
+    pub(crate) fn client(&self, url: &Url) -> reqwest::ClientBuilder {
+        let client = Client::builder()
+            .use_preconfigured_tls(self.0.clone())
+            .user_agent(concat!("driftwood-relay/", env!("CARGO_PKG_VERSION")));
+        if is_local(url) {
+            client.no_proxy()
+        } else {
+            client
+        }
+    }
+
     /// `None` unless `url` is an `http` or `https` URL.
     pub(crate) fn endpoint(&self, method: Method, url: &str) -> Option<Endpoint> {
         let url = Url::parse(url.trim()).ok();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https"))?;
         let has_body = method == Method::POST;
-        let mut client = Client::builder()
-            .use_preconfigured_tls(self.0.clone())
-            .user_agent(concat!("driftwood-relay/", env!("CARGO_PKG_VERSION")))
+        let client = self
+            .client(&url)
             .redirect(Policy::custom(move |attempt| redirect(attempt, has_body)))
             .referer(false)
             .timeout(TIMEOUT);
-        if is_local(&url) {
-            client = client.no_proxy();
-        }
         let client = client.build().expect("reqwest uses our rustls version");
         Some(Endpoint {
             client,

@@ -3,6 +3,7 @@
 mod http;
 mod maintenance;
 mod replication;
+mod s3;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -19,7 +19,7 @@ pub(super) enum Rejection {
     IncompleteBody,
     #[error("the range is outside the attachment's {size} bytes")]
     Range { size: u64 },
-    #[error("this relay runs without a data folder and cannot store attachments")]
+    #[error("this relay has no storage for attachments; see --attachments")]
     Unsupported,
 }
 

@@ -1,0 +1,87 @@
+//! Chooses between the data folder and a bucket. All functions block.
+//!
+//! A data folder records the bucket that it uses. Otherwise a forgotten `--attachments` would hide every file from
+//! clients, backups and purges.
+
+use std::io::{ErrorKind, Write as _};
+use std::path::Path;
+
+use anyhow::{ensure, Context as _, Result};
+use object_store::ObjectStoreExt as _;
+
+use super::{block_on, s3, AttachmentStore};
+use crate::settings::Options;
+use crate::util::http_client::Outbound;
+
+const URL_FILE: &str = "attachments-url";
+
+/// Opens the attachments that belong to a data folder, whose document store the caller has open.
+pub(crate) fn open(data: &Path, options: &Options) -> Result<AttachmentStore> {
+    let wanted = options.attachments.as_deref().map(normalize);
+    if let Some(url) = recorded_url(data)? {
+        ensure!(
+            wanted == Some(&url),
+            "{} keeps its attachments in a bucket; pass --attachments {url}",
+            data.display()
+        );
+        return open_bucket(&url, options);
+    }
+    let folder = AttachmentStore::in_folder(data)?;
+    let Some(url) = wanted else { return Ok(folder) };
+    ensure!(block_on(folder.document_ids())?.is_empty(),
+        "{0} has attachments; copy them to the bucket with `driftwood-relay migrate --from {0} --to NEW-FOLDER --attachments URL`", data.display());
+    open_bucket(url, options)
+}
+
+/// Like [`open`], for a caller that will store files. Records the bucket in the data folder.
+pub(crate) fn open_for_writing(data: &Path, options: &Options) -> Result<AttachmentStore> {
+    let store = open(data, options)?;
+    let (Some(url), None) = (&options.attachments, recorded_url(data)?) else {
+        return Ok(store);
+    };
+    let temporary = data.join(URL_FILE).with_extension("new");
+    let mut file = std::fs::File::create(&temporary)?;
+    writeln!(file, "{url}")?;
+    file.sync_all()?;
+    std::fs::rename(temporary, data.join(URL_FILE))?;
+    driftwood_store::sync_folder(data)?;
+    Ok(store)
+}
+
+/// Opens the source of a migration, where `--attachments` names the target.
+pub(crate) fn open_recorded(data: &Path, options: &Options) -> Result<AttachmentStore> {
+    match recorded_url(data)? {
+        Some(url) => open_bucket(&url, options),
+        None => Ok(AttachmentStore::in_folder(data)?),
+    }
+}
+
+/// Opens a bucket, and checks that the credentials can list, write, read and delete in it.
+pub(crate) fn open_bucket(url: &str, options: &Options) -> Result<AttachmentStore> {
+    let bucket = s3::connect(
+        normalize(url),
+        &Outbound::new(options.outbound_ca.as_deref())?,
+    )?;
+    let probe = format!("probe-{:016x}", driftwood_net::random()).into();
+    let probed = block_on(async {
+        object_store::ObjectStore::list_with_delimiter(&bucket, Some(&probe)).await?;
+        bucket.put(&probe, "probe".into()).await?;
+        let read = bucket.head(&probe).await;
+        bucket.delete(&probe).await.and(read)
+    });
+    probed.map_err(|error| {
+        anyhow::anyhow!("cannot use {url}; check the bucket and the AWS_* variables: {error}")
+    })?;
+    Ok(AttachmentStore::in_bucket(bucket))
+}
+
+fn recorded_url(data: &Path) -> Result<Option<String>> {
+    match driftwood_net::text::read(data.join(URL_FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => Ok(Some(normalize(&text.context(URL_FILE)?).to_owned())),
+    }
+}
+
+fn normalize(url: &str) -> &str {
+    url.trim().trim_end_matches('/')
+}
