@@ -246,7 +246,7 @@ fn client_config(
 /// Loads a private key and its certificate chain, leaf first.
 fn certified(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(certificate)?;
-    // What the parser says could quote the key.
+    // The parser's message could quote the key.
     let der = PrivateKeyDer::from_pem_slice(read_pem(key)?.as_bytes());
     let der = der.map_err(|_| TlsError::new(key, "not a PEM private key"))?;
     let certified = CertifiedKey::from_der(chain, der, &provider());

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use driftwood_net::clock;
-use driftwood_sync::{DocumentName, MarkId, Node};
+use driftwood_sync::{DocumentName, Node, PurgeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{watch, Semaphore};
 use tokio::task::spawn_blocking;
@@ -65,7 +65,7 @@ pub(crate) struct Attachments {
     catalog: Mutex<Catalog>,
     /// Wakes long polls when a file is stored, replicated or purged.
     changed: watch::Sender<()>,
-    locks: KeyedLock<MarkId>,
+    locks: KeyedLock<PurgeId>,
     assemblies: Semaphore,
     handle: Handle,
     metrics: Arc<Metrics>,
@@ -89,8 +89,8 @@ impl Attachments {
         for document in catalog.documents() {
             if node.is_purged(&document) {
                 // A relay without attachment support may have confirmed this purge.
-                store.remove_document(MarkId::of(&document))?;
-                catalog.remove_document(MarkId::of(&document));
+                store.remove_document(PurgeId::of(&document))?;
+                catalog.remove_document(PurgeId::of(&document));
             } else {
                 node.set_attachment_bytes(&document, catalog.usage(&document));
             }
@@ -314,7 +314,7 @@ impl Attachments {
     }
 
     /// Durably deletes the files and uploads of purged documents. Blocks.
-    pub(crate) fn purge(self: &Arc<Self>, ids: &[MarkId]) -> std::io::Result<()> {
+    pub(crate) fn purge(self: &Arc<Self>, ids: &[PurgeId]) -> std::io::Result<()> {
         for &id in ids {
             let _lock = block_on(self.locks.lock(id));
             self.store.remove_document(id)?;
@@ -331,7 +331,7 @@ impl Attachments {
     async fn remove_if_purged(self: &Arc<Self>, document: &DocumentName) -> Result<()> {
         let checked = self.check_document(document).await;
         if matches!(checked, Err(AttachmentError::Purged)) {
-            let (store, id) = (self.store.clone(), MarkId::of(document));
+            let (store, id) = (self.store.clone(), PurgeId::of(document));
             spawn_blocking(move || store.remove_document(id)).await??;
             self.catalog().remove_document(id);
             self.update_quota(document.clone()).await;
@@ -375,7 +375,7 @@ impl Attachments {
             }
             let uploads = self.catalog().uploads();
             for upload in uploads {
-                let _lock = self.locks.lock(MarkId::of(&upload.file.document)).await;
+                let _lock = self.locks.lock(PurgeId::of(&upload.file.document)).await;
                 let last_write = self.catalog().last_write(&upload);
                 if last_write.is_some_and(|time| clock::system() - time > UPLOAD_LIFETIME) {
                     if let Err(error) = self.discard(&upload).await {
@@ -416,7 +416,7 @@ impl Attachments {
     where
         F: Future<Output = Result<Status>> + Send + 'static,
     {
-        let lock = self.locks.lock(MarkId::of(&upload.file.document)).await;
+        let lock = self.locks.lock(PurgeId::of(&upload.file.document)).await;
         let work = work(Arc::clone(self), upload.clone());
         tokio::spawn(async move {
             let _lock = lock;

@@ -16,7 +16,7 @@ use driftwood_net::connection::{Event, Links, GOING_AWAY};
 use driftwood_net::tls::Identity;
 use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{MarkId, Node, NodeId, RelayId, Role};
+use driftwood_sync::{Node, NodeId, PurgeId, RelayId, Role};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch as signal, Semaphore};
 use tokio::task::JoinSet;
@@ -374,7 +374,7 @@ fn check_exposure(config: &Config, listeners: &Listeners) -> Result<(), ServeErr
     Ok(())
 }
 
-fn purge_hook(attachments: Option<Arc<Attachments>>) -> impl Fn(&[MarkId]) -> std::io::Result<()> {
+fn purge_hook(attachments: Option<Arc<Attachments>>) -> impl Fn(&[PurgeId]) -> std::io::Result<()> {
     move |ids| attachments.as_ref().map_or(Ok(()), |it| it.purge(ids))
 }
 

@@ -100,7 +100,7 @@ pub const GOING_AWAY: Close = Close {
     reason: "GOING_AWAY",
 };
 
-/// What a connection has to write next.
+/// The next write of a connection.
 pub(crate) enum Next {
     /// These frames, in one go; then [`Outbox::sent`] with their bytes.
     Frames(Vec<Queued>),
@@ -253,7 +253,7 @@ impl Outbox {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        // Nothing here panics between two writes, so what a poisoned lock guards is whole.
+        // Poisoning is harmless: no critical section panics between two related writes.
         self.shared
             .queue
             .lock()

@@ -157,7 +157,7 @@ impl Links {
     }
 }
 
-/// A stream, and what was taken from it and not read yet.
+/// A stream with a read buffer.
 struct Stream {
     stream: RecvStream,
     chunk: Bytes,

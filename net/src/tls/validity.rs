@@ -5,7 +5,7 @@
 pub(super) fn validity(certificate: &[u8]) -> Option<(i64, i64)> {
     let (_, certificate, _) = element(certificate)?;
     let (_, mut rest, _) = element(certificate)?;
-    // The version, if it is said.
+    // The version field is optional.
     if rest.first() == Some(&0xa0) {
         rest = element(rest)?.2;
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{ensure, Result};
 use bytes::Bytes;
 use driftwood_store::Store;
-use driftwood_sync::MarkId;
+use driftwood_sync::PurgeId;
 use futures_util::{stream, TryStreamExt as _};
 use ring::digest::{Context, SHA256};
 
@@ -37,7 +37,7 @@ pub(crate) fn verify(
     let Inventory {
         mut files, orphans, ..
     } = block_on(attachments.inventory())?;
-    files.retain(|file| !purged.contains(&MarkId::of(&file.document)));
+    files.retain(|file| !purged.contains(&PurgeId::of(&file.document)));
     let damaged = orphans
         .iter()
         .map(|path| format!("attachments/{path}: the `name` file beside it is missing or damaged"));
@@ -54,7 +54,7 @@ pub(crate) fn verify(
             Err(error) => {
                 let (name, id) = (
                     file.document.as_str().escape_debug(),
-                    MarkId::of(&file.document),
+                    PurgeId::of(&file.document),
                 );
                 verified.damaged.push(format!(
                     "`{name}`: attachments/{id}/{}: {error}",

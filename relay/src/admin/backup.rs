@@ -22,7 +22,7 @@ use anyhow::{bail, ensure, Context as _};
 use driftwood_crdt::codec::{Reader as Fields, Writer as Body};
 use driftwood_crdt::{Delta, Doc};
 use driftwood_store::{empty_document, Store, StoreError};
-use driftwood_sync::{DocumentName, Mark, MarkId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use super::attachments;
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
@@ -38,7 +38,7 @@ const ATTACHMENT: u8 = 3;
 /// The bytes restored between two syncs.
 const FLUSH_BYTES: usize = 16 << 20;
 
-/// What a backup holds.
+/// The totals of a backup, copy or verification.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) documents: u64,
@@ -135,10 +135,10 @@ fn frame(out: &mut dyn Write, body: &[u8]) -> std::io::Result<()> {
     out.write_all(body)
 }
 
-/// What a backup is made of.
+/// One record of a backup.
 pub(crate) enum Part<'a> {
     Delta(&'a DocumentName, &'a [u8]),
-    Mark(Mark),
+    PurgeRecord(PurgeRecord),
 }
 
 /// Reads and checks a whole backup. Passes records to `each`, and stores attachments in `files` if that is given.
@@ -166,7 +166,9 @@ pub(crate) fn read(
                 each(Part::Delta(&name, fields.raw(fields.remaining())?))?;
                 last = Some(name);
             }
-            MARK => each(Part::Mark(Mark::decode(fields.raw(fields.remaining())?)?))?,
+            MARK => each(Part::PurgeRecord(PurgeRecord::decode(
+                fields.raw(fields.remaining())?,
+            )?))?,
             ATTACHMENT if magic == MAGIC_2 => {
                 let file = Attachment {
                     document: DocumentName::new(fields.str()?)?,
@@ -244,7 +246,7 @@ pub(crate) fn restore(
     let summary = read(input, Some(files), |part| {
         let (name, bytes) = match part {
             Part::Delta(name, bytes) => (name, bytes),
-            Part::Mark(mark) => {
+            Part::PurgeRecord(mark) => {
                 purged.extend(mark.is_purged().then_some(mark.id));
                 return Ok(store.mark(&mark)?);
             }
@@ -268,7 +270,7 @@ pub(crate) fn restore(
 }
 
 /// Deletes what was purged.
-fn remove_purged(store: &dyn Store, purged: &BTreeSet<MarkId>) -> anyhow::Result<()> {
+fn remove_purged(store: &dyn Store, purged: &BTreeSet<PurgeId>) -> anyhow::Result<()> {
     if !purged.is_empty() {
         store.purge(purged)?;
         store.flush()?;
@@ -292,7 +294,7 @@ pub(crate) fn copy(
         new.mark(&mark)?;
     }
     let all = old.documents()?.into_iter();
-    for stored in all.filter(|stored| !purged.contains(&MarkId::of(&stored.name))) {
+    for stored in all.filter(|stored| !purged.contains(&PurgeId::of(&stored.name))) {
         let deltas = match old.load(&stored.name) {
             Ok(deltas) => deltas,
             Err(error @ StoreError::Corrupt { .. }) => {
@@ -314,7 +316,7 @@ pub(crate) fn copy(
         }
     }
     let owners = old.owners()?.into_iter();
-    for owner in owners.filter(|owner| !purged.contains(&MarkId::of(&owner.document))) {
+    for owner in owners.filter(|owner| !purged.contains(&PurgeId::of(&owner.document))) {
         new.bind(&owner.document, owner.replica, &owner.principal)?;
     }
     new.flush()?;

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context as _, Result};
 use driftwood_store::{Store, Stored};
-use driftwood_sync::{DocumentName, MarkId};
+use driftwood_sync::{DocumentName, PurgeId};
 
 use super::{attachments, backup};
 use crate::attachments::{block_on, AttachmentStore};
@@ -66,7 +66,7 @@ fn all(store: &dyn Store, out: &mut dyn Write) -> Result<bool> {
     Ok(documents.iter().all(|stored| state(stored).is_empty()))
 }
 
-/// What is wrong with a document, if anything is.
+/// The label of a damaged or healing document.
 fn state(stored: &Stored) -> &'static str {
     match stored {
         Stored { damaged: true, .. } => "  DAMAGED",
@@ -78,7 +78,7 @@ fn state(stored: &Stored) -> &'static str {
 fn one(store: &dyn Store, document: &str, out: &mut dyn Write) -> Result<bool> {
     let name = DocumentName::new(document)?;
     let stored = store.document(&name)?;
-    let id = MarkId::of(&name);
+    let id = PurgeId::of(&name);
     let mark = store.marks()?.into_iter().find(|mark| mark.id == id);
     let was = mark.map_or("there is no", |mark| {
         if mark.is_purged() {

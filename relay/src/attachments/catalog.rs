@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use driftwood_sync::{DocumentName, MarkId, Time};
+use driftwood_sync::{DocumentName, PurgeId, Time};
 
 use super::{Attachment, Inventory, Sha256, Upload};
 use crate::telemetry::metrics::Metrics;
 
 pub(super) struct Catalog {
-    documents: BTreeMap<MarkId, Document>,
+    documents: BTreeMap<PurgeId, Document>,
     /// Every file by sequence number. Peers follow this order.
     feed: BTreeMap<u64, Attachment>,
     last_sequence: u64,
@@ -54,7 +54,7 @@ impl Catalog {
     }
 
     /// The documents that have unfinished uploads, or another number of objects than `counts` says.
-    pub(super) fn outdated(&self, mut counts: BTreeMap<MarkId, usize>) -> Vec<MarkId> {
+    pub(super) fn outdated(&self, mut counts: BTreeMap<PurgeId, usize>) -> Vec<PurgeId> {
         let mut outdated = Vec::new();
         for (id, document) in &self.documents {
             if counts.remove(id) != Some(document.files.len()) || !document.uploads.is_empty() {
@@ -111,7 +111,7 @@ impl Catalog {
 
     /// Returns the previous state, or `None` if the file is unknown.
     pub(super) fn set_replicated(&mut self, file: &Attachment) -> Option<bool> {
-        let document = self.documents.get_mut(&MarkId::of(&file.document))?;
+        let document = self.documents.get_mut(&PurgeId::of(&file.document))?;
         let before = std::mem::replace(&mut document.files.get_mut(&file.sha256)?.replicated, true);
         self.metrics
             .attachments
@@ -148,7 +148,7 @@ impl Catalog {
     }
 
     pub(super) fn remove_upload(&mut self, upload: &Upload) {
-        let id = MarkId::of(&upload.file.document);
+        let id = PurgeId::of(&upload.file.document);
         let Some(document) = self.documents.get_mut(&id) else {
             return;
         };
@@ -162,7 +162,7 @@ impl Catalog {
     }
 
     /// Returns the document's name if it had attachments.
-    pub(super) fn remove_document(&mut self, id: MarkId) -> Option<DocumentName> {
+    pub(super) fn remove_document(&mut self, id: PurgeId) -> Option<DocumentName> {
         let document = self.documents.remove(&id)?;
         let gauges = &self.metrics.attachments;
         gauges.uploads.dec_by(document.uploads.len() as u64);
@@ -177,12 +177,12 @@ impl Catalog {
     }
 
     fn get(&self, document: &DocumentName) -> Option<&Document> {
-        self.documents.get(&MarkId::of(document))
+        self.documents.get(&PurgeId::of(document))
     }
 
     fn entry(&mut self, name: &DocumentName) -> &mut Document {
         self.documents
-            .entry(MarkId::of(name))
+            .entry(PurgeId::of(name))
             .or_insert_with(|| Document {
                 name: name.clone(),
                 files: BTreeMap::new(),

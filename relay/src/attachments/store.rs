@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use driftwood_sync::{DocumentName, MarkId, Time};
+use driftwood_sync::{DocumentName, PurgeId, Time};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
@@ -248,7 +248,7 @@ impl AttachmentStore {
         let Some(folder) = &self.folder else {
             return Ok(());
         };
-        let id = MarkId::of(&upload.file.document);
+        let id = PurgeId::of(&upload.file.document);
         let is_empty = folder
             .entries(&id.to_string())?
             .all(|name| name.is_ok_and(|name| name == NAME));
@@ -259,7 +259,7 @@ impl AttachmentStore {
     }
 
     /// Durably deletes everything stored for a document. Blocks.
-    pub(crate) fn remove_document(&self, id: MarkId) -> io::Result<()> {
+    pub(crate) fn remove_document(&self, id: PurgeId) -> io::Result<()> {
         self.remove(&id.to_string().into())
     }
 
@@ -281,7 +281,7 @@ impl AttachmentStore {
     }
 
     /// Counts each document's files and parts, with one listing of the whole store.
-    pub(super) async fn object_counts(&self) -> Result<BTreeMap<MarkId, usize>> {
+    pub(super) async fn object_counts(&self) -> Result<BTreeMap<PurgeId, usize>> {
         let (mut objects, mut counts) = (self.objects.list(None), BTreeMap::new());
         while let Some(object) = objects.try_next().await? {
             if let Some(id) = document_id(&object.location) {
@@ -292,7 +292,7 @@ impl AttachmentStore {
         Ok(counts)
     }
 
-    pub(super) async fn document_ids(&self) -> Result<Vec<MarkId>> {
+    pub(super) async fn document_ids(&self) -> Result<Vec<PurgeId>> {
         let listing = self.objects.list_with_delimiter(None).await?;
         Ok(listing
             .common_prefixes
@@ -304,7 +304,7 @@ impl AttachmentStore {
     /// A document's files, sorted by hash.
     pub(crate) async fn files(&self, document: &DocumentName) -> Result<Vec<Attachment>> {
         let mut inventory = Inventory::default();
-        self.scan(MarkId::of(document), &mut inventory).await?;
+        self.scan(PurgeId::of(document), &mut inventory).await?;
         Ok(inventory.files)
     }
 
@@ -320,7 +320,7 @@ impl AttachmentStore {
     /// Adds one document's objects to `inventory`, and returns its name.
     pub(super) async fn scan(
         &self,
-        id: MarkId,
+        id: PurgeId,
         inventory: &mut Inventory,
     ) -> Result<Option<DocumentName>> {
         let id = &*id.to_string();
@@ -367,12 +367,12 @@ impl AttachmentStore {
     async fn read_name(&self, id: &str) -> Result<Option<DocumentName>> {
         let bytes = optional(self.get(&Path::from_iter([id, NAME])).await)?;
         let name = bytes.and_then(|bytes| DocumentName::new(str::from_utf8(&bytes).ok()?).ok());
-        Ok(name.filter(|name| MarkId::of(name).to_string() == id))
+        Ok(name.filter(|name| PurgeId::of(name).to_string() == id))
     }
 
     async fn write_name(&self, document: &DocumentName) -> Result<()> {
         if self
-            .read_name(&MarkId::of(document).to_string())
+            .read_name(&PurgeId::of(document).to_string())
             .await?
             .is_none()
         {
@@ -393,16 +393,16 @@ impl AttachmentStore {
 }
 
 fn path(document: &DocumentName, name: impl std::fmt::Display) -> Path {
-    format!("{}/{name}", MarkId::of(document)).into()
+    format!("{}/{name}", PurgeId::of(document)).into()
 }
 
-fn document_id(path: &Path) -> Option<MarkId> {
+fn document_id(path: &Path) -> Option<PurgeId> {
     let hex = path
         .as_ref()
         .split('/')
         .next()
         .filter(|hex| hex.len() == 32)?;
-    Some(MarkId(u128::from_str_radix(hex, 16).ok()?.to_be_bytes()))
+    Some(PurgeId(u128::from_str_radix(hex, 16).ok()?.to_be_bytes()))
 }
 
 fn upload_path(Upload { file, uploader }: &Upload) -> Path {

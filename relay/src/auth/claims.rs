@@ -61,7 +61,7 @@ where
 pub(crate) struct Seconds(pub(crate) u64);
 
 impl From<f64> for Seconds {
-    /// What is before 1970 counts as that year's beginning.
+    /// Negative times become 0.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     fn from(seconds: f64) -> Self {
         Self(seconds as u64)

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use anyhow::{bail, ensure};
 use driftwood_store::Store;
-use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
@@ -95,16 +95,16 @@ fn offline(
     lift: bool,
     peers: &[String],
 ) -> anyhow::Result<PurgeStatus> {
-    let id = MarkId::of(name);
+    let id = PurgeId::of(name);
     let known = store.marks()?.into_iter().find(|mark| mark.id == id);
     let count = known.as_ref().map_or(0, |mark| mark.count);
     let time = driftwood_net::clock::now();
     let mut mark = match known {
         Some(mark) if mark.is_purged() != lift => mark,
         None if lift => bail!("`{name}` was not purged"),
-        known => Mark {
+        known => PurgeRecord {
             id,
-            count: Mark::count_after(count, time),
+            count: PurgeRecord::count_after(count, time),
             time,
             by: own,
             // Every relay in the earlier record must confirm again.

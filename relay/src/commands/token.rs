@@ -78,7 +78,7 @@ pub(super) fn run(args: Args, out: &mut dyn Write) -> anyhow::Result<()> {
     };
     let path = args.key.context("--key FILE is required")?;
     let token = auth::sign(&path, &claims)?;
-    // What the relay would not take is not handed out.
+    // Do not issue a token that the relay would refuse.
     claims.rights(now)?;
     print_line(out, &token)
 }

@@ -23,7 +23,7 @@ use axum::routing::{get, MethodRouter};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store, StoreError, Stored};
-use driftwood_sync::{DocumentName, ErrorCode, Limits, MarkId, Meters, Right};
+use driftwood_sync::{DocumentName, ErrorCode, Limits, PurgeId, RateLimiter, Right};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
@@ -71,12 +71,12 @@ pub(crate) struct Api {
     store: Arc<dyn Store>,
     document_bytes_max: u64,
     /// The last change that was made here, of each document.
-    last: std::sync::Mutex<BTreeMap<MarkId, Dot>>,
+    last: std::sync::Mutex<BTreeMap<PurgeId, Dot>>,
     readers: Arc<Semaphore>,
     response_budget: ResponseBudget,
     /// Serializes the writes to each document, because each needs the previous one's last dot.
     writers: KeyedLock<DocumentName>,
-    meters: std::sync::Mutex<Meters>,
+    meters: std::sync::Mutex<RateLimiter>,
 }
 
 /// `/api/documents`
@@ -297,7 +297,7 @@ async fn apply_changes(
     let api = Arc::clone(&state.api);
     let _turn = api.lock_document(&name).await?;
     let document = name.clone();
-    let id = MarkId::of(&name);
+    let id = PurgeId::of(&name);
     let before = api.last().get(&id).copied();
     // Clients and other relays do not wait for their turn.
     let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
@@ -381,7 +381,7 @@ impl Api {
         Arc::clone(&self.store)
     }
 
-    fn last(&self) -> std::sync::MutexGuard<'_, BTreeMap<MarkId, Dot>> {
+    fn last(&self) -> std::sync::MutexGuard<'_, BTreeMap<PurgeId, Dot>> {
         // Nothing panics between two writes.
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use driftwood_net::connection::Outboxes;
 use driftwood_store::Store;
-use driftwood_sync::{DocumentName, LinkKind, Mark, MarkId, Node, RelayId};
+use driftwood_sync::{DocumentName, LinkKind, Node, PurgeId, PurgeRecord, RelayId};
 use serde_json::json;
 
 /// Whether a purge is lifted, or else made.
@@ -57,7 +57,12 @@ impl PeerStates {
 
 impl PurgeStatus {
     /// The status on a running relay.
-    pub(crate) fn of(node: &Node, mark: &Mark, links: &Outboxes, peer_states: &PeerStates) -> Self {
+    pub(crate) fn of(
+        node: &Node,
+        mark: &PurgeRecord,
+        links: &Outboxes,
+        peer_states: &PeerStates,
+    ) -> Self {
         let own = node.config().relay;
         let mut places = BTreeMap::from([(own, "this relay".to_owned())]);
         let mut unreached = peer_states.away();
@@ -75,12 +80,12 @@ impl PurgeStatus {
     }
 
     /// The status in a stopped relay's folder.
-    pub(crate) fn offline(mark: &Mark, own: RelayId, peers: &[String]) -> Self {
+    pub(crate) fn offline(mark: &PurgeRecord, own: RelayId, peers: &[String]) -> Self {
         let places = BTreeMap::from([(own, "this folder".to_owned())]);
         Self::new(mark, &places, peers.to_vec())
     }
 
-    fn new(mark: &Mark, places: &BTreeMap<RelayId, String>, unreached: Vec<String>) -> Self {
+    fn new(mark: &PurgeRecord, places: &BTreeMap<RelayId, String>, unreached: Vec<String>) -> Self {
         let relays = mark.relays.iter().map(|(&id, &done)| Relay {
             id,
             done,
@@ -136,7 +141,7 @@ pub(crate) fn warn_if_unknown(
     name: &DocumentName,
     out: &mut dyn Write,
 ) -> anyhow::Result<()> {
-    let id = MarkId::of(name);
+    let id = PurgeId::of(name);
     let is_unknown = matches!(store.version(name), Ok(None));
     if is_unknown && !store.marks()?.iter().any(|mark| mark.id == id) {
         writeln!(

@@ -1,6 +1,6 @@
 //! Rate limits per user and per IP address.
 
-use driftwood_sync::{Allowance, Limits, Pace};
+use driftwood_sync::{Limits, Rate, RateLimit};
 use serde::Serialize;
 
 /// The smallest burst. A login costs 100 changes, so a much smaller burst would refuse every login.
@@ -37,8 +37,8 @@ impl Default for Rates {
 impl Rates {
     /// The protocol's limits with these rates.
     pub(crate) fn limits(&self) -> Limits {
-        let allowance = |changes, bytes| Allowance {
-            changes: Pace {
+        let allowance = |changes, bytes| RateLimit {
+            changes: Rate {
                 burst: pace(changes).burst.max(BURST_CHANGES_MIN),
                 ..pace(changes)
             },
@@ -52,8 +52,8 @@ impl Rates {
     }
 }
 
-fn pace(per_second: u64) -> Pace {
-    Pace::of(if per_second == 0 {
+fn pace(per_second: u64) -> Rate {
+    Rate::of(if per_second == 0 {
         u64::MAX
     } else {
         per_second

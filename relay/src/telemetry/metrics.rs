@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, ErrorCode, MarkId, Output, Reporter};
+use driftwood_sync::{DocumentName, ErrorCode, Output, PurgeId, Reporter};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -306,9 +306,9 @@ impl ReplicationLag {
     }
 
     /// These were purged.
-    pub(crate) fn forget(&mut self, ids: &[MarkId]) {
+    pub(crate) fn forget(&mut self, ids: &[PurgeId]) {
         self.documents
-            .retain(|document, _| !ids.contains(&MarkId::of(document)));
+            .retain(|document, _| !ids.contains(&PurgeId::of(document)));
     }
 
     /// How long the oldest of them has been waiting. O(documents that wait).

@@ -53,7 +53,7 @@ pub enum OtlpError {
     Variable {
         /// The variable.
         name: String,
-        /// What is wrong with its value.
+        /// A description of the problem.
         problem: String,
     },
 }

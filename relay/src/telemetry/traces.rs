@@ -121,7 +121,6 @@ pub(crate) struct SpanId {
     pub(crate) span: u64,
 }
 
-/// What a span is part of.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Parent {
     /// The span starts a trace.
@@ -191,7 +190,7 @@ struct Shared {
 #[derive(Default)]
 struct SpanBuffer {
     spans: VecDeque<Span>,
-    /// What was noted of each kind in this second, slow ones and others.
+    /// Per operation: the current second, and its counts of slow and other spans.
     counts: [(u64, u32, u32); KINDS],
     lost: u64,
 }

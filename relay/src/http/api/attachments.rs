@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use axum::body::{to_bytes, Body};
 use axum::extract::{Extension, Query, State};
 use axum::http::{header, request, HeaderValue, Method, Request};
-use driftwood_sync::{DocumentName, Meters, Right};
+use driftwood_sync::{DocumentName, RateLimiter, Right};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -33,7 +33,7 @@ pub(crate) struct AttachmentApi {
     pub(crate) replicator: Arc<Replicator>,
     buffers: Semaphore,
     /// Separate from the other limiters, so that an upload does not delay the user's edits.
-    rate_limiter: Mutex<Meters>,
+    rate_limiter: Mutex<RateLimiter>,
 }
 
 impl AttachmentApi {

@@ -131,7 +131,6 @@ impl Changes {
     }
 }
 
-/// What is changed, and when.
 struct Target<'d> {
     doc: &'d mut Doc,
     now_ms: u64,
@@ -240,7 +239,7 @@ impl ContainerPath {
                 PathSegment::Index(index) => path.push_str(&index.to_string()),
             }
         }
-        // What is at the top cannot be deleted.
+        // Root containers cannot be deleted.
         let advice = if steps == 0 {
             "write elsewhere"
         } else {
@@ -251,7 +250,7 @@ impl ContainerPath {
     }
 }
 
-/// What a container is from which these steps go on, and which is of this kind if there are none.
+/// The container kind that the first step implies, or `kind` if there are no steps.
 fn kind_before(steps: &[PathSegment], kind: Kind) -> Kind {
     match steps.first() {
         Some(PathSegment::Key(_)) => Kind::Map,

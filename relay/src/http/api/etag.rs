@@ -14,7 +14,7 @@ impl EntityTags {
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Option<Self> {
         let values = headers.get_all(name).iter();
         let values: Vec<&str> = values.map(|it| it.to_str().unwrap_or_default()).collect();
-        // Ours have no comma, so that one within somebody else's does no harm.
+        // The relay's tags contain no comma, so splitting inside a foreign tag is harmless.
         let tags = values.iter().flat_map(|value| value.split(','));
         let tags = tags.map(|tag| tag.trim().to_owned()).collect();
         (!values.is_empty()).then_some(Self(tags))

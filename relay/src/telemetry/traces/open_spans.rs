@@ -8,7 +8,7 @@ use driftwood_sync::{DocumentName, LinkId, Output};
 
 use super::{Operation, Parent, Timing, Traces};
 
-/// The first bytes of messages between relays: what is asked, and what ends the exchange.
+/// The tags of the messages that start and end an exchange between relays.
 const CHANGES: u8 = 0x09;
 const SINCE: u8 = 0x10;
 const SURVEY: u8 = 0x11;
