@@ -31,6 +31,8 @@ enum What {
     Js(js::Args),
     /// Compare the relay under load with y-websocket, Hocuspocus, y-sweet and two baseline servers
     Relay(relay::Args),
+    /// Compare the first sync of a workspace with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
+    Workspace,
 }
 
 /// Measures, prints tables, and writes `bench/RESULTS.md` when all was measured.
@@ -39,6 +41,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         What::Engine(args) => engine::run(workspace, args),
         What::Js(args) => js::run(workspace, args),
         What::Relay(args) => relay::run(workspace, args),
+        What::Workspace => js::first_sync(workspace),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask bench js`: builds the npm package and runs `bench/js` in Node and in Chromium.
+//! `cargo xtask bench js` and `bench workspace`: build the npm package and run `bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -6,6 +6,9 @@ use crate::{browser, build, process, setup};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
+
+const RESULTS: &str = "target/bench/js.md";
 
 /// The options of `cargo xtask bench js`.
 #[derive(clap::Args)]
@@ -23,21 +26,7 @@ pub(crate) struct Args {
 
 /// Builds the package, installs the peers, and measures.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    setup::run(workspace)?;
-    browser::CHROMIUM.ensure(workspace)?;
-    build::package(workspace)?;
-    let install = ["ci", "--prefix", "bench/js", "--no-audit", "--no-fund"];
-    process::run(&mut workspace.npm(&install)).context("cannot install the other engines")?;
-
-    let results = workspace.path("target/bench/js.md");
-    fs::create_dir_all(workspace.path("target/bench"))
-        .context("cannot create xtask's cache folder")?;
-    // What an earlier run has left is not what this one found.
-    let _ = fs::remove_file(&results);
-    let found = browser::CHROMIUM.find()?;
-    let mut node = workspace.command("node");
-    node.arg("bench/js/run.mjs").env("CHROMIUM_PATH", &found);
-    node.arg("--results").arg(&results);
+    let mut node = prepare(workspace, "bench/js/run.mjs")?;
     if let Some(traces) = super::traces(workspace, args.traces.as_ref()) {
         node.arg("--traces").arg(traces);
     }
@@ -47,8 +36,40 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     for part in &args.only {
         node.args(["--only", part]);
     }
+    measure(workspace, node)
+}
+
+/// Measures the first sync of a workspace from a release build of the relay.
+pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
+    let mut node = prepare(workspace, "bench/js/first-sync.mjs")?;
+    process::run(&mut workspace.cargo("build", &["-p", "driftwood-relay", "--release"]))?;
+    node.env_remove("DRIFTWOOD_RELAY_BIN");
+    measure(workspace, node)
+}
+
+/// Builds and installs what `script` needs, and returns the command that runs it.
+fn prepare(workspace: &Workspace, script: &str) -> Result<Command> {
+    setup::run(workspace)?;
+    browser::CHROMIUM.ensure(workspace)?;
+    build::package(workspace)?;
+    let install = ["ci", "--prefix", "bench/js", "--no-audit", "--no-fund"];
+    process::run(&mut workspace.npm(&install)).context("cannot install the other engines")?;
+
+    let results = workspace.path(RESULTS);
+    fs::create_dir_all(workspace.path("target/bench"))
+        .context("cannot create xtask's cache folder")?;
+    // What an earlier run has left is not what this one found.
+    let _ = fs::remove_file(&results);
+    let found = browser::CHROMIUM.find()?;
+    let mut node = workspace.command("node");
+    node.arg(script).env("CHROMIUM_PATH", &found);
+    node.arg("--results").arg(&results);
+    Ok(node)
+}
+
+fn measure(workspace: &Workspace, mut node: Command) -> Result<()> {
     process::run(&mut node)?;
-    match fs::read_to_string(&results) {
+    match fs::read_to_string(workspace.path(RESULTS)) {
         Ok(part) => results::keep(workspace, &part),
         // Only a run of everything leaves any.
         Err(_) => Ok(()),

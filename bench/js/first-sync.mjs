@@ -1,0 +1,125 @@
+/**
+ * The first sync of a workspace in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
+ * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md describes the method.
+ */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { cpus, loadavg } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+import { chromium } from "playwright-core";
+import { build } from "rolldown";
+import { WebSocket } from "ws";
+import { open } from "../../wasm/dist/index.node.js";
+import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
+import { table } from "./table.mjs";
+import { inTurns } from "./turns.mjs";
+
+const { values: options } = parseArgs({
+  options: {
+    notes: { type: "string", default: "1000,10000" },
+    // The default is three rounds up to 1,000 notes, and one above.
+    rounds: { type: "string" },
+    // How many notes the Yjs page syncs at once.
+    width: { type: "string", default: "32" },
+    "limit-seconds": { type: "string", default: "240" },
+    results: { type: "string" },
+  },
+});
+const STACKS = ["driftwood", "yjs"];
+/** @param {string} file */
+const here = (file) => fileURLToPath(new URL(file, import.meta.url));
+globalThis.WebSocket ??= WebSocket;
+
+// The system's temporary folder may be in memory.
+mkdirSync(here("../../target/bench"), { recursive: true });
+const scratch = mkdtempSync(here("../../target/bench/first-sync-"));
+/** @type {import("node:child_process").ChildProcess[]} */
+const servers = [];
+
+/** @param {string} program @param {string[]} args @returns {Promise<string>} The server's URL. */
+function startServer(program, args) {
+  const child = spawn(program, args);
+  servers.push(child);
+  return new Promise((resolve, reject) => {
+    let output = "";
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on("data", (chunk) => {
+        const [, url] = /listening on (ws:\/\/[\d.:]+)/.exec((output += chunk)) ?? [];
+        if (url) resolve(url);
+      });
+    }
+    child.on("error", reject).on("exit", () => reject(new Error(`${program} ended:\n${output}`)));
+  });
+}
+
+function stopServers() {
+  for (const child of servers.splice(0)) child.kill("SIGKILL");
+}
+
+/** @param {number} count */
+async function startRelay(count) {
+  const program = process.env.DRIFTWOOD_RELAY_BIN ?? here("../../target/release/driftwood-relay");
+  const relay = await startServer(program, ["--listen", "127.0.0.1:0", "--data", mkdtempSync(join(scratch, "relay-"))]);
+  await forEachNote(count, 64, async (index) => {
+    const doc = await open(nameOf(index), { relay, storage: "memory" });
+    await doc.text("body").insert(0, textOf(index)).saved("relay");
+    await doc.close();
+  });
+  return relay;
+}
+
+async function servePage() {
+  const { output } = await build({ input: here("first-sync/page.mjs"), platform: "browser", write: false });
+  const files = { "/page.js": ["text/javascript", output[0].code], "/core.wasm": ["application/wasm", readFileSync(here("../../wasm/dist/core.wasm"))] };
+  const server = createServer(({ url }, response) => {
+    const [type, body] = files[url] ?? ["text/html", '<meta charset="utf-8"><script type="module" src="/page.js"></script>'];
+    response.writeHead(200, { "content-type": type }).end(body);
+  });
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `http://127.0.0.1:${server.address().port}/`;
+}
+
+/** @param {string} pageUrl @param {{ stack: string, url: string, count: number }} job @returns {Promise<Record<string, number | string>>} */
+async function measure(pageUrl, job) {
+  const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: process.env.CHROMIUM_PATH });
+  try {
+    const page = browser.pages()[0];
+    await page.goto(pageUrl);
+    const settings = { ...job, width: Number(options.width), limitMs: 1_000 * Number(options["limit-seconds"]) };
+    const { ms, storedNotes, longTasks } = await page.evaluate((given) => globalThis.bench.measure(given), settings);
+    const isComplete = storedNotes === job.count;
+    if (isComplete) {
+      await page.reload();
+      await page.evaluate((given) => globalThis.bench.check(given), job);
+    }
+    return {
+      "first sync (ms)": isComplete ? ms : `stopped at ${storedNotes} notes after ${Math.round(ms)}`,
+      "longest main-thread task (ms)": Math.max(0, ...longTasks),
+    };
+  } finally {
+    await browser.close();
+  }
+}
+
+try {
+  const pageUrl = await servePage();
+  const machine = `${cpus().length} × ${cpus()[0].model}, load average ${loadavg()[0].toFixed(1)} at the start. Yjs syncs ${options.width} notes at a time.\n`;
+  const report = ["# Results of `cargo xtask bench workspace`\n", machine, readFileSync(here("first-sync/NOTES.md"), "utf8")];
+  console.log(machine);
+  for (const count of options.notes.split(",").map(Number)) {
+    const urls = { driftwood: await startRelay(count), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
+    const rounds = Number(options.rounds ?? (count <= 1_000 ? 3 : 1));
+    const results = await inTurns(STACKS, rounds, (stack) => measure(pageUrl, { stack, url: urls[stack], count }));
+    report.push(table(`${count.toLocaleString("en")} notes, ${rounds === 1 ? "one run" : `median of ${rounds} runs`}`, STACKS, results).markdown);
+    console.log(report.at(-1));
+    stopServers();
+  }
+  if (options.results) writeFileSync(options.results, report.join("\n"));
+} finally {
+  stopServers();
+  rmSync(scratch, { recursive: true, force: true, maxRetries: 3 });
+}
