@@ -260,7 +260,7 @@ impl Node {
     }
 
     /// Closes a link with `UNAUTHENTICATED` and tells the peer why. This may also answer
-    /// [`Output::Login`], in place of [`Input::Denied`](crate::Input::Denied).
+    /// [`Output::Login`], in place of [`Input::Denied`].
     pub fn deny(
         &mut self,
         now: Time,
@@ -393,7 +393,7 @@ impl Node {
         self.cx.size(document)
     }
 
-    /// Checks a write that the relay makes itself, before [`Input::Local`](crate::Input::Local).
+    /// Checks a write that the relay makes itself, before [`Input::Local`].
     /// `growth` is the delta's length, or its measured effect on the compacted document.
     ///
     /// # Errors

@@ -25,7 +25,7 @@ use crate::state::document::Size;
 /// and at least by this many bytes.
 const OVERDRAFT_BYTES_MIN: u64 = 64 << 10;
 
-/// A delta that waits for [`Node::measured`].
+/// A delta that waits for `Node::measured`.
 #[derive(Debug)]
 pub(crate) struct HeldDelta {
     pub(crate) link: LinkId,

@@ -241,7 +241,7 @@ pub(crate) struct Size {
     pub(crate) bytes: u64,
     /// Bytes of deletions accepted beyond a limit since a write last fitted.
     pub(crate) overdraft: u64,
-    /// Whether nothing was stored since [`Node::take_compactable`] returned the document.
+    /// Whether nothing was stored since `Node::take_compactable` returned the document.
     pub(crate) compacted: bool,
 }
 
