@@ -42,7 +42,7 @@ impl PeerVersion {
         match self.shared() {
             None => self.own.includes(version),
             Some(shared) => {
-                let mut more = version.beyond(shared);
+                let mut more = version.difference(shared);
                 more.all(|(replica, seq)| seq <= self.own.get(replica))
             }
         }
@@ -51,7 +51,7 @@ impl PeerVersion {
     pub(crate) fn merge(&mut self, version: &VersionVector) {
         match &self.shared {
             Some(shared) if RELAY => {
-                let more = version.beyond(shared);
+                let more = version.difference(shared);
                 more.for_each(|(replica, seq)| self.own.advance(replica, seq));
             }
             _ => self.own.merge(version),
@@ -74,7 +74,7 @@ impl PeerVersion {
         }
         let version = self.version();
         let beyond = |known: Arc<VersionVector>| {
-            let own: VersionVector = version.beyond(&known).collect();
+            let own: VersionVector = version.difference(&known).collect();
             (known, own)
         };
         let near = known.upgrade().filter(|known| version.includes(known));

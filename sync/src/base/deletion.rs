@@ -35,7 +35,7 @@ pub fn restore(version: &VersionVector) -> Option<Delta> {
 /// # Errors
 /// If the document cannot take another change from this replica.
 pub fn clear(doc: &mut Doc, now_ms: u64) -> Result<(), EditError> {
-    let roots = doc.top().keys();
+    let roots = doc.root().keys();
     let mut edit = doc.edit(now_ms);
     for root in roots {
         MapEdit::from(edit.at(&Path::top())).delete(&root)?;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::limits::Limit;
-use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, Stamp, VersionVector};
+use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, Timestamp, VersionVector};
 
 use crate::algo::reassembly::{Assembled, TransferId};
 use crate::base::capacity::is_near_limit;
@@ -127,7 +127,7 @@ impl Node {
         if self.cx.config.role() == Role::Client {
             return false;
         }
-        let stamp = Time::from_millis(delta.max_stamp().map_or(0, Stamp::millis));
+        let stamp = Time::from_millis(delta.max_stamp().map_or(0, Timestamp::millis));
         let wait = stamp - (self.cx.now + self.cx.config.limits.clock_ahead);
         let session = self.cx.links.get_mut(&link).filter(|it| !it.is_mesh());
         let Some(session) = session.filter(|_| !wait.is_zero()) else {
@@ -533,7 +533,7 @@ impl Node {
             .documents
             .get(key)
             .and_then(|it| it.peers.get(&link));
-        match peer.and_then(|peer| peer.headers_received.sign(headerless)) {
+        match peer.and_then(|peer| peer.headers_received.restore(headerless)) {
             Some(step) => self.delta_arrived(link, channel, step.into(), Arrival::Whole),
             None => self.cx.report_gap(link, key),
         }

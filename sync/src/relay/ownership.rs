@@ -92,7 +92,7 @@ pub(crate) fn on_read_only_delta(
         return;
     };
     // One entry is enough to wait for, and keeps the check on each change cheap.
-    let news: VersionVector = to.beyond(&document.version).take(1).collect();
+    let news: VersionVector = to.difference(&document.version).take(1).collect();
     if !news.is_empty() {
         withhold(cx, link, key, news);
     }

@@ -58,7 +58,7 @@ pub(crate) fn owe_for_open(
     };
     let own = document.peers.get(&link).and_then(|peer| peer.own);
     let own = own.map(|own| (own, theirs.get(own)));
-    let relay = theirs.beyond(&document.durable).collect();
+    let relay = theirs.difference(&document.durable).collect();
     let replicated =
         own.filter(|&(own, seq)| seq > document.saved(Role::Relay, Level::Replicated, own));
     let replicated = replicated.into_iter().collect();

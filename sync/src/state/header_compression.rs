@@ -4,7 +4,7 @@
 //! that continues an entry travels as [`Message::Next`], without its header. A receiver without a
 //! matching entry reports a gap.
 
-use driftwood_crdt::codec::Signature;
+use driftwood_crdt::codec::OpHeader;
 use driftwood_crdt::VersionVector;
 
 use crate::base::ids::DocumentKey;
@@ -21,7 +21,7 @@ pub(crate) struct HeaderTable(Vec<LastWrite>);
 /// The header and span of a compact delta.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastWrite {
-    signature: Signature,
+    header: OpHeader,
     /// The replica's sequence number before the delta; `last` is the one after it.
     seen: u64,
     last: u64,
@@ -30,13 +30,9 @@ pub(crate) struct LastWrite {
 impl LastWrite {
     /// The entry for a delta that ends at `to`; `None` unless it is compact.
     pub(crate) fn of(delta: &[u8], to: &VersionVector) -> Option<Self> {
-        let (signature, seen) = Signature::of(delta)?;
-        let last = to.get(signature.replica());
-        Some(Self {
-            signature,
-            seen,
-            last,
-        })
+        let (header, seen) = OpHeader::of(delta)?;
+        let last = to.get(header.replica());
+        Some(Self { header, seen, last })
     }
 }
 
@@ -45,10 +41,10 @@ impl HeaderTable {
     pub(crate) fn note(&mut self, step: LastWrite) -> bool {
         let mut continues = false;
         self.0.retain(|old| {
-            continues |= (old.signature, old.last) == (step.signature, step.seen);
+            continues |= (old.header, old.last) == (step.header, step.seen);
             // The next delta would match both entries.
-            let is_alike = old.last == step.last && old.signature.has_initial_of(step.signature);
-            !is_alike && old.signature.replica() != step.signature.replica()
+            let is_alike = old.last == step.last && old.header.has_same_prefix(step.header);
+            !is_alike && old.header.replica() != step.header.replica()
         });
         if self.0.len() == WRITERS_MAX {
             self.0.remove(0);
@@ -60,15 +56,15 @@ impl HeaderTable {
     }
 
     /// Restores an omitted header; `None` if no entry matches.
-    pub(crate) fn sign(&self, headerless: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn restore(&self, headerless: &[u8]) -> Option<Vec<u8>> {
         let mut steps = self.0.iter().rev();
-        steps.find_map(|step| step.signature.sign(headerless, step.last))
+        steps.find_map(|step| step.header.restore(headerless, step.last))
     }
 }
 
 /// Encodes a compact delta without its header.
 pub(crate) fn next(channel: DocumentKey, step: &[u8]) -> Frame {
-    let step = Signature::leave_out(step).expect("it has a signature");
+    let step = OpHeader::strip(step).expect("it has a header");
     let step = step.into();
     Message::Next { channel, step }.encode()
 }
