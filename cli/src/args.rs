@@ -48,7 +48,6 @@ Examples:
   driftwood set trip tag:add beach
   driftwood set trip likes 1";
 
-/// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create a note and add it to the notebook
@@ -278,7 +277,7 @@ fn name(text: &str) -> Result<NoteName, String> {
         .map_err(|error| error.to_string())
 }
 
-/// Where everything is to be saved before `sync` ends.
+/// The durability level that `sync` waits for.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum WaitLevel {
     /// On one relay
@@ -296,7 +295,7 @@ impl From<WaitLevel> for Level {
     }
 }
 
-/// Edits a second.
+/// Edits per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Rate(pub(crate) f64);
 
@@ -312,31 +311,22 @@ impl FromStr for Rate {
     }
 }
 
-/// What `set` changes.
+/// The field that `set` changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SetKey {
-    /// The title.
     Title,
-    /// Another key of `meta`.
     Meta(String),
-    /// A new tag.
     TagAdd,
-    /// A tag less.
     TagRemove,
-    /// A new to-do.
     TodoAdd,
-    /// A to-do is done, or open again.
     TodoDone(bool),
-    /// A to-do less.
     TodoRemove,
-    /// More likes, or fewer.
     Likes,
-    /// Whether the notebook has it.
     Listed,
 }
 
 impl SetKey {
-    /// The part of a note that it changes, by its name there.
+    /// The name of the affected root container.
     pub(crate) fn part(&self) -> &'static str {
         match self {
             Self::Title | Self::Meta(_) => note::META,

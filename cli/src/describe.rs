@@ -8,16 +8,16 @@ use serde_json::json;
 
 use crate::json;
 
-/// So much of the text around a change is shown on each side.
+/// The context shown on each side of a text change.
 const CONTEXT_CHARS: usize = 12;
 
-/// More of an insertion than this is cut.
+/// Longer insertions are truncated.
 const INSERTED_CHARS_MAX: usize = 60;
 
-/// Of more changes to one text than these, the last ones are shown.
+/// Only this many of a text's latest patches are shown.
 const PATCHES_MAX: usize = 8;
 
-/// One line for each thing that happened. `doc` is the document afterwards.
+/// Formats one line per change. `doc` already includes the changes.
 pub(crate) fn lines(event: &Change, doc: &Doc) -> Vec<String> {
     let who = who(event);
     let mut lines = Vec::new();
@@ -29,7 +29,6 @@ pub(crate) fn lines(event: &Change, doc: &Doc) -> Vec<String> {
     lines
 }
 
-/// What happened, for other programs.
 pub(crate) fn to_json(event: &Change, doc: &Doc) -> serde_json::Value {
     let changes = event.changes.iter().map(|(path, change)| {
         let mut entry = json!({ "path": path.to_string(), "kind": kind_name(path.kind()) });
@@ -86,7 +85,7 @@ pub(crate) fn to_json(event: &Change, doc: &Doc) -> serde_json::Value {
     })
 }
 
-/// Who made the changes: the beginnings of their replica ids.
+/// Formats the authors' abbreviated replica IDs.
 fn who(event: &Change) -> String {
     let ids: Vec<String> = event
         .authors
@@ -145,8 +144,7 @@ fn describe(path: &Path, change: &ChangeKind, by: &[ReplicaId], doc: &Doc) -> Ve
     }
 }
 
-/// What became of a key. The value that is shown need not be the one that came: of those written at the same time, or
-/// one soon after the other, it may be somebody else's.
+/// Describes a map write. The visible value may come from a concurrent or later write.
 fn describe_value(map: MapRef<'_>, key: &str, shown: &Value, by: &[ReplicaId]) -> String {
     let written = map.conflicts(key);
     let last = written.iter().max_by_key(|it| (it.stamp, it.dot));
@@ -163,7 +161,7 @@ fn describe_value(map: MapRef<'_>, key: &str, shown: &Value, by: &[ReplicaId]) -
     }
 }
 
-/// Where a container is; an element of a list by its number.
+/// Formats a container's path, with list elements by index.
 fn place(path: &Path, doc: &Doc) -> String {
     let [list, element] = path.steps() else {
         return path.to_string();
@@ -215,7 +213,7 @@ fn describe_text(path: &Path, patches: &[TextPatch], doc: &Doc) -> Vec<String> {
     lines
 }
 
-/// Where an offset is after later patches.
+/// Maps an offset through later patches.
 fn place_now(offset: usize, later: &[TextPatch]) -> usize {
     later.iter().fold(offset, |offset, patch| {
         if patch.at.chars >= offset {

@@ -9,16 +9,11 @@ use std::collections::BTreeMap;
 use driftwood_client::DocumentName;
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, Value};
 
-/// The text of a note.
 pub(crate) const BODY: &str = "body";
-/// Its title, and whatever else is known about it.
 pub(crate) const META: &str = "meta";
 const TITLE: &str = "title";
-/// Its tags.
 pub(crate) const TAGS: &str = "tags";
-/// What is to be done.
 pub(crate) const TODOS: &str = "todos";
-/// How many like it.
 pub(crate) const LIKES: &str = "likes";
 /// The text of a rich-text page from the web demo.
 pub(crate) const PAGE: &str = "page";
@@ -40,16 +35,13 @@ pub(crate) fn notebook() -> DocumentName {
     DocumentName::new("notebook").expect("it is short and not empty")
 }
 
-/// Something to do.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Todo {
-    /// What.
     pub(crate) text: String,
-    /// Whether it is done.
     pub(crate) done: bool,
-    /// Which: this stays while others come, go and move.
+    /// The element ID, which is stable across moves.
     pub(crate) id: Dot,
-    /// Where in the list it is; elements of another shape may lie between two to-dos.
+    /// The list index. The list may also hold elements that are not to-dos.
     index: usize,
 }
 
@@ -59,7 +51,7 @@ pub(crate) fn title(doc: &Doc) -> String {
     title.unwrap_or_default().to_owned()
 }
 
-/// Titles written at the same time as the one that is shown, which differ from it.
+/// Returns the concurrent titles that lost to the visible one.
 pub(crate) fn other_titles(doc: &Doc) -> Vec<String> {
     let shown = title(doc);
     let titles = doc.map(META).conflicts(TITLE).into_iter();
@@ -79,8 +71,8 @@ pub(crate) fn tags(doc: &Doc) -> Vec<String> {
         .collect()
 }
 
-/// The to-dos in order. Elements of another shape are passed over: some other program wrote them, or a to-do was ticked
-/// while somebody else removed it, and of that only the tick is left.
+/// Returns the to-dos in order. It skips other elements, such as the remainder of a to-do that was concurrently
+/// ticked and removed.
 pub(crate) fn todos(doc: &Doc) -> Vec<Todo> {
     let list = doc.list(TODOS);
     (0..list.len())
@@ -100,13 +92,13 @@ pub(crate) fn todos(doc: &Doc) -> Vec<Todo> {
         .collect()
 }
 
-/// Whether these words were written for a to-do at the same time as those that are shown.
+/// Returns whether `text` lost to a concurrent write of the to-do's text.
 pub(crate) fn has_other_words(doc: &Doc, todo: &Todo, text: &str) -> bool {
     let words = doc.list(TODOS).map(todo.index).conflicts("text");
     todo.text != text && words.iter().any(|other| other.value == Value::from(text))
 }
 
-/// Whether these words are anywhere in a note, whatever their case.
+/// Searches a note, ignoring case.
 pub(crate) fn has(doc: &Doc, words: &str) -> bool {
     let words = words.to_lowercase();
     let todos = todos(doc).into_iter().map(|todo| todo.text);
@@ -121,7 +113,7 @@ pub(crate) fn likes(doc: &Doc) -> i128 {
     doc.counter(LIKES).value()
 }
 
-/// The notes that a notebook lists, with the time each was made, in milliseconds since 1970.
+/// Returns the listed notes with their creation times in Unix milliseconds.
 pub(crate) fn listed(notebook: &Doc) -> BTreeMap<DocumentName, u64> {
     let notes = notebook.map(NOTES).entries().into_iter();
     notes
@@ -133,7 +125,7 @@ pub(crate) fn listed(notebook: &Doc) -> BTreeMap<DocumentName, u64> {
         .collect()
 }
 
-/// JavaScript has only one kind of number. What is below 0 becomes 0.
+/// JavaScript writes times as floats. Negative values become 0.
 #[allow(clippy::cast_sign_loss)]
 fn to_ms(ms: f64) -> u64 {
     ms as u64
@@ -177,7 +169,7 @@ pub(crate) fn record_name(
     edit.map(NAMES).set(document.as_str(), name)
 }
 
-/// Takes a note off the list; it stays a document.
+/// Unlists a note and keeps its document.
 pub(crate) fn unlist(edit: &mut Edit<'_>, name: &DocumentName) -> Result<bool, EditError> {
     edit.map(NOTES).delete(name.as_str())
 }
@@ -194,7 +186,7 @@ pub(crate) fn add_tag(edit: &mut Edit<'_>, tag: &str) -> Result<(), EditError> {
     edit.set(TAGS).add(tag)
 }
 
-/// Takes a tag away; whether it was there.
+/// Removes a tag. Returns whether it was present.
 pub(crate) fn remove_tag(edit: &mut Edit<'_>, tag: &str) -> Result<bool, EditError> {
     edit.set(TAGS).delete(&Value::from(tag))
 }
@@ -207,12 +199,12 @@ pub(crate) fn add_todo(edit: &mut Edit<'_>, text: &str) -> Result<(), EditError>
     todo.set("done", false)
 }
 
-/// Writes other words for a to-do, which stays the same one.
+/// Replaces a to-do's text.
 pub(crate) fn reword(edit: &mut Edit<'_>, todo: &Todo, text: &str) -> Result<(), EditError> {
     edit.list(TODOS).map(todo.index)?.set("text", text)
 }
 
-/// Puts a to-do where another one is.
+/// Moves a to-do to the position of another.
 pub(crate) fn move_todo(edit: &mut Edit<'_>, todo: &Todo, to: &Todo) -> Result<(), EditError> {
     edit.list(TODOS).move_to(todo.index, to.index)
 }

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
 
-/// Standard output, or what stands for it in a test.
+/// Standard output, or a buffer in tests.
 pub(crate) struct Output<W> {
     out: W,
     is_terminal: bool,
@@ -46,7 +46,6 @@ impl<W: Write> Output<W> {
         writeln!(self.out, "{}", escaped(&value.to_string()))
     }
 
-    /// Prints JSON in as many lines as make it readable.
     pub(crate) fn pretty_json(&mut self, value: &Value) -> io::Result<()> {
         writeln!(self.out, "{}", escaped(&format!("{value:#}")))
     }
@@ -73,13 +72,12 @@ pub(crate) fn tell(line: impl Display) {
     let _ = BARS.suspend(|| writeln!(io::stderr(), "{}", one_line(&line.to_string())));
 }
 
-/// Prints what is wrong on standard error.
+/// Prints an error or warning on standard error.
 pub(crate) fn complain(problem: impl Display) {
     tell(format_args!("driftwood: {problem}"));
 }
 
-/// Prints what was changed, in words or as JSON. The change is made by then, so whoever cannot be told of it must not
-/// take it for a failure and make it again.
+/// Reports a completed change as text or JSON. An output error does not fail the command, or the caller would repeat it.
 pub(crate) fn confirm(as_json: bool, words: &str, facts: &Value) {
     let mut out = stdout();
     let printed = if as_json {
@@ -115,7 +113,7 @@ fn harmless(text: &str) -> String {
     text.replace("\r\n", "\n").chars().map(kept).collect()
 }
 
-/// JSON in which also those control characters are escaped that need not be. They are only in strings.
+/// Escapes the control characters that JSON allows unescaped in strings.
 fn escaped(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
@@ -128,7 +126,7 @@ fn escaped(json: &str) -> String {
     escaped
 }
 
-/// What shows a control character; any other character is itself.
+/// Maps a control character to a visible symbol.
 fn sign(c: char) -> char {
     match c {
         '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)).expect("each has a picture"),

@@ -9,22 +9,21 @@ use std::time::{Duration, Instant};
 use driftwood_crdt::{EditError, TextEdit};
 use similar::{capture_diff_slices_deadline, Algorithm, DiffOp, TextDiff};
 
-/// What is not told apart within this time is replaced as a whole.
+/// After this time, the remaining ranges are replaced whole.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
-/// More characters than this between two edits, and they stay two.
+/// Replacements further apart than this many characters are never joined.
 const GAP_MAX: usize = 5;
 
 /// One replaced range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Replacement {
-    /// What to replace, in characters of the old text.
+    /// The range in characters of the old text.
     pub(crate) range: Range<usize>,
-    /// By what.
     pub(crate) text: String,
 }
 
-/// The replacements that make `old` into `new`, from the last to the first: so no offset is moved by the ones before.
+/// Returns the replacements that turn `old` into `new`, last first, so that their offsets stay valid.
 pub(crate) fn replacements(old: &str, new: &str) -> Vec<Replacement> {
     let deadline = Instant::now() + TIME_MAX;
     let (old_chars, new_chars): (Vec<char>, Vec<char>) =

@@ -20,35 +20,29 @@ const WRITERS_MAX: usize = 1_000;
 /// A recording that can be replayed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Trace {
-    /// The text at its end.
+    /// The expected final text.
     pub(crate) end: String,
-    /// How many people wrote.
     pub(crate) writers: usize,
-    /// Whether the transactions say what they had seen; else each has seen all before it.
+    /// Whether transactions list their parents. Otherwise each follows the previous one.
     pub(crate) concurrent: bool,
-    /// What they did.
     pub(crate) transactions: Vec<Transaction>,
 }
 
-/// What one writer did at once.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Transaction {
-    /// Who, from 0.
+    /// The author's index.
     pub(crate) writer: usize,
-    /// The last transactions that the writer had seen; only in concurrent recordings.
+    /// The causal parents, in a concurrent trace.
     pub(crate) parents: Vec<usize>,
-    /// Changes, each on the result of the one before.
+    /// Each patch applies to the result of the previous one.
     pub(crate) patches: Vec<Patch>,
 }
 
-/// `deleted` characters are removed at `at`, then `inserted` goes there.
+/// Replaces `deleted` characters at offset `at` with `inserted`.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct Patch {
-    /// Where, in characters.
     pub(crate) at: usize,
-    /// How many characters go.
     pub(crate) deleted: usize,
-    /// What comes.
     pub(crate) inserted: String,
 }
 
@@ -74,10 +68,7 @@ struct Recorded {
 }
 
 impl Trace {
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// When it cannot be read or is no recording.
+    /// Reads and validates a trace file.
     pub(crate) fn read(path: &Path) -> Result<Self> {
         let file = File::open(path);
         let file = file.with_context(|| format!("cannot read {}", path.display()))?;
@@ -156,7 +147,7 @@ impl Trace {
         })
     }
 
-    /// How many changes it has.
+    /// Counts the patches.
     pub(crate) fn patches(&self) -> usize {
         self.transactions
             .iter()
@@ -165,8 +156,7 @@ impl Trace {
     }
 }
 
-/// Refuses what would fail on the way, when half of it is typed. Of a concurrent recording only merging shows how long
-/// the text was for whom.
+/// Checks all positions before the replay starts. In a concurrent trace, they can be checked only during the replay.
 fn check_places(transactions: &[Transaction]) -> Result<()> {
     let mut length = 0;
     for (index, transaction) in transactions.iter().enumerate() {

@@ -14,8 +14,8 @@ mod update;
 mod view;
 
 pub(crate) use self::keys::{action, after_escape, letter, Action};
-pub(crate) use self::model::{Listed, Model, SavedWhere};
+pub(crate) use self::model::{Listed, Model, SaveState};
 pub(crate) use self::open_note::OpenNote;
 pub(crate) use self::people::{tidy, Identity};
-pub(crate) use self::update::Wish;
+pub(crate) use self::update::Effect;
 pub(crate) use self::view::draw;

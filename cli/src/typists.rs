@@ -8,7 +8,7 @@ use driftwood_crdt::{Delta, Doc, ReplicaId};
 use crate::note::BODY;
 use crate::trace::{Trace, Transaction};
 
-/// What a concurrent recording's writers have made, for each other.
+/// The deltas that the authors of a concurrent trace exchange.
 struct Exchange {
     deltas: Vec<Delta>,
     /// For each writer, which transactions their copy holds.
@@ -26,7 +26,7 @@ pub(crate) struct Typists<'t> {
 }
 
 impl<'t> Typists<'t> {
-    /// They start from `base`, one under each of `replicas`; `batch` transactions go into one commit.
+    /// Starts one author per replica ID from `base`. Each commit holds `batch` transactions.
     pub(crate) fn new(trace: &'t Trace, base: &Doc, replicas: &[ReplicaId], batch: usize) -> Self {
         let copies = replicas.iter().map(|&replica| {
             let mut copy = base.clone();
@@ -53,7 +53,7 @@ impl<'t> Typists<'t> {
         self.patches
     }
 
-    /// Whether all copies read so once they have seen everything.
+    /// Returns whether every replica has this text after merging all deltas.
     pub(crate) fn all_read(&mut self, body: &str) -> Result<bool> {
         if let Some(exchange) = &self.exchange {
             for copy in &mut self.copies {
@@ -66,7 +66,7 @@ impl<'t> Typists<'t> {
         Ok(copies.all(|copy| copy.text(BODY).to_string() == body))
     }
 
-    /// Makes the next commit; nothing when all is typed.
+    /// Returns the next commit, or `None` at the end of the trace.
     pub(crate) fn commit(&mut self, now_ms: u64) -> Result<Option<Delta>> {
         let rest = &self.trace.transactions[self.next..];
         let Some(first) = rest.first() else {
@@ -99,7 +99,7 @@ impl<'t> Typists<'t> {
 }
 
 impl Exchange {
-    /// Lets a writer's copy see all that the writer had seen when they made this transaction, in order.
+    /// Merges a transaction's causal ancestors into its author's replica.
     fn merge_parents(&mut self, trace: &Trace, of: &Transaction, copy: &mut Doc) -> Result<()> {
         let held = &mut self.held[of.writer];
         let mut missing = Vec::new();

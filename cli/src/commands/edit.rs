@@ -79,8 +79,7 @@ fn said(name: &NoteName, edits: &[Replacement], as_json: bool) -> Outcome {
     Outcome::Done
 }
 
-/// Leaves Ctrl-C to the editor, which has the terminal and may mean something else by it. What is left to do after the
-/// editor takes seconds at most and saves what was written, so it is not to be interrupted either.
+/// Ignores Ctrl-C, which belongs to the editor. Saving the draft afterwards must not be interrupted either.
 #[cfg(unix)]
 fn hold_interrupts() -> io::Result<impl Sized> {
     use tokio::signal::unix::{signal, SignalKind};
@@ -117,11 +116,11 @@ fn save(storage: &Storage, name: &NoteName, doc: &mut Doc, edits: &[Replacement]
     Ok(store.commit()?)
 }
 
-/// The text while an editor has it.
+/// The temporary file that the editor works on.
 struct Draft {
     path: PathBuf,
     old: String,
-    /// Editors end a file with a line break; one that the text lacks is put there first and taken away again.
+    /// Editors append a final line break, so a missing one is added beforehand and removed afterwards.
     line_break_added: bool,
 }
 
@@ -137,7 +136,7 @@ impl Draft {
         })
     }
 
-    /// Lets the user edit it; gives what they did.
+    /// Runs the editor and returns its edits.
     fn edit(&self) -> Result<Vec<Replacement>> {
         let editor = ["VISUAL", "EDITOR"]
             .iter()
@@ -170,7 +169,7 @@ impl Draft {
     }
 }
 
-/// The editor's command line is the shell's business, as it may have flags and quotes.
+/// Runs the editor through the shell, because the variable may contain flags and quotes.
 #[cfg(unix)]
 fn command(editor: &OsString, path: &Path) -> Command {
     // The shell waits for the editor as we do, whatever Ctrl-C means to it.

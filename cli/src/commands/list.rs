@@ -17,7 +17,7 @@ use crate::output::{one_line, stdout};
 struct Row {
     name: String,
     document: DocumentName,
-    /// Nothing when the note is in the notebook, but not on this device.
+    /// `None` if the note is listed but not downloaded.
     here: Option<Here>,
 }
 

@@ -31,7 +31,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(5);
 /// Typing waits for the disk after this many commits.
 const GROUP_COMMITS: usize = 2_048;
 
-/// A relay takes 10,000 messages a second in the long run; we stay below.
+/// Stays below the relay's sustained limit of 10,000 messages per second.
 const LIVE_COMMITS_PER_SECOND: f64 = 8_000.0;
 
 /// Typing pauses while more changes than this are unacknowledged.

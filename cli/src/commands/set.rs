@@ -90,7 +90,7 @@ pub(super) fn run(
     Ok(Outcome::Done)
 }
 
-/// Puts a note on everybody's list or takes it off. Also one that is not here, such as one that was deleted for good.
+/// Lists or unlists a note on all devices. Unlisting needs no local copy.
 fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) -> Result<Outcome> {
     let listed = match value {
         "yes" => true,
@@ -125,7 +125,7 @@ fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) ->
     Ok(Outcome::Done)
 }
 
-/// The to-do of a number, counted from 1 as `show` does.
+/// Finds a to-do by the number that `show` prints.
 fn todo(doc: &Doc, number: &str) -> Result<Todo> {
     let mut todos = note::todos(doc);
     let index = number.parse::<usize>().ok().and_then(|n| n.checked_sub(1));

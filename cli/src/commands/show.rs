@@ -28,7 +28,7 @@ pub(super) fn run(
     Ok(Outcome::Done)
 }
 
-/// A note for people to read.
+/// Formats a note for the terminal.
 pub(super) fn page(name: &str, doc: &Doc) -> String {
     let title = note::title(doc);
     let mut lines = vec![if title.is_empty() {
@@ -75,7 +75,7 @@ pub(super) fn page(name: &str, doc: &Doc) -> String {
     lines.join("\n") + "\n"
 }
 
-/// A tree, a line for each node, indented by how deep it is.
+/// Formats a tree with one indented line per node.
 fn outline(doc: &Doc, name: &str) -> Vec<String> {
     let tree = doc.tree(name);
     let mut lines = Vec::new();
@@ -88,7 +88,7 @@ fn outline(doc: &Doc, name: &str) -> Vec<String> {
     lines
 }
 
-/// What a node of a tree is called: a name if it has one, or else all of its data.
+/// Returns a tree node's name, or else its data as JSON.
 fn label(data: MapRef<'_>) -> String {
     let named = ["title", "name", "text"].into_iter().find_map(|key| {
         let name = match data.get(key)? {
@@ -101,7 +101,7 @@ fn label(data: MapRef<'_>) -> String {
     named.unwrap_or_else(|| json::from_value(&data.to_value()).to_string())
 }
 
-/// A text without its marks; an embed is shown by what it holds, such as `[image]`.
+/// Formats a text without marks, with placeholders such as `[image]` for embeds.
 fn readable(text: TextRef<'_>) -> String {
     let parts = text.segments().into_iter().map(|part| match part.embed {
         None => part.text,

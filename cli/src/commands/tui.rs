@@ -29,7 +29,7 @@ use crate::access::{Access, TokenFile, TOKEN_POLL_PERIOD};
 use crate::names::{self, NoteName};
 use crate::note::notebook;
 use crate::output::{complain, tell};
-use crate::tui::{draw, Action, Identity, Wish};
+use crate::tui::{draw, Action, Effect, Identity};
 
 /// Keystrokes within this period are committed together.
 const COMMIT_PERIOD: Duration = Duration::from_millis(200);
@@ -131,7 +131,7 @@ fn is_terminal() -> bool {
     io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
-/// The terminal, which is given back as it was when this is dropped.
+/// Restores the terminal on drop.
 struct Terminal(Option<DefaultTerminal>);
 
 impl Terminal {
@@ -160,7 +160,7 @@ fn out() -> io::Stdout {
     io::stdout()
 }
 
-/// What is typed. To read the terminal blocks, so a thread of its own does; it ends with the process.
+/// Reads terminal events on a separate thread, which ends with the process.
 fn events() -> mpsc::UnboundedReceiver<io::Result<Event>> {
     let (sender, events) = mpsc::unbounded_channel();
     thread::spawn(move || loop {
@@ -173,14 +173,14 @@ fn events() -> mpsc::UnboundedReceiver<io::Result<Event>> {
     events
 }
 
-/// An empty colour takes back what is reversed, so there are to be none.
+/// With colours disabled, a colour sequence would also reset reverse video.
 fn without_colours(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         (cell.fg, cell.bg) = (Color::Reset, Color::Reset);
     }
 }
 
-/// Ends when asked to, also by a terminal that is closed or cut off.
+/// Completes on an interrupt or a terminal hangup.
 async fn ended() {
     #[cfg(unix)]
     {
@@ -196,7 +196,7 @@ async fn ended() {
     interrupted().await;
 }
 
-/// What was typed since the last time.
+/// Collects all queued terminal events.
 fn typed(
     first: Option<io::Result<Event>>,
     events: &mut mpsc::UnboundedReceiver<io::Result<Event>>,
@@ -226,9 +226,9 @@ async fn event_loop(
             if app.should_quit() {
                 return Ok(());
             }
-            match app.wish.take() {
-                Some(Wish::Redraw) => terminal.clear()?,
-                Some(Wish::Copy(text)) => {
+            match app.effect.take() {
+                Some(Effect::Redraw) => terminal.clear()?,
+                Some(Effect::Copy(text)) => {
                     // The terminal's own, also through `ssh`; one that does not know how ignores it.
                     execute!(out(), CopyToClipboard::to_clipboard_from(text))?;
                 }

@@ -11,40 +11,35 @@ use crate::text_edits::{replacements, write};
 
 const LINE: &str = "line";
 
-/// One line that is being written.
 pub(crate) struct Draft {
-    /// What is seen of it.
     pub(crate) area: TextArea<'static>,
-    /// The shared value that it is made of.
+    /// The shared value that the draft is based on.
     base: String,
 }
 
 impl Draft {
-    /// Of what is there.
     pub(crate) fn new(base: &str) -> Self {
         let base = plain(base);
         let area = area(&base, base.chars().count());
         Self { area, base }
     }
 
-    /// What is written now.
     pub(crate) fn text(&self) -> String {
         self.area.lines().join(" ").trim().to_owned()
     }
 
-    /// What it was made of.
     pub(crate) fn base(&self) -> &str {
         &self.base
     }
 
-    /// Takes in what is shared now. The cursor stays beside its letters.
+    /// Merges a new shared value, and keeps the cursor at its text.
     pub(crate) fn follow(&mut self, shared: &str) {
         let shared = plain(shared);
         if shared == self.base {
             return;
         }
         let mine = self.area.lines().join(" ");
-        if let Ok((text, patches)) = taken_in(&self.base, &mine, &shared) {
+        if let Ok((text, patches)) = merge_strings(&self.base, &mine, &shared) {
             let cursor = patches.iter().fold(self.area.cursor().1, moved);
             self.area = area(&text, cursor);
         }
@@ -52,7 +47,7 @@ impl Draft {
     }
 }
 
-/// One line end is one character, here and on the demo page.
+/// Normalises each line break to one character, as the web demo does.
 fn plain(text: &str) -> String {
     text.replace("\r\n", " ").replace(['\r', '\n'], " ")
 }
@@ -66,9 +61,8 @@ fn area(text: &str, cursor: usize) -> TextArea<'static> {
     area
 }
 
-/// What comes of a text that two have changed, and what of it is new to `mine`. The engine merges them, as it does where
-/// each letter is shared.
-pub(super) fn taken_in(
+/// Merges two edits of a string with a text CRDT. Returns the result and its changes relative to `mine`.
+pub(super) fn merge_strings(
     base: &str,
     mine: &str,
     theirs: &str,

@@ -3,7 +3,7 @@
 use ratatui_textarea::{CursorMove, Input, Key, TextArea};
 use unicode_segmentation::UnicodeSegmentation as _;
 
-/// Gives a key to a text area, which goes over characters and deletes them one by one; whether the text is another one now.
+/// Passes a key to the text area, extending it to whole grapheme clusters. Returns whether the text changed.
 pub(super) fn input(area: &mut TextArea<'_>, input: &Input) -> bool {
     let (before, after) = around(area);
     let is_plain = !input.ctrl && !input.alt;
@@ -28,7 +28,7 @@ pub(super) fn input(area: &mut TextArea<'_>, input: &Input) -> bool {
     is_changed
 }
 
-/// How many characters the cursor is away from where a sign ends or begins, before and after it.
+/// Returns the distances in characters to the cluster boundaries before and after the cursor.
 fn around(area: &TextArea<'_>) -> (usize, usize) {
     let column = area.cursor().1;
     let before = edges(area).take_while(|edge| *edge < column).last();
@@ -44,7 +44,7 @@ fn is_between(area: &TextArea<'_>) -> bool {
     edges(area).any(|edge| edge == column)
 }
 
-/// Where the signs of the cursor's line begin and end, in characters.
+/// Returns the cluster boundaries of the cursor's line, in characters.
 fn edges<'a>(area: &'a TextArea<'_>) -> impl Iterator<Item = usize> + 'a {
     let line = &area.lines()[area.cursor().0];
     let ends = line.graphemes(true).scan(0, |end, sign| {

@@ -3,59 +3,53 @@
 use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use ratatui_textarea::{Input, Key};
 
-use super::model::{Focus, Model, Question};
+use super::model::{Focus, Model, Prompt};
 
-/// What somebody wants.
+/// A user command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
-    /// To leave.
     Quit,
-    /// To see what can be done, or not any more.
+    /// Toggles the help screen.
     Help,
-    /// To see the screen drawn anew, after another program wrote on it.
     Redraw,
-    /// To hear where all is saved.
+    /// Shows the save state.
     Save,
-    /// Another note or to-do, so many further down.
+    /// Moves the selection down by this many rows.
     Choose(isize),
-    /// To go on in the text of the chosen note.
+    /// Focuses the text.
     Write,
-    /// To go on in its to-dos.
+    /// Focuses the to-dos.
     Todos,
-    /// Back to the text or to the list. An answer is written all the same, as it can be undone.
+    /// Returns to the text or the list. An open prompt is saved, since that can be undone.
     Leave,
-    /// To leave an answer unwritten.
+    /// Cancels the prompt.
     Drop,
-    /// To be asked something.
-    Ask(Question),
-    /// To write other words for the chosen to-do.
+    /// Opens a prompt.
+    Ask(Prompt),
+    /// Edits the selected to-do's text.
     Reword,
-    /// To check a to-do off, or not any more.
+    /// Toggles the selected to-do.
     Tick,
-    /// A to-do further down.
+    /// Moves the selected to-do down by this many rows.
     Move(isize),
-    /// To take a to-do away.
+    /// Deletes the selected to-do.
     Remove,
-    /// Not to have written what was written last.
     Undo,
-    /// To have written it after all.
     Redo,
-    /// To answer.
+    /// Confirms the prompt.
     Answer,
-    /// The place before, of those that were searched for.
+    /// Jumps to the previous match.
     Before,
-    /// What is selected, for the clipboard as well.
     Copy,
-    /// The same, and to take it away.
     Cut,
     /// A key for a text area.
     Type(Input),
 }
 
-/// How far a page of a list goes.
+/// The number of rows that Page Up and Page Down move.
 const PAGE: isize = 10;
 
-/// What a key means; nothing, for most.
+/// Returns the action bound to a key.
 pub(crate) fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     if key.kind == KeyEventKind::Release {
         return None;
@@ -75,19 +69,19 @@ pub(crate) fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     if common.is_some() {
         return common;
     }
-    if model.helps.is_some() {
+    if model.help_scroll.is_some() {
         return match in_list(key) {
             Some(Action::Choose(by)) => Some(Action::Choose(by)),
             // Any other key ends it.
             _ => Some(Action::Help),
         };
     }
-    if let Some((question, _)) = &model.asked {
+    if let Some((question, _)) = &model.prompt_input {
         return Some(in_question(question, key, letter));
     }
     match (key.code, letter) {
-        (_, Some('n')) => Some(Action::Ask(Question::New)),
-        (_, Some('t')) => Some(Action::Ask(Question::Title)),
+        (_, Some('n')) => Some(Action::Ask(Prompt::New)),
+        (_, Some('t')) => Some(Action::Ask(Prompt::Title)),
         (_, Some('o')) => Some(Action::Todos),
         (_, Some('s')) => Some(Action::Save),
         (_, Some('z')) => Some(Action::Undo),
@@ -100,10 +94,11 @@ pub(crate) fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     }
 }
 
-/// The letter that a key writes into the text, if it does nothing else.
+/// Returns the character that a key inserts, if that is its only effect.
 pub(crate) fn letter(model: &Model, event: &Event) -> Option<char> {
     let key = event.as_key_press_event()?;
-    let is_in_text = model.focus == Focus::Text && model.asked.is_none() && model.helps.is_none();
+    let is_in_text =
+        model.focus == Focus::Text && model.prompt_input.is_none() && model.help_scroll.is_none();
     let is_plain = (key.modifiers - KeyModifiers::SHIFT).is_empty();
     match key.code {
         _ if !is_in_text || !is_plain => None,
@@ -114,13 +109,12 @@ pub(crate) fn letter(model: &Model, event: &Event) -> Option<char> {
     }
 }
 
-/// The key that came right after Escape: so fast that the terminal, `tmux` or `ssh` made one key with Alt of both. The text has
-/// a use for some of those.
+/// Extracts the second key if Escape and that key arrived as one Alt combination that the text area does not use.
 pub(crate) fn after_escape(model: &Model, key: KeyEvent) -> Option<KeyEvent> {
     let KeyCode::Char(letter) = key.code else {
         return None;
     };
-    let is_typing = model.focus == Focus::Text || model.asked.is_some();
+    let is_typing = model.focus == Focus::Text || model.prompt_input.is_some();
     let is_used = is_typing && "bfhdnpv[]<>".contains(letter);
     let is_both = key.modifiers - KeyModifiers::SHIFT == KeyModifiers::ALT && !is_used;
     is_both.then(|| KeyEvent::new(key.code, key.modifiers - KeyModifiers::ALT))
@@ -135,8 +129,8 @@ fn in_list(key: KeyEvent) -> Option<Action> {
         KeyCode::Home | KeyCode::Char('g') => isize::MIN,
         KeyCode::End | KeyCode::Char('G') => isize::MAX,
         KeyCode::Char('?') => return Some(Action::Help),
-        KeyCode::Char('#') => return Some(Action::Ask(Question::Tags)),
-        KeyCode::Char('t') => return Some(Action::Ask(Question::Title)),
+        KeyCode::Char('#') => return Some(Action::Ask(Prompt::Tags)),
+        KeyCode::Char('t') => return Some(Action::Ask(Prompt::Title)),
         KeyCode::Char('u') => return Some(Action::Undo),
         _ => return None,
     };
@@ -146,16 +140,16 @@ fn in_list(key: KeyEvent) -> Option<Action> {
 fn in_notes(key: KeyEvent, letter: Option<char>) -> Option<Action> {
     match (key.code, letter) {
         (_, Some('c')) => Some(Action::Quit),
-        (_, Some('f')) => Some(Action::Ask(Question::Search)),
+        (_, Some('f')) => Some(Action::Ask(Prompt::Search)),
         (_, Some('j' | 'm')) => Some(Action::Write),
         (_, Some(_)) => None,
         (KeyCode::Enter | KeyCode::Tab | KeyCode::Right | KeyCode::Char('i'), _) => {
             Some(Action::Write)
         }
-        (KeyCode::Char('n'), _) => Some(Action::Ask(Question::New)),
+        (KeyCode::Char('n'), _) => Some(Action::Ask(Prompt::New)),
         (KeyCode::Char('o'), _) => Some(Action::Todos),
-        (KeyCode::Char('d') | KeyCode::Delete, _) => Some(Action::Ask(Question::Unlist)),
-        (KeyCode::Char('/'), _) => Some(Action::Ask(Question::Search)),
+        (KeyCode::Char('d') | KeyCode::Delete, _) => Some(Action::Ask(Prompt::Unlist)),
+        (KeyCode::Char('/'), _) => Some(Action::Ask(Prompt::Search)),
         (KeyCode::Char('q'), _) => Some(Action::Quit),
         (KeyCode::Esc, _) => Some(Action::Leave),
         _ => in_list(key),
@@ -169,14 +163,14 @@ fn in_todos(key: KeyEvent, letter: Option<char>) -> Option<Action> {
     match (key.code, letter) {
         (_, Some('j' | 'm')) => Some(Action::Reword),
         (_, Some('c')) => Some(Action::Leave),
-        (_, Some('f')) => Some(Action::Ask(Question::Find)),
+        (_, Some('f')) => Some(Action::Ask(Prompt::Find)),
         (_, Some(_)) => None,
         (KeyCode::Up, _) if is_far => Some(Action::Move(-1)),
         (KeyCode::Down, _) if is_far => Some(Action::Move(1)),
         (KeyCode::Char('K' | '-'), _) => Some(Action::Move(-1)),
         (KeyCode::Char('J' | '+'), _) => Some(Action::Move(1)),
         (KeyCode::Char(' ' | 'x'), _) => Some(Action::Tick),
-        (KeyCode::Char('n' | 'a' | 'o') | KeyCode::Insert, _) => Some(Action::Ask(Question::Todo)),
+        (KeyCode::Char('n' | 'a' | 'o') | KeyCode::Insert, _) => Some(Action::Ask(Prompt::Todo)),
         (KeyCode::Enter | KeyCode::Char('e' | 'i'), _) => Some(Action::Reword),
         (KeyCode::Char('d') | KeyCode::Delete, _) => Some(Action::Remove),
         (KeyCode::Tab | KeyCode::Esc | KeyCode::Char('q'), _) => Some(Action::Leave),
@@ -193,7 +187,7 @@ fn in_text(key: KeyEvent, letter: Option<char>) -> Action {
     };
     match (key.code, letter) {
         (KeyCode::Esc, _) => Action::Leave,
-        (_, Some('f')) => Action::Ask(Question::Find),
+        (_, Some('f')) => Action::Ask(Prompt::Find),
         (_, Some('c')) => Action::Copy,
         (_, Some('x')) => Action::Cut,
         (_, Some('v')) => plain(Key::Paste),
@@ -205,21 +199,21 @@ fn in_text(key: KeyEvent, letter: Option<char>) -> Action {
     }
 }
 
-fn in_question(question: &Question, key: KeyEvent, letter: Option<char>) -> Action {
+fn in_question(question: &Prompt, key: KeyEvent, letter: Option<char>) -> Action {
     match (key.code, letter) {
         (KeyCode::Esc, _) => Action::Leave,
         (_, Some('c')) => Action::Drop,
         // It is one line.
         (KeyCode::Enter, _) | (_, Some('j' | 'm')) => Action::Answer,
-        (KeyCode::Down, _) | (_, Some('f')) if *question == Question::Find => Action::Answer,
-        (KeyCode::Up, _) if *question == Question::Find => Action::Before,
+        (KeyCode::Down, _) | (_, Some('f')) if *question == Prompt::Find => Action::Answer,
+        (KeyCode::Up, _) if *question == Prompt::Find => Action::Before,
         (_, Some('u')) => to_start(),
         (KeyCode::Tab, _) => Action::Type(Input::default()),
         _ => Action::Type(key.into()),
     }
 }
 
-/// To delete all that is before the cursor in its line.
+/// Deletes from the start of the line to the cursor.
 fn to_start() -> Action {
     Action::Type(Input {
         key: Key::Char('j'),

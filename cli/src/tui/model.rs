@@ -11,40 +11,36 @@ use super::open_note::{Left, OpenNote};
 use super::people::{People, Person};
 use crate::note::notebook;
 
-/// All that is on the screen.
 #[derive(Default)]
 pub(crate) struct Model {
-    /// The notes, the newest first; only those that were found, while somebody looks for something.
+    /// The listed notes or the search results, newest first.
     pub(crate) notes: Vec<Listed>,
-    /// Which of them is chosen.
-    pub(crate) chosen: usize,
-    /// What is looked for in all notes.
-    pub(crate) sought: Option<String>,
-    /// The note that can be read.
+    /// The index of the selected note.
+    pub(crate) selected: usize,
+    /// The current search across all notes.
+    pub(crate) query: Option<String>,
     pub(crate) open: Option<OpenNote>,
-    /// What is kept of notes that were open before.
+    /// The editor state of previously opened notes.
     pub(super) left: BTreeMap<DocumentName, Left>,
-    /// Where keys go.
     pub(crate) focus: Focus,
-    /// What is asked in the last line, and what is written there; keys go there as long as it is.
-    pub(crate) asked: Option<(Question, Draft)>,
-    /// From which line on it is shown what can be done, while it is.
-    pub(crate) helps: Option<u16>,
-    /// Who else is here.
+    /// The open prompt and its input. It receives all keys.
+    pub(crate) prompt_input: Option<(Prompt, Draft)>,
+    /// The scroll position of the help screen, while it is open.
+    pub(crate) help_scroll: Option<u16>,
     pub(crate) people: People,
-    /// Where all that the open note has is saved.
-    pub(crate) saved: SavedWhere,
-    /// What is wrong with the relay.
+    /// The open note's durability level.
+    pub(crate) saved: SaveState,
+    /// The connection problem, or an empty string.
     pub(crate) link: String,
     /// Why the open note cannot be saved.
     pub(crate) trouble: Option<String>,
-    /// What there is to be told, until the next key.
-    pub(crate) said: Option<String>,
+    /// A message that is shown until the next key.
+    pub(crate) message: Option<String>,
 }
 
 impl Model {
-    /// Takes in what somebody says about themselves; nothing, when they are gone.
-    pub(crate) fn heard(&mut self, document: DocumentName, peer: PeerId, said: Option<&[u8]>) {
+    /// Updates a peer's presence. `None` removes the peer.
+    pub(crate) fn set_peer(&mut self, document: DocumentName, peer: PeerId, said: Option<&[u8]>) {
         let here = self.people.entry(document).or_default();
         match said.and_then(Person::read) {
             Some(person) => drop(here.insert(peer, person)),
@@ -52,12 +48,12 @@ impl Model {
         }
     }
 
-    /// Who else is in a note.
+    /// Returns the peers in a note.
     pub(super) fn others(&self, note: &DocumentName) -> impl Iterator<Item = &Person> {
         self.people.get(note).into_iter().flat_map(BTreeMap::values)
     }
 
-    /// Who else has a note open, as they say in the notebook.
+    /// Returns the peers whose presence in the notebook names this note.
     pub(super) fn visitors<'a>(
         &'a self,
         note: &'a DocumentName,
@@ -71,49 +67,45 @@ impl Model {
 /// A note in the list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Listed {
-    /// Its name.
     pub(crate) name: DocumentName,
     /// Its title, or else its name.
     pub(crate) title: String,
 }
 
-/// Where keys go.
+/// The pane that receives keys.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) enum Focus {
-    /// To the list of notes.
     #[default]
     Notes,
-    /// To the text of the open one.
     Text,
-    /// To its to-dos.
     Todos,
 }
 
-/// What is asked for.
+/// The kinds of prompt.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Question {
+pub(crate) enum Prompt {
     /// The title of a new note.
     New,
-    /// Another title of the open one.
+    /// The open note's title.
     Title,
-    /// One more to do, and then the next.
+    /// A new to-do. The prompt reopens for the next one.
     Todo,
-    /// Other words for a to-do.
+    /// A to-do's text.
     Reword(Dot),
     /// All tags of the open note.
     Tags,
-    /// Whether the open note is to go off the list.
+    /// The confirmation to unlist the open note.
     Unlist,
-    /// What to go to in the text.
+    /// A search in the open note.
     Find,
-    /// What to look for in all notes.
+    /// A search across all notes.
     Search,
 }
 
-/// Where something is saved.
+/// The state of the save indicator.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) enum SavedWhere {
-    /// Nowhere yet: for a fraction of a second, or until there is room.
+pub(crate) enum SaveState {
+    /// Not on disk yet.
     #[default]
     Nowhere,
     /// On this device.
@@ -124,7 +116,7 @@ pub(crate) enum SavedWhere {
     Replicated,
 }
 
-impl fmt::Display for SavedWhere {
+impl fmt::Display for SaveState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Nowhere => "saving",

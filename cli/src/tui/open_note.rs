@@ -13,30 +13,27 @@ use ratatui_textarea::{CursorMove, Input, TextArea, WrapMode};
 
 use super::graphemes;
 use super::line_endings::LineEndings;
-use super::todos::{Chosen, Reworded};
+use super::todos::{Reworded, Selection};
 use crate::note::{self, BODY};
 
-/// With more changes at once they are shown as one: each takes time for all of it.
+/// More patches than this are applied as one, because each costs O(text length).
 const PATCHES_MAX: usize = 8;
 
-/// A note that is open.
 pub(crate) struct OpenNote {
-    /// Its name.
     pub(crate) name: DocumentName,
-    /// It, as it is written here.
+    /// The editor's own replica.
     pub(crate) doc: Doc,
-    /// Its text on the screen.
     pub(crate) area: TextArea<'static>,
     line_endings: LineEndings,
     pub(super) undo: UndoManager,
     unsent: Vec<Delta>,
-    pub(super) chosen: Chosen,
+    pub(super) selected: Selection,
     pub(super) reworded: BTreeMap<Dot, Reworded>,
-    /// Whether somebody here went into the text: others see the cursor from then on.
+    /// Whether the text has had the focus. Peers see the cursor from then on.
     was_entered: bool,
 }
 
-/// What is kept of a note that was left, for when it is opened again.
+/// The editor state of a closed note.
 pub(crate) struct Left {
     undo: UndoManager,
     cursor: Option<Cursor>,
@@ -44,7 +41,7 @@ pub(crate) struct Left {
 }
 
 impl OpenNote {
-    /// Of a document that nobody else writes under the same id.
+    /// No other writer may use the document's replica ID.
     pub(crate) fn new(name: DocumentName, doc: Doc) -> Self {
         let (line_endings, shown) = LineEndings::split(&doc.text(BODY).to_string());
         let mut note = Self {
@@ -54,7 +51,7 @@ impl OpenNote {
             doc,
             undo: UndoManager::default(),
             unsent: Vec::new(),
-            chosen: Chosen::default(),
+            selected: Selection::default(),
             reworded: BTreeMap::new(),
             was_entered: false,
         };
@@ -63,7 +60,6 @@ impl OpenNote {
         note
     }
 
-    /// What is to be kept of it.
     pub(super) fn leave(self) -> Left {
         Left {
             cursor: self.shared_cursor(self.cursor()),
@@ -72,17 +68,16 @@ impl OpenNote {
         }
     }
 
-    /// Goes on where it was left.
-    pub(super) fn take_up(&mut self, left: Left, now_ms: u64) {
+    /// Restores the cursor and the undo history.
+    pub(super) fn restore(&mut self, left: Left, now_ms: u64) {
         (self.undo, self.reworded) = (left.undo, left.reworded);
-        self.bring_together(now_ms);
+        self.merge_todo_conflicts(now_ms);
         if let Some(cursor) = left.cursor {
             self.go_to(self.doc.text(BODY).resolve(&cursor).chars);
         }
     }
 
-    /// What is selected, for others to see: its other end and where the cursor is. `None` as long as nobody here went into
-    /// the text.
+    /// Returns the selection's anchor and head, or `None` until the text has had the focus.
     pub(crate) fn shared_selection(&self) -> Option<[Cursor; 2]> {
         let head = self.cursor();
         let anchor = self.other_end().unwrap_or(head);
@@ -95,7 +90,7 @@ impl OpenNote {
         text.cursor(Unit::Chars, place, Side::Left).ok()
     }
 
-    /// Marks where these words are in the text, whatever their case; nothing, if there are none.
+    /// Highlights the matches of a query, ignoring case.
     pub(super) fn seek(&mut self, words: &str) {
         let pattern = match words {
             "" => String::new(),
@@ -105,7 +100,6 @@ impl OpenNote {
         let _ = self.area.set_search_pattern(pattern);
     }
 
-    /// Whether the cursor is seen: where it is not, nothing can be typed.
     pub(crate) fn show_cursor(&mut self, is_shown: bool) {
         self.was_entered |= is_shown;
         let style = if is_shown {
@@ -116,38 +110,36 @@ impl OpenNote {
         self.area.set_cursor_style(style);
     }
 
-    /// A key for the text.
     pub(crate) fn input(&mut self, input: &Input, now_ms: u64) -> Result<(), EditError> {
         if graphemes::input(&mut self.area, input) {
-            return self.write_down(now_ms);
+            return self.write_to_document(now_ms);
         }
         Ok(())
     }
 
-    /// A text to put where the cursor is.
+    /// Inserts text at the cursor.
     pub(crate) fn paste(&mut self, text: &str, now_ms: u64) -> Result<(), EditError> {
         // Terminals paste line breaks as the key for them.
         if self
             .area
             .insert_str(text.replace("\r\n", "\n").replace('\r', "\n"))
         {
-            return self.write_down(now_ms);
+            return self.write_to_document(now_ms);
         }
         Ok(())
     }
 
-    /// Writes another title.
     pub(crate) fn set_title(&mut self, title: &str, now_ms: u64) -> Result<(), EditError> {
         self.step(now_ms, |edit| note::set_title(edit, title))
     }
 
-    /// Takes back what was written last; whether there was anything.
+    /// Returns whether there was a step to undo.
     pub(crate) fn undo(&mut self, now_ms: u64) -> bool {
         let undone = self.undo.undo(&mut self.doc, now_ms);
         self.took_back(undone)
     }
 
-    /// Writes what was taken back last; whether there was anything.
+    /// Returns whether there was a step to redo.
     pub(crate) fn redo(&mut self, now_ms: u64) -> bool {
         let redone = self.undo.redo(&mut self.doc, now_ms);
         self.took_back(redone)
@@ -163,16 +155,16 @@ impl OpenNote {
         true
     }
 
-    /// Takes in what others have written.
+    /// Merges remote changes.
     pub(crate) fn merge(&mut self, delta: &Delta, now_ms: u64) -> Result<(), MergeError> {
         let changes = self.doc.merge(delta)?;
         self.follow(&changes, false);
-        self.bring_together(now_ms);
+        self.merge_todo_conflicts(now_ms);
         self.choose_todo(0);
         Ok(())
     }
 
-    /// What was written since the last time, to be stored and sent.
+    /// Takes the local commits since the last call.
     pub(crate) fn commits(&mut self, now_ms: u64) -> Vec<Delta> {
         if self.doc.has_uncommitted() {
             self.unsent.push(self.doc.edit(now_ms).commit());
@@ -180,8 +172,8 @@ impl OpenNote {
         std::mem::take(&mut self.unsent)
     }
 
-    /// Writes what the area has and the document has not.
-    fn write_down(&mut self, now_ms: u64) -> Result<(), EditError> {
+    /// Writes the text area's changes to the document.
+    fn write_to_document(&mut self, now_ms: u64) -> Result<(), EditError> {
         let old = self.read_text();
         let new = self.area.lines().join("\n");
         let endings = &self.line_endings;
@@ -205,7 +197,7 @@ impl OpenNote {
         shown
     }
 
-    /// Shows what has changed in the text. The cursor stays where it was in it, or goes where the change is.
+    /// Applies document changes to the text area. The cursor keeps its place, or jumps to the change.
     fn follow(&mut self, changes: &Changes, goes_there: bool) {
         let Some(ChangeKind::Text(patches)) = changes.of(&Path::root(BODY, Kind::Text)) else {
             return;
@@ -245,7 +237,7 @@ impl OpenNote {
         self.area.set_yank_text(copied);
     }
 
-    /// Replaces so many characters in the area alone.
+    /// Replaces characters in the text area only.
     fn replace(&mut self, at: usize, len: usize, text: &str) {
         self.go_to(self.line_endings.to_document(at));
         self.area.delete_str(len);
@@ -258,26 +250,26 @@ impl OpenNote {
         let old = std::mem::replace(&mut self.area, area(&shown));
         self.area.set_cursor_style(old.cursor_style());
         self.area.set_yank_text(old.yank_text());
-        if let Some(sought) = old.search_pattern() {
-            let _it_was_good = self.area.set_search_pattern(sought.as_str());
+        if let Some(query) = old.search_pattern() {
+            let _it_was_good = self.area.set_search_pattern(query.as_str());
         }
         self.go_to(cursor);
     }
 
-    /// How many characters are before the cursor.
+    /// Returns the cursor's character offset.
     fn cursor(&self) -> usize {
         let cursor = self.area.cursor();
         self.place((cursor.0, cursor.1))
     }
 
-    /// Where the selection ends at which the cursor is not, if something is selected.
+    /// Returns the selection's anchor.
     fn other_end(&self) -> Option<usize> {
         let (start, end) = self.area.selection_range()?;
         let (start, end) = (self.place(start), self.place(end));
         Some(if self.cursor() == start { end } else { start })
     }
 
-    /// In which line and column so many characters end.
+    /// Converts a character offset to a line and column.
     pub(super) fn line_of(&self, place: usize) -> (usize, usize) {
         let (mut row, mut column) = (0, self.line_endings.to_screen(place));
         for line in self.area.lines() {
@@ -290,14 +282,14 @@ impl OpenNote {
         (row, column)
     }
 
-    /// How many characters are before a column of a line.
+    /// Converts a line and column to a character offset.
     fn place(&self, (row, column): (usize, usize)) -> usize {
         let before = self.area.lines().iter().take(row);
         let before: usize = before.map(|line| line.chars().count() + 1).sum();
         self.line_endings.to_document(before + column)
     }
 
-    /// Puts the cursor after so many characters.
+    /// Moves the cursor to a character offset.
     fn go_to(&mut self, place: usize) {
         let (row, column) = self.line_of(place);
         // The area's own jumps are of 16 bits.
@@ -327,7 +319,7 @@ fn area(text: &str) -> TextArea<'static> {
     area
 }
 
-/// Where a place is after a change. What others write right at the cursor comes after it.
+/// Maps an offset through a patch. An insertion at that offset ends up after it.
 pub(super) fn moved(place: usize, patch: &TextPatch) -> usize {
     let (at, deleted) = (patch.at.chars, patch.deleted.chars);
     if place <= at {
@@ -339,8 +331,7 @@ pub(super) fn moved(place: usize, patch: &TextPatch) -> usize {
     }
 }
 
-/// What was replaced, in characters of the old text, and by what. The text behind the cursor stayed: where letters are
-/// alike that tells which of them was typed.
+/// Returns the replaced character range and its new text. The cursor disambiguates repeated letters.
 fn difference(old: &str, new: &str, cursor: usize) -> (Range<usize>, String) {
     let (old_len, new_len) = (old.chars().count(), new.chars().count());
     let behind = old.chars().rev().zip(new.chars().rev());

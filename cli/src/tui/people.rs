@@ -10,34 +10,34 @@ use driftwood_crdt::Cursor;
 use serde::{Deserialize, Serialize};
 use serde_json::{json, Value};
 
-/// Who somebody is to the others.
+/// The local user, as peers see them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
-    /// Random; tells two screens of one person from two people.
+    /// A random ID that all of one user's windows share.
     pub(crate) person: String,
     pub(crate) name: String,
     /// `#rrggbb`.
     pub(crate) colour: String,
 }
 
-/// Somebody who is here.
+/// A peer's presence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Person {
     pub(crate) name: String,
     /// Red, green and blue.
     pub(crate) colour: [u8; 3],
-    /// Which note they have open; said in the notebook only.
+    /// The open note. Only presence in the notebook has it.
     pub(crate) note: Option<String>,
-    /// What they have selected, or where their cursor is: that is the second of both.
+    /// The selection's anchor and head.
     pub(crate) cursor: Option<[Cursor; 2]>,
 }
 
-/// Those who are here, by document.
+/// The peers in each document.
 pub(crate) type People = BTreeMap<DocumentName, BTreeMap<PeerId, Person>>;
 
 const NAME_MAX: usize = 40;
 const PLAIN_COLOUR: [u8; 3] = [0x5f, 0x67, 0x6a];
-/// White text can be read on each of these, and each can be seen on light and on dark ground.
+/// Each colour contrasts with white text, and with light and dark backgrounds.
 const COLOURS: [&str; 8] = [
     "#c0492b", "#a86200", "#5d7a1f", "#1f7f4c", "#0f7d86", "#3a6fc4", "#7a5bc7", "#b8458f",
 ];
@@ -49,7 +49,7 @@ const ANIMALS: [&str; 8] = [
 ];
 
 impl Identity {
-    /// Invents one: nobody is told a name that was not meant for them.
+    /// Generates a pseudonym, so that no real name is shared by default.
     pub(crate) fn invent(random: u64) -> Self {
         let pick = |from: &[&str; 8], byte: usize| {
             let at = usize::from(random.to_le_bytes()[byte]) % from.len();
@@ -62,12 +62,12 @@ impl Identity {
         }
     }
 
-    /// What is said in the notebook.
+    /// Encodes the presence for the notebook.
     pub(crate) fn in_notebook(&self, note: Option<&DocumentName>) -> Vec<u8> {
         self.saying("note", json!(note.map(DocumentName::as_str)))
     }
 
-    /// What is said in a note.
+    /// Encodes the presence for a note.
     pub(crate) fn in_note(&self, cursor: Option<[Cursor; 2]>) -> Vec<u8> {
         let text = |cursor: Cursor| BASE64_STANDARD.encode(cursor.encode());
         let cursor =
@@ -82,14 +82,14 @@ impl Identity {
     }
 }
 
-/// A name in one line, not too long.
+/// Limits a display name to one short line.
 pub(crate) fn tidy(name: &str) -> String {
     let words: Vec<&str> = name.split_whitespace().collect();
     words.join(" ").chars().take(NAME_MAX).collect()
 }
 
 impl Person {
-    /// Reads what somebody says; it comes from outside, so nothing in it is trusted.
+    /// Parses untrusted presence data.
     pub(crate) fn read(said: &[u8]) -> Option<Self> {
         let said: Value = serde_json::from_slice(said).ok()?;
         let text = |key: &str| said[key].as_str();

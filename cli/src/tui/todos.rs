@@ -4,64 +4,63 @@
 
 use driftwood_crdt::{Dot, Edit, EditError};
 
-use super::draft::taken_in;
+use super::draft::merge_strings;
 use super::OpenNote;
 use crate::note::{self, Todo};
 
-/// Which to-do is chosen.
+/// The selected to-do.
 #[derive(Default)]
-pub(super) struct Chosen {
+pub(super) struct Selection {
     id: Option<Dot>,
-    /// Where it was, for when it is gone.
+    /// Its last index, in case it is deleted.
     place: usize,
 }
 
-/// The words last written for a to-do, and what they were made of.
+/// The last local text of a to-do, and the text that it was based on.
 pub(super) struct Reworded {
     base: String,
     text: String,
 }
 
 impl OpenNote {
-    /// The to-dos, and which of them is chosen.
+    /// Returns the to-dos and the selected index.
     pub(crate) fn todos(&self) -> (Vec<Todo>, usize) {
         let todos = note::todos(&self.doc);
         let place = todos
             .iter()
-            .position(|todo| Some(todo.id) == self.chosen.id);
-        let place = place.unwrap_or(self.chosen.place.min(todos.len().saturating_sub(1)));
+            .position(|todo| Some(todo.id) == self.selected.id);
+        let place = place.unwrap_or(self.selected.place.min(todos.len().saturating_sub(1)));
         (todos, place)
     }
 
-    /// The one that is chosen.
+    /// Returns the selected to-do.
     pub(crate) fn todo(&self) -> Option<Todo> {
         let (mut todos, place) = self.todos();
         (place < todos.len()).then(|| todos.swap_remove(place))
     }
 
-    /// The words of a to-do, if it is still there.
+    /// Returns a to-do's text, unless it was deleted.
     pub(crate) fn words(&self, id: Dot) -> Option<String> {
         let todo = note::todos(&self.doc).into_iter().find(|it| it.id == id);
         todo.map(|todo| todo.text)
     }
 
-    /// Chooses another one, so many further down. It stays chosen while others come and go, so that no key is for one that
-    /// took its place.
+    /// Moves the selection. It follows the to-do's ID, so remote insertions cannot redirect a key.
     pub(crate) fn choose_todo(&mut self, by: isize) {
         let (todos, place) = self.todos();
         let place = place.saturating_add_signed(by);
-        self.chosen.place = place.min(todos.len().saturating_sub(1));
-        self.chosen.id = todos.get(self.chosen.place).map(|todo| todo.id);
+        self.selected.place = place.min(todos.len().saturating_sub(1));
+        self.selected.id = todos.get(self.selected.place).map(|todo| todo.id);
     }
 
-    /// One more to do, which is chosen then.
+    /// Appends a to-do and selects it.
     pub(crate) fn add_todo(&mut self, text: &str, now_ms: u64) -> Result<(), EditError> {
         self.step(now_ms, |edit| note::add_todo(edit, text))?;
         self.choose_todo(isize::MAX);
         Ok(())
     }
 
-    /// Checks the chosen one off, or not any more.
+    /// Toggles the selected to-do.
     pub(crate) fn tick(&mut self, now_ms: u64) -> Result<(), EditError> {
         let Some(todo) = self.todo() else {
             return Ok(());
@@ -69,7 +68,7 @@ impl OpenNote {
         self.step(now_ms, |edit| note::set_done(edit, &todo, !todo.done))
     }
 
-    /// Puts the chosen one further down.
+    /// Moves the selected to-do.
     pub(crate) fn move_todo(&mut self, by: isize, now_ms: u64) -> Result<(), EditError> {
         let (todos, place) = self.todos();
         let to = place.checked_add_signed(by).and_then(|to| todos.get(to));
@@ -79,7 +78,7 @@ impl OpenNote {
         self.step(now_ms, |edit| note::move_todo(edit, todo, to))
     }
 
-    /// Takes the chosen one away.
+    /// Deletes the selected to-do.
     pub(crate) fn remove_todo(&mut self, now_ms: u64) -> Result<(), EditError> {
         let Some(todo) = self.todo() else {
             return Ok(());
@@ -89,8 +88,7 @@ impl OpenNote {
         Ok(())
     }
 
-    /// Writes other words, made of `base`, for a to-do; without words it goes. Where somebody has taken it away meanwhile, it is
-    /// there anew.
+    /// Saves a text that was edited from `base`. An empty text deletes the to-do, and a deleted to-do is recreated.
     pub(crate) fn reword(
         &mut self,
         id: Dot,
@@ -119,9 +117,8 @@ impl OpenNote {
         Ok(())
     }
 
-    /// Where the words last written here for a to-do met others on the way, of which only theirs are shown, writes what has the letters
-    /// of both.
-    pub(super) fn bring_together(&mut self, now_ms: u64) {
+    /// Writes a merged text for each to-do whose local text lost to a concurrent write.
+    pub(super) fn merge_todo_conflicts(&mut self, now_ms: u64) {
         if self.reworded.is_empty() {
             return;
         }
@@ -131,7 +128,7 @@ impl OpenNote {
             else {
                 continue;
             };
-            let both = taken_in(&own.base, &own.text, &todo.text);
+            let both = merge_strings(&own.base, &own.text, &todo.text);
             self.reworded.remove(&todo.id);
             if let Ok((text, _)) = both {
                 // Too long for both, it has theirs.
@@ -143,7 +140,7 @@ impl OpenNote {
         }
     }
 
-    /// The tags in one line, to be changed there. One with a comma in it, which is not made here, stays as it is.
+    /// Formats the tags for the prompt. Tags that contain a comma are left untouched.
     pub(crate) fn tags_line(&self) -> String {
         let mut tags = note::tags(&self.doc);
         tags.retain(|tag| !tag.contains(','));
@@ -167,7 +164,7 @@ impl OpenNote {
         })
     }
 
-    /// Writes something that is undone by itself.
+    /// Runs an edit as its own undo step.
     pub(super) fn step(
         &mut self,
         now_ms: u64,

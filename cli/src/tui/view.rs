@@ -14,15 +14,15 @@ pub(super) use self::help::HELP_LINES;
 use self::help::{draw_help, keys};
 use self::note::draw_note;
 use self::people::colour;
-use super::model::{Focus, Model, Question};
+use super::model::{Focus, Model, Prompt};
 use crate::output::one_line;
 
-/// Where there are fewer columns, one half of the screen is shown at a time.
+/// A narrower terminal shows one pane at a time.
 const BOTH_MIN: u16 = 64;
 const LIST_WIDTH: u16 = 28;
-/// As wide as the longest of what is told all the time.
+/// The width of the longest save indicator.
 const TOLD_MIN: usize = " saved on two relays ".len();
-/// What there is to tell may take so many lines.
+/// The most lines that the status area takes.
 const FOOT_MAX: u16 = 4;
 
 /// Draws the screen.
@@ -32,7 +32,7 @@ pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) {
     let rows = Layout::vertical([Constraint::Min(0), Constraint::Length(foot)]);
     let [main, foot] = rows.areas(frame.area());
     let is_in_note = model.focus != Focus::Notes;
-    if let Some(from) = model.helps {
+    if let Some(from) = model.help_scroll {
         draw_help(model, from, frame, main);
     } else if main.width >= BOTH_MIN {
         let halves = Layout::horizontal([Constraint::Length(LIST_WIDTH), Constraint::Min(0)]);
@@ -60,13 +60,13 @@ fn frame_of(title: &str, has_focus: bool) -> Block<'static> {
 }
 
 fn draw_list(model: &Model, frame: &mut Frame<'_>, place: Rect) {
-    let title = match &model.sought {
-        Some(sought) => format!("Notes with “{sought}”"),
+    let title = match &model.query {
+        Some(query) => format!("Notes with “{query}”"),
         None => "Notes".to_owned(),
     };
     let block = frame_of(&title, model.focus == Focus::Notes);
     if model.notes.is_empty() {
-        let hint = match model.sought {
+        let hint = match model.query {
             Some(_) => "no matches: Esc clears",
             None => "no notes yet: n adds one",
         };
@@ -87,16 +87,16 @@ fn draw_list(model: &Model, frame: &mut Frame<'_>, place: Rect) {
     let list = List::new(items)
         .block(block)
         .highlight_style(Style::new().add_modifier(Modifier::REVERSED));
-    let mut state = ListState::default().with_selected(Some(model.chosen));
+    let mut state = ListState::default().with_selected(Some(model.selected));
     frame.render_stateful_widget(list, place, &mut state);
 }
 
-/// What there is to tell, in lines. While something is asked it stands beside that.
+/// Returns the lines of the status area.
 fn told(model: &Model, width: u16) -> Vec<String> {
-    if model.asked.is_some() {
-        return model.said.iter().map(|said| one_line(said)).collect();
+    if model.prompt_input.is_some() {
+        return model.message.iter().map(|said| one_line(said)).collect();
     }
-    let said = model.said.as_ref().or(model.trouble.as_ref());
+    let said = model.message.as_ref().or(model.trouble.as_ref());
     let told = said.map_or_else(
         || {
             let saved = model.open.as_ref().map(|_| model.saved.to_string());
@@ -113,25 +113,25 @@ fn told(model: &Model, width: u16) -> Vec<String> {
 }
 
 fn draw_foot(model: &Model, told: Vec<String>, frame: &mut Frame<'_>, place: Rect) {
-    if let Some((question, draft)) = &model.asked {
-        let asked = Line::from(match question {
-            Question::New => " Title of the new note: ",
-            Question::Title => " Title: ",
-            Question::Todo => " To do: ",
-            Question::Reword(_) => " Edit to-do: ",
-            Question::Tags => " Tags, comma-separated: ",
-            Question::Unlist => " Unlist this note on all devices? y or n: ",
-            Question::Find => " Find (↓ next, ↑ before): ",
-            Question::Search => " Find in all notes: ",
+    if let Some((question, draft)) = &model.prompt_input {
+        let prompt_input = Line::from(match question {
+            Prompt::New => " Title of the new note: ",
+            Prompt::Title => " Title: ",
+            Prompt::Todo => " To do: ",
+            Prompt::Reword(_) => " Edit to-do: ",
+            Prompt::Tags => " Tags, comma-separated: ",
+            Prompt::Unlist => " Unlist this note on all devices? y or n: ",
+            Prompt::Find => " Find (↓ next, ↑ before): ",
+            Prompt::Search => " Find in all notes: ",
         });
         let said = Line::from(told.concat());
         let parts = [
-            Constraint::Length(asked.width() as u16),
+            Constraint::Length(prompt_input.width() as u16),
             Constraint::Min(8),
             Constraint::Max((said.width() as u16).min(place.width / 3)),
         ];
         let [left, middle, right] = Layout::horizontal(parts).spacing(1).areas(place);
-        frame.render_widget(asked.bold(), left);
+        frame.render_widget(prompt_input.bold(), left);
         frame.render_widget(&draft.area, middle);
         return frame.render_widget(said.bold(), right);
     }

@@ -18,7 +18,7 @@ use super::{DialError, Host, LinkState, Notice, Refusal};
 /// How long [`Client::close`] takes at most.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// After a store that failed, try again this much later.
+/// The delay before a failed append or flush is retried.
 const STORE_RETRY: Duration = Duration::from_secs(2);
 
 /// The close frame of a normal shutdown.

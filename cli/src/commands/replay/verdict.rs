@@ -8,19 +8,16 @@ use crate::typists::Typists;
 /// How the text compares with the recording's end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It is the same.
     Equal,
-    /// All copies agree on a text of the same characters: of what people wrote at one place at the same time, the
-    /// program that was recorded put the one first, and we the other.
+    /// All replicas agree, but order concurrent insertions differently from the recorded editor.
     OtherOrder,
-    /// It is not what it should be.
     Different,
     /// There was text before, or the replay was interrupted.
     NotCompared,
 }
 
 impl Verdict {
-    /// Compares. All copies must read as the document does.
+    /// Compares the texts, and checks that all replicas converged.
     pub(super) fn of(body: &str, trace: &Trace, typists: &mut Typists<'_>) -> Result<Self> {
         let copies_agree = typists.all_read(body)?;
         let sorted = |text: &str| {
@@ -39,7 +36,6 @@ impl Verdict {
         })
     }
 
-    /// For people.
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::Equal => "the text matches the recording's final text",
@@ -51,7 +47,6 @@ impl Verdict {
         }
     }
 
-    /// For programs.
     pub(super) fn code(self) -> &'static str {
         match self {
             Self::Equal => "equal",

@@ -19,7 +19,7 @@ use crate::names::{first_free, slug, Names};
 use crate::note;
 use crate::problem::{describe, explain, warning};
 use crate::tui::{
-    action, after_escape, letter, Action, Identity, Model, OpenNote, SavedWhere, Wish,
+    action, after_escape, letter, Action, Effect, Identity, Model, OpenNote, SaveState,
 };
 
 pub(super) struct App {
@@ -34,7 +34,7 @@ pub(super) struct App {
     /// The last storage error, until a write succeeds.
     storage_error: Option<String>,
     /// An effect that needs the terminal.
-    pub(super) wish: Option<Wish>,
+    pub(super) effect: Option<Effect>,
 }
 
 impl App {
@@ -47,7 +47,7 @@ impl App {
             presence: Presence::new(identity),
             quits: 0,
             storage_error: None,
-            wish: None,
+            effect: None,
         };
         app.update_list()?;
         Ok(app)
@@ -74,14 +74,14 @@ impl App {
         });
         self.documents.insert(name.clone(), document);
         if !note::is_markdown(name) {
-            self.model.said =
+            self.model.message =
                 Some("this is a rich-text page or board; edit it in the web demo".into());
         }
         Ok(())
     }
 
     pub(super) async fn show_selected(&mut self) -> Result<()> {
-        match self.model.chosen_name() {
+        match self.model.selected_name() {
             Some(name) => self.show(&name).await,
             None => Ok(()),
         }
@@ -131,13 +131,13 @@ impl App {
 
     fn show_error(&mut self, result: Result<()>) {
         if let Err(error) = result {
-            self.model.said = Some(format!("{error:#}"));
+            self.model.message = Some(format!("{error:#}"));
         }
     }
 
     /// Quitting with unsaved edits takes a second request.
     pub(super) fn should_quit(&self) -> bool {
-        let is_saved = self.model.open.is_none() || self.model.saved != SavedWhere::Nowhere;
+        let is_saved = self.model.open.is_none() || self.model.saved != SaveState::Nowhere;
         self.quits > usize::from(!is_saved)
     }
 
@@ -170,16 +170,16 @@ impl App {
         }
         let result = match self.model.update(action, now_ms()) {
             Ok(None) => Ok(()),
-            Ok(Some(Wish::Quit)) => {
+            Ok(Some(Effect::Quit)) => {
                 self.quits += 1;
                 return self.commit().map(drop);
             }
-            Ok(Some(Wish::Open(name))) => self.show(&name).await,
-            Ok(Some(Wish::Make(title))) => self.create(&title).await,
-            Ok(Some(Wish::Unlist(name))) => self.unlist(&name).await,
-            Ok(Some(Wish::Search(query))) => self.search(&query).await,
-            Ok(wish @ Some(Wish::Copy(_) | Wish::Redraw)) => {
-                self.wish = wish;
+            Ok(Some(Effect::Open(name))) => self.show(&name).await,
+            Ok(Some(Effect::Make(title))) => self.create(&title).await,
+            Ok(Some(Effect::Unlist(name))) => self.unlist(&name).await,
+            Ok(Some(Effect::Search(query))) => self.search(&query).await,
+            Ok(effect @ Some(Effect::Copy(_) | Effect::Redraw)) => {
+                self.effect = effect;
                 Ok(())
             }
             Err(error) => Err(error.into()),
@@ -208,7 +208,7 @@ impl App {
         })?;
         self.update_list()?;
         let row = self.model.notes.iter().position(|note| note.name == name);
-        self.model.chosen = row.unwrap_or(self.model.chosen);
+        self.model.selected = row.unwrap_or(self.model.selected);
         self.model.update(Action::Write, now_ms())?;
         Ok(())
     }
@@ -220,7 +220,7 @@ impl App {
     }
 
     async fn search(&mut self, query: &str) -> Result<()> {
-        self.model.sought = (!query.is_empty()).then(|| query.to_owned());
+        self.model.query = (!query.is_empty()).then(|| query.to_owned());
         self.notes.search(query, self.model.open.as_ref())?;
         self.update_list()?;
         self.show_selected().await
@@ -284,16 +284,16 @@ impl App {
         let document = &self.documents[&open.name];
         let is_committed = document.read(|doc| doc.version().includes(open.doc.version()));
         self.model.saved = match document.status().saved.filter(|_| is_committed) {
-            None => SavedWhere::Nowhere,
-            Some(_) if open.doc.version().is_empty() => SavedWhere::Here,
-            Some(Level::Local) => SavedWhere::Here,
-            Some(Level::Relay) => SavedWhere::Relay,
-            Some(Level::Replicated) => SavedWhere::Replicated,
+            None => SaveState::Nowhere,
+            Some(_) if open.doc.version().is_empty() => SaveState::Here,
+            Some(Level::Local) => SaveState::Here,
+            Some(Level::Relay) => SaveState::Relay,
+            Some(Level::Replicated) => SaveState::Replicated,
         };
         let error = self
             .storage_error
             .clone()
-            .filter(|_| self.model.saved == SavedWhere::Nowhere);
+            .filter(|_| self.model.saved == SaveState::Nowhere);
         self.model.trouble = error.map(|error| match self.quits {
             0 => error,
             _ => format!("^Q again quits and saves a draft file; {error}"),
@@ -322,8 +322,8 @@ impl App {
 
     pub(super) fn on_event(&mut self, event: Event) -> Result<()> {
         if let Some(warning) = warning(&event) {
-            let earlier = self.model.said.take().map(|message| message + "; ");
-            self.model.said = Some(earlier.unwrap_or_default() + &warning);
+            let earlier = self.model.message.take().map(|message| message + "; ");
+            self.model.message = Some(earlier.unwrap_or_default() + &warning);
         }
         match event {
             Event::Connection(Connection::Online(_)) => self.model.link.clear(),
@@ -339,7 +339,7 @@ impl App {
                 document,
                 peer,
                 state,
-            } => self.model.heard(document, peer, state.as_deref()),
+            } => self.model.set_peer(document, peer, state.as_deref()),
             Event::ReplicaChanged { replica, .. } => {
                 self.commit()?;
                 if let Some(open) = &mut self.model.open {
@@ -348,15 +348,15 @@ impl App {
             }
             Event::Error { document, error } => match (document, error) {
                 (Some(name), error) => {
-                    self.model.said = Some(format!("`{name}`: {}", describe(&error)));
+                    self.model.message = Some(format!("`{name}`: {}", describe(&error)));
                 }
                 (None, Error::Protocol(error)) => {
-                    self.model.said = Some(format!("the relay: {}", explain(error)));
+                    self.model.message = Some(format!("the relay: {}", explain(error)));
                 }
                 (None, error) => {
                     self.storage_error = Some(format!("{}; trying again", describe(&error)));
-                    if self.model.saved != SavedWhere::Nowhere {
-                        self.model.said.clone_from(&self.storage_error);
+                    if self.model.saved != SaveState::Nowhere {
+                        self.model.message.clone_from(&self.storage_error);
                     }
                 }
             },

@@ -60,8 +60,8 @@ fn one_rewords_what_another_one_ticks_and_moves() {
     exchange(&mut notes);
     for open in &notes {
         assert_eq!(shown(open), ["boots", "x a tent"]);
-        let chosen = open.todo().map(|todo| todo.text);
-        assert_eq!(chosen.as_deref(), Some("a tent"), "it stays chosen");
+        let selected = open.todo().map(|todo| todo.text);
+        assert_eq!(selected.as_deref(), Some("a tent"), "it stays chosen");
     }
 }
 

@@ -23,7 +23,7 @@ fn what_was_cut_is_there_in_other_notes_and_can_be_undone_later() {
     model.open.as_mut().expect("it is open").area.select_all();
     assert_eq!(
         act(&mut model, Action::Cut),
-        Some(Wish::Copy("Boots".to_owned()))
+        Some(Effect::Copy("Boots".to_owned()))
     );
     assert_eq!(text(&model), "");
     let trip = model.open.as_ref().expect("it is open").doc.clone();
@@ -53,7 +53,7 @@ fn a_title_that_others_change_has_the_letters_of_all() {
     let _nothing = other.set_replica(ReplicaId::new(2));
     model.show(open("trip", &doc), 1);
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");
-    act(&mut model, Action::Ask(Question::Title));
+    act(&mut model, Action::Ask(Prompt::Title));
     model.paste(" to Skye", 1).expect("it is short");
     note::set_title(&mut other.edit(2), "Our Trip").expect("it is short");
     let here = model.open.as_mut().expect("it is open");
@@ -72,8 +72,8 @@ fn what_is_pasted_to_be_found_is_found() {
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");
     act(&mut model, Action::Write);
     model.paste("Boots, map", 1).expect("it is short");
-    act(&mut model, Action::Ask(Question::Find));
+    act(&mut model, Action::Ask(Prompt::Find));
     model.paste("map", 1).expect("it is short");
     act(&mut model, Action::Answer);
-    assert_eq!(model.said, None);
+    assert_eq!(model.message, None);
 }

@@ -9,10 +9,10 @@ use ratatui::Frame;
 use super::frame_of;
 use crate::tui::model::{Focus, Model};
 
-/// The keys that help most where somebody is, the first ones first.
+/// Returns the key hints for the current focus, most useful first.
 pub(super) fn keys(model: &Model) -> &'static [&'static str] {
     match (model.focus, &model.open) {
-        _ if model.helps.is_some() => &["any key goes back", "↓ more"],
+        _ if model.help_scroll.is_some() => &["any key goes back", "↓ more"],
         (Focus::Text, _) => &[
             "F1 help",
             "^Q quit",
@@ -85,10 +85,10 @@ const ALL: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// How far it can be read on where it does not fit.
+/// The scroll limit of the help screen.
 pub(in crate::tui) const HELP_LINES: usize = 20;
 
-/// Draws all that can be done; where somebody is comes first, in case not all fits.
+/// Draws the help screen, starting with the section for the current focus.
 pub(super) fn draw_help(model: &Model, from: u16, frame: &mut Frame<'_>, place: Rect) {
     let here = match model.focus {
         Focus::Text => 1,

@@ -13,7 +13,7 @@ use crate::output::one_line;
 use crate::tui::model::{Focus, Model};
 use crate::tui::OpenNote;
 
-/// Where fewer lines are, the to-dos are shown while somebody is there, and nothing else.
+/// A lower pane shows either the text or the to-dos.
 const BOTH_MIN: u16 = 6;
 
 pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
@@ -30,7 +30,7 @@ pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
     if let Some(here) = here.into_iter().find(|here| here.width() <= room) {
         block = block.title(here);
     }
-    let (todos, chosen) = open.todos();
+    let (todos, selected) = open.todos();
     let done = todos.iter().filter(|todo| todo.done).count();
     let count = format!("{done} of {} done", todos.len());
     let inside = block.inner(place);
@@ -50,12 +50,12 @@ pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
         draw_carets(open, model.others(&open.name), frame.buffer_mut(), text);
     }
     if !below.is_empty() {
-        let chosen = (model.focus == Focus::Todos).then_some(chosen);
-        draw_todos(&todos, chosen, &count, frame, below);
+        let selected = (model.focus == Focus::Todos).then_some(selected);
+        draw_todos(&todos, selected, &count, frame, below);
     }
 }
 
-/// The title, or else the name, and what others called it at the same time.
+/// Returns the title or the name, followed by any concurrent titles.
 fn title(model: &Model, open: &OpenNote) -> String {
     let row = model.notes.iter().find(|row| row.name == open.name);
     let title = match note::title(&open.doc) {
@@ -70,7 +70,7 @@ fn title(model: &Model, open: &OpenNote) -> String {
     }
 }
 
-/// Who else is in the note.
+/// Formats the note's peers.
 fn who(model: &Model, open: &OpenNote, has_names: bool) -> Line<'static> {
     let here = model.others(&open.name).map(|person| {
         let text = if has_names {
@@ -83,7 +83,7 @@ fn who(model: &Model, open: &OpenNote, has_names: bool) -> Line<'static> {
     here.collect::<Line<'_>>().alignment(Alignment::Right)
 }
 
-/// How many lines the to-dos get, with the one above them.
+/// Returns the height of the to-do pane, including its heading.
 fn todos_height(room: u16, count: usize, has_focus: bool) -> u16 {
     let wanted = u16::try_from(count.max(1) + 1).unwrap_or(u16::MAX);
     match (has_focus, room < BOTH_MIN) {
@@ -97,7 +97,7 @@ fn todos_height(room: u16, count: usize, has_focus: bool) -> u16 {
 
 fn draw_todos(
     todos: &[Todo],
-    chosen: Option<usize>,
+    selected: Option<usize>,
     count: &str,
     frame: &mut Frame<'_>,
     place: Rect,
@@ -125,6 +125,6 @@ fn draw_todos(
     let list = List::new(items)
         .block(block)
         .highlight_style(Style::new().add_modifier(Modifier::REVERSED));
-    let mut state = ListState::default().with_selected(chosen);
+    let mut state = ListState::default().with_selected(selected);
     frame.render_stateful_widget(list, place, &mut state);
 }

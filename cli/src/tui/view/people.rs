@@ -10,12 +10,12 @@ use crate::output::one_line;
 use crate::tui::people::Person;
 use crate::tui::OpenNote;
 
-/// Somebody's colour, for letters.
+/// Returns a peer's text colour.
 pub(super) fn colour(person: &Person) -> Style {
     Style::new().fg(nearest(person.colour))
 }
 
-/// One that terminals have that know 256, which is almost all: 6 steps of each of red, green and blue.
+/// Returns the nearest colour in the 6×6×6 cube of 256-colour terminals.
 fn nearest(colour: [u8; 3]) -> Color {
     let [red, green, blue] = colour.map(|part| match part {
         0..48 => 0,
@@ -25,7 +25,7 @@ fn nearest(colour: [u8; 3]) -> Color {
     Color::Indexed(16 + 36 * red + 6 * green + blue)
 }
 
-/// Draws them over a text that was just drawn in this place.
+/// Draws peers' cursors over the rendered text.
 pub(super) fn draw_carets<'a>(
     open: &OpenNote,
     people: impl Iterator<Item = &'a Person>,
@@ -72,14 +72,14 @@ pub(super) fn draw_carets<'a>(
 
 /// A line of the screen.
 struct Row {
-    /// Which line and column of the text is in each cell.
+    /// The text position of each cell.
     cells: Vec<(usize, usize)>,
-    /// How many columns the line of the text has.
+    /// The length of the text line.
     line_end: usize,
 }
 
 impl Row {
-    /// In which cell somebody is, if in this line. The end of a line that fills it is at its last letter.
+    /// Finds the cell of a text position in this row. The end of a full row maps to its last cell.
     fn column_of(&self, (line, column): (usize, usize)) -> Option<usize> {
         let found = self.cells.iter().position(|&at| at == (line, column));
         let is_beyond = column == self.line_end && column > 0;
@@ -88,7 +88,7 @@ impl Row {
     }
 }
 
-/// Shows the cursor here at the end of a line that fills the screen's, where the text area has no room for it.
+/// Draws the local cursor at the end of a full row, where the text area omits it.
 pub(super) fn draw_own_at_edge(open: &OpenNote, buffer: &mut Buffer, place: Rect) {
     let cursor = open.area.screen_cursor();
     let row = cursor.row.checked_sub(open.area.scroll_offset().0.into());
@@ -118,7 +118,7 @@ fn rows_of(open: &OpenNote, place: Rect) -> Vec<Row> {
     rows
 }
 
-/// Writes a name at the end of a line, if that is empty there.
+/// Draws a name at the end of a row, if there is room.
 fn write_name(person: &Person, buffer: &mut Buffer, row: Rect) {
     let name = Line::styled(format!(" {}", one_line(&person.name)), colour(person));
     let width = name.width() as u16 + 1;

@@ -28,8 +28,8 @@ fn only(key: Key) -> Input {
 }
 
 fn press(model: &mut Model, action: Action) {
-    let wish = model.update(action, 1).expect("it is short");
-    assert_eq!(wish, None);
+    let effect = model.update(action, 1).expect("it is short");
+    assert_eq!(effect, None);
 }
 
 fn model() -> Model {
@@ -80,7 +80,7 @@ fn where_there_is_little_room_one_of_them_is_shown() {
     press(&mut model, Action::Todos);
     assert_eq!(drawn(&model, 30)[2], "│[ ] buy a tent              │");
     for (width, height) in [(1, 1), (2, 2), (3, 3), (9, 4), (80, 1), (1, 30)] {
-        for action in [Action::Help, Action::Help, Action::Ask(Question::Todo)] {
+        for action in [Action::Help, Action::Help, Action::Ask(Prompt::Todo)] {
             press(&mut model, action);
             let size = TestBackend::new(width, height);
             let mut terminal = Terminal::new(size).expect("a screen");
@@ -92,7 +92,7 @@ fn where_there_is_little_room_one_of_them_is_shown() {
 #[test]
 fn a_title_is_asked_for_in_the_last_line() {
     let mut model = model();
-    press(&mut model, Action::Ask(Question::Title));
+    press(&mut model, Action::Ask(Prompt::Title));
     assert!(drawn(&model, 80)[5].starts_with(" Title:  Trip"));
     let _ = model.paste("\nto\nSkye", 1);
     press(&mut model, Action::Answer);
@@ -119,7 +119,7 @@ fn says(model: &mut Model, peer: u64, name: &str, selected: [usize; 2]) {
         ..Identity::invent(0)
     };
     let said = identity.in_note(Some(selected.map(cursor)));
-    model.heard(open.name.clone(), NodeId(peer), Some(&said));
+    model.set_peer(open.name.clone(), NodeId(peer), Some(&said));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn others_are_seen_where_they_are() {
     let lines = drawn(&model, 80);
     assert!(lines[0].ends_with("─● Ada ● Bo␛ ╮"), "{}", lines[0]);
     assert!(lines[2].ends_with("  Bo␛ Ada│"), "{}", lines[2]);
-    model.heard(model.notes[0].name.clone(), NodeId(1), None);
+    model.set_peer(model.notes[0].name.clone(), NodeId(1), None);
     assert!(!drawn(&model, 80).concat().contains("Ada"));
 }
 
