@@ -8,7 +8,7 @@ use driftwood_crdt::Doc;
 
 use super::log::Log;
 use super::scanner::{Changes, Scanner};
-use super::state::{hash, note_hash, Entries, State};
+use super::state::{hash, note_hash, trash_path, Entries, State};
 use crate::batch::{Batch, BATCH_NOTES};
 use crate::folder::paths::{to_name, Layout};
 use crate::markdown::Markdown;
@@ -211,6 +211,10 @@ impl Inbound<'_> {
         }
         if let Some(document) = tracked {
             if let Some(base) = self.state.base(&self.entries[document]) {
+                // An editor that saves an outdated buffer removes text that its user has never seen.
+                if self.entries[document].is_from_note && !is_subsequence(&base, bytes) {
+                    self.state.folder.write(&trash_path(path), &base)?;
+                }
                 let doc = self.merge(document, &Markdown::parse(&base)?, &file)?;
                 self.actions.push(("merged", path.to_owned(), None));
                 return Ok(Some((document.clone(), doc)));
@@ -258,4 +262,9 @@ fn similarity(a: &[u8], b: &[u8]) -> f64 {
             .collect::<BTreeSet<_>>()
     });
     a.intersection(&b).count() as f64 / a.len().max(b.len()).max(1) as f64
+}
+
+fn is_subsequence(part: &[u8], whole: &[u8]) -> bool {
+    let mut rest = whole.iter();
+    part.iter().all(|byte| rest.any(|other| other == byte))
 }

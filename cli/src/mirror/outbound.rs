@@ -167,7 +167,8 @@ fn stage(state: &mut State, write: &Write) -> Result<()> {
     state
         .folder
         .write(&staged_path(&write.document), &write.bytes)?;
-    let entry = state.new_entry(&write.path, &write.bytes, &write.version)?;
+    let mut entry = state.new_entry(&write.path, &write.bytes, &write.version)?;
+    entry.is_from_note = true;
     state.writes.insert(write.document.clone(), entry);
     Ok(())
 }

@@ -38,6 +38,8 @@ pub(super) struct Entry {
     pub(super) path: String,
     /// The hash of the base.
     pub(super) base: String,
+    /// Whether the base came from the note, so an editor may not have loaded it.
+    pub(super) is_from_note: bool,
     /// A version of the note that includes the base.
     version: Vec<(u64, u64)>,
 }
@@ -105,6 +107,10 @@ pub(super) fn note_hash(doc: &Doc) -> String {
 
 pub(super) fn staged_path(document: &DocumentName) -> String {
     format!("{STAGED}/{}", hash(document.as_str().as_bytes()))
+}
+
+pub(super) fn trash_path(path: &str) -> String {
+    format!("{TRASH}/{}/{path}", now().as_millis())
 }
 
 impl State {
@@ -225,6 +231,7 @@ impl State {
         let entry = Entry {
             path: path.to_owned(),
             base: hash(base),
+            is_from_note: false,
             version,
         };
         self.folder
@@ -287,7 +294,7 @@ impl State {
 
     /// Moves `source` to the trash under the name `path`, and returns its place there.
     pub(super) fn move_to_trash(&self, source: &str, path: &str) -> Result<String> {
-        let target = format!("{TRASH}/{}/{path}", now().as_millis());
+        let target = trash_path(path);
         self.folder.relocate(source, &target).map(|()| target)
     }
 }

@@ -141,6 +141,19 @@ fn an_offline_edit_beats_a_deletion_on_another_device() {
 }
 
 #[test]
+fn text_that_an_outdated_buffer_overwrites_is_kept_in_the_trash() {
+    let (device, files) = mirrored(&[("trip.md", "Boots\n")]);
+    device.write("trip", "Boots\nMap\n");
+    mirror_once(&device, &files);
+    files.write("trip.md", "Red Boots\n");
+    mirror_once(&device, &files);
+    assert!(files
+        .all(".driftwood/trash/")
+        .into_values()
+        .eq([b"Boots\nMap\n"]));
+}
+
+#[test]
 fn losing_the_notes_or_the_state_loses_no_file() {
     let (_, files) = mirrored(&[("trip.md", "Boots")]);
     let device = Device::new();
