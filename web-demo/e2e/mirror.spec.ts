@@ -1,0 +1,60 @@
+import { appendFile, mkdir, readFile, rename, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, test } from "./support/test";
+
+const FRONT_MATTER = "---\ntitle: Trip # from a file\n---\n";
+
+async function read(path: string): Promise<string> {
+  return readFile(path, "utf8").catch(() => "");
+}
+
+/** Saves as many editors do: through a temporary file and a rename. */
+async function replaceText(path: string, from: string, to: string): Promise<void> {
+  const text = await read(path);
+  await writeFile(`${path}.tmp`, text.replace(from, to));
+  await rename(`${path}.tmp`, path);
+}
+
+test("two mirrored folders and a browser converge, online and offline", async ({ openNotes, relay, cli }, info) => {
+  async function startMirror(name: string): Promise<{ file: string; body: () => Promise<string> }> {
+    const terminal = await cli();
+    const folder = info.outputPath(name);
+    await mkdir(folder, { recursive: true });
+    // The fixture aborts the command when the test ends.
+    terminal.run("mirror", folder, "--relay", relay.url).catch((error: unknown) => {
+      if (!(error instanceof Error && error.name === "AbortError")) throw error;
+    });
+    return { file: join(folder, "trip.md"), body: () => terminal.run("show", "trip", "--body") };
+  }
+
+  const first = await startMirror("first");
+  const second = await startMirror("second");
+  const notes = await openNotes({ relay });
+
+  async function expectEverywhere(body: string): Promise<void> {
+    await expect.poll(() => read(first.file), { timeout: 30_000 }).toBe(FRONT_MATTER + body);
+    await expect.poll(() => read(second.file), { timeout: 30_000 }).toBe(FRONT_MATTER + body);
+    await notes.expectText(body);
+  }
+
+  await writeFile(first.file, `${FRONT_MATTER}Boots\nMap\nTent`);
+  await notes.openNote("Trip");
+  await expectEverywhere("Boots\nMap\nTent");
+
+  await Promise.all([replaceText(first.file, "Map", "Map of Skye"), appendFile(second.file, "\nStove")]);
+  await notes.typeAtStart("Red ");
+  await expectEverywhere("Red Boots\nMap of Skye\nTent\nStove");
+
+  await relay.kill();
+  await replaceText(first.file, "Tent\n", "");
+  await replaceText(second.file, "Skye", "Skye 🧭");
+  await notes.type(" and gas");
+  await expect.poll(first.body).toBe("Red Boots\nMap of Skye\nStove");
+  await expect.poll(second.body).toBe("Red Boots\nMap of Skye 🧭\nTent\nStove");
+
+  await relay.restart();
+  await expectEverywhere("Red Boots\nMap of Skye 🧭\nStove and gas");
+
+  await notes.addTag("scotland");
+  await expect.poll(() => read(second.file)).toContain("title: Trip # from a file\ntags:\n  - scotland\n---\n");
+});
