@@ -250,7 +250,7 @@ mod tests {
 
     const WRITER: ReplicaId = ReplicaId::new(0xabcd_ef01_2345_6789);
 
-    /// What a reader of `doc` is told about a delta.
+    /// Merges a delta and returns its description.
     fn told(doc: &mut Doc, delta: &Delta) -> Vec<String> {
         let event = Change {
             document: DocumentName::new("trip").expect("a name"),
@@ -308,7 +308,7 @@ mod tests {
             told(&event, &reader),
             "00000000  meta.title = \"Harris\", concurrent with \"Skye\", which is shown"
         );
-        // Somebody has changed it since.
+        // A later write has replaced the value.
         let mut edit = reader.edit(3_000);
         crate::note::set_title(&mut edit, "Mull").expect("fits");
         edit.commit();

@@ -104,7 +104,7 @@ impl Exchange {
         let held = &mut self.held[of.writer];
         let mut missing = Vec::new();
         let mut open = of.parents.clone();
-        // What is held is held with all before it, so the way back ends there.
+        // A merged transaction implies its ancestors, so the search stops there.
         while let Some(parent) = open.pop() {
             if !std::mem::replace(&mut held[parent], true) {
                 missing.push(parent);

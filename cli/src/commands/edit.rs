@@ -39,7 +39,7 @@ pub(super) fn run(
     if let Some(path) = from {
         let new = read_input(path, |bytes| Ok(text::decode(bytes)?.into_owned()))?;
         if new.is_empty() && !old.is_empty() && path == Path::new(STDIN) {
-            // What comes before it in a pipe may have failed.
+            // An earlier command in the pipeline may have failed.
             bail!("standard input was empty, so `{name}` is unchanged; to clear it, pass an empty file");
         }
         let edits = replacements(&old, &new);

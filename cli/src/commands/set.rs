@@ -42,7 +42,7 @@ pub(super) fn run(
         (SetKey::Meta(key), _) => {
             let value = serde_json::from_str(value).unwrap_or_else(|_text| value.into());
             let value = json::to_value(&value);
-            // What is kept, which of a very large number is not all that was typed.
+            // Report the stored value, since a very large number loses precision.
             let kept = json::from_value(&value);
             note::set_meta(&mut edit, key, value)?;
             format!("{key} is now {kept}")

@@ -144,7 +144,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // A terminal that is gone needs nothing. Whoever complained about it there would panic.
+        // On a closed terminal, ratatui's destructor would panic while printing its error.
         if let Some(mut terminal) = self.0.take() {
             if terminal.show_cursor().is_err() {
                 std::mem::forget(terminal);

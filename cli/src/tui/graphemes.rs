@@ -58,7 +58,7 @@ fn edges<'a>(area: &'a TextArea<'_>) -> impl Iterator<Item = usize> + 'a {
 mod tests {
     use super::*;
 
-    /// What is left, and where the cursor is then.
+    /// Returns the resulting text and cursor.
     fn after(text: &str, keys: &[Key]) -> (String, usize) {
         let mut area = TextArea::new(text.split('\n').map(str::to_owned).collect());
         for &key in keys {

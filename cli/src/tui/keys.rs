@@ -193,7 +193,7 @@ fn in_text(key: KeyEvent, letter: Option<char>) -> Action {
         (_, Some('v')) => plain(Key::Paste),
         // A line break, where programs type and in some terminals.
         (_, Some('j')) => plain(Key::Enter),
-        // As in a shell: what is before the cursor in its line.
+        // Deletes to the start of the line, as in a shell.
         (_, Some('u')) => to_start(),
         _ => Action::Type(key.into()),
     }

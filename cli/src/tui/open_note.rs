@@ -314,7 +314,7 @@ fn area(text: &str) -> TextArea<'static> {
     area.set_selection_style(Style::new().add_modifier(Modifier::REVERSED));
     area.set_search_style(Style::new().add_modifier(Modifier::UNDERLINED | Modifier::BOLD));
     area.set_placeholder_text("this note is empty");
-    // What is undone is the document's matter: it leaves alone what others have written.
+    // The document handles undo, so remote edits are preserved.
     area.set_max_histories(0);
     area
 }
@@ -491,7 +491,7 @@ mod tests {
         );
     }
 
-    /// What somebody does in a text area.
+    /// User input to a text area.
     fn deed() -> impl Strategy<Value = (usize, Input)> {
         let keys = prop::sample::select(vec![
             Key::Char('a'),

@@ -135,11 +135,11 @@ fn draw_foot(model: &Model, told: Vec<String>, frame: &mut Frame<'_>, place: Rec
         frame.render_widget(&draft.area, middle);
         return frame.render_widget(said.bold(), right);
     }
-    // What there is to tell comes first, and of the keys those that fit.
+    // The status has priority, and key hints fill the remaining width.
     let last = told
         .last()
         .map_or(0, |line| Line::from(line.as_str()).width());
-    // They stay where they are while what is typed gets saved.
+    // The hints keep their position while the save indicator changes.
     let last = last.max(TOLD_MIN);
     let room = usize::from(place.width).saturating_sub(last + 1);
     let mut hints = Line::default();

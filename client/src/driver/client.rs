@@ -130,7 +130,7 @@ impl<H: Host> Client<H> {
         };
         let name = url.to_owned();
         let task = tokio::spawn(async move {
-            // Nobody listens any more when the client is gone.
+            // The receiver is gone once the client is dropped.
             let report = |state| drop(report.send((name.clone(), state)));
             keep_connected(address, options, links, stopped, report).await;
         });
@@ -185,14 +185,14 @@ impl<H: Host> Client<H> {
         tokio::select! {
             Some(event) = self.events.recv() => {
                 self.happened(event);
-                // What else is there already shares the next fsync.
+                // Queued events share the next fsync.
                 self.catch_up();
             }
             Some((url, state)) = self.states.recv() => {
                 self.host.notice(Notice::Link { url, state });
             }
             () = at(deadline) => {
-                // Nobody is silent whose answer is there.
+                // Handle queued replies first, so that their peers do not time out.
                 self.catch_up();
                 self.react(Input::Tick);
             }
@@ -234,7 +234,7 @@ impl<H: Host> Client<H> {
                 }
             }
         };
-        // What is not through by then comes again when the document is opened next.
+        // Unsent changes are uploaded when the document is next opened.
         let _ = timeout(CLOSE_TIME_MAX, ended).await;
         self.host
     }
@@ -248,7 +248,7 @@ impl<H: Host> Client<H> {
 
     fn happened(&mut self, event: Event) {
         if matches!(event, Event::Up { .. }) {
-            // That a link is online comes another way, and is told before what the link brings.
+            // Link states use a separate channel, and must be reported before the link's messages.
             while let Ok((url, state)) = self.states.try_recv() {
                 self.host.notice(Notice::Link { url, state });
             }
@@ -404,7 +404,7 @@ impl<H: Host> Client<H> {
                 });
             }
             Output::Disconnect { link, code, reason } => self.outboxes.close(link, code, reason),
-            // Only relays ask who somebody is, and purge.
+            // Only relays authenticate and purge.
             Output::Login { .. }
             | Output::Bind { .. }
             | Output::Mark { .. }

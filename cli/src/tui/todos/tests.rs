@@ -25,10 +25,10 @@ fn is_known(notes: &[OpenNote]) -> bool {
     versions.clone().zip(versions.skip(1)).all(|(a, b)| a == b)
 }
 
-/// One after the other tells a relay what is new and hears what the others did, until there is nothing new.
+/// Syncs the editors in turn until none has new changes.
 fn exchange(notes: &mut [OpenNote]) {
     let mut relay = Doc::new(ReplicaId::new(99));
-    // What is heard last may have to be answered.
+    // The last merge may cause another write.
     while notes.iter().any(|open| open.doc.has_uncommitted()) || !is_known(notes) {
         for open in &mut *notes {
             let _sent = open.commits(2);

@@ -25,7 +25,7 @@ pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
     let title = title(model, open);
     let mut block = frame_of(&title, is_here);
     let room = usize::from(place.width).saturating_sub(Line::from(title).width() + 4);
-    // The names, or else a sign for each, or what is most needed alone.
+    // Peers are shown by name, or as dots if space is short.
     let here = [true, false].map(|has_names| who(model, open, has_names));
     if let Some(here) = here.into_iter().find(|here| here.width() <= room) {
         block = block.title(here);

@@ -35,7 +35,7 @@ fn press(model: &mut Model, action: Action) {
 fn model() -> Model {
     let mut doc = Doc::new(ReplicaId::new(1));
     let mut edit = doc.edit(1);
-    // Somebody wants to clear the screen.
+    // The text contains a clear-screen sequence.
     note::set_title(&mut edit, "Trip\x1b[2J").expect("short");
     edit.text(note::BODY)
         .insert(0, "Boots\x1b[2J\nMap")
@@ -109,7 +109,7 @@ fn a_long_complaint_is_told_to_its_end() {
     assert_eq!(lines[5], " nothing could be written");
 }
 
-/// Somebody else who has selected what is between these places.
+/// A peer with this selection.
 fn says(model: &mut Model, peer: u64, name: &str, selected: [usize; 2]) {
     let open = model.open.as_ref().expect("it is open");
     let text = open.doc.text(note::BODY);
