@@ -3,7 +3,9 @@
 mod document;
 mod options;
 mod repo;
+mod workspace;
 
 pub use self::document::Document;
 pub use self::options::Options;
 pub use self::repo::Repo;
+pub use self::workspace::Workspace;

@@ -7,6 +7,7 @@ mod cache;
 mod scheduler;
 mod uplink;
 pub(crate) mod worker;
+mod workspaces;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -16,17 +17,19 @@ use driftwood_net::connection::TokenSource;
 use driftwood_net::random;
 use driftwood_net::tls::Trust;
 use driftwood_sync::{
-    Config, DocumentName, ErrorCode, Input, Level, NodeId, ProtocolError, Reporter, Role,
+    Config, DocumentName, ErrorCode, Input, Keep, Level, Node, NodeId, ProtocolError, Reporter,
+    Right, Role, WorkspaceEntry,
 };
 
 use self::cache::{Cache, External, Report};
 use self::scheduler::{Scheduler, Tracked};
 use self::uplink::Uplink;
+use self::workspaces::Workspaces;
 use crate::driver::{Client, Notice};
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers};
 use crate::replica::SharedReplica;
-use crate::status::{Connection, Status};
+use crate::status::{Connection, Status, WorkspaceStatus};
 use crate::storage::{Lease, Storage};
 
 #[derive(Clone, Default)]
@@ -44,6 +47,7 @@ pub(crate) struct Engine {
     client: Client<Cache>,
     scheduler: Scheduler,
     uplink: Uplink,
+    pub(crate) workspaces: Workspaces,
     /// `None` if the replica ID does not come from the folder's pool.
     lease: Option<Lease>,
     selective: bool,
@@ -75,6 +79,7 @@ impl Engine {
             client,
             scheduler: Scheduler::new(replica),
             uplink,
+            workspaces: Workspaces::default(),
             lease,
             selective: settings.selective,
             events: Subscribers::default(),
@@ -113,7 +118,7 @@ impl Engine {
         let replica = self.client.host_mut().replica(name)?;
         self.scheduler.open(&mut self.client, name)?;
         self.assign_replica_id(name);
-        if !self.selective {
+        if !self.selective || self.workspaces.contains(name) {
             self.track(name, Level::Relay);
         }
         Ok(replica)
@@ -127,6 +132,15 @@ impl Engine {
         if tracked.handles == 0 {
             self.set_presence(name, None);
         }
+    }
+
+    pub(crate) fn acquire_workspace(&mut self, prefix: &Arc<str>, keep: Keep) -> Result<()> {
+        self.workspaces.acquire(&mut self.client, prefix, keep)
+    }
+
+    pub(crate) fn release_workspace(&mut self, prefix: &str) {
+        self.workspaces
+            .release(&mut self.client, prefix, &mut self.events);
     }
 
     pub(crate) fn set_presence(&mut self, name: &DocumentName, state: Option<Arc<[u8]>>) {
@@ -215,6 +229,23 @@ impl Engine {
     pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
         self.check_storage()?;
         self.uplink.check()?;
+        let mut failed = 0;
+        for open in self
+            .workspaces
+            .open
+            .keys()
+            .filter(|it| it.starts_with(prefix))
+        {
+            let status = self.node().workspace_status(open).unwrap_or_default();
+            if let Some(error) = status.error {
+                return Err(Error::Protocol(error));
+            }
+            // A failed download shows below, as the error of its document.
+            failed += status.failed;
+            if !status.listed || status.pending > 0 {
+                return Ok(false);
+            }
+        }
         let documents = self.scheduler.documents.iter();
         let mut documents = documents
             .filter(|(name, _)| name.as_str().starts_with(prefix))
@@ -229,7 +260,63 @@ impl Engine {
                 .clone()
                 .filter(|error| error.code() != Some(ErrorCode::Purged))
         });
-        error.map_or(Ok(true), Err)
+        error.map_or(Ok(failed == 0), Err)
+    }
+
+    pub(crate) fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
+        let (listing, synced) = (
+            self.node().workspace_status(prefix)?,
+            self.is_synced(prefix),
+        );
+        let documents = self.scheduler.documents.iter();
+        Some(WorkspaceStatus {
+            documents: listing.documents,
+            stored: listing.stored,
+            bytes: listing.bytes,
+            stored_bytes: listing.stored_bytes,
+            pending: listing.pending + listing.failed,
+            unsent: documents
+                .filter(|(name, it)| it.status.unsent > 0 && name.as_str().starts_with(prefix))
+                .count(),
+            synced: matches!(synced, Ok(true)),
+            error: synced.err(),
+        })
+    }
+
+    /// A deletion applies to one version, so it waits for the relay's version unless the relay is unreachable.
+    pub(crate) fn is_ready_to_delete(&self, prefix: &str, name: &DocumentName) -> Result<bool> {
+        if (self.is_online() || self.uplink.state == Connection::Connecting)
+            && !self.is_downloaded(name)?
+        {
+            return Ok(false);
+        }
+        if self
+            .node()
+            .version(name)
+            .is_none_or(VersionVector::is_empty)
+        {
+            return Err(Error::NotFound(name.clone()));
+        }
+        let was_read_only = self
+            .node()
+            .workspace_entry(prefix, name)
+            .is_some_and(WorkspaceEntry::is_read_only);
+        if self
+            .node()
+            .access(name)
+            .map_or(was_read_only, |right| right < Right::Write)
+        {
+            return Err(Error::Protocol(ProtocolError {
+                code: ErrorCode::Forbidden,
+                value: 0,
+                reporter: Reporter::Here,
+            }));
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        self.client.node()
     }
 
     pub(crate) fn is_online(&self) -> bool {
@@ -258,7 +345,11 @@ impl Engine {
                 self.on_report(report);
                 self.report_connection();
             }
+            self.workspaces
+                .store_fetched(&mut self.client, &mut self.scheduler, &mut self.events);
             self.scheduler.publish(&mut self.client, &mut self.events);
+            self.workspaces
+                .publish(&mut self.client, &mut self.scheduler);
             self.scheduler.fill_window(&mut self.client);
             if self.client.host().reports.is_empty() && self.scheduler.touched.is_empty() {
                 break;
@@ -280,6 +371,8 @@ impl Engine {
     fn tick(&mut self) {
         self.refresh_failure = None;
         let _ = self.client.host_mut().write_back();
+        self.workspaces
+            .store_listings(&self.client, &mut self.events);
         self.scheduler.evict(&mut self.client);
     }
 
@@ -303,6 +396,7 @@ impl Engine {
                 }
                 Ok(External::Removed) => {
                     self.scheduler.park(&mut self.client, &name);
+                    workspaces::set_stored(&mut self.client, &name, &VersionVector::new());
                     self.scheduler.enqueue(&mut self.client, &name);
                 }
                 Err(error) => self.fail(name, error),
@@ -312,7 +406,8 @@ impl Engine {
             self.change_replica_id(None);
         }
         for document in stored {
-            if !self.selective {
+            if !self.selective || self.workspaces.contains(&document.name) {
+                workspaces::set_stored(&mut self.client, &document.name, &document.version);
                 self.track(&document.name, Level::Relay);
             }
         }
@@ -356,6 +451,22 @@ impl Engine {
                         used,
                         limit,
                     });
+                }
+            }
+            Report::Event(driftwood_sync::Event::Fetched { documents }) => {
+                self.workspaces.fetched.extend(documents);
+            }
+            Report::Event(driftwood_sync::Event::Refresh { document }) => {
+                self.workspaces
+                    .refresh(&mut self.client, &mut self.scheduler, document);
+            }
+            Report::Event(driftwood_sync::Event::Workspace { prefix }) => {
+                if self
+                    .node()
+                    .workspace_status(&prefix)
+                    .is_some_and(|it| it.listed)
+                {
+                    self.uplink.on_accepted();
                 }
             }
             Report::Event(_) => {}
@@ -512,6 +623,8 @@ impl Engine {
         let result = self.client.host_mut().write_back();
         self.client.flush();
         self.turn();
+        self.workspaces
+            .store_listings(&self.client, &mut self.events);
         result
     }
 }

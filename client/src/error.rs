@@ -67,6 +67,17 @@ pub enum Error {
     /// The relay refused a login, document or change, or a protocol limit was exceeded.
     #[error("{} ({})", .0.explanation(), .0.code)]
     Protocol(ProtocolError),
+    /// A name lacks the workspace's prefix.
+    #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]
+    OutsideWorkspace {
+        /// The name.
+        document: DocumentName,
+        /// The workspace's prefix.
+        prefix: String,
+    },
+    /// The operation needs a document's content.
+    #[error("`{0}` does not exist, or is not on this device while the relay is unreachable")]
+    NotFound(DocumentName),
     /// The operation needs a relay.
     #[error("no relay is configured; call `Repo::connect` first")]
     NoRelay,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use driftwood_crdt::{Changes, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, ErrorCode, PeerId};
+use driftwood_sync::{ChangeKind, DocumentName, ErrorCode, PeerId};
 use tokio::sync::mpsc;
 
 use crate::error::Error;
@@ -34,6 +34,16 @@ pub struct Change {
     pub authors: Vec<ReplicaId>,
     /// The affected containers, with their patches.
     pub changes: Changes,
+}
+
+/// A change to the listing of a [`Workspace`](crate::Workspace), or to one of its documents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WorkspaceChange {
+    /// The document.
+    pub document: DocumentName,
+    /// The kind of change.
+    pub kind: ChangeKind,
 }
 
 /// Lists the replicas that advanced between two versions.

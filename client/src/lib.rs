@@ -9,12 +9,12 @@ mod replica;
 mod status;
 pub mod storage;
 
-pub use api::{Document, Options, Repo};
+pub use api::{Document, Options, Repo, Workspace};
 pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
 pub use driftwood_net::text;
 pub use driftwood_net::tls::{TlsError, Trust};
-pub use driftwood_sync::{DocumentName, ErrorCode, Level, PeerId, ProtocolError};
+pub use driftwood_sync::{ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId, ProtocolError};
 pub use error::{Error, Result};
-pub use event::{Change, Event, Origin, Subscription};
-pub use status::{Connection, DocumentStatus, Status};
+pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
+pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};

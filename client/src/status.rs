@@ -36,7 +36,7 @@ pub enum Connection {
 pub struct DocumentStatus {
     /// The highest level confirmed for all changes since the repo was opened. `None` until they are on disk.
     pub saved: Option<Level>,
-    /// Whether the download from the connected relay has caught up.
+    /// Whether the download from the connected relay has caught up, or a workspace has taken it over.
     pub synced: bool,
     /// The total number of changes. Zero means that the document does not exist yet.
     pub changes: u64,
@@ -71,4 +71,26 @@ pub struct Status {
     pub connection: Connection,
     /// Every document that is open or syncs in the background.
     pub documents: BTreeMap<DocumentName, DocumentStatus>,
+}
+
+/// The size and sync progress of a workspace.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct WorkspaceStatus {
+    /// The number of listed documents.
+    pub documents: usize,
+    /// The number of listed documents that are on this device.
+    pub stored: usize,
+    /// The size of the listed documents on the relay.
+    pub bytes: u64,
+    /// The part of `bytes` that belongs to stored documents.
+    pub stored_bytes: u64,
+    /// The number of unfinished downloads.
+    pub pending: usize,
+    /// The number of documents with changes that no relay has acknowledged.
+    pub unsent: usize,
+    /// Whether [`Workspace::synced`](crate::Workspace::synced) would succeed at once.
+    pub synced: bool,
+    /// The error that it would return.
+    pub error: Option<Error>,
 }

@@ -8,6 +8,7 @@
 //! replicas/     one file per replica ID, locked while the ID is in use
 //! ledger.json   the last relay, and each document's modification time and acknowledgements
 //! tombstones/   the age of each document's unreferenced tombstones
+//! workspaces/   the last known listing of each workspace
 //! running       a shared lock, held by every `Storage`
 //! lock          an exclusive lock, held by a `Transaction`
 //! ```
@@ -19,6 +20,7 @@ mod lock;
 mod replica_pool;
 mod sync_state;
 mod transaction;
+mod workspace_index;
 
 use std::fs;
 use std::path::{Path, PathBuf};

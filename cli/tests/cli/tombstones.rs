@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_relay::store::{LogStore, Store as _};
-use driftwood_sync::{DocumentName, MarkId};
+use driftwood_sync::{DocumentName, PurgeId};
 
 use crate::support::{Device, Relay};
 
@@ -21,7 +21,7 @@ fn tombstones(device: &Device) -> Result<u64> {
 fn expire_grace_period(device: &Device) -> Result<()> {
     let mut doc = stored(device)?;
     doc.reclaim(0, 1, &[]);
-    let id = MarkId::of(&DocumentName::new("trip")?);
+    let id = PurgeId::of(&DocumentName::new("trip")?);
     let path = device.folder().join(format!("tombstones/{id}"));
     assert!(path.exists(), "the note was scanned");
     Ok(fs::write(

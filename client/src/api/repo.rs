@@ -4,9 +4,9 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use driftwood_sync::{DocumentName, Level};
+use driftwood_sync::{DocumentName, Keep, Level};
 
-use super::{Document, Options};
+use super::{Document, Options, Workspace};
 use crate::engine::worker::Worker;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -20,7 +20,7 @@ use crate::storage::Storage;
 /// last document blocks until all edits are stored; call [`close`](Self::close) to see whether that succeeded.
 #[derive(Clone)]
 pub struct Repo {
-    pub(super) worker: Arc<Worker>,
+    worker: Arc<Worker>,
     storage: Storage,
 }
 
@@ -94,6 +94,23 @@ impl Repo {
     /// If the name is not 1 to 256 bytes long, or the stored copy cannot be read.
     pub async fn doc(&self, name: impl AsRef<str>) -> Result<Document> {
         Document::open(&self.worker, DocumentName::new(name.as_ref())?).await
+    }
+
+    /// Opens the workspace of all documents whose names start with `prefix`, and downloads them in the background.
+    ///
+    /// # Errors
+    /// If the prefix exceeds 256 bytes or the folder cannot be read.
+    pub async fn workspace(&self, prefix: &str) -> Result<Workspace> {
+        self.workspace_with(prefix, Keep::All).await
+    }
+
+    /// Like [`workspace`](Self::workspace). [`Keep::Opened`] lists every name, but updates only stored documents.
+    /// If one prefix is opened in both modes, [`Keep::All`] applies.
+    ///
+    /// # Errors
+    /// If the prefix exceeds 256 bytes or the folder cannot be read.
+    pub async fn workspace_with(&self, prefix: &str, keep: Keep) -> Result<Workspace> {
+        Workspace::subscribe(&self.worker, prefix, keep).await
     }
 
     /// Syncs documents in the background without keeping their content in memory.

@@ -8,7 +8,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{Close, Event, Links, Outboxes, TokenSource};
 use driftwood_net::dialer::{keep_connected, Address, DialOptions, QUIC_RETRY_INTERVAL};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Config, DocumentName, Input, LinkKind, Node, Output};
+use driftwood_sync::{Config, DocumentName, Input, LinkKind, Node, Output, Time};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep_until, timeout, Instant};
@@ -153,17 +153,30 @@ impl<H: Host> Client<H> {
     }
 
     fn react(&mut self, input: Input) {
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            let outputs: Vec<Output> = self
-                .node
-                .handle(driftwood_net::clock::now(), input)
-                .collect();
+        self.call(|node, now| node.handle(now, input).collect());
+    }
+
+    /// Calls a method of the node, and carries out its outputs and all that follow from them.
+    pub(crate) fn call(&mut self, method: impl FnOnce(&mut Node, Time) -> Vec<Output>) {
+        let mut outputs = method(&mut self.node, driftwood_net::clock::now());
+        let mut inputs = VecDeque::new();
+        loop {
             self.node.events().for_each(|event| self.host.event(event));
             for output in outputs {
                 self.carry_out(output, &mut inputs);
             }
+            let Some(input) = inputs.pop_front() else {
+                return;
+            };
+            outputs = self
+                .node
+                .handle(driftwood_net::clock::now(), input)
+                .collect();
         }
+    }
+
+    pub(crate) fn node_mut(&mut self) -> &mut Node {
+        &mut self.node
     }
 
     /// Flushes appended deltas, or else handles the next network or timer event. This method is cancel safe.

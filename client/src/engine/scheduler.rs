@@ -2,6 +2,7 @@
 //!
 //! A document with a handle is always open. Background documents are opened a window at a time, and stay open to
 //! receive live changes. If the relay limits the documents per connection, they are parked once synced and take turns.
+//! A workspace's documents are parked too, because its subscription reports their changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -25,6 +26,8 @@ pub(crate) struct Tracked {
     pub(super) handles: usize,
     /// The level that background sync must reach. Without one, the document is dropped once it is uploaded.
     pub(super) goal: Option<Level>,
+    /// Whether the relay is known to have a different version.
+    is_outdated: bool,
     pub(super) status: DocumentStatus,
     pub(super) warned: BTreeSet<ErrorCode>,
     pub(crate) peers: BTreeMap<PeerId, Arc<[u8]>>,
@@ -62,6 +65,8 @@ pub(super) struct Scheduler {
     /// The replica ID that is declared to the relay.
     pub(super) replica: ReplicaId,
     pub(super) documents: BTreeMap<DocumentName, Tracked>,
+    /// The prefixes of the workspaces that the relay serves.
+    subscribed: Vec<Arc<str>>,
     queued: BTreeSet<DocumentName>,
     in_flight: BTreeSet<DocumentName>,
     /// Documents whose status must be recomputed.
@@ -75,6 +80,7 @@ impl Scheduler {
         Self {
             replica,
             documents: BTreeMap::new(),
+            subscribed: Vec::new(),
             queued: BTreeSet::new(),
             in_flight: BTreeSet::new(),
             touched: BTreeSet::new(),
@@ -101,19 +107,65 @@ impl Scheduler {
         }
     }
 
-    /// Schedules an exchange for a document, unless it is open already.
+    /// Schedules an exchange for a document that differs from the relay's copy.
+    pub(super) fn exchange(&mut self, client: &mut Client<Cache>, name: &DocumentName) {
+        let tracked = self.documents.entry(name.clone()).or_default();
+        tracked.goal.get_or_insert(Level::Relay);
+        tracked.is_outdated = true;
+        self.enqueue(client, name);
+    }
+
+    /// Schedules an exchange for a document, unless it is open or a workspace keeps it current.
     pub(super) fn enqueue(&mut self, client: &mut Client<Cache>, name: &DocumentName) {
+        let is_subscribed = self.is_subscribed(name);
         let Some(tracked) = self
             .touch(name)
             .filter(|_| client.node().version(name).is_none())
         else {
             return;
         };
+        tracked.status.error = client.host_mut().entry(name).err();
+        tracked.update_status(client, name);
         let status = &mut tracked.status;
-        (status.synced, status.saved) = (false, Some(Level::Local));
-        status.error = client.host_mut().entry(name).err();
-        if status.error.is_none() {
+        status.synced = is_subscribed
+            && !tracked.is_outdated
+            && status.error.is_none()
+            && status.changes > 0
+            && status.unsent == 0;
+        status.saved = Some(if status.synced {
+            Level::Relay
+        } else {
+            Level::Local
+        });
+        if tracked.is_settled() {
+            self.queued.remove(name);
+        } else {
             self.queued.insert(name.clone());
+        }
+    }
+
+    fn is_subscribed(&self, name: &DocumentName) -> bool {
+        self.subscribed
+            .iter()
+            .any(|prefix| name.as_str().starts_with(&**prefix))
+    }
+
+    /// Hands background documents over to workspace subscriptions, or takes them back.
+    pub(super) fn set_subscribed(&mut self, client: &mut Client<Cache>, prefixes: Vec<Arc<str>>) {
+        if self.subscribed == prefixes {
+            return;
+        }
+        self.subscribed = prefixes;
+        for name in self.documents.keys().cloned().collect::<Vec<_>>() {
+            let tracked = &self.documents[&name];
+            if self.is_subscribed(&name)
+                && tracked.handles == 0
+                && tracked.status.unsent == 0
+                && tracked.status.saved.is_some()
+            {
+                self.park(client, &name);
+            }
+            self.enqueue(client, &name);
         }
     }
 
@@ -176,6 +228,7 @@ impl Scheduler {
     /// Publishes the status and the durable changes of touched documents, and releases idle ones.
     pub(super) fn publish(&mut self, client: &mut Client<Cache>, events: &mut Subscribers<Event>) {
         for name in take(&mut self.touched) {
+            let is_subscribed = self.is_subscribed(&name);
             let Some(tracked) = self.documents.get_mut(&name) else {
                 continue;
             };
@@ -207,6 +260,7 @@ impl Scheduler {
                 events.send(&Event::Status(name.clone()));
             }
             if tracked.status.is_settled(Level::Relay) {
+                tracked.is_outdated = false;
                 self.in_flight.remove(&name);
             }
             if !is_flushed || tracked.handles > 0 {
@@ -220,7 +274,9 @@ impl Scheduler {
                 .is_some_and(|max| client.node().document_count() > max.saturating_sub(WINDOW));
             // After a local failure, the next turn starts the exchange afresh.
             let has_failed = !matches!(tracked.status.error, None | Some(Error::Protocol(_)));
-            if tracked.is_settled() && (is_full || has_failed || tracked.goal.is_none()) {
+            if tracked.is_settled()
+                && (is_full || is_subscribed || has_failed || tracked.goal.is_none())
+            {
                 self.park(client, &name);
             }
         }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use driftwood_crdt::Delta;
 use driftwood_store::{make_folder, Store as _};
-use driftwood_sync::{DocumentName, MarkId};
+use driftwood_sync::{DocumentName, PurgeId};
 use fs4::fs_std::FileExt;
 
 use super::{replica_pool, Storage, Transaction};
@@ -113,7 +113,7 @@ impl Storage {
     pub(super) fn ages_path(&self, name: &DocumentName) -> PathBuf {
         self.folder
             .join(AGES_FOLDER)
-            .join(MarkId::of(name).to_string())
+            .join(PurgeId::of(name).to_string())
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use driftwood_crdt::{Changes, Delta, Doc, MergeError, ReplicaId, VersionVector};
 use driftwood_net::clock::now;
 use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
-use driftwood_sync::{DocumentName, Mark, MarkId, RelayId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
 use super::lock::FolderLock;
 use super::sync_state::SyncState;
@@ -186,8 +186,8 @@ impl Transaction {
     pub fn remove(&mut self, document: &Stored) -> Result<()> {
         // In a new document of the same name, these IDs would repeat their sequence numbers.
         self.retire(|replica| document.version.get(replica) > 0)?;
-        let record = Mark {
-            id: MarkId::of(&document.name),
+        let record = PurgeRecord {
+            id: PurgeId::of(&document.name),
             // An even count leaves the name available.
             count: 2,
             time: now(),

@@ -4,3 +4,4 @@ mod config_example;
 mod dependencies;
 mod repo;
 mod support;
+mod workspace;
