@@ -163,7 +163,7 @@ fn describe_value(map: MapRef<'_>, key: &str, shown: &Value, by: &[ReplicaId]) -
 
 /// Formats a container's path, with list elements by index.
 fn place(path: &Path, doc: &Doc) -> String {
-    let [list, element] = path.steps() else {
+    let [list, element] = path.segments() else {
         return path.to_string();
     };
     let (driftwood_crdt::Key::Name(name), driftwood_crdt::Key::Element(dot)) =

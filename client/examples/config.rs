@@ -13,7 +13,7 @@ use std::{env, io, thread};
 use driftwood_client::{Document, Event, Repo};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    match Vec::from_iter(env::args().skip(1)).as_slice() {
+    match env::args().skip(1).collect::<Vec<_>>().as_slice() {
         [folder, relay] => run(folder, relay),
         _ => Err("usage: config FOLDER RELAY_URL".into()),
     }
@@ -62,5 +62,5 @@ fn print(config: &Document) {
     let pairs = settings
         .iter()
         .filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)));
-    println!("settings: {}", Vec::from_iter(pairs).join(" "));
+    println!("settings: {}", pairs.collect::<Vec<_>>().join(" "));
 }

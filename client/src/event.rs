@@ -48,7 +48,10 @@ pub struct WorkspaceChange {
 
 /// Lists the replicas that advanced between two versions.
 pub(crate) fn authors(before: &VersionVector, after: &VersionVector) -> Vec<ReplicaId> {
-    after.beyond(before).map(|(replica, _)| replica).collect()
+    after
+        .difference(before)
+        .map(|(replica, _)| replica)
+        .collect()
 }
 
 /// A notification from [`Repo::events`](crate::Repo::events).

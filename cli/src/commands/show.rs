@@ -59,7 +59,7 @@ pub(super) fn page(name: &str, doc: &Doc) -> String {
         let mark = if todo.done { 'x' } else { ' ' };
         lines.push(format!("{number:>3}. [{mark}] {}", todo.text));
     }
-    for (name, item) in doc.top().entries() {
+    for (name, item) in doc.root().entries() {
         if item == Item::Container(Kind::Tree) {
             lines.extend([String::new(), format!("{name}:")]);
             lines.extend(outline(doc, &name));

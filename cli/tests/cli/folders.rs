@@ -50,7 +50,7 @@ impl Files {
             match entry.file_name().to_string_lossy() {
                 name if name.starts_with('.') => {}
                 name if entry.path().is_dir() => {
-                    files.extend(self.all(&format!("{prefix}{name}/")))
+                    files.extend(self.all(&format!("{prefix}{name}/")));
                 }
                 name => drop(files.insert(
                     format!("{prefix}{name}"),

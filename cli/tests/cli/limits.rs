@@ -13,7 +13,7 @@ fn sync_warns_at_three_quarters_of_the_replica_ids() -> anyhow::Result<()> {
     for id in 1..=24_576 {
         let mut writer = Doc::new(ReplicaId::new(id));
         writer.edit(0).counter("likes").add(1)?;
-        doc.merge_quietly(&writer.edit(0).commit_encoded())?;
+        doc.merge_without_events(&writer.edit(0).commit_encoded())?;
     }
     let store = LogStore::open(&device.folder().join("store"))?;
     store.append(

@@ -14,13 +14,13 @@ fn stored(device: &Device) -> Result<Doc> {
 }
 
 fn tombstones(device: &Device) -> Result<u64> {
-    Ok(stored(device)?.reclaim(0, 0, &[]))
+    Ok(stored(device)?.collect_garbage(0, 0, &[]))
 }
 
 /// Dates the last scan back to 1970.
 fn expire_grace_period(device: &Device) -> Result<()> {
     let mut doc = stored(device)?;
-    doc.reclaim(0, 1, &[]);
+    doc.collect_garbage(0, 1, &[]);
     let id = PurgeId::of(&DocumentName::new("trip")?);
     let path = device.folder().join(format!("tombstones/{id}"));
     assert!(path.exists(), "the note was scanned");

@@ -128,7 +128,7 @@ impl Transaction {
         }
         let mut doc = self.read(name)?;
         let _ = doc.set_tombstone_ages(ages);
-        if doc.reclaim(now_ms, GRACE_MS, &[]) > 0 {
+        if doc.collect_garbage(now_ms, GRACE_MS, &[]) > 0 {
             self.storage.check(self.store.replace(name, &doc))?;
             self.storage.check(self.store.tidy())?;
         }

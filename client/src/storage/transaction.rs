@@ -117,7 +117,7 @@ impl Transaction {
     fn load_as(&self, name: &DocumentName, replica: ReplicaId) -> Result<Doc> {
         let mut doc = Doc::new(replica);
         // Another process may store an edit after the erasure of its container.
-        doc.keep_skeletons(true);
+        doc.keep_tombstones(true);
         self.catch_up(name, &mut doc)?;
         Ok(doc)
     }

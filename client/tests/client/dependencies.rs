@@ -15,7 +15,10 @@ fn the_dependency_tree_has_no_server_crates() {
         String::from_utf8_lossy(&output.stderr)
     );
     let tree = String::from_utf8_lossy(&output.stdout);
-    let names = Vec::from_iter(tree.lines().filter_map(|line| line.split(' ').next()));
+    let names = tree
+        .lines()
+        .filter_map(|line| line.split(' ').next())
+        .collect::<Vec<_>>();
     assert!(names.contains(&"driftwood-sync"), "{tree}");
     for banned in [
         "driftwood-relay",

@@ -94,7 +94,7 @@ fn concurrent_writers_converge_across_a_relay_restart() -> Result<()> {
                 doc.saved(Level::Relay).await
             })
         });
-        let writers = Vec::from_iter(writers);
+        let writers = writers.collect::<Vec<_>>();
         relay.restart().await?;
         for writer in writers {
             writer.await??;

@@ -69,7 +69,7 @@ impl Relay {
             server
                 .serve(async { stopped.await.unwrap_or(()) })
                 .await
-                .expect("the relay serves")
+                .expect("the relay serves");
         };
         self.serving = Some((stop, tokio::spawn(serve)));
         Ok(())
