@@ -3,6 +3,15 @@ import { defineConfig } from "vite";
 
 export default defineConfig({
   plugins: [react()],
-  // React and the editor are most of it; one file that is kept for offline use serves better than several.
-  build: { target: "es2022", sourcemap: true, chunkSizeWarningLimit: 700 },
+  build: {
+    target: "es2022",
+    // Older targets would rewrite light-dark().
+    cssTarget: ["chrome123", "firefox120", "safari17.5"],
+    sourcemap: true,
+    // React and the editors are most of the bundle, and offline use needs all of it.
+    chunkSizeWarningLimit: 900,
+    // src/page-cache.ts stores the files that this lists.
+    manifest: "files.json",
+    rolldownOptions: { input: ["index.html", "playground.html"] },
+  },
 });

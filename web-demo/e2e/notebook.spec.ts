@@ -19,7 +19,7 @@ test("a key changes nothing in the list but what it says of that note", async ()
   };
 
   await write(0, "word ".repeat(100));
-  await expect.poll(() => notebook.notes().every(({ read }) => read)).toBe(true);
+  await expect.poll(() => notebook.notes().some(({ excerpt }) => excerpt !== "")).toBe(true);
   const before = notebook.notes();
   await write(body.length, "x");
   expect(notebook.notes()).toBe(before);
@@ -28,5 +28,5 @@ test("a key changes nothing in the list but what it says of that note", async ()
   const after = notebook.notes();
   expect(after.filter((note) => !before.includes(note)).map(({ id }) => id)).toEqual([ids[0]]);
   expect(after.find(({ id }) => id === ids[0])!.excerpt).toMatch(/^xword/);
-  await Promise.all([notebook.doc, ...docs].map((doc) => doc.close()));
+  await notebook.close();
 });

@@ -2,7 +2,9 @@ import { useCallback, useEffect, useMemo, useRef, useState } from "react";
 import { flushSync } from "react-dom";
 import { useOthers } from "driftwood-sync/react";
 import { Icon } from "./components/icon";
+import { InspectorPanel } from "./components/inspector-panel";
 import { NotePane } from "./components/note-pane";
+import { Overview } from "./components/overview";
 import { People } from "./components/people";
 import { ShortcutsDialog } from "./components/shortcuts-dialog";
 import { Sidebar } from "./components/sidebar";
@@ -10,7 +12,8 @@ import { StatusBar } from "./components/status-bar";
 import { Troubles } from "./components/troubles";
 import { UndoToast } from "./components/undo-toast";
 import { Welcome } from "./components/welcome";
-import { fillExample } from "./example";
+import type { NoteKind } from "./content";
+import { createExample } from "./example";
 import { useKeys, useNoteInHash, useStore } from "./hooks";
 import type { IdentityStore } from "./identity";
 import type { Notebook, NoteSummary } from "./notebook";
@@ -35,6 +38,7 @@ export function App({ notebook, identity, settings }: Props) {
   if (fresh !== null && fresh !== open) setFresh(null);
   const [removed, setRemoved] = useState<NoteSummary | null>(null);
   const [shortcuts, setShortcuts] = useState(false);
+  const [inspecting, setInspecting] = useState(false);
   const search = useRef<HTMLInputElement>(null);
   const pane = useRef<HTMLElement>(null);
 
@@ -42,15 +46,14 @@ export function App({ notebook, identity, settings }: Props) {
   useFocusAcrossPanes(open, pane);
 
   const titleOf = (id: string): string => notes.find((note) => note.id === id)?.title || "Untitled";
-  const create = (): string => {
-    const id = notebook.create();
+  const create = (kind: NoteKind): void => {
+    const id = notebook.create(kind);
     location.hash = hashOf(id);
     // At once: the next key is for the new note's title.
     flushSync(() => setFresh(id));
-    return id;
   };
-  const createExample = (): void => {
-    void notebook.note(create()).then(fillExample);
+  const showExample = (): void => {
+    createExample(notebook).then((id) => (location.hash = hashOf(id)), notebook.status.showError);
   };
   // The same for as long as the notebook is: the lines of a long list are drawn anew only where something changed.
   const remove = useCallback(
@@ -65,7 +68,7 @@ export function App({ notebook, identity, settings }: Props) {
 
   useKeys((event) => {
     // Nothing happens behind a dialog, nor by a key that the editor or an input method has made use of.
-    if (shortcuts || event.defaultPrevented || event.isComposing) return;
+    if (document.querySelector("dialog[open]") || event.defaultPrevented || event.isComposing) return;
     const command = (event.ctrlKey || event.metaKey) && !event.altKey && !event.shiftKey;
     if (command && event.key.toLowerCase() === "k") {
       // At once, where that is possible: the next key may come before the next frame.
@@ -76,7 +79,7 @@ export function App({ notebook, identity, settings }: Props) {
         requestAnimationFrame(() => search.current?.focus());
       }
     } else if (event.altKey && event.code === "KeyN" && !writesLetters(event)) {
-      if (!event.repeat) create();
+      if (!event.repeat) create("note");
     } else if (event.key === "Escape" && pane.current?.contains(event.target as Node)) leaveNote(open);
     else return;
     event.preventDefault();
@@ -109,17 +112,24 @@ export function App({ notebook, identity, settings }: Props) {
       </header>
       <main className="note-pane" ref={pane} tabIndex={-1}>
         <Troubles notebook={notebook} />
-        {open === null ? (
-          <Welcome
-            empty={notes.length === 0}
-            shared={settings.relays.length > 0}
-            onNew={create}
-            onExample={createExample}
+        {open !== null ? (
+          <NotePane
+            key={open}
+            notebook={notebook}
+            id={open}
+            listed={listed.has(open)}
+            fresh={fresh === open}
+            self={self}
+            inspecting={inspecting}
+            onInspect={() => setInspecting(!inspecting)}
           />
+        ) : notes.length > 0 ? (
+          <Overview notes={notes} />
         ) : (
-          <NotePane key={open} notebook={notebook} id={open} listed={listed.has(open)} fresh={fresh === open} self={self} />
+          <Welcome shared={settings.relays.length > 0} onNew={() => create("note")} onExample={showExample} />
         )}
       </main>
+      {inspecting && open !== null && listed.has(open) && <InspectorPanel notebook={notebook} id={open} onClose={() => setInspecting(false)} />}
       {removed && (
         <UndoToast
           key={removed.id}

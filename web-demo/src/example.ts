@@ -1,6 +1,29 @@
-/** A note that shows what a note can do. */
+/** Sample content: a rich-text page with a board and a Markdown note inside it. */
+import { DOMParser as PageParser } from "prosemirror-model";
 import type { Doc } from "driftwood-sync";
+import { pictureSource, seedPage } from "driftwood-sync/prosemirror";
+import { addCard, columnsOf } from "./board/board";
+import coastUrl from "./coast.svg";
+import { saveVersion } from "./history/versions";
 import { addTodo } from "./note";
+import type { Notebook } from "./notebook";
+import { schema } from "./rich-text/schema";
+
+const PAGE = `
+  <p>We take the <strong>Friday ferry</strong> and walk north to the lighthouse. There is <em>no signal</em> past the harbour.</p>
+  <h2>Things to try</h2>
+  <ul>
+    <li>Open this page in a second browser, and type in both.</li>
+    <li>Turn on <strong>Work offline</strong>, paste a picture, then reconnect.</li>
+    <li>Drag the pages in the sidebar to reorder or nest them.</li>
+  </ul>
+  <blockquote>Every edit is saved on this device first.</blockquote>`;
+
+const CARDS = [
+  ["Waterproof the boots", "Buy gas for the stove", "Print the tide tables", "Charge the lanterns"],
+  ["Plan the walk to the lighthouse", "Patch the tent"],
+  ["Choose the dates", "Reserve the campsite", "Find the old map"],
+];
 
 const BODY = `# Getting there
 
@@ -15,14 +38,44 @@ The ferry leaves **Friday at 7:40**; be at the pier by seven. Bring something wa
 Write anything you like here. It is saved on this device as you type, and everyone who opens this note sees it too.
 `;
 
-export function fillExample(doc: Doc): void {
+/** Creates the samples and returns the page's ID. */
+export async function createExample(notebook: Notebook): Promise<string> {
+  const [note, board, page] = [notebook.create("note"), notebook.create("board"), notebook.create("page")];
+  for (const child of [board, note]) notebook.tree.move(child, "inside", page);
+  await Promise.all([notebook.note(page).then(fillPage), notebook.note(board).then(fillBoard), notebook.note(note).then(fillNote)]);
+  for (const id of [page, board, note]) saveVersion(await notebook.note(id));
+  return page;
+}
+
+async function fillPage(doc: Doc): Promise<void> {
+  doc.map("meta").set("title", "Three days on the coast");
+  const source = pictureSource(await doc.attach(await coastPicture()));
+  const picture = `<p><img src="${source}" alt="A lighthouse at sunset"></p>`;
+  const { body } = new DOMParser().parseFromString(picture + PAGE, "text/html");
+  seedPage(doc, doc.text("page"), schema, PageParser.fromSchema(schema).parse(body));
+}
+
+async function coastPicture(): Promise<Blob> {
+  const image = Object.assign(new Image(), { src: coastUrl });
+  await image.decode();
+  const canvas = new OffscreenCanvas(image.width, image.height);
+  canvas.getContext("2d")!.drawImage(image, 0, 0);
+  return canvas.convertToBlob();
+}
+
+function fillBoard(doc: Doc): void {
+  doc.map("meta").set("title", "Preparations");
+  columnsOf(doc).forEach(({ id }, index) => CARDS[index]?.forEach((text) => addCard(doc, id, text)));
+}
+
+function fillNote(doc: Doc): void {
   doc.transact(() => {
-    doc.map("meta").set("title", "Three days on the coast");
+    doc.map("meta").set("title", "Ferry and sights");
     doc.text("body").insert(0, BODY);
     doc.set("tags").add("summer");
     doc.set("tags").add("travel");
     addTodo(doc, "Book the ferry");
-    addTodo(doc, "Ask Ines for the tent");
+    addTodo(doc, "Borrow a second tent");
     addTodo(doc, "Look up the tide tables");
   });
 }

@@ -1,7 +1,9 @@
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
+import "driftwood-sync/attachments";
 import { App } from "./app";
 import { IdentityStore, localStorageOrNull } from "./identity";
+import { resumeLastNote } from "./last-note";
 import { Notebook } from "./notebook";
 import { keepPage } from "./page-cache";
 import { readSettings } from "./settings";
@@ -12,14 +14,18 @@ import "./styles/list.css";
 import "./styles/status.css";
 import "./styles/note.css";
 import "./styles/editor.css";
+import "./styles/rich-text.css";
+import "./styles/board.css";
+import "./styles/history.css";
 
 const root = createRoot(document.getElementById("root")!);
 const settings = readSettings(location.search);
+const identity = new IdentityStore(localStorageOrNull());
 
-const opening = Notebook.open(settings);
+const opening = Notebook.open(settings, identity);
 opening.then(
   (notebook) => {
-    const identity = new IdentityStore(localStorageOrNull());
+    resumeLastNote(notebook);
     root.render(
       <StrictMode>
         <App notebook={notebook} identity={identity} settings={settings} />

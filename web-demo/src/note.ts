@@ -38,10 +38,6 @@ export function begin(doc: Doc, { title, text }: Words): void {
   });
 }
 
-export function tagsOf(doc: Doc): readonly string[] {
-  return readTags(doc.set("tags").toJSON());
-}
-
 export function readTags(values: readonly Value[]): readonly string[] {
   return values.filter((tag) => typeof tag === "string").sort((a, b) => a.localeCompare(b));
 }
@@ -85,7 +81,7 @@ function readTodos(list: DocList): readonly TodoEntry[] {
 }
 
 /** A plain value may say that it is one too, but has no methods. */
-function isMap(item: unknown): item is DocMap {
+export function isMap(item: unknown): item is DocMap {
   const { kind, toJSON } = (item ?? {}) as Partial<DocMap>;
   return kind === "map" && typeof toJSON === "function";
 }

@@ -1,15 +1,16 @@
 /** Keeps the page's own files in the browser, so that it opens while its server is away. */
 
-/** Starts the service worker and stores what this first visit loaded before it was there. */
+/** Starts the service worker and stores every file of the build, including the playground's. */
 export async function keepPage(): Promise<void> {
   if (!("serviceWorker" in navigator)) return;
   try {
     await navigator.serviceWorker.register("sw.js");
     await navigator.serviceWorker.ready;
     const cache = await caches.open("driftwood-page");
-    const loaded = performance.getEntriesByType("resource").map(({ name }) => new URL(name));
-    const own = loaded.filter(({ origin }) => origin === location.origin).map(({ pathname }) => pathname);
-    const paths = new Set([location.pathname, ...own]);
+    const manifest = (await (await fetch("files.json")).json()) as Record<string, { file: string; css?: string[]; assets?: string[] }>;
+    const built = Object.values(manifest).flatMap(({ file, css = [], assets = [] }) => [file, ...css, ...assets]);
+    const files = [location.pathname, "playground.html", "icon.svg", "files.json", ...built];
+    const paths = new Set(files.map((file) => new URL(file, location.href).pathname));
     const stored = (await cache.keys()).map(({ url }) => new URL(url).pathname);
     const missing = [...paths].filter((path) => !stored.includes(path));
     const outdated = stored.filter((path) => path.includes("/assets/") && !paths.has(path));

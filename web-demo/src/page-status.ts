@@ -1,8 +1,8 @@
 /**
- * Sums up how the page's documents stand: changes count as saved somewhere only when all documents were opened and say so.
+ * Sums up how the page's documents stand: changes count as saved somewhere only when all documents say so.
  * While a relay is in touch, what others write is left to them.
  */
-import type { Doc, DriftwoodErrorShape, Status, StorageReport } from "driftwood-sync";
+import type { Doc, DriftwoodErrorShape, Status, StorageReport, Unsubscribe, Workspace } from "driftwood-sync";
 import { holdsAnything } from "./note";
 import { OwnWrites } from "./own-writes";
 
@@ -13,6 +13,8 @@ export interface PageStatus {
   readonly level: SavedLevel;
   /** Changes that no relay holds yet, in the documents where this tab waits for one. */
   readonly unsaved: number;
+  /** Closed documents with changes that no relay holds yet. */
+  readonly unsentNotes: number;
   /** What is wrong with this device's storage, or null. */
   readonly storage: StorageReport | null;
   /** The last thing a relay complained about, or null. */
@@ -31,12 +33,15 @@ interface Entry {
 const LEVELS = ["saving", "local", "relay", "replicated"] as const;
 
 export class PageStatusStore {
-  /** By name, the notebook first. Those of closed documents stay as they were last. */
+  /** The open documents by name, the notebook first. */
   private readonly entries = new Map<string, Entry>();
-  private unread = 0;
+  /** The documents in the outbox, open or closed. */
+  private unsent: readonly string[] = [];
+  /** A storage problem with a closed document. */
+  private workspaceStorage: StorageReport | null = null;
   private readonly listeners = new Set<() => void>();
   private error: DriftwoodErrorShape | null = null;
-  private current: PageStatus = { state: "connecting", level: "nothing", unsaved: 0, storage: null, error: null };
+  private current: PageStatus = { state: "connecting", level: "nothing", unsaved: 0, unsentNotes: 0, storage: null, error: null };
 
   readonly get = (): PageStatus => this.current;
 
@@ -45,14 +50,36 @@ export class PageStatusStore {
     return () => this.listeners.delete(fn);
   };
 
-  /** Says how many notes were not looked into yet: there may be something in them that no relay has. */
-  setUnread(count: number): void {
-    this.unread = count;
+  readonly showError = (error: DriftwoodErrorShape): void => {
+    this.error = error;
     this.update();
+  };
+
+  /** Counts in the closed documents, which the workspace uploads in the background. */
+  async watchWorkspace(workspace: Pick<Workspace, "on" | "status">, listUnsent: () => Promise<string[]>): Promise<void> {
+    const refresh = async (): Promise<void> => {
+      // The open documents report a storage failure.
+      const unsent = workspace.status.unsent > 0 ? await listUnsent().catch(() => this.unsent) : [];
+      // The upload may have finished meanwhile.
+      if (workspace.status.unsent === 0 && unsent.length > 0) return;
+      this.unsent = unsent;
+      if (workspace.status.synced && this.workspaceStorage?.code !== "STORE_CORRUPT") this.workspaceStorage = null;
+      this.update();
+    };
+    workspace.on("error", (error) => {
+      const { code, message } = error;
+      if (code === "STORE_CORRUPT") this.workspaceStorage = { code, message };
+      else if (code === "STORAGE_FULL" || code === "STORAGE_FAILED") this.workspaceStorage ??= { code, message };
+      // Every open document reports missing storage itself.
+      else if (code !== "STORAGE_UNAVAILABLE") this.error = error;
+      this.update();
+    });
+    workspace.on("status", () => void refresh());
+    await refresh();
   }
 
-  /** Counts a document in, for as long as the page lives, or until it is opened again. */
-  watch(doc: Doc): void {
+  /** Counts a document in until the returned function is called. */
+  watch(doc: Doc): Unsubscribe {
     const own = new OwnWrites(doc, () => this.update());
     const entry: Entry = { status: doc.status, own, storage: null, used: false };
     this.entries.set(doc.name, entry);
@@ -70,18 +97,19 @@ export class PageStatusStore {
       entry.storage = report.code === "STORAGE_RECOVERED" ? null : report;
       this.update();
     });
-    const show = (error: DriftwoodErrorShape): void => {
-      this.error = error;
-      this.update();
-    };
-    doc.on("error", show);
-    doc.on("warning", show);
+    doc.on("error", this.showError);
+    doc.on("warning", this.showError);
     // What an earlier visit left counts too.
     look(true);
+    return () => {
+      this.entries.delete(doc.name);
+      this.update();
+    };
   }
 
   /** Takes note that a damaged record was left out. Other trouble stays until it is over. */
   dismissStorage(): void {
+    this.workspaceStorage = null;
     for (const entry of this.entries.values()) if (entry.storage?.code === "STORE_CORRUPT") entry.storage = null;
     this.update();
   }
@@ -107,7 +135,8 @@ export class PageStatusStore {
     const all = [...this.entries.values()];
     const refused = all.some(({ status }) => status.state === "refused");
     const state = refused ? "refused" : all[0]?.status.state ?? "connecting";
-    if (this.unread > 0) lowest = LEVELS.indexOf("local");
+    const unsentNotes = this.unsent.filter((name) => !this.entries.has(name)).length;
+    if (unsentNotes > 0) lowest = LEVELS.indexOf("local");
     for (const entry of all) {
       const { status } = entry;
       const level = Math.max(levelOf(status), entry.own.level);
@@ -117,7 +146,8 @@ export class PageStatusStore {
       if (entry.used) lowest = Math.min(lowest, level);
       storage ??= entry.storage ?? (status.persistent ? null : MEMORY_ONLY);
     }
-    return { state, level: nameLevel(used ? lowest : null, storage), unsaved, storage, error: this.error };
+    storage ??= this.workspaceStorage;
+    return { state, level: nameLevel(used ? lowest : null, storage), unsaved, unsentNotes, storage, error: this.error };
   }
 }
 

@@ -35,3 +35,8 @@ export function noteInHash(hash: string): string | null {
 export function hashOf(note: string | null): string {
   return note === null ? "#" : `#${encodeURIComponent(note)}`;
 }
+
+/** The playground keeps the query, so that its link back leads to the same notebook and relay. */
+export function playgroundAddress(): string {
+  return `playground.html${location.search}`;
+}

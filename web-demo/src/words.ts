@@ -103,6 +103,10 @@ export function relayTrouble(error: unknown): Trouble {
         title: "This notebook was deleted for good on the relay",
         advice: "Your copy stays on this device alone. Copy what you want to keep into a notebook of another name.",
       };
+    case "LIMIT_ATTACHMENT_SIZE":
+      return { title: "The picture is too large", advice: messageOf(error) };
+    case "WORKSPACES_UNSUPPORTED":
+      return { title: "The relay is too old to list notes", advice: "Each note syncs when you open it. Update the relay to sync all of them." };
     case "UNSUPPORTED_VERSION":
       return { title: "The relay speaks another version", advice: "Reload the page, or update the relay." };
     case "CLOCK_AHEAD":
@@ -118,7 +122,7 @@ export function relayTrouble(error: unknown): Trouble {
     case "STORAGE_FULL":
       return { title: "The relay has no room left", advice: "Changes stay on this device until it has." };
     default:
-      return { title: "The relay reported a problem", advice: messageOf(error) };
+      return { title: "Something could not be saved or synced", advice: messageOf(error) };
   }
 }
 
@@ -174,7 +178,9 @@ export function connectionWords(state: PageStatus["state"], switchedOff: boolean
   }
 }
 
-export function waitingWords(unsaved: number): string {
+export function waitingWords({ unsaved, unsentNotes }: PageStatus): string {
+  // A closed note has at least one.
+  if (unsentNotes > 0) return `${(unsaved + unsentNotes).toLocaleString()}+ changes waiting`;
   return unsaved === 1 ? "1 change waiting" : `${unsaved.toLocaleString()} changes waiting`;
 }
 

@@ -9,7 +9,7 @@ export function Connection({ status, switchedOff }: { status: PageStatus; switch
       <span role="status" aria-label="Connection">
         {connectionWords(status.state, switchedOff)}
       </span>
-      {status.unsaved > 0 && <span className="waiting">{waitingWords(status.unsaved)}</span>}
+      {status.unsaved + status.unsentNotes > 0 && <span className="waiting">{waitingWords(status)}</span>}
     </div>
   );
 }

@@ -1,8 +1,11 @@
 import { memo } from "react";
+import type { CSSProperties } from "react";
+import { kindOf } from "../content";
 import { passFocusFrom } from "../focus";
 import type { NoteSummary } from "../notebook";
 import type { Visitor } from "../presence";
 import { hashOf } from "../settings";
+import type { Placement } from "../tree/page-tree";
 import { personStyle } from "./avatar";
 import { Icon } from "./icon";
 
@@ -10,20 +13,31 @@ interface Props {
   note: NoteSummary;
   open: boolean;
   visitors: readonly Visitor[];
+  /** Whether it is a search result, which has no place in the tree. */
+  flat: boolean;
+  unread: boolean;
+  /** Undefined for a note without children. */
+  expanded: boolean | undefined;
+  /** Where a dragged note would land, relative to this one. */
+  drop: Placement | undefined;
+  onExpand: (id: string, expanded: boolean) => void;
   onRemove: (note: NoteSummary) => void;
 }
 
 /** One line of the list: a link to the note, with what is in it and who is there. */
-export const NoteItem = memo(function NoteItem({ note, open, visitors, onRemove }: Props) {
+export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, unread, expanded, drop, onExpand, onRemove }: Props) {
   const name = note.title || "Untitled";
+  const depth = flat ? 0 : note.ancestors.length;
   const facts = [
     note.todosLeft > 0 ? `${note.todosLeft} to do` : "",
     note.tags.map((tag) => `#${tag}`).join(" "),
   ].filter((fact) => fact !== "");
   return (
-    <li className="note-item">
-      <a href={hashOf(note.id)} data-note={note.id} aria-current={open ? "page" : undefined}>
+    <li className="note-item" style={{ "--depth": depth } as CSSProperties} aria-level={depth + 1} draggable={!flat} data-item={note.id} data-drop={drop}>
+      <a href={hashOf(note.id)} draggable={false} data-note={note.id} aria-current={open ? "page" : undefined}>
+        <Icon name={kindOf(note.id)} />
         <span className={note.title ? "name" : "name untitled"} dir="auto">{name}</span>
+        {unread && <span className="unread">Changed</span>}
         <span className="excerpt" dir="auto">{excerptOf(note)}</span>
         {facts.length > 0 && (
           <span className="facts">
@@ -46,6 +60,11 @@ export const NoteItem = memo(function NoteItem({ note, open, visitors, onRemove 
       >
         <Icon name="bin" />
       </button>
+      {expanded !== undefined && (
+        <button type="button" className="button bare expand" aria-label={`Pages inside ${name}`} aria-expanded={expanded} onClick={() => onExpand(note.id, !expanded)}>
+          <Icon name={expanded ? "down" : "right"} />
+        </button>
+      )}
       {visitors.length > 0 && (
         <span className="here" title={visitors.map((visitor) => visitor.name).join(", ")}>
           {visitors.slice(0, 4).map((visitor) => (
@@ -57,8 +76,7 @@ export const NoteItem = memo(function NoteItem({ note, open, visitors, onRemove 
   );
 });
 
-function excerptOf({ error, read, excerpt }: NoteSummary): string {
-  if (error !== null) return "Could not be opened";
-  if (!read) return "Not opened yet";
+function excerptOf({ read, excerpt }: NoteSummary): string {
+  if (!read) return "Not downloaded yet";
   return excerpt || "No text yet";
 }

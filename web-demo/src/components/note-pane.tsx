@@ -1,13 +1,16 @@
 import { useEffect, useState } from "react";
 import type { ReactNode } from "react";
 import type { Doc } from "driftwood-sync";
+import { kindOf } from "../content";
 import { leaveFocusToPane } from "../focus";
+import { WhileAway } from "../history/while-away";
 import type { Identity } from "../identity";
 import type { Notebook } from "../notebook";
 import { hashOf } from "../settings";
 import type { Words } from "../typed";
 import { DELETED, openingTrouble } from "../words";
 import { Icon } from "./icon";
+import { NoteToolbar } from "./note-toolbar";
 import { NoteView } from "./note-view";
 import { TroubleBanner } from "./trouble-banner";
 
@@ -19,12 +22,14 @@ interface Props {
   /** Whether it was made just now, here. */
   fresh: boolean;
   self: Identity;
+  inspecting: boolean;
+  onInspect: () => void;
 }
 
 type Shown = { doc: Doc } | { error: unknown } | null;
 
 /** The open note, or words that say why there is none to show. */
-export function NotePane({ notebook, id, listed, fresh, self }: Props) {
+export function NotePane({ notebook, id, listed, fresh, self, inspecting, onInspect }: Props) {
   const [shown, setShown] = useState<Shown>(() => asShown(notebook.noteIfOpen(id)));
   useEffect(() => {
     if (!listed) return;
@@ -49,13 +54,15 @@ export function NotePane({ notebook, id, listed, fresh, self }: Props) {
   };
   const keepOverReload = (words: Words): void => {
     // One that somebody deleted meanwhile is not to come back by it.
-    if (notebook.notes().some((note) => note.id === id)) keep(words);
+    if (notebook.has(id)) keep(words);
   };
   return (
     <>
       {/* Whoever is writing in it goes on, and loses nothing. */}
       {!listed && <TroubleBanner trouble={DELETED}>{putBack}</TroubleBanner>}
-      <NoteView doc={shown && shown.doc} self={self} fresh={fresh} onLeft={writeLater} onPageGone={keepOverReload} />
+      <NoteToolbar notebook={notebook} id={id} doc={shown && shown.doc} inspecting={inspecting} onInspect={onInspect} />
+      {shown && <WhileAway doc={shown.doc} marks={notebook.readMarks} self={self} />}
+      <NoteView kind={kindOf(id)} doc={shown && shown.doc} self={self} fresh={fresh} onLeft={writeLater} onPageGone={keepOverReload} />
     </>
   );
 }

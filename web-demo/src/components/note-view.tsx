@@ -1,8 +1,11 @@
 import { useEffect, useLayoutEffect, useRef } from "react";
 import type { Doc } from "driftwood-sync";
+import { BoardView } from "../board/board-view";
+import type { NoteKind } from "../content";
 import { useComputed } from "../hooks";
 import type { Identity } from "../identity";
 import { titleOf } from "../note";
+import { PageEditor } from "../rich-text/page-editor";
 import type { Words } from "../typed";
 import { EarlyText } from "./early-text";
 import { Editor } from "./editor";
@@ -13,6 +16,7 @@ import { TitleHint } from "./title-hint";
 import { TodoList } from "./todo-list";
 
 interface Props {
+  kind: NoteKind;
   /** Null while the document of a new note is being opened: its title and text can be typed already. */
   doc: Doc | null;
   self: Identity;
@@ -24,7 +28,7 @@ interface Props {
 }
 
 /** One note, all of it live. */
-export function NoteView({ doc, self, fresh, onLeft, onPageGone }: Props) {
+export function NoteView({ kind, doc, self, fresh, onLeft, onPageGone }: Props) {
   const early = useRef<string | null>(null);
   const title = useRef("");
   const typed = (): Words => ({ title: title.current, text: early.current ?? "" });
@@ -43,15 +47,19 @@ export function NoteView({ doc, self, fresh, onLeft, onPageGone }: Props) {
     // Not anew each time this is drawn: it is when the fields write their last, and a listener that comes then is not called.
   }, [doc, fresh]);
   return (
-    <article className="note" aria-labelledby="note-name">
+    <article className="note" data-kind={kind} aria-labelledby="note-name">
       <header className="note-head">
         {doc && <NoteName doc={doc} />}
         <TitleField doc={doc} autoFocus={fresh} typed={title} />
         {doc && <TitleHint doc={doc} />}
         {doc && <TagList doc={doc} />}
       </header>
-      <div className="note-text">{doc ? <Editor doc={doc} self={self} early={early} /> : <EarlyText early={early} />}</div>
-      {doc && (
+      <div className="note-text">
+        {kind === "note" && (doc ? <Editor doc={doc} self={self} early={early} /> : <EarlyText early={early} />)}
+        {kind === "page" && doc && <PageEditor doc={doc} self={self} />}
+        {kind === "board" && doc && <BoardView doc={doc} />}
+      </div>
+      {kind === "note" && doc && (
         <aside className="note-side" aria-label="To do and likes">
           <TodoList doc={doc} />
           <Likes doc={doc} />

@@ -1,21 +1,23 @@
-import { useEffect, useRef } from "react";
+import { Dialog } from "./dialog";
 
 const SHORTCUTS: readonly (readonly [keys: readonly string[], what: string])[] = [
   [["Alt", "N"], "New note"],
   [["Ctrl or ⌘", "K"], "Search"],
   [["↓", "↑"], "Go through the notes"],
+  [["←", "→"], "Collapse or expand"],
+  [["Shift", "Arrows"], "Move the note in the tree"],
   [["Enter"], "Open the note"],
   [["Delete"], "Delete the note (in the list)"],
   [["Esc"], "Back to the list"],
+  [["Arrows"], "Move a card (on its handle)"],
+  [["Ctrl or ⌘", "]"], "Indent a list item"],
+  [["Ctrl or ⌘", "["], "Outdent a list item"],
 ];
 
 /** The keys that the page knows. */
 export function ShortcutsDialog({ onClose }: { onClose: () => void }) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => dialog.current?.showModal(), []);
   return (
-    <dialog ref={dialog} className="dialog" aria-label="Keyboard shortcuts" onClose={onClose}>
-      <h2>Keyboard shortcuts</h2>
+    <Dialog title="Keyboard shortcuts" onClose={onClose}>
       <dl>
         {SHORTCUTS.map(([keys, what]) => (
           <div key={what} style={{ display: "contents" }}>
@@ -28,11 +30,6 @@ export function ShortcutsDialog({ onClose }: { onClose: () => void }) {
           </div>
         ))}
       </dl>
-      <form method="dialog">
-        <button type="submit" className="button">
-          Close
-        </button>
-      </form>
-    </dialog>
+    </Dialog>
   );
 }

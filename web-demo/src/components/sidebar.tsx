@@ -1,13 +1,21 @@
 import { useDeferredValue, useEffect, useState } from "react";
 import type { Ref } from "react";
+import type { NoteKind } from "../content";
 import { useStore } from "../hooks";
 import type { Identity, IdentityStore } from "../identity";
 import type { Notebook, NoteSummary } from "../notebook";
 import type { Visitor } from "../presence";
-import { hashOf } from "../settings";
+import { hashOf, playgroundAddress } from "../settings";
+import { DownloadProgress } from "./download-progress";
 import { Icon } from "./icon";
 import { NoteList } from "./note-list";
 import { OwnName } from "./own-name";
+
+const NEW_KINDS = [
+  { kind: "page", label: "Page", hint: "New rich-text page" },
+  { kind: "board", label: "Board", hint: "New board" },
+  { kind: "note", label: "Note", hint: "New Markdown note (Alt+N)" },
+] as const;
 
 interface Props {
   title: string;
@@ -20,7 +28,7 @@ interface Props {
   self: Identity;
   identity: IdentityStore;
   search: Ref<HTMLInputElement>;
-  onNew: () => void;
+  onNew: (kind: NoteKind) => void;
   onRemove: (note: NoteSummary) => void;
   onShortcuts: () => void;
 }
@@ -36,11 +44,16 @@ export function Sidebar(props: Props) {
   const query = useDeferredValue(words);
   const filtered = query.trim() !== "";
   // What is searched for may come, or go, anywhere in a note.
-  useStore({ get: () => (filtered ? notebook.edits() : 0), subscribe: notebook.subscribe });
-  const found = filtered ? notes.filter((note) => notebook.matches(note, query)) : notes;
+  const { revision } = notebook.search;
+  useStore({ get: () => (filtered ? revision.get() : 0), subscribe: revision.subscribe });
+  useEffect(() => {
+    if (filtered) void notebook.search.build();
+  }, [notebook, filtered]);
+  const found = filtered ? notes.filter((note) => notebook.search.matches(note, query)) : notes;
   // The list may still show what was found for the letters before.
-  const openFirst = (searched: string): void => {
-    const first = notes.find((note) => notebook.matches(note, searched));
+  const openFirst = async (searched: string): Promise<void> => {
+    await notebook.search.build();
+    const first = notes.find((note) => notebook.search.matches(note, searched));
     if (first) location.hash = hashOf(first.id);
   };
   return (
@@ -48,9 +61,6 @@ export function Sidebar(props: Props) {
       <header className="side-head">
         <img className="logo" src="icon.svg" alt="" />
         <h1>{title}</h1>
-        <button type="button" className="button primary square" aria-label="New note" title="New note (Alt+N)" onClick={onNew}>
-          <Icon name="add" />
-        </button>
       </header>
       <div className="search" role="search">
         <Icon name="search" />
@@ -64,7 +74,7 @@ export function Sidebar(props: Props) {
           onChange={(event) => setWords(event.target.value)}
           onKeyDown={(event) => {
             if (event.nativeEvent.isComposing) return;
-            if (event.key === "Enter") openFirst(event.currentTarget.value);
+            if (event.key === "Enter") void openFirst(event.currentTarget.value);
             else if (event.key === "ArrowDown") focusFirstNote();
             else if (event.key === "Escape" && words !== "") setWords("");
             else return;
@@ -73,14 +83,29 @@ export function Sidebar(props: Props) {
           }}
         />
       </div>
+      <div className="create">
+        {NEW_KINDS.map(({ kind, label, hint }) => (
+          <button key={kind} type="button" className="button" aria-label={`New ${kind}`} title={hint} onClick={() => onNew(kind)}>
+            <Icon name="add" />
+            {label}
+          </button>
+        ))}
+      </div>
       <NoteList
+        tree={notebook.tree}
+        self={self}
         notes={found}
         filtered={filtered}
-        unsearched={filtered && notes.some(({ read, error }) => !read && error === null)}
+        unsearched={filtered && notes.some(({ id }) => notebook.workspace.has(id) && !notebook.search.has(id))}
         open={open}
         visitors={visitors}
         onRemove={onRemove}
       />
+      <DownloadProgress workspace={notebook.workspace} />
+      <a className="button bare playground-link" href={playgroundAddress()}>
+        <Icon name="network" />
+        Playground: see how it merges
+      </a>
       <footer className="side-foot">
         <OwnName self={self} store={identity} />
         <button

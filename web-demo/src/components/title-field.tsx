@@ -31,7 +31,7 @@ export function TitleField({ doc, autoFocus, typed }: Props) {
       onKeyDown={(event) => {
         if (event.key !== "Enter" || event.nativeEvent.isComposing) return;
         event.preventDefault();
-        document.querySelector<HTMLElement>("[aria-label='Text']")?.focus();
+        document.querySelector<HTMLElement>("[aria-label='Text'], [aria-label='Add a card']")?.focus();
       }}
     />
   );

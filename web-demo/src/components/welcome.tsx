@@ -1,27 +1,18 @@
+import coastUrl from "../coast.svg";
+import { playgroundAddress } from "../settings";
 import { Icon } from "./icon";
 
 interface Props {
-  /** Whether the notebook has no note at all. */
-  empty: boolean;
   shared: boolean;
   onNew: () => void;
   onExample: () => void;
 }
 
-/** What stands where a note would: a friendly start, or a word on how to go on. */
-export function Welcome({ empty, shared, onNew, onExample }: Props) {
-  if (!empty) {
-    return (
-      <div className="message">
-        <h1>Choose a note</h1>
-        <p>
-          Pick one on the left, or press <kbd>Alt</kbd> <kbd>N</kbd> for a new one.
-        </p>
-      </div>
-    );
-  }
+/** The start page of an empty notebook. */
+export function Welcome({ shared, onNew, onExample }: Props) {
   return (
     <div className="message">
+      <img className="cover" src={coastUrl} alt="" width={700} height={190} />
       <h1>Notes that stay afloat</h1>
       <p>
         What you write is kept in this browser first, so it works on a train, in a cellar or while the server is down.
@@ -29,14 +20,16 @@ export function Welcome({ empty, shared, onNew, onExample }: Props) {
           ? " As soon as a relay is in reach, it is shared with everyone who opens this notebook, letter by letter."
           : " Every tab of this browser that opens this notebook shares it, letter by letter."}
       </p>
-      <p>Open this page in a second window and type in both: you will see yourself coming.</p>
+      <p>
+        Open a second window and type in both, or watch three devices merge in the <a href={playgroundAddress()}>playground</a>.
+      </p>
       <div className="actions">
-        <button type="button" className="button primary" onClick={onNew}>
+        <button type="button" className="button primary" onClick={onExample}>
+          Start with an example
+        </button>
+        <button type="button" className="button" onClick={onNew}>
           <Icon name="add" />
           Write the first note
-        </button>
-        <button type="button" className="button" onClick={onExample}>
-          Start with an example
         </button>
       </div>
     </div>

@@ -1,0 +1,80 @@
+/**
+ * Reads the plain content of a note of any kind: a result of `toJSON()`, `workspace.read()` or `journal.at()`.
+ * Any writer can store any value, so every field is checked.
+ */
+import type { DocSnapshot } from "driftwood-sync";
+import { readTags } from "./note";
+
+export type Content = Partial<DocSnapshot>;
+type Fields = Readonly<Record<string, unknown>>;
+
+/** A Markdown note, a rich-text page or a board. */
+export type NoteKind = "note" | "page" | "board";
+
+/** The sidebar fields of a note. The workspace stores it, so that listing notes opens none of them. */
+export type Preview = {
+  readonly title: string;
+  readonly excerpt: string;
+  readonly tags: readonly string[];
+  readonly todosLeft: number;
+  readonly fingerprint: number;
+};
+
+/** Increase this when `previewOf` changes, so that the workspace recomputes its stored previews. */
+export const PREVIEW_VERSION = 1;
+/** Stands for a picture or another inline node in a text. */
+export const EMBED = "\ufffc";
+const EXCERPT_LENGTH = 120;
+
+/** The kind is part of the document name: it never changes, and it is known before the document arrives. */
+export function kindOf(id: string): NoteKind {
+  return (/^(page|board)-[0-9a-f]{16}$/.exec(id)?.[1] as NoteKind | undefined) ?? "note";
+}
+
+export const asString = (value: unknown): string => (typeof value === "string" ? value : "");
+export const asFields = (value: unknown): Fields => (typeof value === "object" && value !== null ? (value as Fields) : {});
+export const asRows = (value: unknown): Fields[] => (Array.isArray(value) ? value.map(asFields) : []);
+
+export function previewOf(content: Content): Preview {
+  const cards = withText(content["cards"]).map(({ text }) => asString(text));
+  const start = (textOf(content) || cards.join(" · ")).slice(0, EXCERPT_LENGTH * 2);
+  const words = start.replace(/^[#>\-*\s]+/gm, " ").replace(/[*_`~\ufffc]/g, "").replace(/\s+/g, " ").trim();
+  return {
+    title: titleOf(content),
+    excerpt: truncate(words, EXCERPT_LENGTH),
+    tags: tagsOf(content),
+    todosLeft: withText(content["todos"]).filter(({ done }) => done !== true).length,
+    fingerprint: fingerprintOf(content),
+  };
+}
+
+/** The whole note as lines of text, for searching and for comparing versions. */
+export function plainText(content: Content): string {
+  const columns = new Map(asRows(content["columns"]).map(({ id, text }) => [id, `${asString(text)}: `]));
+  const parts = [
+    titleOf(content),
+    tagsOf(content).map((tag) => `#${tag}`).join(" "),
+    textOf(content).replaceAll(EMBED, "▣").trimEnd(),
+    withText(content["todos"]).map(({ text, done }) => `${done === true ? "☑" : "☐"} ${asString(text)}`).join("\n"),
+    withText(content["cards"]).map(({ text, column }) => `${columns.get(column) ?? ""}${asString(text)}`).join("\n"),
+  ];
+  return parts.filter((part) => part !== "").join("\n\n");
+}
+
+/** A hash of the plain text, to notice that a closed note has changed. */
+export function fingerprintOf(content: Content): number {
+  const text = plainText(content);
+  let hash = 0;
+  for (let at = 0; at < text.length; at += 1) hash = (Math.imul(hash, 31) + text.charCodeAt(at)) | 0;
+  return hash;
+}
+
+/** Shortens a text without splitting a surrogate pair. */
+export function truncate(text: string, length: number): string {
+  return text.slice(0, length).replace(/\p{Surrogate}$/u, "") + (text.length > length ? "…" : "");
+}
+
+const titleOf = ({ meta }: Content): string => asString(asFields(meta)["title"]);
+const textOf = ({ page, body }: Content): string => asString(page) || asString(body);
+const tagsOf = ({ tags }: Content): readonly string[] => readTags(Array.isArray(tags) ? tags : []);
+const withText = (rows: unknown): Fields[] => asRows(rows).filter(({ text }) => typeof text === "string");

@@ -1,0 +1,45 @@
+/**
+ * The nodes and marks of a rich-text page. Other writers can store any attribute value, so the schema decides what reaches
+ * the DOM: links only to web and mail addresses, and pictures only from the page's own attachments.
+ */
+import { Schema } from "prosemirror-model";
+import type { MarkSpec, NodeSpec } from "prosemirror-model";
+import { schema as basic } from "prosemirror-schema-basic";
+import { addListNodes } from "prosemirror-schema-list";
+import { pictureRef } from "driftwood-sync/prosemirror";
+
+export function isSafeLink(href: unknown): href is string {
+  return typeof href === "string" && /^(https?:\/\/|mailto:)\S+$/i.test(href);
+}
+
+const link: MarkSpec = {
+  ...basic.spec.marks.get("link"),
+  toDOM: ({ attrs: { href } }) => (isSafeLink(href) ? ["a", { href, title: href, target: "_blank", rel: "noopener noreferrer" }, 0] : ["span", 0]),
+};
+
+const image: NodeSpec = {
+  inline: true,
+  group: "inline",
+  draggable: true,
+  attrs: { src: { validate: requireAttachment }, alt: { default: "", validate: "string" } },
+  parseDOM: [{ tag: "img[src]", getAttrs: (img) => pictureRef(img.getAttribute("src")) !== undefined && { src: img.getAttribute("src"), alt: img.getAttribute("alt") ?? "" } }],
+  toDOM: ({ attrs }) => ["img", attrs],
+};
+
+/** The page's title is its only first-level heading. */
+const heading: NodeSpec = {
+  ...basic.spec.nodes.get("heading"),
+  toDOM: ({ attrs: { level } }) => [level > 2 ? "h3" : "h2", 0],
+};
+
+/** A picture from another server would tell that server who reads the page. */
+function requireAttachment(src: unknown): void {
+  if (pictureRef(src) === undefined) throw new RangeError("a picture must be an attachment");
+}
+
+type NodeName = "paragraph" | "heading" | "blockquote" | "code_block" | "image" | "bullet_list" | "ordered_list" | "list_item";
+
+export const schema = new Schema<NodeName, "strong" | "em" | "code" | "link">({
+  nodes: addListNodes(basic.spec.nodes, "paragraph block*", "block").update("image", image).update("heading", heading).remove("hard_break").remove("horizontal_rule"),
+  marks: basic.spec.marks.update("link", link),
+});
