@@ -1,0 +1,31 @@
+import axe from "axe-core";
+import { expect, test } from "./support/test";
+import { VIEWPORTS, visitEveryView } from "./support/views";
+
+/** The default run checks each theme and each width once. */
+const VARIANTS = ([["light", "wide"], ["dark", "narrow"], ["light", "narrow"], ["dark", "wide"]] as const).slice(0, process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 4 : 2);
+
+test("every view passes axe and fits the window", async ({ openNotes, relay }) => {
+  test.slow();
+  const [laptop, phone] = [await openNotes({ relay, as: { reducedMotion: "reduce" } }), await openNotes({ relay })];
+  const { page } = laptop;
+  await visitEveryView(laptop, phone, async (view) => {
+    if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
+    for (const [colorScheme, width] of VARIANTS) {
+      await page.emulateMedia({ colorScheme });
+      await page.setViewportSize(VIEWPORTS[width]);
+      const found = await page.evaluate(async () => {
+        // A label that is fading out has no meaningful contrast.
+        for (const animation of document.getAnimations()) animation.cancel();
+        const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({ resultTypes: ["violations"] });
+        const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
+        const overflowing = [...document.querySelectorAll("html, main, dialog")].filter((box) => box.scrollWidth > box.clientWidth);
+        return [
+          ...serious.flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => `${id}: ${html} ${failureSummary}`)),
+          ...overflowing.map(({ localName }) => `${localName} scrolls sideways`),
+        ];
+      });
+      expect.soft(found, `${view}, ${colorScheme}, ${width}`).toEqual([]);
+    }
+  });
+});

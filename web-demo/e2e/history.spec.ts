@@ -1,0 +1,62 @@
+import { button, previewVersion, region, restoreVersion, saveVersion } from "./support/actions";
+import { expect, test } from "./support/test";
+
+test("a user who was offline or elsewhere sees who changed what", async ({ openNotes, relay }) => {
+  const [laptop, phone] = [await openNotes({ relay }), await openNotes({ relay })];
+  const away = region(laptop.page, "While you were away");
+  await phone.rename("Phone");
+  await laptop.newNote("Plan");
+  await laptop.addTodo("rope");
+  await phone.openNote("Plan");
+  await phone.type("seen!");
+  await laptop.expectText("seen!");
+
+  await laptop.goOffline(true);
+  await laptop.addTag("own");
+  await phone.editor.press("Backspace");
+  await phone.typeAtStart("missed ");
+  await phone.todos.getByRole("checkbox").check();
+  await expect(phone.badge).toHaveText("Saved on a relay");
+  await laptop.goOffline(false);
+  await expect(away.getByRole("listitem")).toHaveText(["Wrote “missed”", "Deleted 1 character", "Completed the to-do “rope”"]);
+  await expect(away.getByRole("list")).toHaveAccessibleName("Changes by Phone");
+  await button(away, "Mark as read").click();
+  await expect(away).toBeHidden();
+
+  await laptop.newNote("Elsewhere");
+  await phone.addTag("later");
+  await laptop.page.reload();
+  await expect(laptop.link("Plan")).toContainText("Changed");
+  await laptop.openNote("Plan");
+  await expect(away.getByRole("listitem")).toHaveText(["Added the tag “later”"]);
+  await laptop.openNote("Elsewhere");
+  await expect(laptop.link("Plan")).not.toContainText("Changed");
+});
+
+test("versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({ openNotes, relay, context }) => {
+  const [one, two] = [await openNotes({ relay, context }), await openNotes({ relay })];
+  await one.newNote("Essay");
+  await one.type("good");
+  const tab = await openNotes({ relay, context });
+  await tab.expectText("good");
+  await saveVersion(one, "Draft");
+  await two.openNote("Essay");
+  await two.expectText("good");
+  await two.type(" bad");
+  await tab.expectText("good bad");
+  await saveVersion(tab, "Longer");
+  await tab.page.close();
+
+  await one.goOffline(true);
+  await one.page.reload();
+  await two.typeAtStart("very ");
+  await previewVersion(one, "Draft");
+  await expect(one.page.locator(".comparison del")).toHaveText("bad");
+  await button(one.page, "Restore this version").click();
+  await one.expectText("good");
+  await one.goOffline(false);
+  for (const notes of [one, two]) await notes.expectText("very good");
+
+  await restoreVersion(one, "Before restore");
+  await two.expectText("good bad");
+});

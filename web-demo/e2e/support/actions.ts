@@ -1,0 +1,41 @@
+/** User actions on the page tree, rich-text pages, boards and history. */
+import { expect } from "@playwright/test";
+import type { Locator, Page } from "@playwright/test";
+import type { NotesPage } from "./notes-page";
+
+export const button = (within: Page | Locator, name: string): Locator => within.getByRole("button", { name, exact: true });
+export const region = (within: Page | Locator, name: string): Locator => within.getByRole("region", { name, exact: true });
+
+export async function create(notes: NotesPage, kind: "page" | "board", title: string): Promise<void> {
+  await button(notes.page, `New ${kind}`).click();
+  await notes.title.fill(title);
+  await expect(notes.link(title)).toBeAttached();
+}
+
+/** The visible titles of the tree, each with one dash per level of nesting. */
+export function outline({ list }: NotesPage): Promise<string[]> {
+  return list.getByRole("listitem").evaluateAll((rows) => rows.map((row) => "-".repeat(Number(row.ariaLevel) - 1) + row.querySelector(".name")!.textContent));
+}
+
+export async function addCard({ page }: NotesPage, column: string, text: string): Promise<void> {
+  await region(page, column).getByLabel("Add a card").fill(text);
+  await page.keyboard.press("Enter");
+}
+
+/** Opens the history and names the current version. */
+export async function saveVersion({ page }: NotesPage, name: string): Promise<void> {
+  await button(page, "History").click();
+  await page.getByLabel("Version name").fill(name);
+  await page.keyboard.press("Enter");
+  await page.keyboard.press("Escape");
+}
+
+export async function previewVersion({ page }: NotesPage, name: string): Promise<void> {
+  await button(page, "History").click();
+  await page.getByRole("list", { name: "Versions" }).getByRole("button", { name }).first().click();
+}
+
+export async function restoreVersion(notes: NotesPage, name: string): Promise<void> {
+  await previewVersion(notes, name);
+  await button(notes.page, "Restore this version").click();
+}
