@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use driftwood_crdt::{Dot, Item, Kind, NodeEdit, NodeRef, Step, VersionVector};
+use driftwood_crdt::{Dot, Item, Kind, NodeEdit, NodeRef, PathSegment, VersionVector};
 use driftwood_sync::{DocumentName, Input, Level};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -103,14 +103,14 @@ impl RawDocument {
     pub(crate) fn child_at(&self, map: Handle, key: &str, kind: Kind) -> Result<Handle, Failure> {
         let key = key.into();
         let mut handles = self.0.handles.borrow_mut();
-        handles.inside(map, Kind::Map, &Step { key, kind })
+        handles.inside(map, Kind::Map, &PathSegment { key, kind })
     }
 
     /// The container in an element of a list.
     pub(crate) fn child_in(&self, list: Handle, dot: Dot, kind: Kind) -> Result<Handle, Failure> {
         let key = dot.into();
         let mut handles = self.0.handles.borrow_mut();
-        handles.inside(list, Kind::List, &Step { key, kind })
+        handles.inside(list, Kind::List, &PathSegment { key, kind })
     }
 
     /// `[tag, value]`
@@ -140,7 +140,7 @@ impl RawDocument {
     pub fn roots(&self) -> Array {
         self.0.handles.borrow_mut().see();
         let flat = Array::new();
-        for (name, item) in self.0.doc.borrow().top().entries() {
+        for (name, item) in self.0.doc.borrow().root().entries() {
             if let Item::Container(kind) = item {
                 let path = driftwood_crdt::Path::root(&name, kind);
                 flat.push(&name.into());
@@ -193,7 +193,7 @@ impl RawDocument {
     #[wasm_bindgen(js_name = elementIndex)]
     pub fn element_index(&self, handle: Handle) -> Result<i32, Failure> {
         let handles = self.0.handles.borrow();
-        let steps = handles.path(handle)?.steps();
+        let steps = handles.path(handle)?.segments();
         let Some(driftwood_crdt::Key::Element(dot)) = steps.last().map(|step| &step.key) else {
             return Ok(-1);
         };

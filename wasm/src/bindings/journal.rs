@@ -70,7 +70,7 @@ impl RawDocument {
     #[wasm_bindgen(js_name = journalAt)]
     pub fn journal_at(&self, version: &[u8]) -> Result<JsValue, Failure> {
         let past = self.document().past(version)?;
-        Ok(convert::to_js(&past.top().to_value()))
+        Ok(convert::to_js(&past.root().to_value()))
     }
 
     /// Drops the history before a version.

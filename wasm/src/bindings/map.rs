@@ -3,7 +3,7 @@
 use driftwood_crdt::ordered;
 use std::cmp::Reverse;
 
-use driftwood_crdt::{Kind, MapEdit, NodeEdit, Sibling, Value};
+use driftwood_crdt::{primitives::Sibling, Kind, MapEdit, NodeEdit, Value};
 use js_sys::{Array, JsString};
 use wasm_bindgen::prelude::*;
 

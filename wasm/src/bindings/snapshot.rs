@@ -67,7 +67,7 @@ impl RawDocument {
         let (Ok(path), Ok(parent)) = (handles.path(handle), handles.parent(handle)) else {
             return false;
         };
-        let (Ok(around), Some(step)) = (handles.path(parent), path.steps().last()) else {
+        let (Ok(around), Some(step)) = (handles.path(parent), path.segments().last()) else {
             return false;
         };
         if !handles.is_taken(around) {
@@ -110,7 +110,7 @@ impl RawDocument {
         let path = handles.path(handle)?;
         let (node, kind) = (doc.at(path), path.kind());
         Ok(snapshot::write(&mut handles, |snapshot| {
-            put(snapshot, node, kind)
+            put(snapshot, node, kind);
         }))
     }
 }

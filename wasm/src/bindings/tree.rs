@@ -107,7 +107,7 @@ impl RawDocument {
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = treeReshuffles)]
     pub fn tree_reshuffles(&self, handle: Handle) -> Result<u32, Failure> {
-        self.in_tree(handle, |tree| tree.reshuffles())
+        self.in_tree(handle, |tree| tree.rebuild_count())
     }
 
     /// The ID of a node's parent: `null` for a root node, and `undefined` for an unknown or malformed ID.

@@ -184,7 +184,7 @@ impl Client {
                 acks: Timer::new(callback(|client| client.put_acks())),
                 uploader: Uploader::new(Timer::new(callback(|client| client.upload_outbox()))),
                 workspaces: Workspaces::new(Timer::new(callback(|client| {
-                    client.announce_written()
+                    client.announce_written();
                 }))),
                 token_provider: RefCell::default(),
                 renewal: Timer::new(callback(|client| {

@@ -325,7 +325,7 @@ impl Document {
         let is_alone = self.client.can_skip_encoding(self);
         let is_emitted = self.emits_deltas.get();
         if (is_alone || is_behind) && !is_emitted && self.journal.borrow().is_none() {
-            self.doc.borrow_mut().commit_quietly();
+            self.doc.borrow_mut().commit_without_delta();
         }
         let mut delta = Vec::new();
         let is_edited = self.encode_edits(&mut delta);

@@ -115,7 +115,7 @@ fn load_records(
     let mut backups = Vec::new();
     let mut doc = Doc::new(replica);
     // A later record may reference elements that an earlier one erased.
-    doc.keep_skeletons(true);
+    doc.keep_tombstones(true);
     let mut merged = SortedMap::new();
     let mut damaged = Vec::new();
     let mut deltas = Vec::new();
@@ -131,7 +131,7 @@ fn load_records(
         let begins = doc.version().is_empty();
         let delta = match record::decode(bytes) {
             Ok((Kind::Delta, payload)) => {
-                if begins && doc.merge_quietly(payload).is_ok() {
+                if begins && doc.merge_without_events(payload).is_ok() {
                     merged.insert(key.clone(), bytes.len());
                     continue;
                 }
@@ -140,7 +140,7 @@ fn load_records(
             Ok((Kind::Snapshot, payload)) => match Doc::load(replica, payload) {
                 Ok(snapshot) if begins => {
                     doc = snapshot;
-                    doc.keep_skeletons(true);
+                    doc.keep_tombstones(true);
                     merged.insert(key.clone(), bytes.len());
                     continue;
                 }
@@ -165,7 +165,7 @@ fn load_records(
             damaged.push((*key).clone());
         }
     }
-    doc.keep_skeletons(false);
+    doc.keep_tombstones(false);
     // Of two snapshots one may be from before an erasure.
     let snapshots = records
         .iter()

@@ -31,7 +31,7 @@ async fn who_hangs_on_what_was_let_go_of_is_asked_for_it() {
     away.client.suspend();
     edit(&away, |text| text.insert(2, "X").expect("between b and c"));
     edit(&here, |text| text.delete(0..3).expect("it is there"));
-    assert_eq!(here.reclaim(0), 3, "nobody here needs them");
+    assert_eq!(here.collect_garbage(0), 3, "nobody here needs them");
     let news = away.doc.borrow().delta_since(here.doc.borrow().version());
     let news = Delta::decode(&news.encode()).expect("it was just encoded");
     let refused = here.doc.borrow_mut().merge(&news);
@@ -62,7 +62,7 @@ async fn what_was_let_go_of_is_not_stored() {
     });
     let before = document.doc.borrow().save();
     // What is left was typed before the first of them, and hangs on it.
-    assert_eq!(document.reclaim(0), 4_999);
+    assert_eq!(document.collect_garbage(0), 4_999);
     assert_ne!(document.doc.borrow().save(), before);
     document.put_snapshot();
     stored(&document).await;

@@ -126,7 +126,7 @@ impl Client {
             socket::Event::Message(bytes) => self.arrived(endpoint, Some(bytes)),
             socket::Event::Text => self.arrived(endpoint, None),
             socket::Event::Congested => {
-                self.on_link(&endpoint, &mut |link| Input::Congested { link })
+                self.on_link(&endpoint, &mut |link| Input::Congested { link });
             }
             socket::Event::Drained => self.on_link(&endpoint, &mut |link| Input::Drained { link }),
         }

@@ -1,6 +1,6 @@
 //! The events that a document sends to its TypeScript wrapper.
 
-use driftwood_crdt::{ChangeKind, Changes, Doc, Key, Kind, NodeRef, Path, Step, TextStroke};
+use driftwood_crdt::{ChangeKind, Changes, Doc, Key, Kind, NodeRef, Path, PathSegment, TextDelta};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 
@@ -105,7 +105,7 @@ impl Document {
 
     /// Writes a keystroke's patch to the shared buffer and returns the text's handle. `None` if it has no handle or
     /// does not fit.
-    pub(crate) fn write_patch(&self, stroke: &TextStroke<'_>, patch: &mut Patch) -> Option<Handle> {
+    pub(crate) fn write_patch(&self, stroke: &TextDelta<'_>, patch: &mut Patch) -> Option<Handle> {
         let handle = self.handles.borrow_mut().keystroke_target(stroke)?;
         let fits = patch.put_str(stroke.at.utf16, stroke.deleted.utf16, stroke.inserted);
         fits.then_some(handle)
@@ -167,7 +167,7 @@ impl Document {
 struct Paths<'d> {
     doc: &'d Doc,
     /// The previous path. The next path reuses their common prefix.
-    last: Vec<(Step, JsValue, NodeRef<'d>)>,
+    last: Vec<(PathSegment, JsValue, NodeRef<'d>)>,
     all: Array,
 }
 
@@ -181,17 +181,19 @@ impl<'d> Paths<'d> {
     }
 
     fn add(&mut self, path: &Path) {
-        let both = self.last.iter().zip(path.steps());
+        let both = self.last.iter().zip(path.segments());
         let same = both.take_while(|((last, ..), step)| last == *step).count();
         self.last.truncate(same);
-        for step in &path.steps()[same..] {
+        for step in &path.segments()[same..] {
             let around = self.last.last();
             let (key, node) = match (&step.key, around) {
                 (Key::Name(name), around) => {
-                    let map = around.map_or(self.doc.top(), |(.., node)| node.as_map());
+                    let map = around.map_or(self.doc.root(), |(.., node)| node.as_map());
                     (JsValue::from_str(name), map.child(name, step.kind))
                 }
-                (Key::Element(dot), Some((Step { kind, .. }, _, node))) if *kind == Kind::Tree => {
+                (Key::Element(dot), Some((PathSegment { kind, .. }, _, node)))
+                    if *kind == Kind::Tree =>
+                {
                     let id = crate::platform::convert::format_dot(*dot).into();
                     (id, node.as_tree().data(*dot).into())
                 }

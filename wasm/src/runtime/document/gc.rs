@@ -149,7 +149,7 @@ impl Document {
         collector.due_ms.set(now_ms.saturating_add(HOUR_MS));
         if !self.persistent.get() {
             if due_ms > 0 {
-                self.reclaim(GRACE_MS);
+                self.collect_garbage(GRACE_MS);
             }
         } else if let Some(document) = collector.document.upgrade() {
             collector
@@ -173,9 +173,9 @@ impl Document {
     }
 
     /// Drops from memory the tombstones that have been unreferenced for `grace_ms`, except those that undo needs.
-    pub(crate) fn reclaim(&self, grace_ms: u64) -> u64 {
+    pub(crate) fn collect_garbage(&self, grace_ms: u64) -> u64 {
         let mut doc = self.doc.borrow_mut();
-        doc.reclaim(host::now_ms(), grace_ms, &self.undo.held())
+        doc.collect_garbage(host::now_ms(), grace_ms, &self.undo.gc_roots())
     }
 
     /// Marks a new document as not created by version 0.1.0.
@@ -249,7 +249,7 @@ impl Document {
                 self.collect(&progress).await?;
                 progress.attempted_ms = now_ms;
             }
-            self.reclaim(u64::MAX);
+            self.collect_garbage(u64::MAX);
             let doc = self.doc.borrow();
             progress.scanned_ms = now_ms;
             progress.version.clone_from(doc.version());
@@ -291,7 +291,7 @@ impl Document {
             );
             changes.push((key.clone(), Some(record::encode(Kind::Snapshot, &backup))));
             self.collector.backups.borrow_mut().push(key);
-            self.reclaim(GRACE_MS);
+            self.collect_garbage(GRACE_MS);
         }
         if !changes.is_empty() && !self.write_snapshot(changes).await {
             // The old records remain, so rule 1 requires their tombstones.
@@ -316,7 +316,7 @@ impl Document {
         is_safe
             && Doc::load(self.replica(), snapshot).is_ok_and(|mut trial| {
                 trial.set_tombstone_ages(&progress.ages).is_ok()
-                    && trial.reclaim(host::now_ms(), GRACE_MS, &self.undo.held()) > 0
+                    && trial.collect_garbage(host::now_ms(), GRACE_MS, &self.undo.gc_roots()) > 0
                     && trial.save().len() <= snapshot.len() / 4 * 3
             })
     }

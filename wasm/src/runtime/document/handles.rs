@@ -1,6 +1,6 @@
 //! Integer handles, which JavaScript uses in place of container paths.
 
-use driftwood_crdt::{Key, Kind, Path, Step, TextStroke};
+use driftwood_crdt::{Key, Kind, Path, PathSegment, TextDelta};
 use js_sys::Array;
 use wasm_bindgen::JsValue;
 
@@ -14,7 +14,7 @@ pub(crate) type Handle = u32;
 #[derive(Default)]
 pub(crate) struct Handles {
     known: Vec<Known>,
-    roots: SortedMap<Step, Handle>,
+    roots: SortedMap<PathSegment, Handle>,
     /// The text that received the last remote keystroke.
     keystroke_target: Option<Handle>,
     /// Whether the wrapper may hold anything that was in the document.
@@ -25,7 +25,7 @@ pub(crate) struct Handles {
 struct Known {
     path: Path,
     parent: Option<Handle>,
-    children: SortedMap<Step, Handle>,
+    children: SortedMap<PathSegment, Handle>,
     /// Whether the wrapper has asked about it.
     described: bool,
     /// Whether the wrapper has taken a snapshot of it, with all that is in it.
@@ -35,10 +35,10 @@ struct Known {
 impl Handles {
     /// The handle of a container. Allocates handles for it and its ancestors as needed.
     pub(crate) fn of(&mut self, path: &Path) -> Handle {
-        self.down(path.steps())
+        self.down(path.segments())
     }
 
-    fn down(&mut self, steps: &[Step]) -> Handle {
+    fn down(&mut self, steps: &[PathSegment]) -> Handle {
         let mut at = None;
         for step in steps {
             at = Some(self.below(at, step));
@@ -46,7 +46,7 @@ impl Handles {
         at.expect("a container is at the top or in another")
     }
 
-    fn below(&mut self, parent: Option<Handle>, step: &Step) -> Handle {
+    fn below(&mut self, parent: Option<Handle>, step: &PathSegment) -> Handle {
         match self.children(parent).get(step) {
             Some(&handle) => handle,
             None => self.add(parent, step),
@@ -58,7 +58,7 @@ impl Handles {
         &mut self,
         parent: Handle,
         kind: Kind,
-        step: &Step,
+        step: &PathSegment,
     ) -> Result<Handle, Failure> {
         self.path_of(parent, kind)?;
         let handle = self.below(Some(parent), step);
@@ -66,11 +66,11 @@ impl Handles {
         Ok(handle)
     }
 
-    fn children(&self, parent: Option<Handle>) -> &SortedMap<Step, Handle> {
+    fn children(&self, parent: Option<Handle>) -> &SortedMap<PathSegment, Handle> {
         parent.map_or(&self.roots, |parent| &self.known[parent as usize].children)
     }
 
-    fn add(&mut self, parent: Option<Handle>, step: &Step) -> Handle {
+    fn add(&mut self, parent: Option<Handle>, step: &PathSegment) -> Handle {
         let handle =
             Handle::try_from(self.known.len()).expect("memory holds fewer than 2^32 paths");
         let around = parent.map(|parent| &self.known[parent as usize].path);
@@ -96,7 +96,7 @@ impl Handles {
     }
 
     /// The container in another, if the wrapper knows it.
-    pub(crate) fn child(&self, parent: Handle, step: &Step) -> Option<Handle> {
+    pub(crate) fn child(&self, parent: Handle, step: &PathSegment) -> Option<Handle> {
         let handle = *self.children(Some(parent)).get(step)?;
         self.known[handle as usize].described.then_some(handle)
     }
@@ -121,7 +121,7 @@ impl Handles {
     /// The containers along a path, as far as they have handles.
     fn ancestors<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Known> {
         let mut at = None;
-        path.steps().iter().map_while(move |step| {
+        path.segments().iter().map_while(move |step| {
             at = self.children(at).get(step).copied();
             at.map(|handle| &self.known[handle as usize])
         })
@@ -134,7 +134,10 @@ impl Handles {
 
     /// For a nested container that the wrapper has never seen: its nearest known ancestor or its root, and the next
     /// path segment.
-    pub(crate) fn known_ancestor<'p>(&mut self, path: &'p Path) -> Option<(Handle, &'p Step)> {
+    pub(crate) fn known_ancestor<'p>(
+        &mut self,
+        path: &'p Path,
+    ) -> Option<(Handle, &'p PathSegment)> {
         if self.is_taken(path) || self.described(path).is_some() {
             return None;
         }
@@ -142,12 +145,12 @@ impl Handles {
             .ancestors(path)
             .take_while(|known| known.described)
             .count();
-        let step = path.steps().get(known.max(1))?;
-        Some((self.down(&path.steps()[..known.max(1)]), step))
+        let step = path.segments().get(known.max(1))?;
+        Some((self.down(&path.segments()[..known.max(1)]), step))
     }
 
     /// How the wrapper names a place in a container: by a key or the id of a node; elements have no names.
-    pub(crate) fn key_of(&self, around: Option<Handle>, step: &Step) -> Option<JsValue> {
+    pub(crate) fn key_of(&self, around: Option<Handle>, step: &PathSegment) -> Option<JsValue> {
         match &step.key {
             Key::Name(name) => Some(JsValue::from_str(name)),
             Key::Element(dot) => {
@@ -185,14 +188,14 @@ impl Handles {
     /// The handle of a container that the wrapper knows.
     pub(crate) fn described(&self, path: &Path) -> Option<Handle> {
         let mut at = None;
-        for step in path.steps() {
+        for step in path.segments() {
             at = Some(*self.children(at).get(step)?);
         }
         at.filter(|&handle| self.known[handle as usize].described)
     }
 
     /// The handle of a keystroke's text, if the wrapper knows it.
-    pub(crate) fn keystroke_target(&mut self, stroke: &TextStroke<'_>) -> Option<Handle> {
+    pub(crate) fn keystroke_target(&mut self, stroke: &TextDelta<'_>) -> Option<Handle> {
         let is_in = |last: &Handle| stroke.is_in(&self.known[*last as usize].path);
         if self
             .keystroke_target
@@ -211,7 +214,7 @@ impl Handles {
         }
         let path = self.path(handle)?;
         let parent = self.parent(handle).ok();
-        let step = path.steps().last();
+        let step = path.segments().last();
         let key = step.and_then(|step| self.key_of(parent, step));
         Ok(Array::of3(
             &f64::from(number(path.kind())).into(),

@@ -63,7 +63,7 @@ impl Document {
             let is_seen = self.handles.borrow().are_seen() || self.listens() > 0;
             let mut doc = self.doc.borrow_mut();
             if !is_seen {
-                return doc.merge_quietly(bytes);
+                return doc.merge_without_events(bytes);
             }
             let changes = doc.merge_encoded(bytes)?;
             drop(doc);
@@ -114,7 +114,7 @@ impl Document {
             put = self.write_patch(stroke, patch);
             put.is_some()
         });
-        let changes = changes.or_else(|| doc.merge_step(bytes))?;
+        let changes = changes.or_else(|| doc.merge_compact(bytes))?;
         Some(put.map_or(KeystrokeChange::Other(changes), KeystrokeChange::One))
     }
 

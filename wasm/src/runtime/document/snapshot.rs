@@ -3,7 +3,7 @@
 //! Each 32-bit word holds a [`Tag`] and a count or small integer. The strings follow the words, concatenated into
 //! chunks that JavaScript decodes in one call each. `cuts` holds the chunk lengths.
 
-use driftwood_crdt::{Doc, Dot, ItemRef, Key, Kind, NodeRef, Segment, Step, TreeRef, Value};
+use driftwood_crdt::{Doc, Dot, ItemRef, Key, Kind, NodeRef, PathSegment, Segment, TreeRef, Value};
 
 use crate::platform::convert;
 use crate::platform::shared_buffer;
@@ -156,8 +156,9 @@ impl Snapshot<'_> {
             ItemRef::Int(int) => self.int(int),
             ItemRef::Value(value) => self.value(value),
             ItemRef::Container(node, kind) => {
-                let handle = place()
-                    .and_then(|(around, key)| self.handles.child(around, &Step { key, kind }));
+                let handle = place().and_then(|(around, key)| {
+                    self.handles.child(around, &PathSegment { key, kind })
+                });
                 if let Some(handle) = handle {
                     let is_first = self.handles.take_snapshot(handle);
                     let tag = if is_first { Tag::First } else { Tag::Known };
@@ -242,7 +243,7 @@ pub(crate) fn write(handles: &mut Handles, put: impl FnOnce(&mut Snapshot<'_>)) 
 /// As [`write()`], for a whole document and without reference to the wrapper's cached snapshots.
 pub(crate) fn write_document(doc: &Doc) -> usize {
     write(&mut Handles::default(), |snapshot| {
-        snapshot.container(doc.top().into(), Kind::Map, None);
+        snapshot.container(doc.root().into(), Kind::Map, None);
     })
 }
 

@@ -121,11 +121,11 @@ impl Undo {
         Some(RefMut::map(recorder, |recorder| &mut recorder.manager))
     }
 
-    /// As [`UndoManager::held`], of all.
-    pub(crate) fn held(&self) -> Vec<Cursor> {
+    /// As [`UndoManager::gc_roots`], of all.
+    pub(crate) fn gc_roots(&self) -> Vec<Cursor> {
         let recorders = self.recorders.borrow();
         let managers = recorders.iter().flatten().map(|it| &it.manager);
-        managers.flat_map(UndoManager::held).collect()
+        managers.flat_map(UndoManager::gc_roots).collect()
     }
 
     /// Clears the undo and redo stacks of every manager.

@@ -140,7 +140,7 @@ fn edit(document: &Document, action: Action) -> Result<(), Failure> {
     if matches!(action, Action::Discard | Action::Recreate) {
         // Clearing a copy and merging the result yields the change events.
         let mut copy = Doc::new(Lease::for_session().replica);
-        copy.merge_quietly(&document.doc.borrow().encode_whole())?;
+        copy.merge_without_events(&document.doc.borrow().encode_whole())?;
         deletion::clear(&mut copy, host::now_ms())?;
         submit(document, &copy.edit(0).commit())?;
     }

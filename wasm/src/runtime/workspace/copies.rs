@@ -147,9 +147,9 @@ impl Workspace {
             return None;
         }
         let mut doc = Doc::new(READER);
-        doc.keep_skeletons(true);
+        doc.keep_tombstones(true);
         for delta in &fetched.deltas {
-            doc.merge_quietly(delta).ok()?;
+            doc.merge_without_events(delta).ok()?;
         }
         let acks = Acks {
             relay: doc.version().clone(),
