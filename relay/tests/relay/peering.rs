@@ -89,9 +89,10 @@ fn that_a_relay_is_away_is_logged_once() {
 #[test]
 fn that_a_relay_does_not_take_the_token_is_logged_once() {
     let log = logged_about(|peer| {
-        for _ in 0..2 {
-            let (call, _) = peer.accept().expect("it dials again");
-            let mut socket = tungstenite::accept(call).expect("a WebSocket");
+        // Attachment requests arrive on the same port and fail the handshake.
+        let calls = peer.incoming().map(|call| call.expect("it dials again"));
+        let sockets = calls.filter_map(|call| tungstenite::accept(call).ok());
+        for mut socket in sockets.take(2) {
             let refusal = CloseFrame {
                 code: 4401.into(),
                 reason: "UNAUTHENTICATED".into(),

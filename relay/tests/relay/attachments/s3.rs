@@ -206,7 +206,7 @@ async fn relays_share_a_bucket(s3: &Seaweed) {
 async fn maintenance_moves_files_in_and_out(s3: &Seaweed) {
     let [local, migrated, restored, back, backups] = [(); 5].map(|()| folder());
     let run = |data, args: &[&str], success, expected| {
-        assert_prints(&mut s3.command(data, args), success, expected)
+        assert_prints(&mut s3.command(data, args), success, expected);
     };
     let (file, backup) = (File::new("work", PART + 1), backups.path().join("backup"));
     let (relay, client) = start(&local, &[]);
