@@ -10,8 +10,9 @@ use driftwood_crdt::Doc;
 
 /// Merges a stored delta. The error does not quote document content.
 pub(crate) fn merge(doc: &mut Doc, bytes: &[u8]) -> anyhow::Result<()> {
-    doc.merge_quietly(bytes).map_err(|error| match error {
-        driftwood_crdt::ImportError::Decode(error) => anyhow::anyhow!("invalid delta: {error}"),
-        _ => anyhow::anyhow!("a delta cannot be merged with the preceding deltas"),
-    })
+    doc.merge_without_events(bytes)
+        .map_err(|error| match error {
+            driftwood_crdt::ImportError::Decode(error) => anyhow::anyhow!("invalid delta: {error}"),
+            _ => anyhow::anyhow!("a delta cannot be merged with the preceding deltas"),
+        })
 }

@@ -1,9 +1,10 @@
-//! Building blocks of every backend: errors, the data folder and record encodings.
+//! Building blocks of every backend: errors, the data folder and checksummed values.
 
 pub(crate) mod error;
 pub mod files;
 pub(crate) mod folder;
-pub(crate) mod record;
+#[cfg(any(feature = "legacy-sled", feature = "redb"))]
+pub(crate) mod seal;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -76,7 +76,7 @@ pub(crate) struct StoredDelta {
 /// may reference. Set a replica ID before editing it.
 pub fn empty_document() -> Doc {
     let mut doc = Doc::new(ReplicaId::new(0));
-    doc.keep_skeletons(true);
+    doc.keep_tombstones(true);
     doc
 }
 
@@ -103,7 +103,7 @@ fn replay<'a>(
 ) -> Result<Doc, &'static str> {
     let mut doc = empty_document();
     for record in log.into_iter().map(CatchUp::read) {
-        let merged = doc.merge_quietly(record.delta);
+        let merged = doc.merge_without_events(record.delta);
         merged.map_err(|error| match error {
             ImportError::Decode(_) => "a delta in the log does not decode",
             _ => "a delta in the log cannot be merged with the preceding deltas",
@@ -122,7 +122,7 @@ mod tests {
         let [mut ann, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         ann.edit(0).text("t").insert(0, "abc")?;
         let typed = ann.edit(0).commit_encoded();
-        ben.merge_quietly(&typed)?;
+        ben.merge_without_events(&typed)?;
         ann.edit(0).text("t").delete(0..3)?;
         let deleted = ann.edit(0).commit_encoded();
         ben.edit(0).text("t").insert(2, "X")?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Mark, MarkId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use crate::base::error::StoreError;
 use crate::checkpoint;
@@ -133,7 +133,7 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// Always fatal.
-    fn mark(&self, mark: &Mark) -> Result<(), StoreError> {
+    fn mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         Err(purge_unsupported(mark.id))
     }
 
@@ -141,7 +141,7 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// When the store cannot be read.
-    fn marks(&self) -> Result<Vec<Mark>, StoreError> {
+    fn marks(&self) -> Result<Vec<PurgeRecord>, StoreError> {
         Ok(Vec::new())
     }
 
@@ -150,7 +150,7 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// Always fatal.
-    fn purge(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
+    fn purge(&self, ids: &BTreeSet<PurgeId>) -> Result<(), StoreError> {
         ids.first().map_or(Ok(()), |id| Err(purge_unsupported(*id)))
     }
 
@@ -262,7 +262,7 @@ pub trait Store: Send + Sync {
     }
 }
 
-fn purge_unsupported(id: MarkId) -> StoreError {
+fn purge_unsupported(id: PurgeId) -> StoreError {
     StoreError::Engine(format!(
         "this storage engine does not support purge record {id}"
     ))

@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use driftwood_crdt::{Delta as Change, Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Mark, MarkId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use self::compaction::Index;
 use self::contents::Contents;
@@ -59,7 +59,7 @@ pub struct LogStore {
     log: Log,
     documents: RwLock<Documents>,
     owners: Mutex<BTreeMap<(u32, u64), Indexed<Binding>>>,
-    marks: Mutex<BTreeMap<MarkId, Indexed<Purged>>>,
+    marks: Mutex<BTreeMap<PurgeId, Indexed<Purged>>>,
     /// The numbers of documents that were purged, which are not given again.
     gone: Mutex<BTreeSet<u32>>,
     due: Mutex<BTreeSet<DocumentName>>,
@@ -414,16 +414,16 @@ impl Store for LogStore {
         true
     }
 
-    fn mark(&self, mark: &Mark) -> Result<(), StoreError> {
+    fn mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         self.add_mark(mark)
     }
 
-    fn marks(&self) -> Result<Vec<Mark>, StoreError> {
+    fn marks(&self) -> Result<Vec<PurgeRecord>, StoreError> {
         let marks = lock(&self.marks);
         Ok(marks.values().map(|it| it.it.marked.mark.clone()).collect())
     }
 
-    fn purge(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
+    fn purge(&self, ids: &BTreeSet<PurgeId>) -> Result<(), StoreError> {
         self.remove_documents(ids)
     }
 

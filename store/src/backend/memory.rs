@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Mark, MarkId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use crate::base::error::StoreError;
 use crate::base::lock;
@@ -19,7 +19,7 @@ use crate::store::{Owner, Store, Stored};
 pub struct MemoryStore {
     logs: Mutex<BTreeMap<DocumentName, Log>>,
     owners: Mutex<BTreeMap<(DocumentName, ReplicaId), Arc<str>>>,
-    marks: Mutex<BTreeMap<MarkId, Mark>>,
+    marks: Mutex<BTreeMap<PurgeId, PurgeRecord>>,
 }
 
 #[derive(Default)]
@@ -146,17 +146,17 @@ impl Store for MemoryStore {
         Ok(owners.iter().map(owner).collect())
     }
 
-    fn mark(&self, mark: &Mark) -> Result<(), StoreError> {
+    fn mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         lock(&self.marks).insert(mark.id, mark.clone());
         Ok(())
     }
 
-    fn marks(&self) -> Result<Vec<Mark>, StoreError> {
+    fn marks(&self) -> Result<Vec<PurgeRecord>, StoreError> {
         Ok(lock(&self.marks).values().cloned().collect())
     }
 
-    fn purge(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
-        let stays = |document: &DocumentName| !ids.contains(&MarkId::of(document));
+    fn purge(&self, ids: &BTreeSet<PurgeId>) -> Result<(), StoreError> {
+        let stays = |document: &DocumentName| !ids.contains(&PurgeId::of(document));
         self.logs().retain(|document, _| stays(document));
         lock(&self.owners).retain(|(document, _), _| stays(document));
         Ok(())

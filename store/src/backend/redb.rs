@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Mark, MarkId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use self::tables::{Head, Merged, Tables};
 use crate::base::error::StoreError;
@@ -64,8 +64,8 @@ struct Owners {
 
 #[derive(Default)]
 struct Marks {
-    all: BTreeMap<MarkId, Mark>,
-    unwritten: BTreeSet<MarkId>,
+    all: BTreeMap<PurgeId, PurgeRecord>,
+    unwritten: BTreeSet<PurgeId>,
 }
 
 struct Entry {
@@ -435,21 +435,21 @@ impl Store for RedbStore {
         Ok(lock(&self.owners).all.iter().cloned().collect())
     }
 
-    fn mark(&self, mark: &Mark) -> Result<(), StoreError> {
+    fn mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         let mut marks = lock(&self.marks);
         marks.unwritten.insert(mark.id);
         marks.all.insert(mark.id, mark.clone());
         Ok(())
     }
 
-    fn marks(&self) -> Result<Vec<Mark>, StoreError> {
+    fn marks(&self) -> Result<Vec<PurgeRecord>, StoreError> {
         Ok(lock(&self.marks).all.values().cloned().collect())
     }
 
-    fn purge(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
+    fn purge(&self, ids: &BTreeSet<PurgeId>) -> Result<(), StoreError> {
         let _alone = lock(&self.writing);
         self.write(None)?;
-        let meant = |document: &DocumentName| ids.contains(&MarkId::of(document));
+        let meant = |document: &DocumentName| ids.contains(&PurgeId::of(document));
         let documents = self.documents.write();
         let mut documents = documents.unwrap_or_else(PoisonError::into_inner);
         let gone = documents.values().filter(|entry| meant(&entry.name));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_crdt::{Delta, Doc, ReplicaId};
-use driftwood_sync::{DocumentName, Mark, MarkId, RelayId, Time};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId, Time};
 
 use super::fault_disk::{Acknowledged, DurableState, FaultDisk, Image, Op, Rng, LOSSES};
 use crate::store::Store;
@@ -113,8 +113,8 @@ fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
 
 /// Deletes a document for good, durably.
 fn purge(store: &dyn Store, document: &DocumentName, step: u64) {
-    let mark = Mark {
-        id: MarkId::of(document),
+    let mark = PurgeRecord {
+        id: PurgeId::of(document),
         count: 2 * step + 1,
         time: Time::from_millis(step),
         by: RelayId(1),
@@ -138,7 +138,7 @@ fn check(
     assert!(store.owners().expect("read").len() >= promise.owners);
     let marks = store.marks().expect("read");
     for (document, replica) in &promise.gone {
-        let id = MarkId::of(document);
+        let id = PurgeId::of(document);
         assert!(marks.iter().any(|mark| mark.id == id), "a mark is lost");
         let version = store.version(document).expect("not damaged");
         let seq = version.map_or(0, |version| version.get(*replica));

@@ -207,7 +207,7 @@ impl LogStore {
                 all = false;
                 continue;
             };
-            if let Payload::Mark(marked) = &record.payload {
+            if let Payload::Purge(marked) = &record.payload {
                 self.move_mark(place, marked.mark.id)?;
                 continue;
             }

@@ -20,7 +20,7 @@
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Mark};
+use driftwood_sync::{DocumentName, PurgeRecord};
 
 use crate::checkpoint::StoredDelta;
 
@@ -51,7 +51,7 @@ pub(super) enum Payload {
     Delta(Delta),
     Base(Base),
     Owner(OwnerRecord),
-    Mark(PurgeEntry),
+    Purge(PurgeEntry),
 }
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ pub(super) struct OwnerRecord {
 /// A purge record and the log's progress in applying it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PurgeEntry {
-    pub(super) mark: Mark,
+    pub(super) mark: PurgeRecord,
     /// The numbers it had here, which are not given again.
     pub(super) documents: Vec<u32>,
     /// Nothing of them is in the log any more.
@@ -109,7 +109,7 @@ impl PurgeEntry {
             let document = u32::try_from(input.varint()?);
             documents.push(document.map_err(|_| input.error("document"))?);
         }
-        let mark = Mark::decode(input.raw(input.remaining())?)?;
+        let mark = PurgeRecord::decode(input.raw(input.remaining())?)?;
         Ok(Self {
             mark,
             documents,
@@ -127,7 +127,7 @@ impl Record {
             Payload::Delta(_) => DELTA,
             Payload::Base(_) => BASE,
             Payload::Owner(_) => OWNER,
-            Payload::Mark(_) => MARK,
+            Payload::Purge(_) => MARK,
         });
         out.varint(u64::from(self.document));
         out.varint(place - synced);
@@ -161,7 +161,7 @@ impl Record {
                 out.u64_le(owner.replica.get());
                 out.str(&owner.principal);
             }
-            Payload::Mark(marked) => marked.write(&mut out),
+            Payload::Purge(marked) => marked.write(&mut out),
         }
         let mut frame = out.into_vec();
         let (header, body) = frame.split_at_mut(HEADER_BYTES);
@@ -189,7 +189,7 @@ impl Record {
                 replica: ReplicaId::new(input.u64_le()?),
                 principal: input.str()?.to_owned(),
             }),
-            MARK => Payload::Mark(PurgeEntry::read(&mut input)?),
+            MARK => Payload::Purge(PurgeEntry::read(&mut input)?),
             _ => return Err(input.error("kind")),
         };
         input.finish()?;
@@ -281,14 +281,14 @@ pub(super) fn parse(place: u64, bytes: &[u8]) -> Option<(Record, usize, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use driftwood_sync::{MarkId, RelayId, Time};
+    use driftwood_sync::{PurgeId, RelayId, Time};
 
     use super::*;
 
     fn records() -> Vec<Record> {
         let name = DocumentName::new("trip").expect("a name");
-        let mut mark = Mark {
-            id: MarkId::of(&name),
+        let mut mark = PurgeRecord {
+            id: PurgeId::of(&name),
             count: 3,
             time: Time::from_millis(1_000),
             by: RelayId(5),
@@ -333,7 +333,7 @@ mod tests {
             },
             Record {
                 document: 0,
-                payload: Payload::Mark(PurgeEntry {
+                payload: Payload::Purge(PurgeEntry {
                     mark,
                     documents: vec![7, 300],
                     clean: true,

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_sync::MarkId;
+use driftwood_sync::PurgeId;
 
 use super::segments::{Segment, Segments};
 use crate::base::files::open_to_sync;
@@ -47,7 +47,7 @@ pub(super) fn owner_key(document: u32, replica: u64) -> Vec<u8> {
     key
 }
 
-pub(super) fn mark_key(id: MarkId) -> Vec<u8> {
+pub(super) fn mark_key(id: PurgeId) -> Vec<u8> {
     let mut key = vec![MARK];
     key.extend_from_slice(&id.0);
     key
@@ -57,14 +57,14 @@ pub(super) fn mark_key(id: MarkId) -> Vec<u8> {
 pub(super) enum Key {
     Head(u32),
     Owner(u32, u64),
-    Mark,
+    Purge,
 }
 
 impl Key {
     pub(super) fn read(key: &[u8]) -> Option<Self> {
         let (kind, rest) = key.split_first()?;
         if *kind == MARK {
-            return Some(Self::Mark);
+            return Some(Self::Purge);
         }
         let (document, rest) = rest.split_first_chunk()?;
         let document = u32::from_be_bytes(*document);

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 
-use driftwood_sync::{Mark, MarkId};
+use driftwood_sync::{PurgeId, PurgeRecord};
 
 use super::compaction::Index;
 use super::frame::{Payload, PurgeEntry, Record};
@@ -20,21 +20,21 @@ use crate::base::error::StoreError;
 impl LogStore {
     /// Writes a mark in place of what was known. It may use what is kept free: a purge is to work when
     /// the disk is full.
-    pub(super) fn add_mark(&self, mark: &Mark) -> Result<(), StoreError> {
+    pub(super) fn add_mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         self.change_mark(mark.id, |marked| marked.mark = mark.clone(), Some(mark))
     }
 
     /// Changes what is known of a document that was purged, or makes that.
     fn change_mark(
         &self,
-        id: MarkId,
+        id: PurgeId,
         change: impl FnOnce(&mut PurgeEntry),
-        new: Option<&Mark>,
+        new: Option<&PurgeRecord>,
     ) -> Result<(), StoreError> {
         let mut marks = lock(&self.marks);
         let known = marks.get(&id);
         let indexed = known.and_then(|known| known.indexed);
-        let fresh = |mark: &Mark| PurgeEntry {
+        let fresh = |mark: &PurgeRecord| PurgeEntry {
             mark: mark.clone(),
             documents: Vec::new(),
             clean: true,
@@ -46,7 +46,7 @@ impl LogStore {
         change(&mut marked);
         let record = Record {
             document: 0,
-            payload: Payload::Mark(marked.clone()),
+            payload: Payload::Purge(marked.clone()),
         };
         let (place, _) = self.log.append(&record)?;
         let purged = Indexed {
@@ -59,7 +59,7 @@ impl LogStore {
     }
 
     /// Writes a mark again, if that is where it is.
-    pub(super) fn move_mark(&self, place: u64, id: MarkId) -> Result<(), StoreError> {
+    pub(super) fn move_mark(&self, place: u64, id: PurgeId) -> Result<(), StoreError> {
         let known = lock(&self.marks).get(&id).map(|known| known.it.place);
         if known == Some(place) {
             self.change_mark(id, |_| {}, None)?;
@@ -68,11 +68,11 @@ impl LogStore {
     }
 
     /// Removes documents that have a purge record. O(documents).
-    pub(super) fn remove_documents(&self, ids: &BTreeSet<MarkId>) -> Result<(), StoreError> {
-        let meant: Vec<(MarkId, Arc<Entry>)> = {
+    pub(super) fn remove_documents(&self, ids: &BTreeSet<PurgeId>) -> Result<(), StoreError> {
+        let meant: Vec<(PurgeId, Arc<Entry>)> = {
             let documents = read(&self.documents);
             let all = documents.by_number.values();
-            let all = all.map(|entry| (MarkId::of(&entry.name), Arc::clone(entry)));
+            let all = all.map(|entry| (PurgeId::of(&entry.name), Arc::clone(entry)));
             all.filter(|(id, _)| ids.contains(id)).collect()
         };
         for (id, entry) in meant {
@@ -124,7 +124,7 @@ impl LogStore {
             // What was removed does not come back, nor the index as it was.
             self.log.disk().sync_names()?;
             let all_of = |marked: &PurgeEntry| marked.documents.iter().all(|it| gone.contains(it));
-            let done: Vec<MarkId> = {
+            let done: Vec<PurgeId> = {
                 let marks = lock(&self.marks);
                 let unscrubbed = marks.iter().filter(|(_, known)| !known.it.marked.clean);
                 let done = unscrubbed.filter(|(_, known)| all_of(&known.it.marked));

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use driftwood_sync::{DocumentName, MarkId};
+use driftwood_sync::{DocumentName, PurgeId};
 
 use super::disk::Disk;
 use super::frame::{Payload, Record};
@@ -51,7 +51,7 @@ pub(super) struct Indexed<T> {
 pub(super) struct Recovered {
     pub(super) documents: BTreeMap<u32, RecoveredDocument>,
     pub(super) owners: BTreeMap<(u32, u64), Indexed<Binding>>,
-    pub(super) marks: BTreeMap<MarkId, Indexed<Purged>>,
+    pub(super) marks: BTreeMap<PurgeId, Indexed<Purged>>,
     /// Documents that were purged.
     pub(super) gone: BTreeSet<u32>,
     /// What the index says of itself, if it is of any use.
@@ -124,7 +124,7 @@ fn from_index(table: &mut dyn Table) -> Option<Recovered> {
                 };
                 found.owners.insert((document, replica), owner);
             }
-            Key::Mark => {
+            Key::Purge => {
                 let it = Purged::read(value).ok()?;
                 let (id, changed) = (it.marked.mark.id, false);
                 let mark = Indexed {
@@ -193,7 +193,7 @@ impl Recovered {
     fn record(&mut self, start: u64, place: u64, length: u64, record: Record) {
         self.segments.entry(start).or_default().live += length;
         let document = record.document;
-        if let Payload::Mark(marked) = record.payload {
+        if let Payload::Purge(marked) = record.payload {
             let id = marked.mark.id;
             let indexed = self.marks.get(&id).and_then(|found| found.indexed);
             let mark = Indexed {
@@ -242,7 +242,7 @@ impl Recovered {
                 };
                 self.owners.insert(key, found);
             }
-            Payload::Mark(_) => unreachable!("taken before"),
+            Payload::Purge(_) => unreachable!("taken before"),
         }
     }
 }

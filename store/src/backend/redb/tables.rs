@@ -5,7 +5,7 @@ use std::path::Path;
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Mark, MarkId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 use redb::{
     Builder, Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _,
     TableDefinition, WriteTransaction,
@@ -13,7 +13,7 @@ use redb::{
 
 use crate::base::error::StoreError;
 use crate::base::files::open_to_sync;
-use crate::base::record::{seal, unseal};
+use crate::base::seal::{seal, unseal};
 use crate::checkpoint::StoredDelta;
 use crate::store::Owner;
 
@@ -184,14 +184,14 @@ impl Tables {
     }
 
     /// All marks that are whole. One that is damaged comes back from other relays.
-    pub(super) fn marks(&self) -> Result<BTreeMap<MarkId, Mark>, StoreError> {
+    pub(super) fn marks(&self) -> Result<BTreeMap<PurgeId, PurgeRecord>, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let mut marks = BTreeMap::new();
         let table = view.open_table(MARKS).map_err(engine)?;
         for pair in table.iter().map_err(engine)? {
             let (id, value) = pair.map_err(engine)?;
             let mark = unseal(id.value(), value.value()).ok();
-            if let Some(mark) = mark.and_then(|mark| Mark::decode(mark).ok()) {
+            if let Some(mark) = mark.and_then(|mark| PurgeRecord::decode(mark).ok()) {
                 marks.insert(mark.id, mark);
             } else {
                 tracing::error!("dropped a damaged purge record");
@@ -376,7 +376,7 @@ impl Transaction {
         Ok(())
     }
 
-    pub(super) fn mark(&mut self, mark: &Mark) -> Result<(), StoreError> {
+    pub(super) fn mark(&mut self, mark: &PurgeRecord) -> Result<(), StoreError> {
         let mut marks = self.0.open_table(MARKS).map_err(engine)?;
         let value = seal(&mark.id.0, &mark.encode());
         marks.insert(&mark.id.0[..], &value[..]).map_err(engine)?;

@@ -8,8 +8,9 @@ use driftwood_sync::DocumentName;
 
 use super::folder::engine_error;
 use super::log::Log;
+use super::record::{Record, RecordKey};
 use crate::base::error::StoreError;
-use crate::base::record::{unseal, Fault, Record, RecordKey};
+use crate::base::seal::{unseal, Fault};
 use crate::checkpoint::is_due;
 use crate::store::check_intact;
 

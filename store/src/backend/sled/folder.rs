@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::base::error::StoreError;
 use crate::base::files::open_to_sync;
 use crate::base::folder::{self, sync_folder, Kind};
-use crate::base::record::{seal, unseal};
+use crate::base::seal::{seal, unseal};
 
 const ENGINE: &str = "log";
 const TIDE: &str = "TIDE";

@@ -3,8 +3,9 @@
 use driftwood_crdt::VersionVector;
 
 use super::folder::engine_error;
+use super::record::{Record, RecordKey, Records};
 use crate::base::error::StoreError;
-use crate::base::record::{Fault, Record, RecordKey, Records};
+use crate::base::seal::Fault;
 
 /// The logs of all documents.
 pub(super) struct Log {

@@ -7,7 +7,7 @@ use driftwood_sync::DocumentName;
 
 use super::folder::engine_error;
 use crate::base::error::StoreError;
-use crate::base::record::{seal, unseal};
+use crate::base::seal::{seal, unseal};
 use crate::store::Owner;
 
 /// Remembers an owner, unless there is one.

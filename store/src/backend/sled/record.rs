@@ -1,28 +1,14 @@
-//! Checksummed values for the key-value backends.
+//! Log records in sled: sealed values with the body `version ‖ delta`.
 //!
-//! A *sealed* value is `format (1 byte) ‖ crc32 (4) ‖ body length (4) ‖ body`, little endian. The checksum also
-//! covers the key, which detects a misplaced value. A log record's body is `version ‖ delta`.
-//!
-//! For sled, records are split into 4 KiB chunks. sled keeps up to seventeen values in a page and moves large pages
+//! Records are split into 4 KiB chunks. sled keeps up to seventeen values in a page and moves large pages
 //! to blob files, which it does not fsync.
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::VersionVector;
 
-/// The format this program writes, and the newest it reads.
-pub(crate) const FORMAT: u8 = 1;
+use crate::base::seal::{seal, unseal, Fault, HEADER_BYTES};
 
-const HEADER_BYTES: usize = 9;
 const CHUNK_BYTES: usize = 4096;
-
-/// What is wrong with bytes that were read back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
-    /// The end is missing: the process stopped while it wrote.
-    Torn,
-    /// Anything else.
-    Damaged(&'static str),
-}
 
 /// A record's position in its document's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,41 +86,6 @@ impl Record {
             delta_at,
         })
     }
-}
-
-/// Wraps a body so that damage shows.
-pub(crate) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
-    bytes.push(FORMAT);
-    bytes.extend_from_slice(&checksum(key, body).to_le_bytes());
-    bytes.extend_from_slice(&(body.len() as u32).to_le_bytes());
-    bytes.extend_from_slice(body);
-    bytes
-}
-
-/// The body of sealed bytes, if they are whole and belong to this key.
-pub(crate) fn unseal<'a>(key: &[u8], bytes: &'a [u8]) -> Result<&'a [u8], Fault> {
-    let (format, rest) = bytes.split_first().ok_or(Fault::Torn)?;
-    if *format != FORMAT {
-        return Err(Fault::Damaged("a record has an unknown format"));
-    }
-    let (crc, rest) = rest.split_first_chunk().ok_or(Fault::Torn)?;
-    let (length, body) = rest.split_first_chunk().ok_or(Fault::Torn)?;
-    let length = u32::from_le_bytes(*length) as usize;
-    if body.len() < length {
-        return Err(Fault::Torn);
-    }
-    if body.len() > length || u32::from_le_bytes(*crc) != checksum(key, body) {
-        return Err(Fault::Damaged("a record's checksum does not match"));
-    }
-    Ok(body)
-}
-
-fn checksum(key: &[u8], body: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(key);
-    hasher.update(body);
-    hasher.finalize()
 }
 
 /// Puts the chunks of a range of keys together again.
