@@ -429,8 +429,7 @@ impl Engine {
                     .error
                     .take_if(|error| matches!(error, Error::Protocol(_)));
             }
-            self.scheduler.capacity = None;
-            self.scheduler.rotate(&mut self.client);
+            self.scheduler.on_connected(&mut self.client);
         }
     }
 

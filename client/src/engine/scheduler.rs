@@ -19,6 +19,9 @@ use crate::status::DocumentStatus;
 
 /// The most background documents in their initial exchange at once.
 const WINDOW: usize = 200;
+/// The same for a relay with protocol version 3, which allows far more than 256 documents per connection.
+/// Every window costs a transaction, so a wide one makes a large sync much cheaper.
+const WIDE_WINDOW: usize = 2_000;
 
 /// A document that has a handle or syncs in the background.
 #[derive(Default)]
@@ -68,6 +71,7 @@ pub(super) struct Scheduler {
     /// The prefixes of the workspaces that the relay serves.
     subscribed: Vec<Arc<str>>,
     queued: BTreeSet<DocumentName>,
+    window: usize,
     in_flight: BTreeSet<DocumentName>,
     /// Documents whose status must be recomputed.
     pub(super) touched: BTreeSet<DocumentName>,
@@ -82,6 +86,7 @@ impl Scheduler {
             documents: BTreeMap::new(),
             subscribed: Vec::new(),
             queued: BTreeSet::new(),
+            window: WINDOW,
             in_flight: BTreeSet::new(),
             touched: BTreeSet::new(),
             capacity: None,
@@ -169,6 +174,12 @@ impl Scheduler {
         }
     }
 
+    /// Forgets the previous relay's limits, and starts a new round.
+    pub(super) fn on_connected(&mut self, client: &mut Client<Cache>) {
+        (self.capacity, self.window) = (None, WINDOW);
+        self.rotate(client);
+    }
+
     /// Gives every parked document another turn.
     pub(super) fn rotate(&mut self, client: &mut Client<Cache>) {
         if self.queued.is_empty() {
@@ -205,10 +216,10 @@ impl Scheduler {
 
     /// Refills the window once it is half empty, so that many documents share one transaction.
     pub(super) fn fill_window(&mut self, client: &mut Client<Cache>) {
-        if self.in_flight.len() > WINDOW / 2 {
+        if self.in_flight.len() > self.window / 2 {
             return;
         }
-        while self.in_flight.len() < WINDOW {
+        while self.in_flight.len() < self.window {
             let Some(name) = self.queued.pop_first() else {
                 return;
             };
@@ -228,6 +239,10 @@ impl Scheduler {
     /// Publishes the status and the durable changes of touched documents, and releases idle ones.
     pub(super) fn publish(&mut self, client: &mut Client<Cache>, events: &mut Subscribers<Event>) {
         for name in take(&mut self.touched) {
+            // A relay states access rights from protocol version 3 on.
+            if client.node().access(&name).is_some() {
+                self.window = WIDE_WINDOW;
+            }
             let is_subscribed = self.is_subscribed(&name);
             let Some(tracked) = self.documents.get_mut(&name) else {
                 continue;

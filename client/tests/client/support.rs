@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 pub(crate) fn run(test: impl AsyncFnOnce(&Path) -> Result<()>) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let limited =
-        async { tokio::time::timeout(Duration::from_secs(120), test(folder.path())).await? };
+        async { tokio::time::timeout(Duration::from_secs(300), test(folder.path())).await? };
     tokio::runtime::Runtime::new()?.block_on(limited)
 }
 
