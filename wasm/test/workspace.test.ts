@@ -48,11 +48,13 @@ test("an edit changes the revision, and leaves unchanged lists identical", async
   expect(notes.revision("notes/a")).not.toBe(revision);
 });
 
-test("a deleted name starts again as an empty document", async () => {
+test("a deleted document keeps its content until it is discarded", async () => {
   const notes = await openNotes();
   await append(notes, "notes/a", "Old");
   await notes.delete("notes/a");
+  await (await notes.open("notes/a")).close();
   expect([notes.names(), notes.deletedNames(), await notes.read("notes/a")]).toEqual([[], ["notes/a"], { body: "Old" }]);
+  await notes.delete("notes/a", { discard: true });
   await append(notes, "notes/a", "New");
   expect([...notes.summaries()]).toEqual([["notes/a", "New"]]);
 });

@@ -129,7 +129,7 @@ export interface WorkspaceSink {
   error(error: unknown, isFatal?: boolean): void;
 }
 
-export type WorkspaceAction = "refresh" | "delete" | "discard" | "restore" | "recreate";
+export type WorkspaceAction = "refresh" | "delete" | "discard" | "restore";
 export type StorageWrite = [key: unknown, value: Uint8Array | string];
 /** A local copy. It has no `indexKey` if it is open and not stored. */
 export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown];

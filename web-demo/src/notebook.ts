@@ -76,11 +76,7 @@ export class Notebook {
     this.tree = new PageTree(doc);
     this.search = new SearchIndex(workspace);
     this.#documents = new OpenNotes(
-      async (id) => {
-        // The notebook's list decides which notes exist, even if another program has deleted the document.
-        if (workspace.deletedNames().includes(id)) await workspace.restore(id);
-        return workspace.open(id, { journal: true });
-      },
+      (id) => workspace.open(id, { journal: true }),
       (note) => {
         const stops = [status.watch(note), signChanges(note, identity.get), recordVersions(note)];
         return () => stops.forEach((stop) => stop());

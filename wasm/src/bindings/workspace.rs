@@ -160,13 +160,12 @@ impl RawWorkspace {
         Ok(())
     }
 
-    /// Refreshes, deletes, discards, restores or recreates a document.
+    /// Refreshes, deletes, discards or restores a document.
     pub fn run(&self, name: String, action: &str) -> Promise {
         let action = match action {
             "delete" => Action::Delete,
             "discard" => Action::Discard,
             "restore" => Action::Restore,
-            "recreate" => Action::Recreate,
             _ => Action::Refresh,
         };
         let workspace = self.0.clone();

@@ -67,7 +67,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   revision(name: string): string | undefined;
   /**
    * Opens a document, which the caller must close. A new document is listed after its first edit.
-   * Opening a deleted name discards the old content, so that the name starts again as an empty document.
+   * A deleted document opens with its content, and an edit restores it.
    */
   open<D = S, P = unknown>(name: string, options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal">): Promise<Doc<D, P>>;
   /**

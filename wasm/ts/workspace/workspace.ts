@@ -75,8 +75,6 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     async open<D, P>(name: string, options?: OpenOptions<P>) {
       check(name);
       checkOptions("workspace.open", options, ["presence", "journal"]);
-      raw.emitEntries(false);
-      if (catalog.deleted.has(name)) await run(name, "recreate");
       return (await open(name, options)) as unknown as Doc<D, P>;
     },
     async delete(name, options) {

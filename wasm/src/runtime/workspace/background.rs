@@ -21,8 +21,6 @@ pub(crate) enum Action {
     /// Deletes the document and its content.
     Discard,
     Restore,
-    /// Discards the document if it is deleted, so that its name can be reused.
-    Recreate,
 }
 
 impl Workspace {
@@ -81,9 +79,7 @@ impl Workspace {
         let lacks_state = || match action {
             Action::Refresh => true,
             Action::Delete | Action::Discard => document.doc.borrow().version().is_empty(),
-            Action::Restore | Action::Recreate => {
-                !deletion::is_deleted(document.doc.borrow().version())
-            }
+            Action::Restore => !deletion::is_deleted(document.doc.borrow().version()),
         };
         let is_synced = || client.node.borrow().is_synced(name) && !document.has_unsent();
         let must_sync = lacks_state();
@@ -134,10 +130,7 @@ impl Workspace {
 fn edit(document: &Document, action: Action) -> Result<(), Failure> {
     document.commit();
     let version = || document.doc.borrow().version().clone();
-    if action == Action::Recreate && !deletion::is_deleted(&version()) {
-        return Ok(());
-    }
-    if matches!(action, Action::Discard | Action::Recreate) {
+    if action == Action::Discard {
         // Clearing a copy and merging the result yields the change events.
         let mut copy = Doc::new(Lease::for_session().replica);
         copy.merge_without_events(&document.doc.borrow().encode_whole())?;
