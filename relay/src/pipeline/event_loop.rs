@@ -321,7 +321,7 @@ impl EventLoop {
                 }
             }
             NodeEvent::Read { link, documents } => {
-                self.committer.ask(Task::Fetch { link, documents })
+                self.committer.ask(Task::Fetch { link, documents });
             }
             NodeEvent::Notice { payload } => {
                 self.update_access(|sessions, node| sessions.notice(node, &payload));

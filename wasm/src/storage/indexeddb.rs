@@ -53,7 +53,7 @@ pub(crate) struct IndexedDb {
 
 /// A transaction whose requests are all queued.
 pub(crate) struct Transaction {
-    transaction: IdbTransaction,
+    raw: IdbTransaction,
     done: Promise,
     committed: Rc<Cell<u32>>,
     /// The requests that check for required records.
@@ -83,7 +83,7 @@ impl Transaction {
                 "STORAGE_FAILED",
                 "an IndexedDB transaction timed out; a frozen tab may be blocking it",
             )),
-            Err(_) => Err(self.transaction.error().map_or_else(
+            Err(_) => Err(self.raw.error().map_or_else(
                 || Failure::new("STORAGE_FAILED", "the transaction was aborted"),
                 |error| failure(&error),
             )),
@@ -220,7 +220,7 @@ impl IndexedDb {
             transaction.set_onabort(Some(&reject));
         });
         Transaction {
-            transaction,
+            raw: transaction,
             done,
             committed: self.committed.clone(),
             required: Vec::new(),
