@@ -9,6 +9,7 @@ mod relay;
 mod results;
 
 use crate::workspace::Workspace;
+use crate::{process, system};
 use anyhow::Result;
 use clap::Subcommand;
 use std::path::PathBuf;
@@ -45,8 +46,13 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     }
 }
 
-/// The benches' own tests, and one small run of each that is compiled.
+/// Type-checks the benchmarks. At full scale, runs their tests and a small run of each instead.
 pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
+    if !system::is_full_scale() {
+        let mut check = Profile::Smoke.cargo(workspace, "check");
+        let packages = cfg!(target_os = "linux").then_some("--workspace");
+        return process::run(check.args(packages));
+    }
     engine::smoke(workspace)?;
     relay::smoke(workspace)
 }

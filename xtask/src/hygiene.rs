@@ -11,7 +11,7 @@ use std::path::Path;
 /// encourages slicing one job over several files.
 const LONG_FILE: usize = 700;
 /// The crates that must declare their layers.
-const LAYERED: [&str; 4] = ["crdt", "sync", "relay", "wasm"];
+const LAYERED: [&str; 7] = ["crdt", "sync", "net", "store", "client", "relay", "wasm"];
 const SOURCES: [&str; 7] = ["rs", "ts", "tsx", "js", "mjs", "css", "html"];
 const TEXTS: [&str; 7] = ["md", "toml", "json", "yml", "yaml", "sh", "svg"];
 /// Files that other programs write.

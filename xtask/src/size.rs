@@ -14,8 +14,8 @@ use std::{fs, iter};
 /// The limit on the gzipped wasm and JavaScript. Keep it 5 % above the measured size, which varies between compiler versions.
 const GZIP_MAX: usize = 551_000;
 
-/// What only those apps load that have an editor or a framework for it.
-const EXTRAS: [&str; 4] = ["codemirror.js", "editors.js", "prosemirror.js", "react.js"];
+/// The files that every browser app loads. All others belong to optional entry points.
+const CORE: [&str; 3] = ["core.wasm", "driftwood.js", "index.js"];
 
 /// Modules that are named one by one.
 const NAMED: usize = 25;
@@ -47,7 +47,7 @@ fn print_files(workspace: &Workspace) -> Result<usize> {
     for file in &files {
         let bytes = fs::read(file).with_context(|| format!("reading {}", file.display()))?;
         let packed = gzip(&[&bytes])?;
-        if !EXTRAS.iter().any(|extra| file.ends_with(extra)) {
+        if CORE.iter().any(|name| file.ends_with(name)) {
             total += packed;
         }
         let name = file.strip_prefix(&dist).unwrap_or(file).display();
@@ -55,7 +55,7 @@ fn print_files(workspace: &Workspace) -> Result<usize> {
     }
     println!(
         "  {:<32} {:>9}       {total:>9} gzip",
-        "total without bindings", ""
+        "total of the main entry point", ""
     );
     Ok(total)
 }

@@ -9,6 +9,11 @@ pub(crate) fn is_ci() -> bool {
     env::var("CI").is_ok_and(|value| !matches!(value.as_str(), "" | "0" | "false"))
 }
 
+/// Whether the tests run at full size, which takes too long for CI.
+pub(crate) fn is_full_scale() -> bool {
+    env::var_os("DRIFTWOOD_FULL_SCALE").is_some_and(|value| value == "1")
+}
+
 #[cfg(unix)]
 pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()

@@ -10,6 +10,9 @@ mod pages {
     #[doc = include_str!("../../../sync/README.md")]
     struct SyncReadme;
 
+    #[doc = include_str!("../../../client/README.md")]
+    struct ClientReadme;
+
     #[doc = include_str!("../../../docs/getting-started/rust.md")]
     struct GettingStarted;
 

@@ -3,9 +3,11 @@
 //! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. Such a test is marked
 //! `#[ignore]` instead, and its name ends in one of the suffixes below. It is run explicitly where its prerequisite is met.
 
-use crate::system;
 use crate::workspace::Workspace;
+use crate::{process, system};
+use anyhow::{ensure, Result};
 use std::env;
+use std::path::PathBuf;
 
 /// Returns the name suffixes of the ignored tests that can run here.
 pub(super) fn met(workspace: &Workspace) -> Vec<&'static str> {
@@ -14,8 +16,36 @@ pub(super) fn met(workspace: &Workspace) -> Vec<&'static str> {
     [
         ("_needs_root", system::is_root()),
         ("_needs_traces", traces),
+        ("_needs_seaweedfs", seaweedfs(workspace).is_some()),
     ]
     .into_iter()
     .filter_map(|(suffix, met)| met.then_some(suffix))
     .collect()
+}
+
+/// Finds the binary of the S3 server that the attachment tests use.
+pub(super) fn seaweedfs(workspace: &Workspace) -> Option<PathBuf> {
+    let installed = workspace.cache().join("seaweedfs/bin/weed");
+    env::var_os("DRIFTWOOD_WEED")
+        .map(PathBuf::from)
+        .or_else(|| process::find("weed"))
+        .or_else(|| installed.is_file().then_some(installed))
+}
+
+/// Installs missing servers. Outside CI, a server that cannot be installed only skips its tests.
+pub(super) fn install(workspace: &Workspace) -> Result<()> {
+    if seaweedfs(workspace).is_some() {
+        return Ok(());
+    }
+    let mut create = workspace.command("micromamba");
+    create.args(["create", "-q", "-y", "-c", "conda-forge", "seaweedfs", "-p"]);
+    if let Err(error) = process::run(create.arg(workspace.cache().join("seaweedfs"))) {
+        let remedy = "install micromamba, or set DRIFTWOOD_WEED to SeaweedFS's `weed` binary";
+        ensure!(
+            !system::is_ci(),
+            "cannot install SeaweedFS ({error:#}); {remedy}"
+        );
+        println!("The S3 tests will be skipped ({error:#}); {remedy}");
+    }
+    Ok(())
 }

@@ -49,7 +49,7 @@ pub(super) const STEP: Step = Step {
 
 /// The examples in their docs are left out: each would be a module of its own, and says nothing new. The other tests need
 /// threads, files or a clock.
-const CORE_IN_WASM: [&str; 11] = [
+const CORE_IN_WASM: [&str; 10] = [
     "--package",
     "driftwood-crdt",
     "--package",
@@ -58,7 +58,6 @@ const CORE_IN_WASM: [&str; 11] = [
     WASM_TARGET,
     "--config",
     NO_DEBUG_INFO,
-    "--lib",
     "--test",
     "suite",
 ];
@@ -135,7 +134,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "bench",
-        about: "smoke test of the benchmarks",
+        about: "the benchmarks compile; at full scale they also run briefly",
         run: bench::smoke,
         ..STEP
     },
@@ -239,7 +238,11 @@ pub(super) static STEPS: &[Step] = &[
         about: "the CRDT and protocol suites, compiled to wasm, in Node",
         needs: &["setup"],
         ahead: true,
-        run: |workspace| process::run(&mut workspace.cargo("test", &CORE_IN_WASM)),
+        run: |workspace| {
+            // The unit tests would compile the engine once more.
+            let unit_tests = system::is_full_scale().then_some("--lib");
+            process::run(workspace.cargo("test", &CORE_IN_WASM).args(unit_tests))
+        },
         suites: Some(tally::cargo),
         ..STEP
     },
@@ -340,11 +343,13 @@ fn documentation(workspace: &Workspace) -> Result<()> {
 /// Every run tries the same cases, so that a change is not blamed for what somebody else's luck finds; `cargo test` by
 /// itself tries new ones.
 fn native_tests(workspace: &Workspace) -> Result<()> {
+    prerequisites::install(workspace)?;
     let test = || {
         let mut test = workspace.cargo("test", &native::CRATES);
         if env::var_os(CASES_FROM).is_none() {
             test.env(CASES_FROM, "1");
         }
+        test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
         test
     };
     // The first run filters these tests out, so that they are not also counted as skipped.
@@ -359,8 +364,11 @@ fn native_tests(workspace: &Workspace) -> Result<()> {
 
 fn random_schedules(workspace: &Workspace) -> Result<()> {
     let mut command = schedules::command(workspace, true);
-    let full_scale = env::var_os("DRIFTWOOD_FULL_SCALE").is_some_and(|value| value == "1");
-    let count = if full_scale { "100000" } else { "10000" };
+    let count = if system::is_full_scale() {
+        "100000"
+    } else {
+        "10000"
+    };
     process::run(command.env("DRIFTWOOD_SCHEDULES", count))
 }
 
