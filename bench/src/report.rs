@@ -34,13 +34,13 @@ The libraries retain different data:
 
 - diamond-types, Loro and automerge keep the full history, including deleted text.
 - yrs drops deleted text and keeps all IDs. cola keeps positions only, with the text in a separate rope.
-- Driftwood drops deleted text and keeps tombstones. In *history dropped*, `Doc::reclaim` has collected the unreferenced ones.
+- Driftwood drops deleted text and keeps tombstones. In *history dropped*, `Doc::collect_garbage` has collected the unreferenced ones.
 
 Each library uses its default compression: LZ4 in diamond-types (text) and Loro (blocks), DEFLATE in automerge (columns), LZ4 plus
 entropy coding in Driftwood, and none in yrs and cola. Loro loads lazily, so part of its *load* cost appears in
 *load, merge a delta, edit*. yrs-v2 differs from yrs only in its encoding, so its local edits are not measured separately.
 
-*Save* and *encode full history* encode an unchanged document, which is a cache hit in Driftwood. The count below excludes them.
+*Save* and *encode full history* encode an unchanged document, for which Driftwood reuses cached chunks. The count below excludes them.
 *Save after one more edit* is the cost in an editor. In that row yrs writes four to seven times as many bytes for a text.
 ";
 
