@@ -63,15 +63,16 @@ impl DecodeError {
 pub struct Reader<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) offset: usize,
-    /// Where other columns stand, which one is read, and how many bytes are left in the others.
+    /// The cursors of shared columns. The next fields hold the current column and the bytes left in
+    /// the rest.
     cursors: Vec<ColumnCursor<'a>>,
     column_cursor: usize,
     elsewhere: usize,
-    /// What was counted and is yet to be read takes so many bytes at least.
+    /// The minimum size of the items that were counted but not yet read.
     owed: usize,
     /// What may still be counted, where the bytes there are do not bound it: they were compressed.
     room: usize,
-    /// What was counted.
+    /// The total weight charged so far. Weight measures allocations in bytes of input.
     weight: usize,
 }
 
@@ -204,7 +205,7 @@ impl<'a> Reader<'a> {
 
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn long_varint(&mut self) -> Result<u64, DecodeError> {
-        // Of two or three bytes are most of the others.
+        // Most remaining numbers take two or three bytes.
         if let Some(&[a, b, c]) = self.bytes.get(self.offset..self.offset + 3) {
             let low = u64::from(a & 0x7f) | u64::from(b & 0x7f) << 7;
             if b < 0x80 && b > 0 {
@@ -436,7 +437,7 @@ impl<'a> Reader<'a> {
 #[derive(Default, Debug)]
 pub struct Writer {
     bytes: Vec<u8>,
-    /// What a reader counts of memory for what was counted here: see [`Reader::weigh`](Reader::weigh).
+    /// The weight that a reader will charge; see [`Reader::weigh`].
     weight: usize,
 }
 
@@ -490,7 +491,7 @@ impl Writer {
     }
 
     fn long_varint(&mut self, mut number: u64) {
-        // Of two or three bytes are most of the others.
+        // Most remaining numbers take two or three bytes.
         let [a, b, c] = [0, 7, 14].map(|shift| (number >> shift) as u8);
         if number < 1 << 14 {
             return self.bytes.extend_from_slice(&[a | 0x80, b]);

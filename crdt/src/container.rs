@@ -44,7 +44,7 @@ pub(crate) enum Body {
     Tree(LazyBox<TreeBody>),
 }
 
-/// The content of a map: plain values, and which containers are at which key.
+/// The content of a map: plain values, and links to child containers.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MapBody {
     pub(crate) values: LwwMap<KeyString, Value>,
@@ -262,7 +262,7 @@ impl Body {
         }
     }
 
-    /// Takes in entries, those that nobody else needs without a copy.
+    /// Inserts entries, moving them if they are owned.
     fn take_entries(&mut self, items: Cow<'_, BodyPayload>, seen: &VersionVector) {
         match (self, items) {
             (Self::Map(map), Cow::Owned(BodyPayload::Map { values, children })) => {
@@ -308,7 +308,7 @@ impl Body {
         }
     }
 
-    /// Notes whether something lives in the container of an element; what a reader sees of it.
+    /// Records whether an element's container has live content, and returns the resulting event.
     pub(crate) fn keep(&mut self, element: Dot, kind: Kind, lives: bool) -> Option<ChangeKind> {
         match self {
             Self::List(list) => {
@@ -403,7 +403,7 @@ impl Body {
         known
     }
 
-    /// Whether nothing has a name here, neither alive nor as the skeleton of a sequence.
+    /// Whether the container has neither live dots nor tombstones.
     pub(crate) fn is_bare(&self) -> bool {
         let tombstones = match self {
             Self::List(list) => list.cells.known_runs().next(),
@@ -415,8 +415,7 @@ impl Body {
         tombstones.is_none() && self.live_len() == 0
     }
 
-    /// The parts of a run of deleted dots that name nothing here any more: in sequences deleted dots
-    /// stay, as others hang on them.
+    /// Returns the parts of a deleted run that leave no tombstone.
     pub(crate) fn forgotten_in(&self, run: DotRun) -> Vec<DotRun> {
         match self {
             Self::List(list) => list.cells.unknown_in(run),
@@ -436,12 +435,12 @@ impl Body {
         }
     }
 
-    /// Whether deleted dots stay as the skeleton that others hang on.
+    /// Whether the container is a sequence, and so keeps tombstones.
     pub(crate) fn is_sequence(&self) -> bool {
         matches!(self, Self::List(_) | Self::Text(_) | Self::Tree(_))
     }
 
-    /// What the living ones of the dots stand for, where that leaves nothing behind, or something else than they are.
+    /// Describes the live dots whose meaning would be lost once they are deleted.
     pub(crate) fn names_of(&self, dots: &DotSet) -> Vec<(Dot, DeletedItem)> {
         match self {
             Self::Map(map) => {
@@ -478,7 +477,7 @@ fn alive_cells(cells: &Sequence<Cells>, dots: &DotSet) -> DotSet {
     dots.runs().flat_map(|run| cells.alive_in(run)).collect()
 }
 
-/// A sequence that was built to check what comes, and that join takes over.
+/// A sequence built during validation, which the merge reuses.
 #[derive(Debug)]
 pub(crate) enum MergePlan {
     Chars(Prebuilt<Chars>),
@@ -509,17 +508,17 @@ impl MergePlan {
     }
 }
 
-/// What a deleted dot stood for.
+/// The item that a deleted dot identified.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum DeletedItem {
-    /// Something at a key of a map.
+    /// A map entry.
     Key(String),
     /// An element of a set.
     Element(Value),
-    /// A node that had come back.
+    /// A restored tree node.
     Node(Dot),
-    /// An element that was shown elsewhere: in this place, as it had been moved.
+    /// A moved element, with its visible position.
     Moved(Dot),
-    /// Nothing that was seen: an element that was shown elsewhere, or where one is.
+    /// An invisible cell.
     Nothing,
 }

@@ -161,7 +161,7 @@ impl Doc {
         Ok(self.finish_merge(events))
     }
 
-    /// As [`Self::merge`], of a delta that nobody else needs.
+    /// Like [`Self::merge`], but consumes the delta.
     pub(crate) fn take(&mut self, delta: Delta, events: EventLog) -> Result<Changes, MergeError> {
         self.check_erased(&delta)?;
         let events = self.inner.merge_owned(delta, events)?;
@@ -180,7 +180,7 @@ impl Doc {
         Ok(())
     }
 
-    /// What was noted, once what is of no use any more was let go.
+    /// Builds the events, then frees unneeded containers.
     fn finish_merge(&mut self, events: EventLog) -> Changes {
         let changes = self.inner.store().containers.report(events);
         self.inner.store_mut().sweep();
@@ -256,7 +256,7 @@ impl Doc {
         head
     }
 
-    /// The same delta with its container named, if it leaves that to what it hangs on; it was merged here.
+    /// Adds the container path to a merged delta that omits it.
     pub(crate) fn with_explicit_path(&self, mut delta: Delta) -> Result<Delta, MergeError> {
         if let Some(items) = self.inner.store().with_explicit_path(&delta.items)? {
             delta.items = items;

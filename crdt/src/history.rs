@@ -48,7 +48,7 @@ pub struct Journal {
     erased: DotSet,
 }
 
-/// A delta, as bytes, and what it raises the version to.
+/// An encoded delta and the version entries that it advances.
 #[derive(Clone, PartialEq, Debug)]
 struct JournalEntry {
     to: VersionVector,
@@ -156,7 +156,7 @@ impl Journal {
         }
         let mut delta = delta.clone();
         if !self.erased.is_empty() && self.overlaps(&delta) {
-            // It may have what was erased meanwhile; what is new is seen from the states.
+            // The delta may hold erased content, so derive the new changes from the states.
             let mut doc = self.state_after(self.entries.len())?;
             doc.merge(&delta)?;
             delta = self.news_of(&doc)?;
@@ -188,7 +188,7 @@ impl Journal {
         self.record(&self.news_of(doc)?)
     }
 
-    /// What a document has beyond the journal, with what that hangs on and is not here: it was erased, or had been reclaimed.
+    /// Returns the unrecorded changes, with any erased or collected anchors that they need.
     fn news_of(&self, doc: &Doc) -> Result<Delta, JournalError> {
         let delta = doc.delta_since(&self.version);
         Ok(match self.state_after(self.entries.len())?.merge(&delta) {

@@ -32,17 +32,18 @@ pub struct Replicated<S> {
     removals: RemovalLog,
     /// The last stamp that this replica used.
     stamp: Timestamp,
-    /// The last own change of which a delta was made: the next one starts there.
+    /// The sequence number of the last committed local change.
     committed: u64,
-    /// What of others was seen here before the last own change and no own delta implies yet: the next one names it.
+    /// Remote changes seen before the last local change, which no local delta implies yet.
     news: VersionVector,
-    /// What was seen after the last own change. The next delta names it too, but does not imply it.
+    /// Remote changes seen after the last local change. The next delta lists but does not imply
+    /// them.
     late: VersionVector,
-    /// The edit in the making, or the last one: to make one for each keystroke, and drop it, was an eighth of its time.
+    /// The current or latest edit, reused to avoid setup costs per keystroke.
     change: Change,
 }
 
-/// More than one edit ever takes.
+/// An upper bound on the dots of one edit.
 const SEQ_ROOM: u64 = 1 << 40;
 
 impl<S: DotStore> Replicated<S> {
@@ -73,7 +74,8 @@ impl<S: DotStore> Replicated<S> {
         self.replica = replica;
         self.stamp = Timestamp::default();
         self.committed = self.version.get(replica);
-        // Nothing is implied by a change before: the first one under a name says all it has seen.
+        // A new ID has no earlier change that implies dependencies, so its first delta lists them
+        // all.
         let others = self.version.iter().filter(|&(other, _)| other != replica);
         self.news = others.collect();
         self.late = VersionVector::new();
@@ -90,7 +92,7 @@ impl<S: DotStore> Replicated<S> {
         &self.store
     }
 
-    /// The store for what is no state: handles, caches.
+    /// Returns the store. The caller must keep the version consistent with it.
     pub(crate) fn store_mut(&mut self) -> &mut S {
         &mut self.store
     }
@@ -119,19 +121,19 @@ impl<S: DotStore> Replicated<S> {
         }
     }
 
-    /// The store, and the edit that was begun.
+    /// Returns the store and the current edit.
     #[inline]
     pub(crate) fn editing(&mut self) -> (&mut S, &mut Change) {
         (&mut self.store, &mut self.change)
     }
 
-    /// That edit alone.
+    /// Returns the current edit.
     #[inline]
     pub(crate) fn change(&mut self) -> &mut Change {
         &mut self.change
     }
 
-    /// Which limit leaves no room for more changes.
+    /// Returns the limit that prevents further changes, if any.
     fn full(&self, last: u64) -> Option<Limit> {
         if last > 0 {
             return Some(Limit::Changes);
@@ -153,7 +155,7 @@ impl<S: DotStore> Replicated<S> {
         self.trim();
     }
 
-    /// If the edit made a change, what was seen before that is implied by it.
+    /// A local change implies all remote changes seen before it.
     #[inline(never)]
     fn imply_late(&mut self) {
         if self.change.last() > self.version.get(self.replica) {
@@ -168,13 +170,13 @@ impl<S: DotStore> Replicated<S> {
             .take_removals(|gone| log.push(self.replica, minute, gone.iter().copied()));
     }
 
-    /// Forgets old removals, but for those that are still to be sent.
+    /// Evicts old removals, except uncommitted ones.
     #[inline(always)]
     fn trim(&mut self) {
         self.removals.trim(Dot::new(self.replica, self.committed));
     }
 
-    /// The delta of all local changes since the last one.
+    /// Returns the delta of all uncommitted changes.
     pub(crate) fn commit(&mut self) -> Delta<S::Items> {
         let mut delta = self.commit_head();
         if !delta.is_empty() {
@@ -183,15 +185,15 @@ impl<S: DotStore> Replicated<S> {
         delta
     }
 
-    /// The same without the items.
+    /// Like [`Self::commit`], without the payload.
     pub(crate) fn commit_head(&mut self) -> Delta<S::Items> {
         let own = self.replica;
         let (before, last) = (self.committed, self.version.get(own));
         if before == last {
             return Delta::empty();
         }
-        // Of its own changes a delta follows on the one before. Of the others' it names what was
-        // seen since then; the rest is implied, so that a keystroke need not carry a whole vector.
+        // List only the remote changes seen since the previous delta. The rest is implied, so a
+        // keystroke needs no full version vector.
         let mut from = std::mem::take(&mut self.news);
         from.merge(&self.late);
         from.advance(own, before);
@@ -208,7 +210,7 @@ impl<S: DotStore> Replicated<S> {
         head
     }
 
-    /// The changes of which [`Self::commit`] would make a delta, if there are any.
+    /// Returns the uncommitted dots, if any.
     #[inline(always)]
     pub(crate) fn to_commit(&self) -> Option<DotRun> {
         let len = self.version.get(self.replica) - self.committed;
@@ -216,18 +218,18 @@ impl<S: DotStore> Replicated<S> {
         (len > 0).then_some(DotRun { start, len })
     }
 
-    /// What that delta would name of others, if all of it was seen before the last own change.
+    /// Returns the next delta's dependencies, unless remote changes arrived after the last edit.
     pub(crate) fn news(&self) -> Option<&VersionVector> {
         self.late.is_empty().then_some(&self.news)
     }
 
-    /// Whether there are changes of which no delta was made yet.
+    /// Whether there are uncommitted changes.
     #[inline(always)]
     pub(crate) fn has_uncommitted(&self) -> bool {
         self.version.get(self.replica) > self.committed
     }
 
-    /// Notes that the delta of [`Self::to_commit`] was made.
+    /// Marks all local changes as committed.
     #[inline(always)]
     pub(crate) fn set_committed(&mut self) {
         self.committed = self.version.get(self.replica);
@@ -240,12 +242,13 @@ impl<S: DotStore> Replicated<S> {
         &self.removals
     }
 
-    /// What was removed by the changes after `since`, while that is remembered.
+    /// Returns the removals after `since`, if the log reaches back that far.
     pub(crate) fn removals_since(&self, since: &VersionVector) -> Option<Removals> {
         self.removals.since(since, &self.version)
     }
 
-    /// Remembers no other removals than those of a [head](Self::head_since); `false` if that does not lead to this version.
+    /// Replaces the removal log with the removals of `head`. Returns whether `head` ends at this
+    /// version.
     pub(crate) fn recall(&mut self, head: &Delta<S::Items>) -> bool {
         let mut end = head.from.clone();
         end.merge(&head.to);
@@ -266,12 +269,12 @@ impl<S: DotStore> Replicated<S> {
         delta
     }
 
-    /// The same without the items.
+    /// Like [`Self::delta_since`], without the payload.
     pub(crate) fn head_since(&self, since: &VersionVector) -> Delta<S::Items> {
         if since.includes(&self.version) {
             return Delta::empty();
         }
-        // Who has nothing need not be told what went, so that is not looked for.
+        // An empty replica needs no removals.
         let silent = since.is_empty() && !self.removals.is_empty();
         let removals = (!silent).then(|| self.removals.since(since, &self.version));
         let (from, removals) = match removals.flatten() {
@@ -309,7 +312,7 @@ impl<S: DotStore> Replicated<S> {
         self.merge_with_effects(delta, S::Effects::default())
     }
 
-    /// As [`Self::merge`], with what takes up the effects.
+    /// Like [`Self::merge`], with a given collector for the effects.
     pub(crate) fn merge_with_effects(
         &mut self,
         delta: &Delta<S::Items>,
@@ -323,7 +326,7 @@ impl<S: DotStore> Replicated<S> {
         Ok(effects)
     }
 
-    /// As [`Self::merge_with_effects`], of a delta that nobody else needs.
+    /// Like [`Self::merge_with_effects`], but consumes the delta.
     pub(crate) fn merge_owned(
         &mut self,
         mut delta: Delta<S::Items>,
@@ -338,7 +341,7 @@ impl<S: DotStore> Replicated<S> {
         Ok(effects)
     }
 
-    /// Makes sure that a delta can be joined, and removes what it removes; `None` if nothing is new.
+    /// Validates a delta and applies its removals. Returns `None` if it has nothing new.
     fn prepare(
         &mut self,
         delta: &Delta<S::Items>,
@@ -358,7 +361,7 @@ impl<S: DotStore> Replicated<S> {
         }
         let mut removed = DotSet::new();
         for run in delta.removals.values().flat_map(|removal| &removal.runs) {
-            // A deletion of what is yet to be written would swallow it when it comes.
+            // Removing a future dot would discard that change on arrival.
             let (replica, last) = (run.start.replica, run.start.seq + run.len - 1);
             if last > self.version.get(replica).max(delta.to.get(replica)) {
                 return Err(MergeError::Gap {
@@ -373,7 +376,7 @@ impl<S: DotStore> Replicated<S> {
         Ok(Some(plan))
     }
 
-    /// Whether a delta is of the very next changes of one other replica, and of those alone.
+    /// Whether a delta holds exactly the next changes of one other replica.
     pub(crate) fn is_next(&self, delta: &Delta<S::Items>) -> bool {
         let mut to = delta.to.iter();
         let (Some((replica, _)), None) = (to.next(), to.next()) else {
@@ -384,18 +387,18 @@ impl<S: DotStore> Replicated<S> {
             && self.version.includes(&delta.from)
     }
 
-    /// Whether it is another replica, for whose changes there is room.
+    /// Whether `replica` is remote and fits within the replica limit.
     pub(crate) fn accepts_replica(&self, replica: ReplicaId) -> bool {
         replica != self.replica
             && (self.version.len() < limits::REPLICAS_MAX || self.version.get(replica) > 0)
     }
 
-    /// Notes that the store has all of a delta.
+    /// Updates the version and the removal log after a merge.
     pub(crate) fn note_merged(&mut self, delta: &Delta<S::Items>) {
         self.note_seen(delta, self.own_stamp(delta));
     }
 
-    /// The greatest stamp of this replica among what a delta brings; most have nothing of it.
+    /// Returns this replica's greatest timestamp in a delta.
     fn own_stamp(&self, delta: &Delta<S::Items>) -> Option<Timestamp> {
         if delta.to.get(self.replica) == 0 {
             return None;
@@ -403,7 +406,7 @@ impl<S: DotStore> Replicated<S> {
         S::max_stamp(&delta.items, Some(self.replica))
     }
 
-    /// As [`Self::note_merged`], with [that stamp](Self::own_stamp).
+    /// Like [`Self::note_merged`], with a precomputed [`Self::own_stamp`].
     fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Timestamp>) {
         let own = self.replica;
         if self.committed == self.version.get(own) {
@@ -419,7 +422,7 @@ impl<S: DotStore> Replicated<S> {
         self.version.merge(&delta.to);
     }
 
-    /// Notes what a delta says was removed after `seen`, or after this copy's version.
+    /// Logs a delta's removals after `seen`, which defaults to the current version.
     fn note_removals(&mut self, delta: &Delta<S::Items>, seen: Option<&VersionVector>) {
         let seen = seen.unwrap_or(&self.version);
         self.removals.extend(&delta.removals, seen);
@@ -429,14 +432,13 @@ impl<S: DotStore> Replicated<S> {
         }
     }
 
-    /// Notes a stamp of this replica, if there is one.
+    /// Advances the clock to one of this replica's own timestamps.
     pub(crate) fn note_stamp(&mut self, stamp: Option<Timestamp>) {
-        // After a reload its stamps go on from its own last one. Those of others are never taken over.
+        // The clock resumes after a reload. It never adopts remote timestamps.
         self.stamp = self.stamp.max(stamp.unwrap_or_default());
     }
 
-    /// As [`Self::note_merged`], of a delta of the very next changes of another replica, up to
-    /// `last`, which may have removed runs; no stamp of this copy is in it.
+    /// Like [`Self::note_merged`], for another replica's next operation, which ends at `last`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn note_next(&mut self, last: Dot, minute: Minute, removed: &[DotRun]) {
         let Dot { replica, seq } = last;
@@ -448,7 +450,7 @@ impl<S: DotStore> Replicated<S> {
         self.version.advance(replica, seq);
     }
 
-    /// Adds the live dots that the delta speaks of and does not have: they were removed there.
+    /// Adds the live dots that the delta covers but lacks. The sender has removed them.
     fn add_missing_from(&self, delta: &Delta<S::Items>, removed: &mut DotSet) {
         let overlap: VersionVector = delta
             .to

@@ -95,17 +95,16 @@ pub struct Patch<C: Content> {
 pub struct Sequence<C> {
     runs: RunStore,
     index: SpanTree<C>,
-    /// Set up when elements are looked for by their names, and let go when none was for long.
+    /// Built on lookups by ID, and dropped when it goes unused.
     id_index: LazyIdIndex,
     /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `id_index`.
     shift: usize,
     /// How many runs were typed since elements were looked for by their names.
     idle: usize,
-    /// How many runs came since it was asked for what hangs on what.
+    /// The number of runs inserted since the child index was last used.
     unused_for: usize,
-    /// After which element one was put last, and the first of those that were put there one after the other: nothing that such a
-    /// one hangs on is between both. So the next that comes between them hangs on it, without a look at how deep it is. Most
-    /// sequences have none.
+    /// The left neighbour and first element of a series of insertions at one position. It lets
+    /// repeated prepending find its parent without climbing the tree.
     last_insert: Option<Box<(Option<LocalId>, LocalId)>>,
     /// The deleted elements that the last join brought back.
     restored: Vec<DotRun>,
@@ -302,7 +301,7 @@ impl<C: Content> Sequence<C> {
 
     /// The span that has the element, deleted or not, and the element's number in it; O(log n).
     fn locate(&self, id: LocalId) -> Option<(SpanPos, u64)> {
-        // Most texts of a page have one, and never need to know.
+        // Most texts have a single leaf and never need the index.
         let leaf = match self.index.leaf_count() {
             1 => 0,
             _ => self.leaf_of(id)?,

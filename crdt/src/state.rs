@@ -37,39 +37,38 @@ use recent_deletes::RecentDeletes;
 pub(crate) use undo_record::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent};
 pub(crate) use undo_record::{RemovedEntry, UndoRecord};
 
-/// The number of a container in this copy. That of one that was let go is given again: nobody holds
-/// a number beyond an edit or a merge.
+/// The arena slot of a container. Slots are reused, so do not keep one beyond an edit or merge.
 pub(crate) type ContainerId = u32;
 
-/// The top of the document: a map, whose keys are the names of the root containers.
+/// The map of root containers.
 pub(crate) const ROOT: ContainerId = 0;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Container {
     pub(crate) parent: ContainerId,
-    /// `None` for the top.
+    /// `None` for the root.
     pub(crate) segment: Option<PathSegment>,
     pub(crate) body: Body,
-    /// The containers that are named in this one, in the order of their steps.
+    /// The child containers, sorted by path segment.
     children: Children,
-    /// How many dots are alive in this container, and how many of those right inside of it have something alive.
+    /// The number of live dots, plus the number of children with live content.
     live: usize,
 }
 
-/// All containers of a document.
+/// The dot store of a whole document.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct DocState {
     pub(crate) containers: ContainerTree,
     pub(crate) dot_index: DotIndex,
     pub(crate) recent_deletes: RecentDeletes,
     erasures: Erasures,
-    /// Whether the skeletons of what was erased stay, for older changes that may hang on them.
+    /// Whether erased containers keep their tombstones for concurrent changes.
     keeps_tombstones: bool,
     chunk_cache: ChunkCache,
     pub(crate) mark_cache: MarkCache,
-    /// The texts that are ready to be written in.
+    /// The texts that stay hydrated.
     hot_texts: HotTexts,
-    /// The last write to a text, so that its delta is made without a search.
+    /// The last text edit, which lets the keystroke encoder skip a search.
     pub(crate) replaced: Option<LastTextEdit>,
     /// The undo record of the current edit, if it is recorded.
     pub(crate) record: Option<Box<UndoRecord>>,
@@ -114,7 +113,7 @@ impl DocState {
         self.hot_texts.last_text(&self.containers.arena)
     }
 
-    /// Lets go of what was derived from a container that is about to change.
+    /// Invalidates the caches of a container that is about to change.
     #[inline(never)]
     fn invalidate_caches(&mut self, id: ContainerId) {
         self.chunk_cache.invalidate(id);
@@ -124,7 +123,8 @@ impl DocState {
         }
     }
 
-    /// The container in which an element is, if something lives there: then all that this is in is there too.
+    /// Returns an element's container if it has live content, which implies that its ancestors are
+    /// visible.
     #[inline]
     fn live_container_of(&mut self, element: Dot) -> Option<ContainerId> {
         let one = DotRun {
@@ -135,7 +135,7 @@ impl DocState {
         self.containers.has_live_dots(id).then_some(id)
     }
 
-    /// Removes dots from one container and notes what happened.
+    /// Removes dots from one container and records the event.
     pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, events: &mut EventLog) {
         let before = self.get(id).body.live_len();
         self.record_deletes(id, dots);
@@ -150,7 +150,7 @@ impl DocState {
         self.recount(id, before, events);
     }
 
-    /// Remembers the names of what is about to be deleted.
+    /// Adds the items that are about to be deleted to the deletion cache.
     pub(crate) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
         for (dot, what) in self.get(id).body.names_of(dots) {
             self.containers
@@ -159,14 +159,13 @@ impl DocState {
         }
     }
 
-    /// Brings the live counts up to date after a container's own went from `before` to what it is.
-    /// What lives in an element or node keeps it in sight.
+    /// Updates the live counts after a change to a container that had `before` live dots.
     pub(crate) fn recount(&mut self, id: ContainerId, before: usize, events: &mut EventLog) {
         let after = self.get(id).body.live_len();
         self.count(id, (after, before), events);
     }
 
-    /// As [`Self::recount`], where it is known how many dots came and went.
+    /// Like [`Self::recount`], with known numbers of added and removed dots.
     #[inline]
     pub(crate) fn count(
         &mut self,
@@ -183,7 +182,7 @@ impl DocState {
         }
     }
 
-    /// Notes that something lives in a container now, or nothing any more.
+    /// Updates the ancestors after a container gains its first live dot or loses its last.
     #[inline(never)]
     fn propagate_liveness(&mut self, id: ContainerId, lives: bool, events: &mut EventLog) {
         if !lives {
@@ -201,7 +200,7 @@ impl DocState {
             Some((&Key::Element(element), &PathSegment { kind, .. })) => {
                 self.body_mut(parent).keep(element, kind, lives)
             }
-            // Nothing else says that it is there: the key comes and goes with what lives in it.
+            // An unlinked container's key is visible only while it has live content.
             Some((Key::Name(name), segment))
                 if !events.is_silent() && !self.containers.is_linked(parent, segment) =>
             {
@@ -217,14 +216,15 @@ impl DocState {
         }
     }
 
-    /// Lets go of the elements in which nothing lives after all.
+    /// Hides the deferred elements that are still empty.
     fn flush_deferred(&mut self, events: &mut EventLog) {
         for id in events.deferred_empty.take().into_iter().flatten() {
             self.propagate_liveness(id, false, events);
         }
     }
 
-    /// Forgets where removed dots are that name nothing any more, in one container or anywhere.
+    /// Drops removed dots that leave no tombstone from the dot index, optionally for one container
+    /// only.
     pub(crate) fn unindex(
         &mut self,
         removed: impl Iterator<Item = DotRun>,
@@ -249,7 +249,7 @@ impl DocState {
         }
     }
 
-    /// Checks what must hold between the parts.
+    /// Checks the live counts and the dot index.
     #[cfg(any(test, debug_assertions))]
     pub(crate) fn assert_invariants(&self) {
         for (id, container) in self.containers.arena.iter().enumerate() {
@@ -293,7 +293,7 @@ impl DocState {
         }
     }
 
-    /// Whether the dot is that of an element of a sequence, or of a place of one.
+    /// Whether the dot is a sequence element or a move.
     pub(crate) fn is_element(&self, dot: Dot) -> bool {
         self.body_of_dot(dot).is_some_and(|body| match body {
             Body::Text(text) => text.chars.knows(dot),

@@ -11,8 +11,8 @@ pub use key::KeyPrefix;
 pub(crate) use key::KeyString;
 pub(crate) use slab::Slab;
 
-/// The items, one at a time. In WebAssembly nothing but that is known of the iterator, so whatever is built on it is not
-/// built through it as well; natively it is what it was, with all the short ways that an iterator has.
+/// Hides an iterator's specializations in WebAssembly, so that adapters do not duplicate its code.
+/// Native builds return it unchanged.
 #[cfg(target_arch = "wasm32")]
 pub(crate) fn plain<I: Iterator>(items: I) -> Opaque<I> {
     Opaque(items)

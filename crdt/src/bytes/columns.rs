@@ -5,12 +5,12 @@
 
 use super::{DecodeError, Reader, Writer};
 
-/// What stands in a column, in the order in which columns are written.
+/// The columns, in encoding order.
 #[derive(Clone, Copy)]
 pub(crate) enum Column {
-    /// What a container is.
+    /// Container kinds.
     Kinds,
-    /// How many there are; of a container, which one it is in.
+    /// Item counts, and the parents of containers.
     Counts,
     Keys,
     Shapes,
@@ -30,18 +30,18 @@ pub(crate) enum Column {
 
 const COLUMNS: usize = Column::Texts as usize + 1;
 
-/// The columns as they are written.
+/// A buffer for each column.
 #[derive(Default)]
 pub(crate) struct ColumnWriter {
     all: [Writer; COLUMNS],
-    /// Where those stand in which each number is counted from the one before.
+    /// The state of each delta-coded column.
     steps: [Option<DeltaCoder>; COLUMNS],
-    /// Whether they run on from one container to the next.
+    /// Whether all containers share one set of columns.
     shared: bool,
 }
 
 impl ColumnWriter {
-    /// Columns that run on from one container to the next, or do not.
+    /// Creates shared or per-container columns.
     pub(crate) fn new(shared: bool) -> Self {
         Self {
             shared,
@@ -49,7 +49,7 @@ impl ColumnWriter {
         }
     }
 
-    /// Whether they run on.
+    /// Whether all containers share one set of columns.
     pub(crate) fn shared(&self) -> bool {
         self.shared
     }
@@ -68,8 +68,7 @@ impl ColumnWriter {
         steps.write(&mut self.all[column as usize], number);
     }
 
-    /// Adds a number of which there is mostly one in a container: as [`Self::step`], where columns run on; else by how far it
-    /// is after `start`.
+    /// Writes a number with [`Self::step`] if columns are shared, or else relative to `start`.
     pub(crate) fn count_from(&mut self, column: Column, start: u64, number: u64) {
         if self.shared {
             self.step(column, start, number);
@@ -83,7 +82,7 @@ impl ColumnWriter {
         self.steps[column as usize] = Some(DeltaCoder::from(number));
     }
 
-    /// Ends what belongs together: unless they run on, all columns are written and begin anew.
+    /// Ends a container's section, which flushes the columns unless they are shared.
     pub(crate) fn end_part(&mut self, out: &mut Writer) {
         if !self.shared {
             for column in &mut self.all {
@@ -104,7 +103,7 @@ impl ColumnWriter {
     }
 }
 
-/// A column that is read, as far as it was.
+/// The read position in one column.
 #[derive(Clone, Debug)]
 pub(crate) struct ColumnCursor<'a> {
     bytes: &'a [u8],
@@ -112,7 +111,7 @@ pub(crate) struct ColumnCursor<'a> {
     steps: Option<DeltaCoder>,
 }
 
-/// Columns that run on. In all others these do nothing, as what is asked for comes next.
+/// Access to shared columns. Without them, switching is a no-op because fields are sequential.
 impl Reader<'_> {
     /// Finds the columns that stand here.
     ///
@@ -154,7 +153,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Whether columns are read that run on.
+    /// Whether all containers share one set of columns.
     pub(crate) fn has_shared_columns(&self) -> bool {
         !self.cursors.is_empty()
     }
@@ -177,8 +176,7 @@ impl Reader<'_> {
         self.elsewhere -= self.remaining();
     }
 
-    /// Goes on in a column in which each number is counted from the one before: what [`ColumnWriter::step`] wrote, from
-    /// `start` or where its last part ended.
+    /// Switches to a delta-coded column, resuming from its last value or from `start`.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     pub(crate) fn switch_to_deltas(&mut self, column: Column, start: u64) -> DeltaCoder {
         self.switch_to(column);
@@ -218,7 +216,7 @@ impl Reader<'_> {
     }
 }
 
-/// A column of numbers each counted from the one before, in both directions.
+/// Encodes each number as a signed difference from the previous one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeltaCoder(u64);
 

@@ -1,6 +1,6 @@
 //! A minimal reader for hot loops. It fits in two registers and returns `None` instead of an error.
 
-/// The bytes that are yet to be read.
+/// The unread bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct RawReader<'a>(pub(crate) &'a [u8]);
 
@@ -68,7 +68,7 @@ impl RawReader<'_> {
         count
     }
 
-    /// [`Self::varint`] of a copy: what a function is given the address of has to be in memory.
+    /// Runs [`Self::varint`] on a copy, so that `self` can stay in registers.
     #[inline(always)]
     fn rare_varint(&mut self) -> Option<u64> {
         #[cold]

@@ -18,7 +18,7 @@ pub struct Removal {
 /// Removals, keyed by the dot of the removing change.
 pub type Removals = BTreeMap<Dot, Removal>;
 
-/// A run that a change of an edit removed.
+/// A run that a local change removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RemovedRun {
     /// The seq of the change.
@@ -37,7 +37,7 @@ pub struct Change {
     /// The seq of the last dot that was taken.
     last: u64,
     stamp: Timestamp,
-    /// What was removed, in the order in which it was said.
+    /// The removals, in recording order.
     removals: Vec<RemovedRun>,
     /// The limit that leaves no room for more changes, and its value.
     pub(crate) full: Option<Limit>,
@@ -117,8 +117,7 @@ impl Change {
         self.removals.len()
     }
 
-    /// What was said to be removed since [`Self::removed_len`] was `len`, by the changes after the
-    /// one with seq `last`.
+    /// Returns the runs from index `len` on that changes after sequence number `last` removed.
     pub(crate) fn removed_after(&self, len: usize, last: u64) -> impl Iterator<Item = DotRun> + '_ {
         let payload = self.removals[len..].iter();
         let after = payload.filter(move |gone| gone.by > last);

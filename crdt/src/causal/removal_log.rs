@@ -8,19 +8,19 @@ use crate::model::VersionVector;
 use crate::model::{Agent, Agents, Dot, DotRun, DotSet, Interval, LocalId, Minute, ReplicaId};
 use crate::util::{ChunkedVec, Position};
 
-/// How what is in an entry lies.
+/// The layout of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Direction {
     /// One change removed a run.
     Run,
-    /// Each of the changes removed the dot after that of the one before.
+    /// Consecutive changes removed ascending dots.
     Up,
-    /// Each removed the dot before.
+    /// Consecutive changes removed descending dots.
     Down,
 }
 
-/// A record, which is a change and one run that it removed; or those of changes in a row that each removed one dot, these in a row too: what is typed away, counted on,
-/// or set again and again in turn. In 32 bytes, as there are many.
+/// A 32-byte entry: one change that removed a run, or consecutive changes that each removed the
+/// next dot.
 #[derive(Clone, Copy, Debug)]
 struct LogEntry {
     /// The seq of the first change.
@@ -99,8 +99,7 @@ impl LogEntry {
     }
 }
 
-/// It is a cache, no part of the state: its oldest records are dropped when it grows, and whoever is
-/// further behind gets the whole state, from which it sees what is gone.
+/// A cache of recent removals. A peer that is behind its oldest entry receives the whole state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemovalLog {
     /// Who changed something, or is the author of what was removed.
@@ -114,7 +113,7 @@ pub(crate) struct RemovalLog {
     order: VecDeque<(Agent, usize)>,
     /// Up to here, records may be missing.
     floor: VersionVector,
-    /// Where records of what came and went are missing.
+    /// The intervals whose transient removals are unknown.
     gaps: Gaps,
     /// The change whose record was to be dropped next, and had to be kept.
     kept: Option<Dot>,
@@ -126,7 +125,7 @@ const RECORDS_MAX: usize = 4_096;
 /// How many fewer are kept when there were too many.
 const DROPPED: usize = 64;
 
-/// Changes of one record: what is old goes by records, and should not take the new with it.
+/// The maximum number of changes per entry, since entries are evicted whole.
 const COUNT_MAX: u64 = 256;
 
 /// Former dots that an erasure names at most: it stays in the state.
@@ -198,7 +197,7 @@ impl RemovalLog {
         self.entries.resize_with(count, ChunkedVec::default);
     }
 
-    /// Adds the records of changes that are not in `seen`; the others came before, or never will.
+    /// Logs the removals of the changes that are not in `seen`.
     pub(crate) fn extend(&mut self, removals: &Removals, seen: &VersionVector) {
         for (&by, removal) in removals.iter().filter(|(&by, _)| !seen.contains(by)) {
             self.push_of(by, removal.minute, &removal.runs);
@@ -247,7 +246,7 @@ impl RemovalLog {
         }
     }
 
-    /// Notes that not all was said that came and went in an interval.
+    /// Records that a delta omitted the transient removals of an interval.
     pub(crate) fn leave_gap(&mut self, interval: Interval<'_>) {
         if let Some(oldest) = self.gaps.add(interval) {
             self.floor.merge(&oldest);
@@ -299,16 +298,17 @@ impl RemovalLog {
         DotRun { start, len }
     }
 
-    /// What the last change of its replica removed, and when, if it is seen at once that it is one run. O(1).
+    /// Returns the removal of a replica's latest change, if it is a single run. O(1).
     #[inline(always)]
     pub(crate) fn only_of(&self, by: Dot) -> Option<(Minute, DotRun)> {
         let (last, before) = self.entries_of(by.replica)?.tail().split_last()?;
-        // What a change removes besides has an entry of its own, right before.
+        // Another run of the same change would be in the previous entry.
         let is_only = last.last() == by.seq && (last.count() > 1 || before.last()?.last() < by.seq);
         is_only.then(|| (last.minute, self.removed_by(last, by.seq)))
     }
 
-    /// What the last change of a run removed, maybe nothing, and when; `None` if one before it removed something.
+    /// Returns the removals of the last change in a run, or `None` if an earlier one removed
+    /// anything.
     pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, SmallVec<[DotRun; 1]>)> {
         let last = changes.start.plus(changes.len - 1);
         if let Some((minute, run)) = self.only_of(last).filter(|_| changes.len == 1) {
@@ -323,7 +323,7 @@ impl RemovalLog {
         Some((when?, runs))
     }
 
-    /// What the changes of a replica after the `after`-th up to the `last`-th removed.
+    /// Returns the removals of a replica's changes in `after + 1..=last`.
     pub(crate) fn between(&self, replica: ReplicaId, after: u64, last: u64) -> Removals {
         let mut removals = Removals::new();
         self.add_between(replica, after, last, &mut removals);
@@ -387,8 +387,8 @@ impl RemovalLog {
         since.includes(&self.floor) && !self.gaps.have(since)
     }
 
-    /// All that was there at `since` and was removed by the changes after it, or `None` where the log does
-    /// not reach back so far; O(replicas + result). Of what came and went since then some is in it.
+    /// Returns the removals after `since`, or `None` if the log does not reach back that far.
+    /// Transient removals may be missing. O(replicas + result).
     pub(crate) fn since(&self, since: &VersionVector, now: &VersionVector) -> Option<Removals> {
         if !self.reaches(since) {
             return None;
@@ -404,10 +404,8 @@ impl RemovalLog {
 /// Gaps that are kept at most. Few in debug builds, so that tests come to the end of them.
 const GAPS_MAX: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// Intervals in which more came and went than was said.
-///
-/// Who has nothing of such an interval never sees that, and who has all of it sees that it is gone. Only who
-/// stands in between has it, and cannot be told.
+/// Intervals whose transient removals are unknown. They matter only to a peer whose version is
+/// strictly inside one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gaps(Vec<(VersionVector, VersionVector)>);
 
@@ -417,7 +415,7 @@ impl Gaps {
         let Interval { from, to } = interval;
         let replicas = to.iter().map(|(replica, _)| (replica, from.get(replica)));
         let from: VersionVector = replicas.filter(|&(_, seq)| seq > 0).collect();
-        // Whoever stands in one that lies in this stands in this.
+        // The new gap subsumes the gaps inside it.
         self.0
             .retain(|(start, end)| !(start.includes(&from) && to.includes(end)));
         self.0.push((from, to.clone()));

@@ -15,15 +15,15 @@ use crate::model::{Dot, DotRun, ReplicaId};
 use crate::sequence::{Chars, Content, Sequence};
 use read::{ChunkColumns, ChunkSummary};
 
-/// The first byte of a page that is not compressed.
+/// The first byte of an uncompressed chunk.
 const CHUNK: u8 = 0;
 
-/// What a run and a piece take of memory, in bytes of input.
+/// The weights of a run and of a piece.
 const RUN_BYTES: usize = 5;
 
 const PIECE_BYTES: usize = 2;
 
-/// What stands in a page as it is read.
+/// The visible content of a chunk.
 pub(crate) trait ChunkContent: Content {
     /// Writes it.
     fn write(out: &mut Writer, all: &Sequence<Self>);
@@ -73,7 +73,8 @@ impl Chunk {
         compression::excess(self.cost, &self.bytes)
     }
 
-    /// Its bytes as a reader takes them who has so much left of what pages may take for nothing, and what is left then.
+    /// Returns the bytes, padded to fit the reader's remaining memory allowance, and the new
+    /// allowance.
     pub(super) fn within(&self, free: usize) -> (Cow<'_, [u8]>, usize) {
         if let Some(left) = free.checked_sub(self.excess()) {
             return (Cow::Borrowed(&self.bytes), left);
@@ -85,7 +86,7 @@ impl Chunk {
     }
 }
 
-/// A page, what it shows, and where its elements are, neighbours as one run.
+/// Decodes a chunk, its visible content and the dots of its elements.
 pub(crate) fn read<C: ChunkContent>(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
@@ -122,7 +123,7 @@ pub(crate) fn read<C: ChunkContent>(
     Ok((chunk, shown, known))
 }
 
-/// Makes the sequence of a page that was read, and of what it shows.
+/// Builds the sequence of a validated chunk.
 pub(crate) fn build_chunk<C: Content>(chunk: &Chunk, shown: &C) -> Sequence<C> {
     sequence(&chunk.plain(), &chunk.replicas, shown).expect("the bytes were checked")
 }
@@ -134,7 +135,7 @@ fn sequence<C: Content>(plain: &[u8], replicas: &[ReplicaId], shown: &C) -> Opti
     Sequence::in_reading_order(&heads, &pieces, shown)
 }
 
-/// The page of a sequence; `None` if it has a run too long for one.
+/// Encodes a sequence as a chunk, or returns `None` if a run is too long.
 pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chunk> {
     let owners: Vec<(ReplicaId, usize)> = sequence.run_counts().collect();
     let replicas: Vec<ReplicaId> = owners.iter().map(|&(replica, _)| replica).collect();

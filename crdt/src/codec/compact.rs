@@ -25,7 +25,7 @@ use crate::sequence::{Content, RunItem, RunLink};
 use crate::types::{MapItem, Tally};
 use crate::util::plain;
 
-/// The first byte of a step; its other bits say what comes.
+/// The bit in the first byte that marks a compact delta.
 const COMPACT: u8 = 0x80;
 
 /// The same where several runs are removed: there is no bit for that, and the one for others comes in its place.
@@ -40,7 +40,8 @@ const REMOVED: u8 = 0x20;
 /// It is the first of its replica.
 const FIRST: u8 = 0x10;
 
-/// What is written: to a list, to a text, or a single character there, each with its place; or one of the others.
+/// Content codes: list items, text or one character, each with a parent code, or a non-sequence
+/// write.
 const SEQUENCE: u8 = 0x0c;
 
 const LIST: u8 = 0x04;
@@ -61,16 +62,16 @@ const TALLY: u8 = 3;
 
 const CONTENT: u8 = SEQUENCE | PLACE;
 
-/// What stands in the place of a path where the container is the one of what the thing hangs on. Else it would be an
-/// element, of which there are none at the top.
+/// The path code for "the container of the parent element". It is free because no root container
+/// has an element key.
 const IMPLICIT_PATH: u64 = 2;
 
-/// Whether a delta that begins so is a step.
+/// Whether this first byte starts a compact delta.
 pub(super) fn is_compact(first: u8) -> bool {
     first & (COMPACT | SEVERAL) != 0
 }
 
-/// What the first byte of a step says, in the bits of one that removes a run at most; and whether it removes several.
+/// Returns the flags in their single-removal layout, and whether several runs are removed.
 #[inline]
 fn flags_of(first: u8) -> (u8, bool) {
     if first & COMPACT != 0 {
@@ -85,7 +86,7 @@ const EPOCH: u32 = 26_297_280;
 
 const MINUTES: u32 = 1 << 24;
 
-/// What a step writes.
+/// The content that an operation writes.
 #[derive(Clone, Copy)]
 pub(crate) enum OpContent<'a> {
     /// It only removes.
@@ -97,7 +98,7 @@ pub(crate) enum OpContent<'a> {
     Tally(&'a Tally),
 }
 
-/// What can be written the short way. There is no other way to write it.
+/// An operation in the compact encoding, which is its only canonical encoding.
 pub(crate) struct CompactOp<'a> {
     context: OpContext,
     minute: Minute,
@@ -108,7 +109,7 @@ pub(crate) struct CompactOp<'a> {
     made: CreatedContainers,
 }
 
-/// Whose step it is, and which other replicas it names.
+/// The author and causal dependencies of an operation.
 struct OpContext {
     own: ReplicaId,
     /// The seq of the change before.
@@ -116,12 +117,12 @@ struct OpContext {
     others: SmallVec<[Dependency; 1]>,
 }
 
-/// Another replica, and the seq of the last change that was seen of it; 0 for none.
+/// Another replica and the last sequence number seen from it, or 0.
 type Dependency = (ReplicaId, u64);
 
 impl<'a> CompactOp<'a> {
-    /// The step of a replica from the dot `first` to the one with seq `last`, which may remove runs, or make
-    /// containers on its way; `None` if these are not all of its dots, or it does not fit otherwise.
+    /// Creates the operation with dots `first..=last`, or returns `None` if it has no compact
+    /// encoding.
     pub(crate) fn new(
         first: Dot,
         last: u64,
@@ -167,7 +168,7 @@ impl<'a> CompactOp<'a> {
         })
     }
 
-    /// The step that a delta is, if it is one.
+    /// Returns the single operation of a delta, if it has a compact encoding.
     pub(super) fn of(delta: &'a Delta) -> Option<Self> {
         let mut to = delta.to.iter();
         let (own, last) = to.next()?;
@@ -222,7 +223,7 @@ impl<'a> CompactOp<'a> {
         plain(self.dependencies().chain(elements))
     }
 
-    /// Whether there was no such step once: it makes containers, or removes several runs.
+    /// Whether stored data may hold this operation in the full encoding.
     pub(super) fn is_new(&self) -> bool {
         self.made.len() > 0 || !self.more.is_empty()
     }
@@ -267,7 +268,7 @@ impl<'a> OpContent<'a> {
         cells.are_values().then_some(Self::List(link, cells))
     }
 
-    /// The element that it hangs on.
+    /// Returns the Fugue parent.
     pub(crate) fn origin(self) -> Option<Dot> {
         match self {
             Self::Text(link, _) | Self::List(link, _) => link.parent,
@@ -275,7 +276,7 @@ impl<'a> OpContent<'a> {
         }
     }
 
-    /// Whether its container is known by what it hangs on, in a step that makes these.
+    /// Whether the Fugue parent identifies the container, so that the path is omitted.
     fn has_implicit_path(self, made: CreatedContainers) -> bool {
         self.origin().is_some() && made.len() == 0
     }
@@ -353,7 +354,7 @@ impl<'a> OpContent<'a> {
         }
     }
 
-    /// What its first element hangs on, where that must be said.
+    /// Returns the Fugue parent if it must be written explicitly.
     fn parent(self) -> Option<Dot> {
         let (Self::Text(link, _) | Self::List(link, _)) = self else {
             return None;
@@ -378,19 +379,19 @@ fn is_one(text: &str) -> bool {
     chars.next().is_some() && chars.next().is_none()
 }
 
-/// What stands before a count of values: one alone has none, and no value begins so.
+/// The prefix of a value count. No single value starts with this byte.
 const MANY: u8 = 0x10;
 
-/// The fewest bytes of another replica: its id, and what was seen of it.
+/// The minimum size of a dependency.
 const OTHER_BYTES: usize = 9;
 
 impl OpContext {
-    /// Whether a dot can be named: of its own replica those before the step can.
+    /// Whether a dot can be encoded. The author's dots must precede the operation.
     fn knows(&self, dot: Dot) -> bool {
         dot.replica != self.own || dot.seq <= self.seen
     }
 
-    /// The number of the replica, and the seq, which is counted back from the step if the dot is the own one's.
+    /// Returns the replica index and sequence number, which counts backwards for the author's dots.
     fn short(&self, dot: Dot) -> (u64, u64) {
         if dot.replica == self.own {
             return (0, self.seen - dot.seq);
@@ -427,7 +428,7 @@ impl OpContext {
 const MINUTE: u16 = 60_000;
 
 impl CompactOp<'_> {
-    /// Writes the step that the delta is.
+    /// Encodes the operation with the path from `delta`.
     pub(crate) fn write(&self, delta: &Delta, out: &mut Writer) {
         let table = &delta.items.table;
         self.write_head(out);
@@ -480,7 +481,7 @@ impl CompactOp<'_> {
         }
     }
 
-    /// Whether the container is that of what the thing hangs on, so that it need not be named.
+    /// Whether the Fugue parent identifies the container, so that the path is omitted.
     pub(crate) fn has_implicit_path(&self) -> bool {
         self.op_content.has_implicit_path(self.made)
     }
@@ -567,8 +568,8 @@ fn write_stamp(out: &mut Writer, stamp: Timestamp) {
     out.raw(&within.to_le_bytes());
 }
 
-/// Which containers of a step's path it makes. Their marks take the dots after what the step writes, the innermost
-/// first, all with the stamp of the edit.
+/// The containers on an operation's path that it creates. Their links take the dots after the
+/// content, innermost first, and share one timestamp.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct CreatedContainers {
     /// A bit for each container of the path, from the top.
@@ -599,7 +600,7 @@ impl CreatedContainers {
         (self.places != 0).then_some(self.stamp)
     }
 
-    /// Notes one; `None` if it is not made along with the others, or cannot be written as one that is made.
+    /// Adds a container, or returns `None` if its timestamp differs or it cannot be encoded.
     pub(crate) fn add(&mut self, at: usize, key: &Key, stamp: Timestamp) -> Option<()> {
         let Key::Name(name) = key else { return None };
         let fits = at < limits::DEPTH_MAX && !name.is_empty() && !self.has(at);
@@ -639,7 +640,7 @@ impl CreatedContainers {
         Some(made)
     }
 
-    /// What the maps on the way say, in their order; `after` is the last dot of all.
+    /// Returns the payloads of the parent maps. `after` is the operation's last dot.
     pub(super) fn items(
         self,
         path: &[TableEntry],

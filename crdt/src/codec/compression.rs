@@ -14,7 +14,7 @@ const PACKED: u8 = 0x11;
 /// The same with the LZ4 block as it is: so it was written once.
 const BLOCK: u8 = 0x10;
 
-/// What is smaller stays as it is.
+/// The largest delta that is never compressed.
 pub(super) const PLAIN_MAX: usize = 1_023;
 
 /// Bytes of memory that a compressed byte may come to, and what any input may.
@@ -27,7 +27,7 @@ pub(super) const WEIGHT: usize = 24;
 
 /// What may be counted in `plain` bytes that came out of `packed`; `None` when there are too many.
 ///
-/// What is not compressed is bounded by its own length; here a few bytes could stand for many.
+/// Uncompressed input is bounded by its length, but compressed input needs this explicit limit.
 fn room(plain: usize, packed: usize) -> Option<usize> {
     let most = packed.saturating_mul(FACTOR).saturating_add(FREE);
     Some(most.checked_sub(plain)? / WEIGHT)
@@ -145,10 +145,10 @@ const LONG: usize = 15;
 /// The fewest bytes that are copied from before.
 const COPIED_MIN: usize = 4;
 
-/// So many are copied at once, also if they are fewer: what is too much is written over by what comes next.
+/// The fixed copy width. Later output overwrites any excess.
 const AT_ONCE: usize = 16;
 
-/// Tokens, what goes on of lengths, literals, and the low and the high bytes of how far before a copy begins.
+/// The fields of an LZ4 block: tokens, length extensions, literals, and low and high offset bytes.
 pub(super) type Lz4Streams = [Vec<u8>; 5];
 
 /// The parts of a block; `None` if it is none.
@@ -312,7 +312,7 @@ mod tests {
             prop_assert_eq!(unpack(&packed).unwrap().unwrap().0, letters);
         }
 
-        /// What was written before frequencies counted.
+        /// Stored data may hold plain LZ4 blocks.
         #[test]
         fn a_block_as_it_is_can_be_read(word in prop::collection::vec(any::<u8>(), 1..900)) {
             let plain = [0].into_iter().chain(word).cycle().take(3_000);
@@ -322,7 +322,7 @@ mod tests {
             prop_assert_eq!(unpack(&packed).unwrap().unwrap().0, plain);
         }
 
-        /// Bytes that nobody wrote may be refused, and do no harm.
+        /// Arbitrary input never panics.
         #[test]
         fn anything_may_come(mut packed in prop::collection::vec(any::<u8>(), 30..400), way in 0x10u8..0x12) {
             packed.splice(..3, [way, 0xb8, 0x17]);

@@ -9,7 +9,7 @@ use crate::container::{DeltaPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{Key, KeyRef, Kind, PathSegment};
 
-/// How many containers have to be listed for columns that run on from one to the next.
+/// The number of containers from which a delta uses shared columns.
 pub(super) const WIDE_MIN: usize = 8;
 
 const NAME: u8 = 0x00;
@@ -206,8 +206,7 @@ fn read_place(
     Ok(TableEntry { parent, segment })
 }
 
-/// Checks that containers come in the order of their paths, each after what it is in, and that none
-/// is named for nothing; O(depth) a container.
+/// Checks that containers are in path order and that none is unused. O(depth) each.
 #[derive(Default)]
 pub(crate) struct OrderCheck {
     /// The containers that the last one is in, from the top, and itself.

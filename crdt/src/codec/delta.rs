@@ -16,13 +16,13 @@ use crate::replica::Delta;
 /// The first byte of a delta: that it is written in full, and the flags below.
 const FULL: u8 = 0x08;
 
-/// The same with columns that run on from one container to the next.
+/// Like [`FULL`], with shared columns.
 const WIDE: u8 = 0x18;
 
 /// Flag: `removals` says all that was removed.
 const COMPLETE: u8 = 1;
 
-/// Flag: the delta has times, counted from a minute that stands in the header.
+/// Flag: the header has a base minute.
 const TIMED: u8 = 2;
 
 /// Flag: dots were erased; which ones comes at the end.
@@ -111,7 +111,7 @@ pub(crate) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
     compression::pack(out, start, weight);
 }
 
-/// What was noted while writing is what will be counted while reading, or what is saved could not be read.
+/// Asserts that writer and reader compute the same weight. Otherwise a snapshot could fail to load.
 #[cfg(debug_assertions)]
 fn check_weight(plain: &[u8], weight: usize) {
     let mut input = Reader::new(plain);
@@ -120,7 +120,7 @@ fn check_weight(plain: &[u8], weight: usize) {
     }
 }
 
-/// The delta of a saved document in which the content of some containers stands apart; these by number.
+/// Decodes a delta, given the indexes of the containers that are stored in chunks.
 pub(crate) fn read_unchunked(bytes: &[u8], chunked: &[u32]) -> Result<Delta, DecodeError> {
     match compression::unpack(bytes)? {
         None => read_all(&mut Reader::new(bytes), chunked),
@@ -138,7 +138,7 @@ fn read_all(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeErro
     Ok(delta)
 }
 
-/// Writes a delta, whose columns may run on or must not.
+/// Encodes a delta without compression.
 fn write(out: &mut Writer, delta: &Delta, may_be_wide: bool) {
     if let Some(step) = CompactOp::of(delta) {
         step.write(delta, out);
@@ -148,7 +148,7 @@ fn write(out: &mut Writer, delta: &Delta, may_be_wide: bool) {
     }
 }
 
-/// A delta that is written in full, wherever what it says lies.
+/// A borrowed delta for the full encoding.
 pub(crate) struct FullDelta<'a> {
     /// All but what it says of containers.
     pub(crate) head: &'a Delta,
@@ -168,7 +168,7 @@ impl<'a> FullDelta<'a> {
         }
     }
 
-    /// Whether it lists so many containers that their columns run on.
+    /// Whether the delta has enough containers for shared columns.
     fn is_wide(&self) -> bool {
         self.table.len() >= WIDE_MIN
     }
@@ -244,7 +244,7 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
     let removals = delta.removals.values().map(|removal| removal.minute);
     let mut first = removals.min();
     for (_, payload) in &full.bodies {
-        // Both at once: what is said of each container lies far from all else.
+        // One pass does both, because each container is a cache miss.
         first = first.into_iter().chain(payload::min_minute(payload)).min();
         payload::replicas(payload, &mut note);
     }
@@ -322,7 +322,7 @@ fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), D
     Ok((header.from, header.to))
 }
 
-/// What a delta that is written in full begins with.
+/// The header of the full encoding.
 struct Header {
     base: Option<Minute>,
     names: ReplicaTable,
@@ -393,7 +393,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         complete: flags & COMPLETE != 0,
     };
     validate::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
-    // Some steps were written in full once, and are so in stores and journals.
+    // Stores and journals may hold some single operations in the full encoding.
     if chunked.is_empty() && CompactOp::of(&delta).is_some_and(|step| !step.is_new()) {
         return Err(input.error("non-canonical delta: compact encoding required"));
     }

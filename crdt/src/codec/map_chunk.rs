@@ -13,10 +13,10 @@ use crate::types::{EntryRef, LwwMap, MapItem};
 use crate::util::ordered::BTreeMap;
 use crate::util::{ordered, KeyString};
 
-/// The first byte of a page that is not compressed.
+/// The first byte of an uncompressed chunk.
 const CHUNK: u8 = 0;
 
-/// The page of what is at some neighbouring keys, of which there is one at least.
+/// Encodes a non-empty range of keys as a chunk.
 pub(crate) fn write_map_chunk(keys: usize, entries: &[EntryRef<'_, KeyString, Value>]) -> MapChunk {
     let (first, values) = (entries[0].key.clone(), entries.len());
     let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
@@ -44,7 +44,7 @@ pub(crate) fn write_map_chunk(keys: usize, entries: &[EntryRef<'_, KeyString, Va
     }
 }
 
-/// What was read of the pages of a map. Each is put in its place at once, while the caches have it.
+/// A map that is being assembled from its chunks.
 #[derive(Default)]
 pub(crate) struct LoadedMap {
     pub(crate) chunks: Vec<MapChunk>,
@@ -55,8 +55,8 @@ pub(crate) struct LoadedMap {
 }
 
 impl LoadedMap {
-    /// Reads the next page, which has values of these replicas. Gives its [excess](Chunk::excess), and whether all of them
-    /// are in the version.
+    /// Reads the next chunk. Returns its [excess](Chunk::excess) and whether `version` covers its
+    /// dots.
     pub(crate) fn read(
         &mut self,
         replicas: Vec<ReplicaId>,
@@ -91,7 +91,7 @@ impl LoadedMap {
     }
 }
 
-/// A page and its values, in order.
+/// Decodes a chunk and its entries.
 fn read(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],

@@ -14,7 +14,7 @@ use crate::sequence::{RunItems, Sequence};
 use crate::types::{MapItem, Tally};
 use crate::util::KeyString;
 
-/// What a map says is there: the key and kind of a container.
+/// The key and kind of a linked child container.
 type ChildKey = (KeyString, Kind);
 
 /// A kind as a number.
@@ -248,7 +248,7 @@ fn read_living(
 /// The fewest bytes of a cell, and of a replica's part of a counter.
 const CELL_BYTES: usize = 2;
 
-/// What a cell that says something of another one takes of memory beyond its own, in bytes of input.
+/// The extra weight of a cell that references another.
 const PLACE_WEIGHT: usize = 3;
 
 const TALLY_BYTES: usize = 4;
@@ -275,7 +275,7 @@ fn cell_code(cell: &Cell) -> u8 {
     }
 }
 
-/// What a cell holds; what it is was said before.
+/// Writes a cell's content. Its type code is written separately.
 fn write_cell(out: &mut Writer, cell: &Cell, names: &ReplicaTable) {
     let write_under = |out: &mut Writer, under: &Option<Dot>| {
         out.byte(if under.is_some() { UNDER } else { 0 });

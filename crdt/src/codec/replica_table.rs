@@ -4,7 +4,7 @@ use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::limits;
 use crate::model::{Dot, Minute, ReplicaId, Timestamp};
 
-/// The replicas that a delta speaks of, by number, and the minute that its times are counted from.
+/// The replicas that a delta references, and its base minute.
 #[derive(Debug)]
 pub(crate) struct ReplicaTable {
     pub(super) replicas: Vec<ReplicaId>,

@@ -11,10 +11,10 @@ use crate::sequence::{content, Chars, Content, Piece, RunHeader, RunItems, RunLi
 /// The fewest bytes of a run: how many pieces, the length of one, the gap, the place, the minute.
 const RUN_BYTES: usize = 5;
 
-/// What a piece takes of memory, in bytes of input; the one of its length is counted with the run.
+/// The weight of a piece, excluding its length byte.
 const PIECE_BYTES: usize = 2;
 
-/// Where the first element hangs: on nothing.
+/// Parent code: the root.
 pub(super) const TOP: u8 = 0;
 
 /// Right of the element with the dot before its own.
@@ -26,7 +26,7 @@ pub(super) const LEFT: u8 = 2;
 /// Right of one.
 pub(super) const RIGHT: u8 = 3;
 
-/// Where the first element of a run hangs, as a number.
+/// Returns the parent code of a run.
 pub(super) fn place(start: Dot, parent: Option<Dot>, side: Side) -> u8 {
     match (parent, side) {
         (None, _) => TOP,
@@ -45,7 +45,7 @@ pub(super) fn side(place: u8) -> Side {
     }
 }
 
-/// What is alive in a sequence, as the last of its columns.
+/// Encodes a sequence's live content, which is its last column.
 pub(crate) trait ContentCodec: Content {
     /// Writes it.
     fn write(columns: &mut ColumnWriter, views: &[Self::View<'_>], names: &ReplicaTable);
@@ -116,7 +116,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
         if let Some(parent) = run.parent.filter(|_| place >= LEFT) {
             let parents = columns.at(Column::Parents);
             self.names.write_replica(parents, parent.replica);
-            // It hangs on what was there before.
+            // The parent is older than the run.
             parents.varint(if parent.replica == start.replica {
                 start.seq - parent.seq
             } else {
@@ -130,7 +130,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
         counts.count(self.runs, RUN_BYTES);
         counts.weigh(self.pieces.saturating_mul(PIECE_BYTES));
         C::write(self.columns, views, self.names);
-        // What was made next is mostly in the container that comes next.
+        // The next container usually continues with the next dots.
         if let Some(free) = self.free {
             self.columns.step_from(Column::Seqs, free.seq);
         }
@@ -138,7 +138,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
     }
 }
 
-/// What stands in columns, before its content was read.
+/// Decoded runs, before their content is read.
 pub(crate) struct RunColumns {
     heads: Vec<RunHeader>,
     pieces: Vec<Piece>,
@@ -147,8 +147,8 @@ pub(crate) struct RunColumns {
 }
 
 impl RunColumns {
-    /// The runs with their content; `skip` says where that of so many elements ends, from where it begins.
-    // Browsers compile a function with a long loop anew, and all that is inlined around it.
+    /// Attaches the content. `skip` advances a raw offset by a number of elements.
+    // Browsers recompile a function with a hot loop, including everything inlined around it.
     #[inline(never)]
     pub(super) fn with<C: Content>(
         self,

@@ -18,24 +18,24 @@ use crate::util::checksum::crc32;
 /// The format of a document that is its state and no more.
 const FORMAT: u8 = 1;
 
-/// The newest one: what was removed after some version stands before the state.
+/// The newest format, in which a delta of removals precedes the state.
 const FORMAT_REMOVALS: u8 = 2;
 
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
-/// The first byte of a delta from nothing that has pages.
+/// The first byte of a whole-state delta with chunks.
 const CHUNKED: u8 = 0x20;
 
-/// The fewest bytes of a page.
+/// The minimum size of a chunk.
 const CHUNK_BYTES: usize = CHUNK_MIN / 256;
 
-/// What was read beside the delta of a container, by its number there.
+/// The chunked content of one container, with its table index.
 pub(crate) struct LoadedChunk {
     pub(crate) container: u32,
     pub(crate) chunked: ChunkBody,
 }
 
-/// A large text or list, with where its elements are, or the values of a large map.
+/// A large text or list with its dots, or the values of a large map.
 pub(crate) enum ChunkBody {
     Text(Chunk, Chars, Vec<DotRun>),
     List(Chunk, Cells, Vec<DotRun>),
@@ -52,7 +52,7 @@ impl ChunkBody {
     }
 }
 
-/// The same before it is read, whose elements it has, by number.
+/// An undecoded chunk: container index, replica indexes and bytes.
 type RawChunk<'a> = (u32, Vec<u64>, &'a [u8]);
 
 /// Magic, format, checksum of what follows, a delta of nothing but removals if there is one, and the delta that `write` appends.
@@ -71,7 +71,7 @@ pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -
     saved
 }
 
-/// Appends pages by the numbers of their containers. What follows is the delta that has this head, in which these have nothing.
+/// Appends the chunks. The caller then appends the rest of the delta.
 pub(crate) fn write_chunks(out: &mut Vec<u8>, chunks: &[(u32, Arc<Chunk>)], head: &Delta) {
     let size: usize = chunks.iter().map(|(_, chunk)| chunk.bytes.len()).sum();
     out.reserve(size + size / 8);
@@ -89,7 +89,7 @@ pub(crate) fn write_chunks(out: &mut Vec<u8>, chunks: &[(u32, Arc<Chunk>)], head
     *out = listed.into_vec();
 }
 
-/// Whose elements a page has: of all replicas that made changes it mostly is each.
+/// Writes a chunk's replicas. A count of 0 means all replicas of the delta.
 fn write_replicas(out: &mut Writer, replicas: &[ReplicaId], whole: &Delta) {
     if replicas.len() == whole.to.len() {
         return out.varint(0);
@@ -113,26 +113,26 @@ fn read_replicas(input: &mut Reader<'_>) -> Result<Vec<u64>, DecodeError> {
     })
 }
 
-/// A delta, and what stands apart in it.
+/// A delta and its chunks.
 type ChunkedDelta = (Delta, Vec<LoadedChunk>);
 
-/// Whether these are the bytes of a delta with pages.
+/// Whether an encoded delta has chunks.
 pub(crate) fn is_chunked(bytes: &[u8]) -> bool {
     bytes.first() == Some(&CHUNKED)
 }
 
-/// Reads a delta with pages, which are of texts alone: whoever gets one may not read others.
+/// Decodes a chunked delta. Only text chunks are allowed on the wire.
 pub(crate) fn read_chunked(bytes: &[u8]) -> Result<ChunkedDelta, DecodeError> {
     read_parts(&mut Reader::new(bytes), false)
 }
 
-/// The delta of such bytes, in which the pages are missing.
+/// Returns the bytes after the chunks.
 pub(super) fn skip_chunks<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     list_chunks(input)?;
     Ok(input.rest())
 }
 
-/// The delta of a saved document with the pages beside it, and that of its removals.
+/// Decodes a snapshot into its state and its optional delta of removals.
 pub(crate) fn load(saved: &[u8]) -> Result<(ChunkedDelta, Option<Delta>), LoadError> {
     let rest = saved.strip_prefix(MAGIC).ok_or(LoadError::NotADocument)?;
     let (&format, rest) = rest.split_first().ok_or(LoadError::Damaged)?;
@@ -182,7 +182,7 @@ fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>>, DecodeEr
     )
 }
 
-/// `all_kinds` says whether there may be pages of lists and maps.
+/// Decodes a chunked delta. `all_kinds` allows list and map chunks.
 fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, DecodeError> {
     let listed = list_chunks(input)?;
     if listed.is_empty() {
@@ -201,7 +201,7 @@ fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, D
     if whole.items.bodies.iter().any(is_twice) {
         return Err(input.error("invalid snapshot chunk"));
     }
-    // What is in a list or a tree says there whether an element is shown.
+    // Child containers affect the visibility of elements, so a chunked list cannot have any.
     let in_elements = |place: &TableEntry| {
         matches!(place.segment.key, Key::Element(_))
             && containers.binary_search(&place.parent).is_ok()

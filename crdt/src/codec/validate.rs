@@ -17,14 +17,14 @@ pub(super) fn check(
         let Dot { replica, seq } = run.start;
         seq > delta.from.get(replica) && end(run).seq <= delta.to.get(replica)
     };
-    // What is deleted may be older: what others hang on comes along when it is asked for.
+    // Tombstones may precede the interval, because requested anchors are included.
     let known = |dot: Dot| dot.seq <= delta.from.get(dot.replica).max(delta.to.get(dot.replica));
     let (mut chunked, mut all_known, mut all_inside) = (true, true, true);
     let mut last = None;
     for_each_sorted_run(delta, |run| {
         chunked &= last < Some(run.start);
         last = Some(end(&run));
-        // What is inside is known.
+        // Dots inside the interval are known.
         let is_inside = inside(&run);
         all_known &= is_inside || known(end(&run));
         all_inside &= is_inside;
@@ -71,7 +71,7 @@ fn for_each_sorted_run(delta: &Delta, mut each: impl FnMut(DotRun)) {
     let Some(largest) = bodies.clone().max_by_key(|items| items.run_count()) else {
         return erasing(delta).for_each(each);
     };
-    // Those of the largest container mostly come in order; the others are sorted beside it.
+    // The largest container is usually in order already, so only the rest is sorted.
     let mut others: Vec<DotRun> = erasing(delta).collect();
     for items in bodies.filter(|&items| !std::ptr::eq(items, largest)) {
         items.for_each_run(&mut |run| others.push(run));

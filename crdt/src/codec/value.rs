@@ -46,7 +46,7 @@ pub(super) fn read_all<'a>(
     Ok(())
 }
 
-/// What a value is, as a number.
+/// Returns the type code of a value.
 pub(super) fn code(value: &Value) -> u8 {
     match value {
         Value::Null | Value::Bool(_) => SIMPLE,

@@ -12,18 +12,17 @@ use crate::util::{plain, ChunkedVec};
 pub(crate) enum Cell {
     /// An element of a list: a plain value.
     Value(Value),
-    /// An element of a list: a container, named after this cell.
+    /// A list element that holds a container, keyed by this cell's dot.
     Child(Kind),
-    /// A node of a tree, named after this cell, under another or at the top.
+    /// A tree node with its parent. Its ID is this cell's dot.
     Node { under: Option<Dot> },
-    /// Where an element or a node has been moved to; of several that are alive the one with the
-    /// greatest (stamp, dot) counts.
+    /// A move. Among live moves of one element, the greatest (timestamp, dot) wins.
     Place(Box<MoveOp>),
-    /// An element or a node that was deleted, and brought back under its old name.
+    /// Restores a deleted element or node under its original ID.
     Restore(Box<RestoreOp>),
 }
 
-/// Where an element or node has been moved to.
+/// Moves an element or node to this cell's position.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct MoveOp {
     pub(crate) of: Dot,
@@ -32,7 +31,7 @@ pub(crate) struct MoveOp {
     pub(crate) stamp: Timestamp,
 }
 
-/// An element or a node that is there again.
+/// Restores a deleted element or node under its original ID.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RestoreOp {
     pub(crate) of: Dot,
@@ -70,8 +69,8 @@ impl Cell {
     }
 }
 
-/// The living cells that say something of elements or nodes which others made: the element, when, and the cell. In order,
-/// so that of the places of an element the last one counts.
+/// Live move or restore cells, sorted by (element, timestamp, cell), so an element's last entry
+/// wins.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MoveIndex {
     all: ChunkedVec<(Dot, Timestamp, Dot)>,
@@ -187,19 +186,19 @@ pub(crate) fn named(cells: &Cells) -> impl Iterator<Item = Dot> + '_ {
 /// The cells of a run, or of a leaf.
 #[derive(Clone, Debug)]
 pub(crate) enum Cells {
-    /// Whole numbers and nothing else, in a quarter of the room.
+    /// Integers only, in a quarter of the memory.
     Ints(Vec<i64>),
     Any(Vec<Cell>),
 }
 
-/// Some of them.
+/// A slice of [`Cells`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CellsView<'a> {
     Ints(&'a [i64]),
     Any(&'a [Cell]),
 }
 
-/// One of them, where it lies.
+/// A borrowed cell.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CellRef<'a> {
     Int(i64),
@@ -352,7 +351,7 @@ impl From<Vec<Cell>> for Cells {
 
 impl Content for Cells {
     type View<'a> = CellsView<'a>;
-    /// How many there are: whoever wants to know what they are looks at the list.
+    /// List patches carry only the number of inserted elements.
     type Told = usize;
 
     fn extent(&self) -> Extent {

@@ -122,12 +122,11 @@ impl From<Patch<Cells>> for ListPatch {
 /// Paths share their prefixes, so an event's size does not depend on the container's depth.
 #[derive(Clone, Default, Debug)]
 pub struct Changes {
-    /// The containers in which something happened, and those that these are in, in order of what each is
-    /// in and of its step there. A vector, as a tree's nodes are mostly half empty.
+    /// The changed containers and their ancestors, sorted by parent and path segment.
     entries: Vec<EventNode>,
 }
 
-/// A container, and what happened in it.
+/// A container and its event, if any.
 #[derive(Clone, Debug)]
 pub(crate) struct EventNode {
     pub(crate) parent: EventNodeId,
@@ -143,7 +142,7 @@ impl EventNode {
     }
 }
 
-/// The number of a container, here only.
+/// The ID of a container within one [`Changes`].
 type EventNodeId = u32;
 
 /// That of the document itself, which is not among the containers.
@@ -228,7 +227,7 @@ impl Changes {
         }
         if !new.is_empty() {
             self.entries.append(&mut new);
-            // What is in order but for its end is sorted by merging.
+            // The stable sort merges the already sorted prefix cheaply.
             ordered::sort_by(&mut self.entries, |a, b| a.place().cmp(&b.place()));
         }
     }
@@ -240,7 +239,7 @@ impl Changes {
             .binary_search_by(|entry| entry.place().cmp(&place))
     }
 
-    /// Which of the entries are in one, in the order of their steps.
+    /// Returns the range of a container's children.
     fn inside(&self, number: EventNodeId) -> Range<usize> {
         let start = self.entries.partition_point(|entry| entry.parent < number);
         let end = self.entries.partition_point(|entry| entry.parent <= number);

@@ -16,7 +16,7 @@ use crate::types::{OrSet, PnCounter};
 use crate::util::ordered::BTreeMap;
 use crate::util::{plain, KeyString};
 
-/// A text without marks, a list of plain values, or neighbouring values of a map, as they are saved by themselves.
+/// The separate encoding of an unformatted text, a list of plain values, or a range of a map.
 #[derive(Debug)]
 pub(crate) struct Chunk {
     /// Whose elements it has, in order.
@@ -26,7 +26,7 @@ pub(crate) struct Chunk {
     pub(crate) cost: usize,
 }
 
-/// The page of some neighbouring keys of a map.
+/// The chunk of a range of map keys.
 #[derive(Clone, Debug)]
 pub(crate) struct MapChunk {
     pub(crate) first: KeyString,
@@ -36,9 +36,9 @@ pub(crate) struct MapChunk {
     pub(crate) chunk: Arc<Chunk>,
 }
 
-/// What a container has around a sequence.
+/// A container body that wraps a sequence.
 pub(crate) trait SequenceBody: SharedEmpty + From<Sequence<Self::Content>> {
-    /// What is in the sequence.
+    /// The content type of the sequence.
     type Content: Content;
 }
 
@@ -50,14 +50,13 @@ impl SequenceBody for ListBody {
     type Content = Cells;
 }
 
-/// The fewest characters or elements of a page: what is less stands in the delta, and costs little.
+/// The minimum number of elements in a chunk.
 pub(crate) const CHUNK_MIN: usize = 1_024;
 
-/// The content of a text or list. What came as one is only what it shows and what else its sequence can be made of, until
-/// somebody asks for more than that: to edit it, to merge into it, for a part of it, for a cursor.
+/// A text or list that stays frozen until an edit, merge, slice or cursor needs its sequence.
 #[derive(Clone, Default, Debug)]
 pub(crate) enum Lazy<B: SequenceBody> {
-    /// It takes no memory before there is something in it.
+    /// Nothing is allocated yet.
     #[default]
     Empty,
     Built(Box<B>),
@@ -75,16 +74,16 @@ pub(crate) struct Frozen<B: SequenceBody> {
     built: OnceLock<Box<B>>,
 }
 
-/// What a sequence is made of besides what it shows.
+/// The data needed, besides the visible content, to build a sequence.
 #[derive(Clone, Debug)]
 pub(crate) enum FrozenSource<C> {
-    /// The page that it came in, which was checked; and what makes the sequence of both.
+    /// A validated chunk and the function that decodes it.
     Chunk(Arc<Chunk>, fn(&Chunk, &C) -> Sequence<C>),
-    /// It is one run, which hangs on nothing: its first element, and when it was inserted.
+    /// A single run at the root: its first dot and minute.
     Run(Dot, Minute),
-    /// They are these, and read in the order of their dots.
+    /// Runs whose dot order equals document order.
     Linear(PackedRuns),
-    /// They are these, and what is alive of them in the order of their dots.
+    /// Other runs, with their live content in dot order.
     Mixed(Box<(PackedRuns, C)>),
 }
 
@@ -129,7 +128,7 @@ impl<B: SequenceBody> DerefMut for Lazy<B> {
 }
 
 impl<B: SequenceBody> Lazy<B> {
-    /// What was loaded, and checked; `make` makes the sequence of it.
+    /// Wraps a validated chunk. `make` builds its sequence on demand.
     pub(crate) fn loaded(
         chunk: Chunk,
         shown: B::Content,
@@ -228,7 +227,7 @@ impl LazyList {
         cells.unwrap_or_else(|| ListBody::live_len(self))
     }
 
-    /// What is at an index; O(log n).
+    /// Returns the element at `index`. O(log n).
     pub(crate) fn at(&self, index: usize) -> Option<Element<'_>> {
         match self.frozen() {
             Some(cells) => cells.all().iter().nth(index).and_then(Element::of),
@@ -236,10 +235,8 @@ impl LazyList {
         }
     }
 
-    /// What is in a list, if there is one, in order: what `int` makes of numbers that are kept as such, and `other` of
-    /// the rest, with names but for some plain values.
-    ///
-    /// It is one loop: iterators inside of each other took as long to read a list of numbers as it takes to load it.
+    /// Iterates over a list, mapping unboxed integers with `int` and all else with `other`. It is
+    /// one loop because nested iterators are much slower.
     pub(crate) fn shown<'a, T>(
         list: Option<&'a Self>,
         int: impl Fn(i64) -> T + 'a,
@@ -248,7 +245,7 @@ impl LazyList {
         let frozen = list.and_then(Self::frozen).map(Cells::all);
         let built = list.filter(|_| frozen.is_none()).map(|list| &**list);
         let mut parts = built.map(|list| list.cells.shown());
-        // What is left of the part that was reached, and the dot of the next of these cells.
+        // The rest of the current slice, and the dot of its next cell.
         let (mut ints, mut cells) = frozen.map(CellsView::both).unwrap_or_default();
         let mut next: Option<Dot> = None;
         plain(std::iter::from_fn(move || {
@@ -276,14 +273,14 @@ impl LazyList {
     }
 }
 
-/// Keeps what is called out of its caller, which stays small enough to go into its own.
+/// Runs `call` out of line, which keeps the caller small enough to inline.
 #[cfg_attr(not(target_arch = "wasm32"), inline(never))]
 fn outlined<T>(call: impl FnOnce() -> T) -> T {
     call()
 }
 
-/// What is empty until it is first changed: of a container that a peer names in three bytes no more is
-/// made than its name.
+/// A box that allocates on the first write, so that a peer cannot allocate much by naming empty
+/// containers.
 #[derive(Clone, Debug)]
 pub(crate) struct LazyBox<T>(Option<Box<T>>);
 
@@ -293,7 +290,7 @@ impl<T> Default for LazyBox<T> {
     }
 }
 
-/// What has an empty one that all share.
+/// A type with a shared empty instance.
 pub(crate) trait SharedEmpty: Default + 'static {
     /// That one.
     fn empty() -> &'static Self;
@@ -315,7 +312,7 @@ impl<T: SharedEmpty> DerefMut for LazyBox<T> {
 
 macro_rules! shared {
     ($($name:ident: $part:ty),*) => {
-        /// One of each.
+        /// The shared empty instances.
         #[derive(Default)]
         struct Empty {
             $($name: $part),*

@@ -19,7 +19,7 @@ use crate::sequence::{LastRestored, NewRun, Prebuilt, RestorePoint, RunItems, Ru
 use crate::util::ordered::BTreeSet;
 use crate::util::{ordered, plain, ChunkedVec};
 
-/// What a list shows at an index.
+/// A visible list element.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Element<'a> {
     Int(i64),
@@ -28,7 +28,7 @@ pub(crate) enum Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// What a cell makes that is no place.
+    /// Returns the element that a cell creates, unless it is a move.
     pub(crate) fn of(cell: CellRef<'a>) -> Option<Self> {
         let cell = match cell {
             CellRef::Int(int) => return Some(Self::Int(int)),
@@ -103,7 +103,7 @@ impl ListBody {
         plain(cells.filter_map(|(cell, dot)| self.element(dot, cell)))
     }
 
-    /// What an element is, wherever it is shown.
+    /// Returns an element by ID.
     pub(crate) fn by_dot(&self, element: Dot) -> Option<Element<'_>> {
         let again = || self.cells.cell(self.again.last_of(element)?);
         match self.cells.cell(element).or_else(again) {
@@ -202,7 +202,7 @@ impl ListBody {
         all.flat_map(DotSet::dots).filter(is_hidden)
     }
 
-    /// What is to be remembered of a living cell that is not shown.
+    /// Describes a hidden live cell for the deletion cache.
     pub(super) fn deleted_item(&self, dot: Dot) -> DeletedItem {
         let place = self.place_of(dot);
         place.map_or(DeletedItem::Nothing, DeletedItem::Moved)
@@ -234,7 +234,7 @@ impl ListBody {
         gone.flat_map(|of| self.places.of(of)).collect()
     }
 
-    /// Puts a cell where another stood; what a reader sees of it.
+    /// Reinserts a cell at a deleted cell's position and returns the patches.
     pub(crate) fn restore_element(
         &mut self,
         spot: RestorePoint,
@@ -331,8 +331,8 @@ impl ListBody {
         }
     }
 
-    /// Takes in new elements that are plain values; `None`, with nothing done, if they hang on nothing known.
-    /// O(log n).
+    /// Inserts plain values, or returns `None` without changes if their parent is unknown. O(log
+    /// n).
     pub(crate) fn try_apply(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
         let is_known = |dot| self.place_of(dot).is_some() || self.kept_kind(dot).is_some();
         if self.len() == 0 || link.dots.dots().any(is_known) {
@@ -395,7 +395,7 @@ impl ListBody {
             self.inside.remove(place);
         }
         let mut patches = Vec::new();
-        // What is alive is shown whatever is in it.
+        // A live element is visible regardless of its content.
         if !self.is_alive(element) {
             self.settle(element, &mut patches);
         }
@@ -465,7 +465,7 @@ impl ListBody {
                 set(place, Visibility::Hidden, None);
             }
         }
-        // What is hidden goes first: a reader never sees the element twice.
+        // Hide before showing, so that the element never appears twice.
         if here {
             set(element, visibility, content);
         } else if let Some(winner) = winner {

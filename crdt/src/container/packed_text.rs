@@ -12,7 +12,7 @@ use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Minute, Side, Versi
 use crate::sequence::Unit;
 use crate::sequence::{Chars, Content, Extent, ParentGraph, Prebuilt, RunItems, RunLink, Sequence};
 
-/// The run that hangs on nothing and has this content.
+/// Returns the link of a single run at the root.
 pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLink {
     let len = content.extent().chars as u64;
     RunLink {
@@ -30,8 +30,7 @@ impl TextPayload {
         self.marks.is_empty() && self.runs.links().all(is_seen)
     }
 
-    /// Whether they are a short text by itself, all new, and cut into runs as its sequence would be. What is long is saved by
-    /// itself, which takes a sequence.
+    /// Whether the runs form a complete, new, short text with maximal runs.
     fn are_short(&self, seen: &VersionVector) -> bool {
         let mut left = u32::MAX.into();
         let mut fits = |run: RunLink| {
@@ -91,7 +90,7 @@ impl TextPayload {
 const RUNS_MAX: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
 impl LazyText {
-    /// Keeps no more than its runs and what it shows, if it is short: until somebody writes in it again.
+    /// Drops the sequence of a short text and keeps its runs and content.
     pub(crate) fn freeze(&mut self) {
         let Self::Built(text) = self else {
             return;
@@ -186,7 +185,7 @@ impl LazyText {
         }
     }
 
-    /// As [`TextBody::replace`]: what is written first may stay the only run.
+    /// Like [`TextBody::replace`]. The first insertion may leave the text frozen.
     pub(crate) fn replace(
         &mut self,
         unit: Unit,
@@ -207,7 +206,7 @@ impl LazyText {
         Ok(<(Extent, Extent)>::default())
     }
 
-    /// What was typed by these dots, if that is known at once: as [`Sequence::typed`].
+    /// Like [`Sequence::typed`], without hydrating the text.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, &str)> {
         if let Self::Built(text) = self {
@@ -322,7 +321,7 @@ mod tests {
         assert_eq!(text.to_string(), "beady");
     }
 
-    /// Only who means harm cuts a run in two. Whoever has a sequence of it joins them, and says so to others.
+    /// A hostile peer may split a run. A frozen text must rejoin it as a sequence would.
     #[test]
     fn a_run_that_came_in_two_is_one() {
         let text = text(&[

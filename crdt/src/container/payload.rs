@@ -11,8 +11,7 @@ use crate::types::{LwwMap, MapItem, OrSet, PnCounter, Tally};
 use crate::util::ordered::BTreeMap;
 use crate::util::{ordered, plain, KeyString};
 
-/// A container of the table. The document itself is number 0 and not listed; the first one listed is
-/// number 1.
+/// An entry of the container table. Indexes start at 1, and 0 is the document root.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct TableEntry {
     /// The number of what it is in; lower than its own.
@@ -34,8 +33,7 @@ pub struct DeltaPayload {
 }
 
 impl DeltaPayload {
-    /// The element that all hangs on, if its container is the one that is meant: then there is no table, and the items are
-    /// those of number 0.
+    /// Returns the parent element that identifies the container when the path is omitted.
     pub(crate) fn beside(&self) -> Option<Dot> {
         match &self.bodies[..] {
             [(0, items)] if self.erasures.is_empty() => items.origin(),
@@ -43,7 +41,7 @@ impl DeltaPayload {
         }
     }
 
-    /// Leaves out in which container it is, where that can be seen from what it hangs on.
+    /// Omits the path if the parent element implies it.
     pub(crate) fn omit_path(&mut self) {
         if let [(number, items)] = &mut self.bodies[..] {
             if self.erasures.is_empty() && items.origin().is_some() {
@@ -92,7 +90,7 @@ impl DeltaPayload {
         wanted
     }
 
-    /// Whether nothing is said of a container itself.
+    /// Whether the container has no payload of its own.
     pub(crate) fn is_silent(&self, number: u32) -> bool {
         let found = self.bodies.binary_search_by_key(&number, |&(of, _)| of);
         found.is_err()
@@ -110,7 +108,7 @@ impl DeltaPayload {
         true
     }
 
-    /// What the container of this number is.
+    /// Returns the kind of the container at this index.
     pub(crate) fn kind(&self, number: u32) -> Kind {
         let place = (number as usize).checked_sub(1).map(|at| &self.table[at]);
         place.map_or(Kind::Map, |place| place.segment.kind)
@@ -153,7 +151,7 @@ impl DeltaPayload {
     }
 }
 
-/// What a delta says of a container.
+/// The payload of one container.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum BodyPayload {
     Map {
@@ -183,7 +181,7 @@ impl BodyPayload {
         }
     }
 
-    /// What its only run hangs on, if it is one of a text or list and all that is said: where that is, this is too.
+    /// Returns the Fugue parent if the payload is a single run of a text or list.
     pub(crate) fn origin(&self) -> Option<Dot> {
         match self {
             Self::Text(text) if text.marks.is_empty() => text.runs.lone().first()?.parent,
@@ -192,7 +190,7 @@ impl BodyPayload {
         }
     }
 
-    /// A copy of what [hangs on something](Self::origin).
+    /// Copies a payload that has an [`Self::origin`].
     pub(crate) fn lone(&self) -> Self {
         match self {
             Self::Text(text) => Self::Text(TextPayload {
@@ -213,7 +211,7 @@ impl BodyPayload {
         }
     }
 
-    /// The elements of a list that are said to be there again.
+    /// Returns the list elements that the payload restores.
     pub(crate) fn restored_elements(&self) -> impl Iterator<Item = Dot> + '_ {
         let runs = match self {
             Self::List(runs) => Some(runs),
@@ -266,8 +264,7 @@ impl BodyPayload {
         }
     }
 
-    /// All dots that name something in the container, in the order of the items: those alive, and the
-    /// skeleton of a sequence.
+    /// Visits all live dots and tombstones in payload order.
     pub(crate) fn for_each_run(&self, each: &mut dyn FnMut(DotRun)) {
         let one = |start| DotRun { start, len: 1 };
         match self {
@@ -311,7 +308,7 @@ impl BodyPayload {
         }
     }
 
-    /// Adds deleted elements that others hang on.
+    /// Adds the tombstones that the given elements depend on.
     pub(crate) fn add_tombstones(&mut self, body: &Body, dots: &[Dot], from: &VersionVector) {
         fn add<C: Content>(runs: &mut RunItems<C>, tombstones: Vec<RunItem<C>>) {
             runs.change(|runs| {

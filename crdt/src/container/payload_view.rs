@@ -13,7 +13,7 @@ use crate::sequence::{RunStructure, Sequence, TableBuilder};
 use crate::types::{EntryRef, LwwMap, MapItem, Tally};
 use crate::util::{KeyPrefix, KeyString};
 
-/// What a delta says of a container, without a copy of what it says it of.
+/// A borrowed payload of one container.
 pub(crate) enum PayloadView<'a> {
     Map {
         values: EntriesView<'a, KeyString, Value>,
@@ -31,12 +31,12 @@ pub(crate) enum PayloadView<'a> {
 
 /// The runs of a sequence, in order of dot.
 pub(crate) enum RunsView<'a, C: Content> {
-    /// At most one, of one piece, and what that holds if it is alive.
+    /// At most one run of one piece, with its content if it is live.
     Lone(Option<(RunLink, Option<&'a C>)>),
-    /// With what is alive of them.
+    /// Several runs with their live content.
     Many(&'a RunStructure, &'a C),
     Dense(&'a PackedRuns, &'a C),
-    /// All of a sequence that is in the interval, which is all.
+    /// A whole sequence, which lies within the interval.
     Stored(&'a Sequence<C>, Interval<'a>),
 }
 
@@ -110,7 +110,7 @@ impl<C: Content> RunsView<'_, C> {
                 let parents = heads.iter().filter_map(RunHeader::parent);
                 parents.for_each(|parent| each(parent.replica));
             }
-            // What hangs on what is all there.
+            // A whole sequence contains all parents.
             Self::Dense(runs, _) => runs.each(|run| each(run.dots.start.replica)),
             Self::Stored(sequence, _) => sequence.replicas().for_each(each),
         }
@@ -218,9 +218,9 @@ impl PayloadView<'_> {
 /// Entries in order of key and dot.
 pub(crate) enum EntriesView<'a, K, V> {
     Items(&'a [MapItem<K, V>]),
-    /// All of a map.
+    /// A whole map.
     Stored(&'a LwwMap<K, V>),
-    /// Some of a map.
+    /// A range of a map.
     Listed(&'a [EntryRef<'a, K, V>]),
 }
 
@@ -236,7 +236,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
     /// Calls back with each, in order.
     #[inline]
     pub(crate) fn for_each(&self, mut each: impl FnMut(EntryRef<'a, K, V>)) {
-        // In a browser one function for all that is done with them is less to load.
+        // Dynamic dispatch keeps the WebAssembly module small.
         #[cfg(target_arch = "wasm32")]
         let each: &mut dyn FnMut(EntryRef<'a, K, V>) = &mut each;
         #[cfg(not(target_arch = "wasm32"))]
@@ -259,7 +259,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
     pub(crate) fn first_minute(&self) -> Option<Minute> {
         let mut first = None;
         match self {
-            // In a browser what is loaded counts more than what is computed.
+            // WebAssembly omits this optimization to reduce code size.
             Self::Stored(map) if !cfg!(target_arch = "wasm32") => first = map.first_stamp(),
             _ => self.for_each(|entry| {
                 first = Some(first.map_or(entry.stamp, |first| entry.stamp.min(first)));

@@ -32,7 +32,7 @@ pub(crate) const EMBED: &str = "";
 /// The character that stands for an embed.
 pub(crate) const EMBED_CHAR: &str = "\u{fffc}";
 
-/// Of more marks than these a reader is told that they changed anywhere in the text.
+/// Beyond this many marks, an event reports the whole text as reformatted.
 const REACH_MAX: usize = 32;
 
 /// Whether a mark grows to include text typed at its boundaries.
@@ -80,12 +80,12 @@ pub(crate) struct TextBody {
     pub(crate) marks: LwwMap<MarkSpan, Value>,
     /// The marks by the characters that they end beside.
     anchored: AnchorIndex,
-    /// The seq of the last own character. As long as that is the last own change and its pen is held, no mark ends among the
-    /// deleted ones after it.
+    /// The sequence number of the last local character. While its insertion cursor is valid, no
+    /// mark ends among the tombstones after it.
     typed: u64,
 }
 
-/// What a delta says of a text.
+/// The payload of a text.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct TextPayload {
     pub(crate) runs: RunItems<Chars>,
@@ -118,9 +118,8 @@ impl TextBody {
         self.anchored.is_empty().then_some(&mut self.chars)
     }
 
-    /// Puts text in the place of a range; gives the start and the length of what went. What is
-    /// typed where a mark ends that does not grow comes after that end, even when the characters
-    /// beside it are deleted.
+    /// Replaces a range and returns its start and length. Text typed at the end of a non-growing
+    /// mark goes outside it, even next to tombstones.
     pub(crate) fn replace(
         &mut self,
         unit: Unit,
@@ -264,7 +263,7 @@ impl TextBody {
             .collect()
     }
 
-    /// The anchor at an offset that hangs on the character before it (left) or after it (right).
+    /// Returns an anchor at `offset` on the character to its left or right.
     pub(crate) fn anchor_at(&self, offset: usize, side: Side) -> Anchor {
         match side {
             Side::Left => Anchor {
@@ -398,7 +397,7 @@ impl TextBody {
     }
 }
 
-/// What a reader is told of what happened to the characters, and of marks.
+/// Converts character and mark changes to patches.
 fn patches_of(patches: Vec<Patch<Chars>>, marked: Option<(Extent, Extent)>) -> Vec<TextPatch> {
     let mut event: Vec<_> = patches.into_iter().map(TextPatch::from).collect();
     if let Some(range) = marked {

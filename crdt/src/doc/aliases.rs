@@ -13,7 +13,7 @@ impl Doc {
         self.inner.store().has_erasures()
     }
 
-    /// What was erased after a version, and what that had been before, as far as is remembered.
+    /// Returns the dots erased after a version, with their known aliases.
     pub(crate) fn erased_since(&self, from: &VersionVector) -> DotSet {
         let (mut erased, to) = (DotSet::new(), self.version());
         let records = self.inner.store().erased(Interval { from, to });

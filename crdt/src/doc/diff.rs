@@ -86,7 +86,7 @@ impl Doc {
         }
     }
 
-    /// What was there at `since`, was written over, and only then deleted: it went with what had come in its place.
+    /// Finds content that existed at `since`, was overwritten, and was then deleted.
     fn gone_after_writes<'a>(
         &self,
         removals: impl Iterator<Item = (&'a Dot, &'a Removal)>,
@@ -127,7 +127,7 @@ fn tell(gone: Option<Difference>, of_container: &mut Vec<Difference>) {
 }
 
 impl DocState {
-    /// What is alive in a container and new.
+    /// Lists the new live content of a container.
     fn new_in(&self, id: ContainerId, interval: Interval<'_>) -> Vec<Difference> {
         match &self.get(id).body {
             Body::Map(map) => self.new_keys(id, map, interval),
@@ -238,7 +238,7 @@ impl DocState {
             for (dot, id, what) in self.recent_deletes.of(run) {
                 event.insert(dot);
                 if let DeletedItem::Moved(start) = *what {
-                    // A place that was there then is told for itself.
+                    // A move that existed at `since` is reported separately.
                     let list = NodeRef::at_id(self, Some(id)).as_list();
                     if !since.contains(start) && list.index_of(dot).is_none() {
                         let gone = self.gone_elements(id, DotRun { start, len: 1 }, by, minute);

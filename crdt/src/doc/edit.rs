@@ -46,7 +46,7 @@ impl<'a> Edit<'a> {
         Self {
             inner,
             has_ended: false,
-            // Nobody has said yet that they want to know.
+            // Events are off until `watch` is called.
             events: EventLog::silent(),
             undo: None,
         }
@@ -212,7 +212,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// What the edit erased takes with it what that replaced.
+    /// Ends the edit and extends its erasures to the dots that the erased ones replaced.
     #[cold]
     fn close_erasing(&mut self) {
         let own = self.inner.replica();
@@ -310,7 +310,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// That something goes at a key of a map, for whoever wants to know.
+    /// Returns the event for a removal at a map key.
     pub(super) fn changes_at(&mut self, map: ContainerId, key: &str) -> ChangeKind {
         if self.events.is_silent() {
             self.state.containers.queue_gc_at(map, key);
@@ -318,7 +318,7 @@ impl NodeEdit<'_> {
         self.event_at(key)
     }
 
-    /// That something is new at a key of a map, for whoever wants to know.
+    /// Returns the event for a write at a map key.
     fn event_at(&self, key: &str) -> ChangeKind {
         if self.events.is_silent() {
             ChangeKind::none(Kind::Map)
@@ -342,8 +342,7 @@ impl NodeEdit<'_> {
         Ok(result.expect("what was written gave it"))
     }
 
-    /// Whether nobody wants to know what is written here, for a reader or to undo it, and the container
-    /// can be written to without a look at what it is in.
+    /// Whether a write needs no events, undo record or ancestor checks.
     #[inline(always)]
     pub(super) fn is_plain(&self) -> bool {
         self.state.containers.is_ready(self.at)
@@ -352,7 +351,8 @@ impl NodeEdit<'_> {
             && self.change.full.is_none()
     }
 
-    /// As [`Self::write`], of what comes most: `write` says what it made, and `event` what a reader is told.
+    /// Like [`Self::write`], with a fast path. `write` reports its dots, and `event` builds the
+    /// event on demand.
     pub(super) fn write_made<R>(
         &mut self,
         write: impl FnOnce(&mut Body, &mut Change) -> Result<R, EditError>,
@@ -412,7 +412,7 @@ impl NodeEdit<'_> {
         let has_lost = part.as_ref().is_some_and(|part| !part.lost.is_empty());
         let vanished = has_lost && !self.is_found();
         self.with_record(|record, _| {
-            // What the container is in was there first, and goes last when this is undone.
+            // Ancestor links are recorded first, so that undo removes them last.
             record.writes.extend(marks.into_iter().rev());
             let inside = std::mem::take(&mut record.inside);
             record.writes.extend(part.map(|part| {
@@ -565,7 +565,7 @@ impl NodeEdit<'_> {
             });
             record.inside.extend(parts);
         }
-        // What is inside goes first, or it would keep what it is in for a moment.
+        // Remove children first, or they would briefly keep their parent visible.
         for id in containers.into_iter().rev() {
             let live = self.state.get(id).body.live();
             self.change.removed(by, live.runs());
@@ -628,7 +628,7 @@ impl NodeEdit<'_> {
     }
 }
 
-/// What was before a write.
+/// The counters at the start of a write.
 struct WriteStart {
     /// The seq of the last dot that was taken.
     last: u64,
@@ -639,9 +639,9 @@ struct WriteStart {
     keeps_deleted_ids: bool,
 }
 
-/// The living dots that a write made.
+/// The live dots that a write created.
 pub(super) enum CreatedDots {
-    /// What its change said: nearly always.
+    /// The run that the write reported, which is the usual case.
     Run(DotRun),
     Set(DotSet),
 }

@@ -16,7 +16,7 @@ use crate::state::fast_path::text_patches;
 use crate::state::{ContainerId, DocState, EventLog, LastTextEdit, SingleOp};
 
 impl Replicated<DocState> {
-    /// Appends the bytes of what [`Self::commit`] gives.
+    /// Commits and appends the encoded delta.
     pub(super) fn commit_into(&mut self, out: &mut Vec<u8>) {
         if !self.commit_fast(out) {
             self.commit_general(out);
@@ -29,7 +29,7 @@ impl Replicated<DocState> {
         self.store().encode_with(head, out);
     }
 
-    /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke; else does nothing and says so. O(log n).
+    /// Commits a single operation, or returns `false` without changes. O(log n).
     #[inline(always)]
     fn commit_fast(&mut self, out: &mut Vec<u8>) -> bool {
         if self.write_keystroke(out).is_some() {
@@ -39,7 +39,7 @@ impl Replicated<DocState> {
         self.commit_compact(out)
     }
 
-    /// The same of any one thing that is written.
+    /// Like [`Self::commit_fast`], for operations other than plain keystrokes.
     #[inline(never)]
     fn commit_compact(&mut self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
@@ -74,7 +74,7 @@ impl Replicated<DocState> {
                     start: after,
                     len: dots.len.checked_sub(made.len)?,
                 };
-                // Of a sequence the removal takes a dot of its own, which makes nothing.
+                // In a sequence, a removal takes a separate dot.
                 let is_own = body.is_sequence() && removal.is_some();
                 let is_removal =
                     is_own && rest.len == 1 && state.dot_index.first_of(rest).is_none();
@@ -103,8 +103,7 @@ impl Replicated<DocState> {
         Some(())
     }
 
-    /// Appends the bytes of what [`Self::commit`] gives, if that is a keystroke in a text that names nobody
-    /// else; else does nothing. O(log n).
+    /// Encodes the uncommitted change if it is a keystroke that references no other replica.
     #[inline(always)]
     fn write_keystroke(&self, out: &mut Vec<u8>) -> Option<()> {
         let (dots, state) = (self.to_commit()?, self.store());
@@ -138,7 +137,7 @@ impl Replicated<DocState> {
                 return None;
             };
             let (link, content) = text.typed(made)?;
-            // Nobody asks how many code units it has.
+            // The encoder does not use the UTF-16 length.
             let extent = even(made.len as usize);
             (keystroke.minute, keystroke.new) = (
                 link.minute,
@@ -153,7 +152,7 @@ impl Replicated<DocState> {
     }
 }
 
-/// What was made by these dots, if it is one thing.
+/// Returns the content of these dots if it is a single run or value.
 fn op_content_of(body: &Body, made: DotRun) -> Option<OpContent<'_>> {
     let one = (made.len == 1).then_some(made.start);
     match body {
@@ -196,7 +195,7 @@ pub struct TextDelta<'a> {
 }
 
 impl<'a> TextDelta<'a> {
-    /// `None` if something was deleted in one place and inserted in another.
+    /// Returns `None` if the deletion and the insertion have different offsets.
     fn of(
         state: &'a DocState,
         text: ContainerId,
@@ -304,7 +303,7 @@ impl Doc {
         Some(changes)
     }
 
-    /// Merges a keystroke; gives its text, what it did there, and what it typed. The tree is yet to be swept.
+    /// Merges a keystroke and returns its container, splice and text. The caller must sweep.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn try_apply<'a>(
         &mut self,
@@ -351,7 +350,7 @@ impl Doc {
         Some(changes)
     }
 
-    /// The same of a delta.
+    /// Like [`Self::merge_compact`], for a decoded delta.
     pub(crate) fn apply_op(&mut self, delta: &Delta) -> Option<Changes> {
         if !self.inner.is_next(delta) {
             return None;
@@ -374,26 +373,26 @@ mod tests {
 
     const NOW: u64 = 1_700_000_000_000;
 
-    /// As [`Doc::merge`], always the long way.
-    fn merge_long(doc: &mut Doc, delta: &Delta) -> Result<Changes, MergeError> {
+    /// [`Doc::merge`] through the general path.
+    fn merge_general(doc: &mut Doc, delta: &Delta) -> Result<Changes, MergeError> {
         doc.merge_with_effects(delta, EventLog::default())
     }
 
-    /// As [`Doc::merge_encoded`], always the long way.
-    fn merge_bytes_long(doc: &mut Doc, bytes: &[u8]) -> Result<Changes, ImportError> {
-        Ok(merge_long(doc, &Delta::decode(bytes)?)?)
+    /// [`Doc::merge_encoded`] through the general path.
+    fn merge_bytes_general(doc: &mut Doc, bytes: &[u8]) -> Result<Changes, ImportError> {
+        Ok(merge_general(doc, &Delta::decode(bytes)?)?)
     }
 
-    /// The bytes of a delta merged in all ways into copies of a document say and do the same.
+    /// Asserts that all merge routes produce the same result and state.
     fn check_merges(doc: &Doc, bytes: &[u8]) {
         let mut doc = doc.clone();
         if bytes.len() % 2 == 1 {
-            // What was seen since is no part of the delta of this.
+            // An uncommitted edit must not depend on changes merged after it.
             let mut edit = doc.edit(NOW);
             edit.text("t").insert(0, "own").expect("at the start");
         }
         let [mut long, mut event, mut silent] = [doc.clone(), doc.clone(), doc.clone()];
-        let merged = merge_bytes_long(&mut long, bytes);
+        let merged = merge_bytes_general(&mut long, bytes);
         assert_eq!(event.merge_encoded(bytes), merged);
         assert_eq!(silent.merge_without_events(bytes), merged.map(drop));
         for mut short in [event, silent] {
@@ -417,7 +416,7 @@ mod tests {
         }
     }
 
-    /// Does something, mostly in the first text.
+    /// Makes an edit, usually in the first text.
     fn write(edit: &mut Edit<'_>, (what, at, len): (u8, usize, usize)) {
         let name = if what % 24 == 15 { "u" } else { "t" };
         let mut text = edit.text(name);
@@ -456,7 +455,7 @@ mod tests {
         .expect("all of it is inside");
     }
 
-    /// Does something in a block of a page.
+    /// Makes an edit in a nested block.
     fn write_block(
         edit: &mut Edit<'_>,
         (what, at, len): (u8, usize, usize),
@@ -482,7 +481,7 @@ mod tests {
         }
     }
 
-    /// What is damaged in a byte: small numbers turn into others that are near, which says most that can be read.
+    /// Corruption masks. Small changes are the most likely to still decode.
     fn flips() -> impl Strategy<Value = u8> {
         prop_oneof![any::<u8>(), 1..8u8, (0..8u8).prop_map(|bit| 1 << bit)]
     }
@@ -490,9 +489,9 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(64))]
 
-        /// Two write and hear of each other now and then; the short ways give what the long ones give.
+        /// Two replicas edit and sync at random. The fast paths must match the general ones.
         #[test]
-        fn both_ways_agree(
+        fn fast_and_general_paths_agree(
             steps in prop::collection::vec((0..2usize, any::<u8>(), 0..40usize, 0..6usize, 0..9u8), 1..60),
             damage in prop::collection::vec((0..40usize, flips()), 4),
         ) {
@@ -501,7 +500,7 @@ mod tests {
             let (mut short, mut long) = (new(3), new(3));
             for (i, (who, what, at, len, then)) in steps.into_iter().enumerate() {
                 let now = NOW + i as u64 * 7_000;
-                // Who watches goes the long way.
+                // Collecting events forces the general path.
                 let mut watched = writers[who].clone();
                 let mut edit = watched.edit(now).watch();
                 write(&mut edit, (what, at, len));
@@ -530,11 +529,11 @@ mod tests {
                     check_merges(&short, &bytes);
                     check_merges(&short, &bytes[..at]);
                 }
-                let (a, b) = (short.merge(&delta), merge_long(&mut long, &delta));
+                let (a, b) = (short.merge(&delta), merge_general(&mut long, &delta));
                 prop_assert_eq!(a, b);
                 prop_assert_eq!(short.save(), long.save());
                 prop_assert_eq!(short.version(), long.version());
-                prop_assert_eq!(short.merge(&delta), merge_long(&mut long, &delta));
+                prop_assert_eq!(short.merge(&delta), merge_general(&mut long, &delta));
                 short.assert_invariants();
                 if then < 3 {
                     for delta in std::mem::take(&mut unsent[who]) {
@@ -551,10 +550,10 @@ mod tests {
         }
     }
 
-    /// Keystrokes have a reader of their own. Of every shape of them, with any one byte in the place of another, left out or added:
-    /// what that reader takes, the general one takes too, and does the same.
+    /// Replaces, drops or inserts each byte of each keystroke shape. The general decoder must agree
+    /// with everything that the keystroke decoder accepts.
     #[test]
-    fn no_damage_is_read_otherwise_the_short_way() {
+    fn both_decoders_agree_on_corrupt_keystrokes() {
         let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
         let mut reader = Doc::new(ReplicaId::new(4));
         let firsts = [
@@ -590,7 +589,7 @@ mod tests {
                     let [mut short, mut long] = [reader.clone(), reader.clone()];
                     assert_eq!(
                         short.merge_encoded(&bytes),
-                        merge_bytes_long(&mut long, &bytes),
+                        merge_bytes_general(&mut long, &bytes),
                         "{bytes:x?}"
                     );
                     let news = |copy: &Doc| copy.delta_since(reader.version());
@@ -603,8 +602,7 @@ mod tests {
         }
     }
 
-    /// Any other single change is merged from its bytes too; of each shape of them, with any one bit turned, what that takes is
-    /// what the long way does.
+    /// Flips each bit of each compact shape. The general path must agree with every accepted input.
     #[test]
     fn single_changes_are_merged_without_a_delta() {
         type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
@@ -631,7 +629,8 @@ mod tests {
         for doc in &mut docs {
             doc.merge(&start).unwrap();
         }
-        // What they have seen is implied from here on, so whose value is replaced is listed for that alone.
+        // Dependencies are implied from here on, so a replica is listed only for its replaced
+        // value.
         let turns = [1, 1, 0]
             .into_iter()
             .flat_map(|who| changes.map(|change| (who, change)));
@@ -656,7 +655,7 @@ mod tests {
         }
     }
 
-    /// Who writes with a stolen id may use the dot of a mark for a character of the same text.
+    /// A writer with a stolen ID may reuse a mark's dot for a character.
     #[test]
     fn a_mark_is_no_character() {
         let (mut ada, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
@@ -686,12 +685,12 @@ mod tests {
     }
 
     #[test]
-    fn keystrokes_go_the_short_way() {
+    fn keystrokes_take_the_fast_path() {
         let (mut ada, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
         ada.edit(NOW).text("t").insert(0, "Hello").unwrap();
         ben.merge(&ada.edit(NOW).commit()).unwrap();
         for what in [0, 4, 5, 6, 7, 8, 9, 7, 7, 0] {
-            // What is deleted is of one run.
+            // The deleted range lies in one run.
             let at = if matches!(what, 8 | 9) { 7 } else { 2 };
             let mut edit = ada.edit(NOW);
             write(&mut edit, (what, at, 2));
@@ -741,9 +740,9 @@ mod tests {
         }
     }
 
-    /// Who writes into a container first makes it; of several who do, the others come the short way too.
+    /// Concurrent creations of a container use the fast path, except for the first to arrive.
     #[test]
-    fn the_first_in_a_container_goes_the_short_way() {
+    fn creating_a_container_takes_the_fast_path() {
         type Do = fn(&mut Edit<'_>);
         let firsts: [Do; 5] = [
             |edit| edit.text("t").insert(0, "né").unwrap(),
@@ -763,7 +762,7 @@ mod tests {
                 assert!(doc.clone().inner.commit_fast(&mut out), "{number}");
                 let delta = doc.edit(NOW).commit();
                 assert_eq!(out, delta.encode(), "{number}");
-                let changes = merge_long(&mut long, &delta).unwrap();
+                let changes = merge_general(&mut long, &delta).unwrap();
                 let merged = short.apply_op(&delta);
                 assert_eq!(merged.is_some(), id > 1, "{number}");
                 assert_eq!(

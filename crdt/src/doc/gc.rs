@@ -11,7 +11,7 @@ use crate::limits::SEQ_MAX;
 use crate::model::{Dot, DotRun, DotSet, MergeError, ReplicaId};
 use crate::replica::Delta;
 
-/// The unneeded elements that were found by earlier calls, and when, oldest first.
+/// Unreferenced tombstones with the time they were first found, oldest first.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct GcQueue {
     since_ms: Vec<(u64, DotSet)>,
@@ -64,7 +64,7 @@ impl Doc {
         if old.is_empty() {
             return 0;
         }
-        // What is kept needs what it hangs on.
+        // A retained tombstone needs its ancestors.
         let mut pins = pins;
         pins.extend(&unneeded.difference(&old));
         let dropped = self.unneeded(&pins);

@@ -212,7 +212,7 @@ impl ItemRef<'_> {
         match self {
             Self::Int(int) => Value::Int(*int),
             Self::Value(value) => (*value).clone(),
-            // It may be one that nobody has written to yet.
+            // The container may never have been written.
             Self::Container(node, kind) => match (node.to_value(), kind) {
                 (Value::Null, Kind::Map) => Value::Map(ValueMap::new()),
                 (Value::Null, Kind::List | Kind::Set | Kind::Tree) => Value::List(Vec::new()),
@@ -299,8 +299,7 @@ impl<'a> MapRef<'a> {
         self.item(key).map(Item::from)
     }
 
-    /// The values, where there is nothing else; in a browser, where what is loaded counts more than what is computed, they
-    /// are looked up one by one.
+    /// Returns the values of a map without child containers. WebAssembly omits this shortcut.
     #[inline]
     pub(super) fn plain_values(&self) -> Option<&'a LwwMap<KeyString, Value>> {
         if cfg!(target_arch = "wasm32") {
@@ -426,7 +425,7 @@ impl<'a> ListRef<'a> {
         Some(self.item_of(Some(dot), element, &mut ChildCursor::default()))
     }
 
-    /// What an element is; `next` is where its container may be listed.
+    /// Resolves an element. `next` is a hint for the lookup of its container.
     fn item_of(
         &self,
         dot: Option<Dot>,
@@ -745,8 +744,7 @@ impl<'a> TreeRef<'a> {
                     .map(|&child| (child, below)),
             );
         }
-        // From the last to the first: whoever comes later and is deeper is a child of the next that
-        // is less deep.
+        // Walk backwards. A node is a child of the nearest earlier node with a smaller depth.
         let mut waiting: Vec<(usize, Value)> = Vec::new();
         for (node, depth) in order.into_iter().rev() {
             let mut children = Vec::new();

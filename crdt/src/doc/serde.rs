@@ -167,22 +167,22 @@ macro_rules! field {
 }
 
 field!(
-    /// A string that is edited together, character by character: a text.
+    /// A string stored as a collaborative text.
     TextField, String, TEXT
 );
 
 field!(
-    /// Values that are in or out: a set, without order or repeats.
+    /// Values stored as a set, without order or duplicates.
     SetField<T>, Vec<T>, SET
 );
 
 field!(
-    /// A number that everybody adds to: a counter. Assigning adds the difference.
+    /// An integer stored as a counter. Assigning adds the difference.
     CounterField, i64, COUNTER
 );
 
 field!(
-    /// Anything, as one plain value that is replaced as a whole.
+    /// Any value, stored as one plain value that is replaced atomically.
     PlainField<T>, T, PLAIN
 );
 

@@ -45,8 +45,7 @@ impl Doc {
         })
     }
 
-    /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
-    /// too if `all_kinds` says so.
+    /// Appends the whole state. Large texts are chunked, and with `all_kinds` also lists and maps.
     pub(super) fn encode_all(&self, mut head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
         let state = self.inner.store();
         head.items.erasures = state.erased(head.interval());
@@ -93,7 +92,7 @@ impl Doc {
         Ok(doc)
     }
 
-    /// The document that a delta from nothing makes, with what stands apart in it; and what came.
+    /// Builds a document from a whole-state delta and its chunks.
     fn of_parts(
         replica: ReplicaId,
         (whole, chunks): (Delta, Vec<LoadedChunk>),
@@ -124,7 +123,7 @@ impl Doc {
         Ok(doc.delta_since(&VersionVector::new()))
     }
 
-    /// Merges a delta from nothing with texts that stand apart into a document in which nothing is yet, and leaves them so.
+    /// Loads a chunked delta into an empty document, leaving its texts frozen.
     pub(super) fn merge_chunked(
         &mut self,
         bytes: &[u8],
@@ -152,8 +151,7 @@ impl Delta {
     }
 }
 
-/// Drops the deleted elements that nothing needs: on which no living one hangs, no mark is anchored,
-/// in which nothing lives, and which are not pinned.
+/// Drops the tombstones that have no live descendant, mark anchor, surviving content or pin.
 pub(super) fn prune(mut whole: Delta, pins: &DotSet) -> Delta {
     let mut kept = whole.items.wanted();
     for (number, items) in &mut whole.items.bodies {
@@ -186,7 +184,7 @@ fn prune_each<C: Content>(
     extra: impl IntoIterator<Item = Dot>,
     pins: &DotSet,
 ) {
-    // How many elements of each run are needed; what hangs on one may need more of another.
+    // The needed length of each run. Needing a run may extend the needed part of its parent.
     let mut needed: Vec<u64> = runs.iter().map(living_prefix).collect();
     let run_of = |dot: Dot| {
         // They are in order of dot.

@@ -134,10 +134,10 @@ impl TextEdit<'_> {
         if text.is_empty() {
             return Ok(at);
         }
-        // What is inserted at once lies between the same ends of marks.
+        // One insertion lies within the same marks throughout.
         let inherited = self.marks_at(unit, at)?;
         let (mut end, nothing) = (at, Marks::new());
-        // Where what is said of a name begins, while it is another value than what is inherited.
+        // For each name, the start of the range that differs from the inherited value.
         let mut open: BTreeMap<&str, (usize, &Value)> = BTreeMap::new();
         let mut changes = Vec::new();
         for op in ops {

@@ -51,7 +51,7 @@ pub struct Undone {
     pub data: Vec<u8>,
 }
 
-/// One step: what is undone at once.
+/// A group of writes that is undone together.
 #[derive(Clone, Default, Debug)]
 struct UndoStep {
     writes: Vec<RecordedWrite>,
@@ -115,7 +115,7 @@ pub struct UndoManager {
     redo: Vec<UndoStep>,
     names: Aliases,
     data: Vec<u8>,
-    /// What was erased, as far as is known, and what that was called here by then.
+    /// The known erased dots and their aliases.
     erased: DotSet,
     /// The version up to which that is known.
     erased_by: VersionVector,
@@ -214,8 +214,7 @@ impl UndoManager {
         steps.for_each(|step| step.forget(&self.erased));
     }
 
-    /// Learns what was erased. Somebody else may have erased what I had brought back and taken away again meanwhile: that is
-    /// gone under its new name too. What is there when I hear of it was written after all.
+    /// Learns of new erasures. They also cover deleted aliases of an erased dot, but not live ones.
     pub(crate) fn learn_erased(&mut self, doc: &Doc) {
         if !doc.has_erasures() {
             return;
@@ -305,7 +304,8 @@ impl UndoManager {
         let mut data = None;
         while let Some(mut step) = steps(self).0.pop() {
             step.forget(&self.erased);
-            // Where others have replaced what was written, that its container is there may be left of it: nobody sees that go.
+            // If the write was overwritten, only its container link may remain. Removing that is
+            // invisible.
             let (mut writes, mut is_seen) = (Vec::new(), false);
             for write in step.writes.iter().rev() {
                 let was_there = edit.has_marked(write, &self.names);
@@ -356,13 +356,13 @@ impl UndoManager {
 /// So many names are never looked through for those of no use.
 const NAMES_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
-/// For each dot that came again: the dot that brought it back, which may be gone again too.
+/// Maps each restored dot to the dot that replaced it.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Aliases {
     runs: BTreeMap<Dot, AliasRun>,
     /// The elements of lists that came again as others: as a rule they keep their names, but only one that is known here can.
     elements: BTreeMap<Dot, Dot>,
-    /// What has come again and was not told yet: the first of each run, and what it was.
+    /// Restorations not yet reported: each run's first dot and its original.
     news: Vec<(Dot, DotRun)>,
     /// Up to here, what the document remembers to have come again is known.
     pub(super) seen: VersionVector,
@@ -370,7 +370,7 @@ pub(crate) struct Aliases {
     then: usize,
 }
 
-/// So many neighbours that came again as neighbours.
+/// Consecutive dots that were restored as consecutive dots.
 #[derive(Clone, Copy, Debug)]
 struct AliasRun {
     len: u64,
@@ -403,7 +403,7 @@ impl Aliases {
         self.elements.insert(old, new);
     }
 
-    /// What an element is called now.
+    /// Returns the current ID.
     pub(crate) fn element(&self, element: Dot) -> Dot {
         let mut element = element;
         while let Some(&now) = self.elements.get(&element) {
@@ -412,14 +412,14 @@ impl Aliases {
         element
     }
 
-    /// Learns what came again by the undo of somebody else: what was mine is still that.
+    /// Learns the restorations of other replicas, so that local steps still apply to them.
     fn learn(&mut self, old: DotRun, new: Dot) {
         if self.has(old.start) && self.has(old.start.plus(old.len - 1)) {
             return;
         }
         for (i, dot) in (0..).zip(old.dots()) {
             let new = new.plus(i);
-            // What is known already may have come again since; and whoever lies may say that two came again as each other.
+            // A known dot may have been restored again, and a hostile peer may claim a cycle.
             if !self.has(dot) && self.now(new) != dot {
                 self.link(dot, new);
             }
@@ -439,7 +439,7 @@ impl Aliases {
         self.runs.insert(old, AliasRun { len, now });
     }
 
-    /// What the dot was called next, as far as is remembered.
+    /// Returns the dot's direct replacement, if known.
     fn next(&self, dot: Dot) -> Option<Dot> {
         let (&start, &AliasRun { len, now }) = self.runs.range(..=dot).next_back()?;
         let within = dot.seq.wrapping_sub(start.seq);
@@ -452,7 +452,7 @@ impl Aliases {
         self.next(dot).is_some()
     }
 
-    /// What the dot is called now.
+    /// Returns the current ID.
     pub(crate) fn now(&self, dot: Dot) -> Dot {
         let mut dot = dot;
         while let Some(next) = self.next(dot) {

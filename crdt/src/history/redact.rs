@@ -10,21 +10,21 @@ use crate::state::DocState;
 use crate::types::MapItem;
 use crate::util::ordered::BTreeSet;
 
-/// What is to go. An erasure names the dots that were known when it was made. Those of former values
-/// of an erased key are not among them, so for maps and sets it is the key or the value that goes.
+/// The content to remove. An erasure may not list a key's earlier values, so maps and sets are
+/// redacted by key or value.
 #[derive(Debug, Default)]
 pub(super) struct Redaction {
     dots: DotSet,
-    /// What was erased before, but for elements in which something lives: what others wrote in one meanwhile may have been
-    /// deleted since, and no erasure names it again.
+    /// Earlier erasures, except elements with live content. Concurrent writes in them may have been
+    /// deleted since, and no erasure lists them again.
     earlier: DotSet,
     /// Keys of maps; `None` is everything at the key.
     keys: BTreeSet<(Path, String, Option<Kind>)>,
     /// Values of sets.
     values: BTreeSet<(Path, Value)>,
-    /// What is alive now was written later, or by somebody who did not know, and stays.
+    /// Live dots, which were written later or concurrently and are kept.
     alive: DotSet,
-    /// The containers that are there now, if only as what others may hang something on.
+    /// The containers that still exist, if only as tombstones.
     there: BTreeSet<Path>,
 }
 
@@ -71,7 +71,7 @@ impl Redaction {
         }
     }
 
-    /// What is alive in a document stays, even if it is at an erased key.
+    /// Exempts a document's live content, even at an erased key.
     pub(super) fn spare(&mut self, now: &Doc) {
         let whole = now.whole();
         self.alive = DocState::dots_of(&whole.items);
@@ -106,7 +106,7 @@ impl Redaction {
         for (number, body) in &mut delta.items.bodies {
             let (path, gone) = (&paths[*number as usize], gone[*number as usize]);
             if gone && !self.there.contains(path) {
-                // Nothing hangs on its skeleton: the name need not stay.
+                // Nothing references its tombstones, so the container's name can go.
                 *body = BodyPayload::none(body.kind());
                 continue;
             }

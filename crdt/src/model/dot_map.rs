@@ -9,7 +9,7 @@ use super::local_id::{Agent, Agents};
 use crate::limits;
 use crate::util::{ordered, plain, ChunkedVec, Position};
 
-/// Dots with numbers. Neighbours with equal numbers are one entry.
+/// Maps dots to numbers. Consecutive dots with equal numbers share an entry.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct DotMap {
     agents: Agents,
@@ -22,15 +22,14 @@ pub(crate) struct DotMap {
     near: Position,
 }
 
-/// What is told of runs of dots, some at a time with their number.
+/// A callback that receives runs of dots and their number.
 pub(crate) type Insert<'a> = &'a mut dyn FnMut(&[DotRun], u32);
 
-/// The name of a dot in one map: its replica by number, and below that its seq.
+/// A replica index in the high bits and a sequence number in the low bits.
 type PackedDot = u128;
 
-/// Dots, and their number. A document has some of these for each of its containers, so they are one number too: the
-/// name of the first dot, then its number, and in the lowest bits how many there are: a number, and above it how often
-/// that is to be made [`STEP`] bits longer. So a few are enough for any run, which takes but a few bytes of input.
+/// A first dot, a number and a length in 128 bits. The length is a count with an exponent in units
+/// of [`STEP`] bits, so any run needs only a few entries.
 #[derive(Clone, Copy, Debug)]
 struct PackedRun(u128);
 
@@ -44,7 +43,7 @@ const COUNT_MAX: u64 = (1 << COUNT_BITS) - 1;
 
 const STEP: u32 = if cfg!(debug_assertions) { 5 } else { 14 };
 
-/// What is longer is several entries, if it is not a multiple; small in debug builds, so that small tests have them.
+/// The longest length that needs no exponent. Small in debug builds, for test coverage.
 const LEN_MAX: u64 = if cfg!(debug_assertions) {
     32
 } else {
@@ -74,13 +73,12 @@ impl PackedRun {
         Self(Self::before(start) | PackedDot::from(number) << LEN_BITS | PackedDot::from(len))
     }
 
-    /// What is less than this starts before this dot.
+    /// Returns a bound above all entries that start before `dot`.
     fn before(dot: PackedDot) -> u128 {
         dot << (u32::BITS + LEN_BITS)
     }
 
-    /// Whether it is less than that. In halves, as for a comparison of 128 bits a search would take a branch at each step, and
-    /// guess half of them wrong.
+    /// Compares in 64-bit halves, which avoids an unpredictable branch in binary search.
     fn is_below(self, limit: u128) -> bool {
         let borrow = u64::from((self.0 as u64) < limit as u64);
         ((self.0 >> 64) as u64) < (limit >> 64) as u64 + borrow
@@ -178,7 +176,7 @@ impl DotMap {
     fn insert_anywhere(&mut self, run: DotRun, number: u32) {
         let start = Self::key(self.agents.add(run.start.replica), run.start.seq);
         let last = self.runs.last_mut().filter(|last| last.end() <= start);
-        // What is new mostly comes after all else.
+        // New dots usually go at the end.
         if let Some(last) = last.filter(|_| run.len <= LEN_MAX) {
             let mut entry = PackedRun::new(start, number, run.len);
             self.last = if Self::extend(last, entry) {
@@ -347,7 +345,7 @@ impl DotMap {
             self.room = None;
         }
         if whole.len() > LEN_MAX {
-            // What is left of it may be several.
+            // The remainder may need several entries.
             self.runs.remove(place);
             let before = Self::entries_of(whole.start(), whole.number(), skip);
             let after = Self::entries_of(gone.end, whole.number(), rest);
@@ -399,7 +397,7 @@ impl DotMap {
         Self::part_of(*entry, &dots, run)
     }
 
-    /// As [`Self::first_in`], and remembers where that was: what is removed next is mostly there, or beside it.
+    /// Like [`Self::first_in`], but caches the position for the next lookup.
     pub(crate) fn seek_in(&mut self, run: DotRun) -> Option<(DotRun, u32)> {
         let dots = self.keys(run);
         self.near = self.first_from(dots.start);
@@ -409,7 +407,7 @@ impl DotMap {
 
     /// The place of the entry that has a dot, or of the next one.
     fn first_from(&self, dot: PackedDot) -> Position {
-        // What was sought or written last is asked for most.
+        // Try the last lookup and the last write first.
         if self.has(self.near, dot) {
             return self.near;
         }

@@ -3,10 +3,10 @@
 use super::dot::{Dot, ReplicaId};
 use crate::util::plain;
 
-/// The number of a replica in one sequence, or in one log.
+/// The index of a replica within one sequence or log.
 pub(crate) type Agent = u16;
 
-/// A dot, with the replica by number.
+/// A dot whose replica is an index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LocalId {
     pub(crate) agent: Agent,
@@ -64,7 +64,7 @@ impl Agents {
 
     #[inline(never)]
     fn find_later(&self, replica: ReplicaId) -> Option<Agent> {
-        // Who is new is asked for several times.
+        // A new replica is looked up repeatedly.
         if self.replicas.last() == Some(&replica) {
             return Some((self.replicas.len() - 1) as Agent);
         }

@@ -14,7 +14,7 @@ pub enum Side {
     Right,
 }
 
-/// One end of a mark, or a place of a cursor: right before or right after a character.
+/// A mark boundary or cursor position, directly before or after a character.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub(crate) struct Anchor {
     /// The character; `None` is the start of the text or, on the right, its end.
@@ -22,7 +22,7 @@ pub(crate) struct Anchor {
     pub(crate) side: Side,
 }
 
-/// What a mark says, but its value.
+/// The name, range and level of a mark.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct MarkSpan {
     pub(crate) name: String,

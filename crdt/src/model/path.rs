@@ -43,7 +43,7 @@ pub enum Key {
     Element(Dot),
 }
 
-/// A key that is looked for; it need not be anybody's own.
+/// A borrowed [`Key`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum KeyRef<'a> {
     Name(&'a str),
@@ -167,7 +167,7 @@ impl Path {
         Self { steps }
     }
 
-    /// From its steps; without any it is the document itself.
+    /// Creates a path. No segments means the document root.
     pub(crate) fn from_segments(steps: Vec<PathSegment>) -> Self {
         Self { steps }
     }

@@ -134,7 +134,7 @@ impl IntoIterator for ValueMap {
     }
 }
 
-/// What a value is, for those who know what it should be: nothing if it is of another kind.
+/// Typed accessors, which return `None` for other variants.
 ///
 /// ```
 /// use driftwood_crdt::Value;

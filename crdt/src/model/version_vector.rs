@@ -31,8 +31,7 @@ pub struct VersionVector {
     /// The entry of the lowest replica; that of most deltas is their only one, and takes no memory of
     /// its own so.
     first: Option<(ReplicaId, u64)>,
-    /// The others, sorted; never a zero: an absent replica has seq 0. A document has at most
-    /// [`limits::REPLICAS_MAX`], so that moving them for a new one costs little.
+    /// The remaining entries, sorted and non-zero. The replica limit keeps insertion cheap.
     rest: Vec<(ReplicaId, u64)>,
 }
 

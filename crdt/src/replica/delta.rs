@@ -14,13 +14,13 @@ pub struct Delta<I = DeltaPayload> {
     pub(crate) to: VersionVector,
     pub(crate) items: I,
     pub(crate) removals: Removals,
-    /// Whether `removals` has all that the changes inside removed. Else it has what they removed of what
-    /// was there before: what came and went inside is seen from its absence.
+    /// Whether `removals` includes transient dots, which were created and removed within the delta.
+    /// If not, the receiver infers their removal from their absence.
     pub(crate) complete: bool,
 }
 
-/// So many runs are said that came and went in one delta, at least and at most. They weigh little, and whoever stands in between can be
-/// told of them, who else is sent the whole state.
+/// The bounds of the budget for transient runs. Sending a few lets the receiver serve intermediate
+/// versions without sending its whole state.
 const TRANSIENT: (u64, u64) = (4, 128);
 
 /// Between those it is one for so many changes that the document has seen.
@@ -43,11 +43,11 @@ impl<I> Delta<I> {
         }
     }
 
-    /// Leaves out what came and went inside, unless it is little. Of who comes back after a long time it would
-    /// be most of what is sent. `all` is the version of the document.
+    /// Omits transient removals unless they are few relative to `all`, the document's version. They
+    /// would dominate a delta after long offline work.
     pub(crate) fn omit_transient_removals(&mut self, all: &VersionVector) {
         let Self { from, to, .. } = self;
-        // What is older than the delta comes first in a run.
+        // Dots older than the delta form a prefix of the run.
         let older = |run: &DotRun| {
             let DotRun { start, len } = *run;
             match to.get(start.replica) {

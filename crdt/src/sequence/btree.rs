@@ -29,7 +29,7 @@ const ROOM: usize = FANOUT + 2;
 /// No node.
 const NONE: u32 = u32::MAX;
 
-/// Where a span is. Good until the next insertion or removal.
+/// The position of a span, valid until the next insertion or removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SpanPos {
     pub(super) leaf: u32,
@@ -101,7 +101,7 @@ impl<'a, C: Content> SpanRef<'a, C> {
 #[derive(Clone, Debug)]
 struct Leaf<C> {
     spans: Vec<Span>,
-    /// What the spans hold that are not dead.
+    /// The content of all spans except tombstones.
     content: C,
     /// How much of that is shown.
     extent: Extent,
@@ -136,7 +136,7 @@ pub(crate) struct SpanTree<C> {
     cursors: InsertCursors,
 }
 
-/// A place at which a span was put, and the new leaf if one had to be made: what is in it has moved there.
+/// The position of an inserted span, and the new leaf if the insertion split one.
 pub(crate) type Insertion = (SpanPos, Option<u32>);
 
 impl<C: Content> SpanTree<C> {
@@ -285,17 +285,17 @@ impl<C: Content> SpanTree<C> {
         C::copied(&views.collect::<Vec<_>>())
     }
 
-    /// What the leaves hold, shown or not, in any order.
+    /// Returns the content of all leaves, including hidden content, in any order.
     pub(super) fn all_contents(&self) -> impl Iterator<Item = &C> {
         self.leaves.iter().map(|leaf| &leaf.content)
     }
 
-    /// What a leaf holds.
+    /// Returns the content of a leaf.
     pub(super) fn content(&self, leaf: u32) -> &C {
         &self.leaves[leaf as usize].content
     }
 
-    /// What is shown, in order, in as few parts as it lies in.
+    /// Returns the visible content in order, in maximal slices.
     pub(super) fn contents(&self) -> impl Iterator<Item = C::View<'_>> {
         let leaves = std::iter::successors(Some(self.first().leaf), |&leaf| {
             let next = self.leaves[leaf as usize].next;
@@ -478,7 +478,7 @@ impl<C: Content> Leaf<C> {
         self.lead(LeafPrefix::default(), slot).shown
     }
 
-    /// What comes before a span, where it is known for one at or before that.
+    /// Computes a span's prefix from the known prefix of an earlier span.
     pub(super) fn lead(&self, from: LeafPrefix, slot: usize) -> LeafPrefix {
         let (spans, mut at) = (&self.spans[from.slot..slot], from.at);
         if self.is_even() {

@@ -15,10 +15,10 @@ use super::{Sequence, SPAN_MAX};
 use crate::model::{Agent, Agents, LocalId, Side};
 use crate::util::ordered;
 
-/// A sequence that was built to be checked, and takes the place of an empty one.
+/// A sequence built during validation, ready to replace the current one.
 pub(crate) type Prebuilt<C> = Box<Sequence<C>>;
 
-/// The sequence of these runs; `None` when something hangs on what is not among them, or on itself. O(n log n).
+/// Builds a sequence, or returns `None` if a parent is missing or cyclic. O(n log n).
 pub(super) fn build<C: Content>(items: &RunTableView<'_, C>) -> Option<Sequence<C>> {
     let plan = BuildPlan::new(items)?;
     let index = walk(items, &plan, None)?.leaves.finish();
@@ -55,25 +55,24 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// All runs of a sequence and what hangs on what, before its elements are in order.
+/// The runs and their child lists, before traversal.
 struct BuildPlan<'a> {
     agents: Agents,
     /// In order of dot. None is the rest of the one before.
     heads: Cow<'a, [RunHeader]>,
-    /// What is looked at of each run on the way; and one after the last, which says where the kids of that end.
+    /// The traversal data of each run, plus a sentinel that ends the last child range.
     runs: Vec<PlannedRun>,
-    /// By slot, then by what they hang on: those that hang on the sequence itself come last.
+    /// Children by slot and then by parent. The root's children come last.
     child_runs: Vec<ChildRun>,
     roots: ChildRange,
 }
 
-/// What is looked at of a run on the way through the tree, in as few bytes as can be: it is not in the order of
-/// the way that runs lie in memory.
+/// The data that traversal needs of a run. It is small because access is random.
 #[derive(Clone, Copy)]
 struct PlannedRun {
     seq: u64,
     len: u32,
-    /// The first of the kids of each slot; they end where those of the next run begin.
+    /// The first child in each slot. The range ends at the next run's first child.
     child_runs: [u32; 3],
     /// Where the content begins of what is all alive.
     at: u32,
@@ -82,7 +81,7 @@ struct PlannedRun {
     child_flags: ChildFlags,
 }
 
-/// What a run is made of.
+/// The composition of a run.
 #[derive(Clone, Copy, PartialEq)]
 enum RunShape {
     Alive,
@@ -99,15 +98,15 @@ impl PlannedRun {
     }
 }
 
-/// A run as a child.
+/// A run in its parent's child list.
 #[derive(Clone, Copy)]
 struct ChildRun {
     run: u32,
-    /// On which element of a run it hangs.
+    /// The offset of the parent element within its run.
     on: u32,
 }
 
-/// A run and what it hangs on, to be sorted by that.
+/// A run and its parent, for sorting by parent.
 #[derive(Clone, Copy)]
 struct ParentEdge {
     parent_seq: u64,
@@ -115,7 +114,7 @@ struct ParentEdge {
     parent_agent: Agent,
 }
 
-/// Some of the kids, by number.
+/// A range of children.
 #[derive(Clone, Copy, Default, Debug)]
 struct ChildRange {
     start: u32,
@@ -144,7 +143,7 @@ fn is_continuation(before: &RunHeader, run: &RunHeader) -> bool {
 }
 
 impl<'a> BuildPlan<'a> {
-    /// `None` when something hangs on nothing, and of a run that is longer than what bytes can hold of its elements.
+    /// Returns `None` if a parent is missing or a run is too long.
     fn new<C: Content>(items: &'a RunTableView<'_, C>) -> Option<Self> {
         let heads = joined(&items.heads);
         let mut agents = Agents::default();
@@ -180,9 +179,9 @@ impl<'a> BuildPlan<'a> {
         Some(plan)
     }
 
-    /// Finds what hangs on each run, in one pass for each slot; `None` when something hangs on nothing.
+    /// Groups runs by parent, with one pass per slot. Returns `None` if a parent is missing.
     fn attach(&mut self) -> Option<()> {
-        // Most hang on the left, where what is typed inside of a text does.
+        // Most runs are left children, as typing within a text produces those.
         let mut edges = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
         let mut roots = Vec::new();
         for ((run, head), planned) in (0..).zip(&*self.heads).zip(&self.runs) {
@@ -209,7 +208,7 @@ impl<'a> BuildPlan<'a> {
         self.child_runs.extend(roots);
         let end = self.child_runs.len() as u32;
         self.roots = ChildRange { start, end };
-        // The kids of the last run end where the next slot begins.
+        // The last run's children end where the next slot begins.
         let ends = [1, 2].map(|slot| self.runs.first().map_or(0, |run| run.child_runs[slot]));
         self.runs.push(PlannedRun {
             seq: 0,
@@ -225,7 +224,7 @@ impl<'a> BuildPlan<'a> {
 
     /// The same of one slot.
     fn attach_in(&mut self, slot: ChildSlot, mut edges: Vec<ParentEdge>) -> Option<()> {
-        // What is equal keeps its order, which is that of the dots: so are the children of one element.
+        // The sort is stable, so siblings stay in dot order.
         ordered::sort_bits(&mut edges, |edges| edges.parent_seq);
         ordered::sort_bits(&mut edges, |edges| edges.parent_agent.into());
         let mut rest = &edges[..];
@@ -245,7 +244,7 @@ impl<'a> BuildPlan<'a> {
                     .add(slot != ChildSlot::Left && on + 1 == len);
             }
         }
-        // What is left hangs on what is between two runs, or before or after all.
+        // Any remaining edge has a parent outside all runs.
         rest.is_empty().then_some(())
     }
 
@@ -257,7 +256,7 @@ impl<'a> BuildPlan<'a> {
         }
     }
 
-    /// What hangs on what.
+    /// Converts the plan to a run store.
     fn into_runs(self) -> RunStore {
         let agents = &self.agents;
         let mut all = self.heads.iter().zip(&self.runs).map(|(head, planned)| {
@@ -318,28 +317,28 @@ fn walk<'a, C: Content>(
         read: 0,
     };
     build.walk();
-    // What is not reached hangs, in the end, on itself.
+    // An unreached run descends from a cycle.
     (build.visited == plan.heads.len()).then_some(build)
 }
 
-/// A run on the way through the tree.
+/// The traversal state of one run.
 struct Visit {
     /// Its number.
     run: u32,
     /// The next of its elements.
     next: u32,
-    /// What hangs on the left of its elements; and on the right, before the next in the run.
+    /// Left children, and right children that precede the run's next element.
     left: ChildRange,
     before: ChildRange,
-    /// What hangs on the right after the next in the run, which comes when the run is at its end: of the
-    /// last element first.
+    /// Right children that follow the run's next element. They are visited last, in reverse element
+    /// order.
     after: ChildRange,
-    /// Those of them that hang on one element.
+    /// The subset that shares one parent element.
     group: ChildRange,
     place: PayloadPos,
 }
 
-/// Where the next element of a run is in the items.
+/// The position of a run's next element in the payload.
 #[derive(Clone, Copy)]
 struct PayloadPos {
     piece: u32,
@@ -349,8 +348,8 @@ struct PayloadPos {
     at: usize,
 }
 
-/// The runs that are being visited, from the top. In chunks, since it may be as long as there are runs, and
-/// what grows in one piece takes thrice its room for a moment.
+/// The traversal stack. It is chunked because doubling a deep stack would briefly triple its
+/// memory.
 #[derive(Default)]
 struct VisitStack {
     chunks: Vec<Vec<Visit>>,
@@ -383,12 +382,12 @@ impl VisitStack {
     }
 }
 
-/// On the way through the tree, with what came so far.
+/// An in-order traversal and its output.
 pub(super) struct Traversal<'a, C: Content> {
     items: &'a RunTableView<'a, C>,
     plan: &'a BuildPlan<'a>,
     pub(super) leaves: SpanTreeBuilder<'a, C>,
-    /// What is shown, if that is all that is asked for.
+    /// The visible content, if only that is requested.
     pub(super) shown: Option<Vec<C::View<'a>>>,
     /// How many runs were reached.
     visited: usize,
@@ -396,13 +395,13 @@ pub(super) struct Traversal<'a, C: Content> {
     read: usize,
 }
 
-/// What comes next in reading order.
+/// The next item in document order.
 enum NextVisit {
-    /// Elements of the run that is visited.
+    /// Elements of the current run.
     Elements {
         upto: u32,
     },
-    /// A run that hangs on it.
+    /// A child run.
     Run(u32),
     Done,
 }

@@ -13,18 +13,18 @@ use crate::util::ordered;
 /// So few runs are put in their places, each by itself. Fewer in debug builds, as with the index.
 const FEW: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// For how many runs that are here one is built anew in the time that it takes to put one in its place.
+/// The number of runs that can be rebuilt in the time it takes to integrate one.
 const BESIDE: usize = 4;
 
 impl<C: Content> Sequence<C> {
-    /// The sequence with all that is new in the items, where that is quicker than [`Sequence::integrate`] for each; `None`
-    /// as well where something hangs on what was dropped here, or is shown elsewhere. O(n log n).
+    /// Rebuilds the sequence with the new runs. Returns `None` if integrating them is faster, a
+    /// parent was collected, or elements were moved. O(n log n).
     pub(super) fn bulk_merged(
         &self,
         items: &RunTable<C>,
         seen: &VersionVector,
     ) -> Option<Prebuilt<C>> {
-        // In a browser it is not worth what its code takes to load.
+        // WebAssembly omits this optimization to reduce code size.
         if cfg!(target_arch = "wasm32") {
             return None;
         }
@@ -67,8 +67,7 @@ impl<C: Content> Sequence<C> {
         build(&table.frame().columns(table.content())).map(Box::new)
     }
 
-    /// Whether all that is alive is shown just as if it had come now: what is elsewhere is not said by what an element holds,
-    /// nor which place is that of an element that was moved.
+    /// Whether every element has its initial visibility. A rebuild would lose the effect of moves.
     fn is_rebuildable(&self) -> bool {
         let is_plain = |visibility| matches!(visibility, Visibility::Shown | Visibility::Dead);
         let is_shown = |content: &C| {
@@ -132,7 +131,7 @@ impl<C: Content> Sequence<C> {
         });
     }
 
-    /// Who has runs here, in order, and how many.
+    /// Returns the number of runs per replica, in replica order.
     pub(crate) fn run_counts(&self) -> impl Iterator<Item = (ReplicaId, usize)> + '_ {
         self.runs.counts()
     }
@@ -149,7 +148,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// A span, and where its content is: in which leaf, and from where on, as [`Content::view_from`] counts.
+/// A span with the leaf and raw offset of its content.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocatedSpan {
     pub(super) span: Span,
@@ -157,7 +156,7 @@ pub(crate) struct LocatedSpan {
     pub(super) at: u32,
 }
 
-/// All spans of a sequence, sorted, on the way through them.
+/// A cursor over all spans in dot order.
 pub(crate) struct SpansByDot<'a, C> {
     sequence: &'a Sequence<C>,
     /// What all leaves hold, if that was copied into one piece: it is looked at here and there.

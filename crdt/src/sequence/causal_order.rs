@@ -9,7 +9,7 @@ use crate::model::{Dot, DotRun, DotSet, MergeError, Side, VersionVector};
 use crate::util::ordered;
 use crate::util::ordered::BTreeMap;
 
-/// What a delta brings to a sequence, parents before children.
+/// The runs to integrate, parents first.
 pub(crate) struct Incoming<C> {
     /// Deleted elements that were dropped here and that something needs again.
     pub(super) restored: Vec<RunItem<C>>,
@@ -18,8 +18,7 @@ pub(crate) struct Incoming<C> {
 }
 
 impl<C: Content> Sequence<C> {
-    /// What is new in the items; and of the deleted elements that were dropped here, those that
-    /// something new hangs on or that are `wanted`.
+    /// Selects the new runs, and the collected tombstones that they or `wanted` need.
     pub(super) fn incoming(
         &self,
         items: &RunItems<C>,
@@ -51,7 +50,7 @@ impl<C: Content> Sequence<C> {
         Ok(Incoming { restored, new })
     }
 
-    /// These elements, which were dropped here, and what they hang on, out of the items.
+    /// Extracts collected elements and their ancestors from the payload.
     fn restore(
         &self,
         mut open: Vec<Dot>,
@@ -115,8 +114,8 @@ impl<C: Content> Sequence<C> {
         dropped.collect()
     }
 
-    /// Everything that these elements hang on, themselves included, as far as its seqs are not after
-    /// `from`: as deleted elements, in order of dot.
+    /// Returns these elements and their ancestors, up to version `from`, as tombstones in dot
+    /// order.
     pub(crate) fn tombstones_of(&self, dots: &[Dot], from: &VersionVector) -> Vec<RunItem<C>> {
         let runs = self.runs.ancestry(dots).into_iter().filter_map(|run| {
             let last = run.dots.start.seq + run.dots.len - 1;
@@ -136,8 +135,7 @@ impl<C: Content> Sequence<C> {
 }
 
 impl RunStore {
-    /// The runs that these elements are in and hang on, each up to the last element that is needed,
-    /// in order of dot.
+    /// Returns the needed prefix of each run that holds these elements or their ancestors.
     fn ancestry(&self, dots: &[Dot]) -> Vec<RunLink> {
         let mut lasts: BTreeMap<Dot, RunLink> = BTreeMap::new();
         let mut open = dots.to_vec();
@@ -194,7 +192,7 @@ fn in_order(
         }
         next += 1;
     }
-    // What still waits hangs on what nobody has, or on itself.
+    // Any run still waiting has a missing or cyclic parent.
     let left = waiting.iter().zip(&taken).filter(|(_, taken)| !**taken);
     let left: Vec<&(Dot, u32)> = left.map(|(waiting, _)| waiting).collect();
     if left.is_empty() {

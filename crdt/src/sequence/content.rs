@@ -130,8 +130,7 @@ pub trait Content: Clone + PartialEq + Debug + Default {
     fn elements_in(&self, from: usize, unit: Unit, offset: usize) -> Option<usize>;
 }
 
-/// The room that is enough for what is left, if it has far more: what was written and deleted should not be paid
-/// for by what stays.
+/// Returns a smaller capacity if most of the current one is unused.
 fn shrink_capacity(len: usize, room: usize) -> Option<usize> {
     const LITTLE: usize = 64;
     (room > LITTLE && len < room / 4).then_some(len * 2)
@@ -285,7 +284,7 @@ impl Chars {
     }
 }
 
-/// A part of a text. Where `text[bytes]` fails it quotes the text, and what that takes is 5 KB more to load in a browser.
+/// Slices a string. The panic message of `text[bytes]` would add 5 KB to WebAssembly.
 #[cfg_attr(target_arch = "wasm32", inline)]
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
 pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &str {
@@ -314,7 +313,7 @@ fn bytes_in(text: &str, chars: usize) -> usize {
 /// In characters and in UTF-16 units.
 #[inline(always)]
 fn lengths(text: &str) -> (usize, usize) {
-    // What is typed is mostly one letter.
+    // Most insertions are one character.
     if text.len() == 1 {
         return (1, 1);
     }
@@ -355,7 +354,7 @@ impl From<String> for Chars {
     }
 }
 
-/// The room for so much that was cut off where somebody writes, who mostly goes on.
+/// Returns the capacity for a split-off part, with room for further typing.
 fn with_room(len: usize) -> usize {
     len + len.min(256)
 }

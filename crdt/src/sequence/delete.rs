@@ -14,14 +14,14 @@ impl<C: Content> Sequence<C> {
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn delete_at(&mut self, offset: usize, len: usize, by: Dot, change: &mut Change) {
         let mut left = len as u64;
-        // What is said to be removed next: neighbours as one run, wherever they lie.
+        // The pending removal. Consecutive dots are recorded as one run.
         let mut gone: Option<DotRun> = None;
         while left > 0 {
             let found = self.index.seek(Unit::Chars, offset);
             let (place, before) = found.expect("the caller has bounded the range");
             let within = (offset - before.chars) as u64;
             let mut len = 0;
-            // What is shown further on in the leaf goes with it.
+            // Include the following visible spans of the leaf.
             for part in shown_from(self.index.leaf(place.leaf), place.slot, within) {
                 let count = part.len().min(left - len);
                 let start = self.dot_of(part.start());
@@ -40,8 +40,8 @@ impl<C: Content> Sequence<C> {
         change.removed(by, gone);
     }
 
-    /// Where runs begin, if they are shown one after the other with nothing between them, as what was selected and deleted is
-    /// unless somebody wrote there meanwhile. O(log n) for each leaf, and O(spans).
+    /// Returns the start of the runs if they form one contiguous visible range. O(spans), plus
+    /// O(log n) per leaf.
     pub(super) fn selection(&self, runs: &[DotRun]) -> Option<(SpanPos, u64)> {
         let first = self.locate_near(self.id(runs.first()?.start)?)?;
         let (mut place, mut within) = first;
@@ -91,8 +91,8 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Removes what is alive of these runs, which are in order and do not overlap. O(log n) for each stretch of the text
-    /// that goes, and O(spans): what is deleted together mostly was read together, whoever typed it.
+    /// Deletes the live parts of sorted, disjoint runs. O(spans), plus O(log n) per contiguous
+    /// range.
     pub(crate) fn remove_runs(&mut self, runs: &[DotRun], patches: &mut Vec<Patch<C>>) {
         let mut delete_set = DeleteSet::new(runs);
         for (at, &run) in runs.iter().enumerate() {
@@ -159,7 +159,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// Shown elements of one leaf, beside each other but for deleted ones: from one of a span on, so many.
+/// A range of visible elements in one leaf, possibly with tombstones between them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeafSlice {
     pub(super) slot: usize,
@@ -167,7 +167,7 @@ pub(crate) struct LeafSlice {
     pub(super) len: u64,
 }
 
-/// What is shown of a leaf from an element on, up to its end or to what lives and is not shown.
+/// Iterates over a leaf's visible spans, stopping at its end or at a hidden live span.
 fn shown_from(leaf: &[Span], slot: usize, within: u64) -> impl Iterator<Item = Span> + '_ {
     let first = leaf[slot].from(within);
     let is_plain = |span: Span| matches!(span.visibility(), Visibility::Shown | Visibility::Dead);
@@ -176,7 +176,7 @@ fn shown_from(leaf: &[Span], slot: usize, within: u64) -> impl Iterator<Item = S
     std::iter::once(first).chain(after.filter(|span| span.visibility() == Visibility::Shown))
 }
 
-/// Runs that are to be removed, in order and apart from each other.
+/// The sorted, disjoint runs to delete.
 #[derive(Debug)]
 pub(crate) struct DeleteSet<'a> {
     runs: &'a [DotRun],

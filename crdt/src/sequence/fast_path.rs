@@ -8,7 +8,7 @@ use super::span::Visibility;
 use super::{Sequence, SPAN_MAX};
 use crate::model::{Dot, DotRun, Side};
 
-/// A run that is new, all alive and shown.
+/// A new run whose elements are all visible.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewRun<'a, C: Content + 'a> {
     pub(crate) link: RunLink,
@@ -17,7 +17,7 @@ pub(crate) struct NewRun<'a, C: Content + 'a> {
     pub(crate) extent: Extent,
 }
 
-/// What a keystroke did.
+/// The offsets that a keystroke changed.
 #[derive(Debug)]
 pub(crate) struct Splice {
     /// Where something went, and how much.
@@ -27,7 +27,7 @@ pub(crate) struct Splice {
 }
 
 impl<C: Content> Sequence<C> {
-    /// That of one run, all shown, which hangs on nothing.
+    /// Creates a sequence of one visible run at the root.
     pub(crate) fn of_run(link: RunLink, content: &C) -> Self {
         let extent = content.extent();
         let mut sequence = Self::default();
@@ -69,7 +69,7 @@ impl<C: Content> Sequence<C> {
 
     #[inline(never)]
     fn typed_anywhere(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
-        // What is more lies in several spans.
+        // A longer run occupies several spans.
         let is_short = dots.len <= SPAN_MAX;
         let (place, within) = is_short.then(|| self.whole(dots))??;
         let run = self.runs.part_of(dots)?;
@@ -77,8 +77,8 @@ impl<C: Content> Sequence<C> {
         Some((run, self.index.piece(place).view(range)))
     }
 
-    /// Removes runs and adds another one: what [`DotStore`](crate::DotStore)'s `remove` and `join` would do. `None`, with
-    /// nothing done, if those are no [selection](Self::selection), or this hangs on nothing known. O(log n) for a few.
+    /// Deletes runs and inserts one, like a general merge. Returns `None` without changes if the
+    /// runs are not a [`Self::selection`] or the parent is unknown.
     #[inline(always)]
     pub(crate) fn try_apply(
         &mut self,
@@ -93,7 +93,7 @@ impl<C: Content> Sequence<C> {
         self.splice_anywhere(removed, new)
     }
 
-    /// Puts a run at a pen, if it goes on there; gives where that is. O(height).
+    /// Appends a run at an insertion cursor that it continues, and returns its offset. O(height).
     #[inline(always)]
     fn put_at_cursor(&mut self, typed: &NewRun<'_, C>) -> Option<Extent> {
         let link = Some(&typed.link).filter(|link| is_continuation(link))?;
@@ -155,7 +155,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// Whether a run hangs on the element before it, as what is typed on does.
+/// Whether a run is the right child of the preceding dot.
 fn is_continuation(run: &RunLink) -> bool {
     let parent = run.parent.filter(|_| run.side == Side::Right);
     parent.is_some_and(|parent| parent.plus(1) == run.dots.start)

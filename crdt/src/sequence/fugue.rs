@@ -6,7 +6,7 @@ use super::run_store::RunStore;
 use super::span::Span;
 use crate::model::{LocalId, Side};
 
-/// The element beside which another belongs.
+/// The position of a new element relative to an existing one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Neighbour {
     /// At the very start.
@@ -19,16 +19,16 @@ pub(crate) enum Neighbour {
     End,
 }
 
-/// A way through the tree to the neighbour of a new element, one step at a time.
+/// The state of an incremental search for a new element's neighbour.
 #[derive(Clone, Copy, Debug)]
 enum Walk {
-    /// Down to the last element of the tree under this one.
+    /// Descend to the last element of this subtree.
     Last(LocalId),
-    /// Down to the first.
+    /// Descend to the first element of this subtree.
     First(LocalId),
-    /// Up to what comes before the tree under this one.
+    /// Ascend to the predecessor of this subtree.
     Before(LocalId),
-    /// Up to what comes after it.
+    /// Ascend to the successor of this subtree.
     After(LocalId),
     Done(Neighbour),
 }
@@ -43,8 +43,8 @@ impl RunStore {
         left.seq + 1 < run.end() || run.child_flags.at_end()
     }
 
-    /// The first on the way up from an element, itself included, that hangs on this side of another or on nothing; and what it
-    /// hangs on. `None` where that takes more than the steps that are left.
+    /// Returns the nearest ancestor-or-self that is a child on this side or of the root, with its
+    /// parent. Returns `None` if the step budget runs out.
     pub(super) fn turn(
         &self,
         mut at: LocalId,
@@ -80,14 +80,13 @@ impl RunStore {
         Some((at, Some(LocalId { seq, ..at })))
     }
 
-    /// Where a run that is not here yet belongs; its parent is here.
+    /// Finds the position of a new run whose parent is known.
     ///
-    /// Its neighbours on both sides are looked for in turns, and one is enough. A deep tree is so
-    /// walked for one element that comes into its midst, and cut in two there: O(log runs) amortised
-    /// over all insertions, whoever chooses them, times O(log runs) for a step.
+    /// The searches for both neighbours alternate until one succeeds. This takes O(log runs)
+    /// amortized steps for any insertion order, each costing O(log runs).
     pub(super) fn place(&self, start: LocalId, parent: Option<LocalId>, side: Side) -> Neighbour {
         let mut left = self.walk_before(start, parent, side);
-        // Mostly it stands at the end of a run that nothing hangs on.
+        // The parent usually ends a run that has no children.
         left = self.step(left);
         if let Walk::Done(found) = left {
             return found;
@@ -166,7 +165,7 @@ impl RunStore {
         self.walk_after(start, run.parent(), run.side)
     }
 
-    /// To what comes before the tree under an element, by what that hangs on.
+    /// Starts a walk to the predecessor of an element's subtree.
     fn walk_before(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Walk {
         match (self.sibling_before(id, parent, side), side, parent) {
             (Some(sibling), ..) => Walk::Last(sibling),
@@ -186,7 +185,7 @@ impl RunStore {
         }
     }
 
-    /// What an element that is here hangs on.
+    /// Returns the parent of a known element.
     fn parent(&self, id: LocalId) -> (Option<LocalId>, Side) {
         let run = self.run(id);
         if run.seq == id.seq {
@@ -237,19 +236,22 @@ impl RunStore {
             .or_else(|| self.first_child(ChildSlot::After, parent))
     }
 
-    /// What a new element between two needed neighbours hangs on: the left one if it has no needed right descendant yet, else,
-    /// on the left, the first element after it that is needed or has needed descendants (Fugue, Algorithm 1, with the tree of
-    /// the needed and their ancestors). `next` is the very next element after the left one, needed or not.
+    /// Chooses the parent for an insertion between two needed neighbours (Fugue, Algorithm 1,
+    /// restricted to needed elements and their ancestors). `next` directly follows `left`, and may
+    /// be a tombstone.
     ///
-    /// Climbs from the right neighbour and from `next` in turns: O(log runs) times the longer of both ways to where they meet,
-    /// which is short however deep the tree is, but where many that were deleted lie between both.
+    /// The new element is a right child of `left` if that has no needed right descendant. Otherwise
+    /// it is a left child of the first following element that is needed or has needed descendants.
+    ///
+    /// The search climbs alternately from `right` and `next` until the paths meet, so its cost
+    /// depends on the tombstones between them and not on the tree's depth.
     pub(super) fn anchor(
         &self,
         left: Option<LocalId>,
         next: Option<LocalId>,
         right: Option<LocalId>,
     ) -> (Option<LocalId>, Side) {
-        // A replica's elements hang on older ones of its own.
+        // Within one replica, a parent is older than its children.
         let is_older = |right: LocalId| {
             left.is_some_and(|left| left.agent == right.agent && right.seq < left.seq)
         };
@@ -261,7 +263,7 @@ impl RunStore {
         }
         let climb = |next, steps| self.climb(left, next, right, steps);
         debug_assert_eq!(climb(next, usize::MAX), climb(None, usize::MAX));
-        // Mostly a few steps up from the right neighbour tell, of which nothing need be remembered.
+        // A few steps up from the right neighbour usually suffice and need no allocation.
         let found = climb(None, NEAR).or_else(|| climb(next, usize::MAX));
         found.expect("every way up ends")
     }
@@ -280,8 +282,8 @@ impl RunStore {
         };
         // Each with the first element in reading order up to there.
         let mut passed: Vec<(VisitedRun, LocalId)> = Vec::new();
-        // If the way from the right neighbour meets the left one, it is among its right descendants, and of the path between
-        // them the topmost element that is followed by a step to the right is the first in reading order.
+        // If this path reaches the left neighbour, the right one is its right descendant. The
+        // topmost element with a right edge on the path comes first in document order.
         let (mut at, mut first) = (right, right);
         for _ in 0..steps {
             let run = self.run(at);
@@ -291,7 +293,7 @@ impl RunStore {
                     return Some((Some(if top == at { first } else { top }), Side::Left));
                 }
                 if run.seq < left.seq {
-                    // A replica's elements hang on older ones of its own.
+                    // Within one replica, a parent is older than its children.
                     return Some((Some(left), Side::Right));
                 }
             }
@@ -352,7 +354,7 @@ const REACH: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 /// How many runs are looked at on the way up from the right neighbour alone, at first.
 const NEAR: usize = if cfg!(debug_assertions) { 1 } else { 6 };
 
-/// A run that a way up the tree came through.
+/// A run that an ascent has passed through.
 #[derive(Clone, Copy)]
 struct VisitedRun {
     /// The first element of the run.
@@ -361,7 +363,7 @@ struct VisitedRun {
     at: u64,
 }
 
-/// The way up from the very next element after the left neighbour, which hangs on the right of that.
+/// The ascent from the element that directly follows the left neighbour.
 struct Ascent {
     at: Option<LocalId>,
     /// How many of those that it came through are under the left neighbour, once it came to that.
@@ -370,8 +372,8 @@ struct Ascent {
 }
 
 impl Ascent {
-    /// What the new element hangs on, if this way came through a run of the one from the right neighbour, of which `first` is the
-    /// first element in reading order up to there.
+    /// Returns the parent if this ascent meets the one from the right neighbour, whose first
+    /// element in document order is `first`.
     fn meets(
         &self,
         (here, first): (VisitedRun, LocalId),
@@ -381,7 +383,7 @@ impl Ascent {
         if self.under.is_some_and(|under| at >= under) {
             return Some((left, Side::Right));
         }
-        // Of the elements of one run each hangs on the right of the one before.
+        // Within a run, each element is the right child of the previous one.
         let there = self.passed[at].at;
         let is_above = there < here.at;
         let above = LocalId {

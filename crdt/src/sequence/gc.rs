@@ -89,7 +89,7 @@ impl<C: Content> Sequence<C> {
         wanted.map(|(part, _, _)| part).collect()
     }
 
-    /// What is alive of a run, part by part.
+    /// Returns the live parts of a run.
     pub(crate) fn shown_in(&self, run: DotRun) -> Vec<(Dot, C::View<'_>)> {
         let (replica, first) = (run.start.replica, run.start.seq);
         let spans = self.spans_between(replica, first, first + run.len - 1);

@@ -9,7 +9,7 @@ use super::Chunks;
 use crate::model::{Agent, LocalId};
 use crate::util::ordered;
 
-/// The elements from a seq on, up to the next of these, are in this leaf, those of them that there are.
+/// The leaf of the elements from `seq` up to the next entry.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 struct LeafRange {
     seq: u64,
@@ -28,7 +28,7 @@ struct ReplicaLeaves {
 /// of that. Fewer in debug builds, so that small tests have both.
 const SEARCHES: u8 = if cfg!(debug_assertions) { 2 } else { 16 };
 
-/// [`IdIndex`] once they are worth making: a text that is opened to merge a keystroke or two needs none.
+/// An [`IdIndex`] that is built only after several lookups.
 #[derive(Default, Debug)]
 pub(crate) struct LazyIdIndex {
     pub(super) dot_index: OnceLock<IdIndex>,
@@ -103,7 +103,7 @@ impl IdIndex {
         (id.seq < replica_leaves.end).then_some(home.leaf)
     }
 
-    /// Says that these elements are in this leaf; O(log n), and what is replaced.
+    /// Assigns elements to a leaf. O(log n) per replaced entry.
     #[inline]
     pub(super) fn assign(&mut self, start: LocalId, len: u64, leaf: u32) {
         let replica_leaves = self.replicas.get_mut(usize::from(start.agent));
@@ -135,7 +135,7 @@ impl IdIndex {
 }
 
 impl ReplicaLeaves {
-    /// Whether the last home is in this leaf.
+    /// Whether the last entry points to this leaf.
     #[inline]
     fn ends_in(&self, leaf: u32) -> bool {
         self.dot_index.last().is_some_and(|last| last.leaf == leaf)

@@ -9,7 +9,7 @@ use super::{Sequence, SPAN_MAX};
 use crate::causal::Change;
 use crate::model::{Dot, DotRun, LocalId, Minute, Side};
 
-/// Content that is new: one's own, or somebody else's, which is all shown and takes so much.
+/// Content to insert: owned, or borrowed and fully visible with a known length.
 pub(crate) enum NewContent<'a, C: Content + 'a> {
     Own(C),
     Seen(C::View<'a>, Extent),
@@ -51,8 +51,8 @@ impl<C: Content> NewContent<'_, C> {
     }
 }
 
-/// How many runs for each leaf may come with nobody asking for the list of what hangs on what, before it is let go: to make it
-/// again takes as long as to keep it for that many.
+/// The number of insertions per leaf after which an unused child index is dropped. Maintaining it
+/// that long costs as much as rebuilding it.
 const LISTED: usize = 8;
 
 impl<C: Content> Sequence<C> {
@@ -62,7 +62,7 @@ impl<C: Content> Sequence<C> {
         self.insert_new(offset, NewContent::Own(content), change)
     }
 
-    /// As [`Self::insert_at`], also of content that somebody else has.
+    /// Like [`Self::insert_at`], for owned or borrowed content.
     pub(crate) fn insert_new(
         &mut self,
         offset: usize,
@@ -108,7 +108,7 @@ impl<C: Content> Sequence<C> {
         start
     }
 
-    /// Lets go of what only names are looked up in, if none was for as long as it takes to make it again.
+    /// Drops the ID index once maintaining it unused has cost as much as a rebuild.
     fn idle(&mut self) {
         self.idle += 1;
         if self.idle > FANOUT * self.index.leaf_count() {
@@ -117,7 +117,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// The same of the list of what hangs on what.
+    /// Like [`Self::idle`], for the child index.
     pub(super) fn age_child_index(&mut self) {
         self.unused_for += 1;
         if self.unused_for > LISTED * self.index.leaf_count() {
@@ -155,9 +155,8 @@ impl<C: Content> Sequence<C> {
         self.index.set_cursor(place, start.plus(len), minute);
     }
 
-    /// Inserts where the last element was inserted, if `offset` is there and these are the next of its
-    /// run: gives the first one's dot, and what is shown before it. `measure` says how much `new` is, which is
-    /// shown. O(height).
+    /// Appends at an insertion cursor if `offset` and the next dot continue it. Returns the first
+    /// dot and its offset. O(height).
     #[inline(always)]
     pub(crate) fn type_next(
         &mut self,
@@ -177,7 +176,7 @@ impl<C: Content> Sequence<C> {
         Some((change.dots(extent.chars as u64), before))
     }
 
-    /// Puts the next elements of its run at the pen that is held, if there is room. O(height).
+    /// Extends the run at the selected cursor if there is room. O(height).
     #[inline(always)]
     pub(super) fn append_at_cursor(&mut self, new: C::View<'_>, extent: Extent) -> Option<()> {
         let blank = self.index.write(extent)?;
@@ -266,11 +265,11 @@ impl<C: Content> Sequence<C> {
         start
     }
 
-    /// Inserts content right before a known element, deleted or not: nobody else puts anything there who means another place.
+    /// Inserts content directly before a known element or tombstone.
     pub(super) fn insert_before(&mut self, next: Dot, content: C, change: &mut Change) -> Dot {
         let next = self.id(next);
         let left = next.and_then(|next| self.previous_to(next));
-        // Nothing hangs on its left; mostly that is seen from the one before it.
+        // The predecessor usually reveals whether the element has left children.
         let is_bare =
             self.runs.has_right(left) || self.runs.first_child(ChildSlot::Left, next).is_none();
         let (parent, side) = if next.is_some() && is_bare {
@@ -296,7 +295,7 @@ impl<C: Content> Sequence<C> {
         self.index.span_before(place).map(Span::last)
     }
 
-    /// What a new element hangs on between two needed neighbours, as [`Runs::anchor`](crate::sequence::run_store::RunStore::anchor) says.
+    /// Chooses the parent between two needed neighbours, with a cache for repeated prepending.
     pub(super) fn anchor(
         &mut self,
         left: Option<LocalId>,
@@ -369,7 +368,8 @@ mod tests {
     use crate::testing::test;
     use crate::{Dot, ReplicaId, Replicated, Text, Unit};
 
-    /// If it hung on the sibling before, it would be parted from the element by one that arrives later.
+    /// As a child of the previous sibling, it could be separated from the element by a later
+    /// arrival.
     #[test]
     fn what_is_put_before_an_element_stays_with_it() {
         let typed = [(1, "a"), (2, "b"), (3, "d")].map(|(id, letter)| {

@@ -35,8 +35,8 @@ impl<C: Content> Sequence<C> {
         self.put_pieces(place, run.start, run.pieces.iter().cloned(), on_insert);
     }
 
-    /// Hangs a run into the tree; gives the place where its elements belong, and after how many elements of the span
-    /// there.
+    /// Links a run into the Fugue tree. Returns the span and the offset in it at which its elements
+    /// belong.
     pub(super) fn attach(&mut self, run: &RunLink) -> (SpanPos, u64) {
         self.idle = 0;
         let known = |dot| self.id(dot).expect("the parent is in the sequence");
@@ -87,8 +87,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Inserts living elements before this place, cut where they are many; gives the place after them.
-    /// O(n + log n) for those of one fate.
+    /// Inserts live elements as one or more spans and returns the position after them.
     pub(super) fn put_content(
         &mut self,
         mut place: SpanPos,
@@ -125,7 +124,7 @@ impl<C: Content> Sequence<C> {
         place
     }
 
-    /// The same of living elements of one fate.
+    /// Like [`Self::put_content`], for elements of equal visibility.
     fn put_part(
         &mut self,
         place: SpanPos,
@@ -233,8 +232,7 @@ impl<C: Content> Sequence<C> {
         self.cut_at(place, within + 1)
     }
 
-    /// Shows or hides one element, or keeps a deleted one with this content or gives it up; what a
-    /// reader sees of it. O(log n).
+    /// Changes the visibility of one element and returns the patch. O(log n).
     pub(crate) fn set_visibility(
         &mut self,
         dot: Dot,
@@ -276,7 +274,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// Patches of what comes, to which each part is added where it belongs. What comes right after another is told with it.
+/// Builds insertion patches, merging adjacent ones.
 pub(crate) struct PatchBuilder<'a, C: Content> {
     patches: &'a mut Vec<Patch<C>>,
     /// Where the last one that came here ends.

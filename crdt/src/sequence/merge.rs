@@ -20,7 +20,7 @@ const RUNS_A_LEAF: usize = 4;
 impl<C: Content> DotStore for Sequence<C> {
     type Items = RunItems<C>;
     type Effects = Vec<Patch<C>>;
-    /// All of it, built at once, if nothing is here yet.
+    /// The whole sequence, if validation built it.
     type Plan = Option<Prebuilt<C>>;
 
     fn collect(&self, interval: Interval<'_>) -> Self::Items {
@@ -79,7 +79,7 @@ impl<C: Content> Sequence<C> {
         runs.sum()
     }
 
-    /// Gives out all runs with dots in an interval, and what is alive of them.
+    /// Sends the runs in an interval and their live content to a sink.
     pub(crate) fn give(&self, interval: Interval<'_>, sink: &mut dyn RunSink<C>) {
         let count = self.count_in(interval);
         // Of many runs the spans are found all at once, of few for each by itself.

@@ -6,8 +6,7 @@ use super::span::Span;
 use super::Sequence;
 use crate::model::{LocalId, Side};
 
-/// How many steps are taken to see where a new run belongs: over the spans beside what it hangs on, and up the tree from
-/// each. Few in debug builds, so that small tests go on from there.
+/// The step budget for a local search. Small in debug builds, so that tests exhaust it.
 const fn reach(steps: usize) -> usize {
     if cfg!(debug_assertions) {
         return 4;
@@ -26,8 +25,8 @@ const SAVED: usize = reach(8);
 const OTHERS: usize = reach(64);
 
 impl<C: Content> Sequence<C> {
-    /// What an element hangs on that is new at an offset, right after `left`, which ends at this place; and where it
-    /// belongs, if a look at the spans there tells.
+    /// Returns the parent for an insertion after `left`, and its position if the nearby spans
+    /// determine it.
     pub(super) fn gap(
         &mut self,
         (place, within): (SpanPos, u64),
@@ -44,8 +43,8 @@ impl<C: Content> Sequence<C> {
             None => place,
         };
         let next_span = self.index.span_from(next);
-        // Right after the left neighbour is the place whenever nothing hangs on that or the right neighbour is the
-        // very next element.
+        // The position directly follows `left` if that has no right child or the right neighbour is
+        // adjacent.
         let is_continuation =
             |span: Span| span.is_inner() && left.map(|id| id.plus(1)) == Some(span.start());
         if !next_span.is_some_and(is_continuation) {
@@ -74,8 +73,7 @@ impl<C: Content> Sequence<C> {
         (parent, side, place)
     }
 
-    /// Where a new run belongs, and after how many elements of the span there, if a look at a few spans beside what it
-    /// hangs on tells. O(log n).
+    /// Returns a new run's position if the spans next to its parent determine it. O(log n).
     pub(super) fn beside(
         &mut self,
         parent: LocalId,
@@ -105,7 +103,7 @@ impl<C: Content> Sequence<C> {
         self.runs.agents.compare(a, b).is_lt()
     }
 
-    /// Whether a new run that hangs on the left of `parent` belongs right before that, after this span, which is there.
+    /// Whether a new left child of `parent` belongs between this span and `parent`.
     fn comes_after(
         &self,
         before: Span,
@@ -113,7 +111,7 @@ impl<C: Content> Sequence<C> {
         start: LocalId,
         steps: &mut usize,
     ) -> Option<bool> {
-        // If anything hangs on the left of `parent`, this ends the last of that: only right children lead to it, and it has none.
+        // If `parent` has left children, this span is the rightmost descendant of the last one.
         let last = before.last();
         if self.runs.has_right(Some(last)) {
             return Some(true);
@@ -122,8 +120,7 @@ impl<C: Content> Sequence<C> {
         Some(above != Some(parent) || self.is_before(sibling, start))
     }
 
-    /// Where a new run belongs that hangs on the left of `parent`, which comes after this place, behind deleted elements;
-    /// if a look at the spans there tells.
+    /// Positions a new left child of `parent` among the tombstones that precede it.
     fn before_tree(
         &self,
         mut place: SpanPos,
@@ -143,12 +140,12 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Where a new run belongs that hangs on the right of `top`, if a look at the spans after that tells. They begin at `from`;
-    /// `rest` is what follows `top` in its own span, which the new run comes after.
+    /// Positions a new right child of `top` by scanning the spans at `from`. `rest` is the
+    /// remainder of `top`'s span, which the new run follows.
     ///
-    /// Every element has a nearest ancestor that is read before it. If that is `top`, the order of siblings says whether the new
-    /// run passes the element; if it comes before `top`, it does not; and else it passes both or neither, with all between them.
-    /// So nothing above `top` is looked at, however deep that lies.
+    /// Each element has a nearest ancestor that precedes it. If that is `top`, sibling order
+    /// decides whether the run passes the element. If it precedes `top`, the run stops. Otherwise
+    /// the run passes both or neither. The scan therefore never climbs above `top`.
     fn after_tree(
         &self,
         top: Option<LocalId>,
@@ -195,7 +192,7 @@ impl<C: Content> Sequence<C> {
         Some((place, 0))
     }
 
-    /// Whether there is such a span from one place on and before another; each further leaf is a step.
+    /// Whether a matching span lies between two positions. Each leaf costs one step.
     fn is_between(
         &self,
         mut from: SpanPos,

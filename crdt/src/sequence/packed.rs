@@ -8,7 +8,7 @@ use super::Sequence;
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 
-/// The runs of a [`RunStructure`]. How they stand here is nobody else's business: it is neither sent nor saved.
+/// A packed [`RunStructure`]. The layout is never sent or saved.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedRuns(Box<[u8]>);
 
@@ -18,7 +18,7 @@ const ALIVE: u64 = 1;
 /// whether it is of the replica of the run before,
 const SAME: u64 = 2;
 
-/// and what it hangs on: on the last element of the run before, on nothing, or on the left or right of one that is named.
+/// The parent code: the end of the previous run, the root, or either side of an explicit element.
 const PLACE: u64 = 0x0c;
 
 const NEXT: u64 = 0;
@@ -36,7 +36,7 @@ const FIRST: usize = 16;
 
 const EACH: usize = 6;
 
-/// What a run is written from.
+/// The base against which a run is encoded.
 #[derive(Clone, Copy)]
 struct PreviousRun {
     /// The last element of the run before.
@@ -187,7 +187,7 @@ impl PackedRuns {
         count <= usize::from(!self.0.is_empty()) || self.len() >= count
     }
 
-    /// Gives out all runs, and what is alive of them, which lies in their order.
+    /// Sends all runs and their live content to a sink.
     pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn RunSink<C>) {
         let mut at = 0;
         self.each_with(Some(Vec::new()), &mut |run, pieces| {

@@ -15,20 +15,20 @@ pub struct RunItems<C>(RunLayout<C>);
 
 #[derive(Clone, PartialEq, Debug)]
 enum RunLayout<C> {
-    /// At most one, of one piece.
+    /// At most one run of one piece.
     Lone(Vec<RunItem<C>>),
-    /// All else.
+    /// Any other set of runs.
     Many(Box<RunTable<C>>),
 }
 
-/// Runs in order of dot, with what is alive of all in one piece.
+/// Runs in dot order, with contiguous live content.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct RunTable<C> {
     frame: RunStructure,
     content: C,
 }
 
-/// Runs in order of dot, and what is alive and deleted of them.
+/// Runs in dot order with their pieces, without content.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct RunStructure {
     heads: Vec<RunHeader>,
@@ -50,7 +50,7 @@ pub(crate) struct RunHeader {
     pub(crate) side: Side,
 }
 
-/// How many elements are all alive or all deleted, and which of the two.
+/// The length of a piece, and whether it is live.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Piece(u64);
 
@@ -69,7 +69,7 @@ impl Piece {
         self.0 & 1 == 1
     }
 
-    /// Puts it after the others of its run. How they are cut is no part of the state.
+    /// Appends the piece, merging it with a previous one of the same liveness.
     #[inline]
     pub(super) fn add_to(self, pieces: &mut Vec<Self>) {
         match pieces.last_mut() {
@@ -141,7 +141,7 @@ impl RunStructure {
         }
     }
 
-    /// Gives out all runs, and what is alive of them.
+    /// Sends all runs and their live content to a sink.
     pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn RunSink<C>) {
         let all = content.view(0..content.extent().chars);
         for (run, head) in self.heads.iter().enumerate() {
@@ -215,7 +215,7 @@ impl<C: Content> RunTable<C> {
     }
 }
 
-/// As a [`RunTable`], of what lies elsewhere.
+/// A borrowed [`RunTable`].
 pub(crate) struct RunTableView<'a, C: Clone> {
     pub(super) heads: Cow<'a, [RunHeader]>,
     /// The pieces of all runs, one after the other.
@@ -226,11 +226,11 @@ pub(crate) struct RunTableView<'a, C: Clone> {
     pub(super) is_in_order: bool,
 }
 
-/// What takes in all runs of a sequence, in order of dot.
+/// Receives the runs of a sequence in dot order.
 pub(crate) trait RunSink<C: Content> {
     /// The next run, and how much of it is alive, as [`Content::view_from`] counts.
     fn run(&mut self, run: &RunLink, pieces: &[Piece], living: usize);
-    /// What is alive of all of them, after the last.
+    /// Receives the live content, after the last run.
     fn content(&mut self, views: &[C::View<'_>]);
 }
 
@@ -434,7 +434,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// What is alive and deleted of a run.
+    /// Iterates over the pieces of a run.
     fn pieces_of(&self, run: usize) -> impl Iterator<Item = Piece> + '_ {
         let lone = self.lone().get(run).into_iter();
         let lone = lone.flat_map(|run| run.pieces.iter());
@@ -475,7 +475,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// What is alive, in order, in some parts.
+    /// Iterates over the live content in slices.
     pub(crate) fn contents(&self) -> impl Iterator<Item = &C> + Clone {
         let lone = self.lone().iter().flat_map(|run| run.pieces.iter());
         let lone = lone.filter_map(|piece| piece.content.as_ref());
@@ -483,7 +483,7 @@ impl<C: Content> RunItems<C> {
     }
 }
 
-/// What is alive and deleted of the present run, and what all of them hold so far.
+/// Accumulates the pieces of the current run and the content of all runs.
 pub(crate) struct RunCollector<'a, C: Content + 'a> {
     pieces: Vec<Piece>,
     /// How much of the run is alive, as [`Content::view_from`] counts.

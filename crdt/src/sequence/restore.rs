@@ -5,7 +5,7 @@ use super::Sequence;
 use crate::causal::Change;
 use crate::model::{Dot, DotRun};
 
-/// Where an element was: its own dot, and the needed ones beside it.
+/// A deleted element's dot and its needed neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RestorePoint {
     pub(crate) dot: Dot,
@@ -13,11 +13,11 @@ pub(crate) struct RestorePoint {
     pub(crate) right: Option<Dot>,
 }
 
-/// What came again last: what its last element had been, and is now.
+/// The old and new dot of the most recently restored element.
 pub(crate) type LastRestored = Option<(Dot, Dot)>;
 
 impl<C: Content> Sequence<C> {
-    /// The last needed element before a known one; O(log n) and what is not shown between.
+    /// Returns the last needed element before a known one. O(log n + skipped spans).
     pub(crate) fn needed_before(&self, dot: Dot) -> Option<Dot> {
         let (place, within) = self.locate(self.id(dot)?)?;
         let own = self.index.span(place);
@@ -68,10 +68,9 @@ impl<C: Content> Sequence<C> {
         run.len
     }
 
-    /// Puts elements where others stood that lay side by side, deleted or not: right before them, so that all that comes again
-    /// has the order that it had, whoever brings it back. Where they are not known, as all of this came anew or they were
-    /// dropped, beside what they were beside. What came right before goes on, if it stood there as well. Gives the first one's
-    /// dot.
+    /// Reinserts elements directly before their tombstones, so that concurrent restores keep their
+    /// order. Falls back to their former neighbours if the tombstones are unknown. Returns the
+    /// first new dot.
     pub(crate) fn restore_element(
         &mut self,
         spot: RestorePoint,

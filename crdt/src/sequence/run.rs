@@ -199,7 +199,7 @@ impl<C> From<PieceItem<C>> for Pieces<C> {
     }
 }
 
-/// A run, or the part of one that was asked for.
+/// The dots, parent, side and minute of a run or part of one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunLink {
     pub(crate) dots: DotRun,
@@ -227,7 +227,7 @@ impl RunLink {
     }
 }
 
-/// No replica: that of the parent of what hangs on the sequence itself.
+/// The replica index that represents the root as a parent.
 const NOBODY: Agent = Agent::MAX;
 
 pub(super) fn packed(parent: Option<LocalId>) -> LocalId {
@@ -253,8 +253,8 @@ pub(crate) struct Run {
     pub(super) child_flags: ChildFlags,
 }
 
-/// What other runs hang on a run, or once did. Those on the left are noted only while a sequence is built at once: later
-/// nobody asks, and so most of what is typed need not look up the run that it hangs on.
+/// Whether a run has, or once had, child runs. Left children are recorded only in bulk loading, so
+/// typing need not look up the parent run.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct ChildFlags(u8);
 
@@ -262,7 +262,7 @@ impl ChildFlags {
     const SOME: u8 = 1;
     const AT_END: u8 = 2;
 
-    /// Notes one, and whether it hangs on the right of the last element.
+    /// Records a child, and whether it is a right child of the last element.
     #[inline]
     pub(super) fn add(&mut self, is_at_end: bool) {
         self.0 |= Self::SOME;
@@ -275,7 +275,7 @@ impl ChildFlags {
         self.0 == 0
     }
 
-    /// Whether one hangs on the right of the last element.
+    /// Whether the last element has a right child.
     #[inline]
     pub(super) fn at_end(self) -> bool {
         self.0 & Self::AT_END != 0
@@ -323,8 +323,7 @@ impl Run {
     }
 }
 
-/// A run among those that hang on an element. Within a run each element's next one is a right child
-/// too, and is not listed.
+/// An entry of the child index. The implicit children within a run are not listed.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct ChildEntry {
     parent_seq: u64,
@@ -365,8 +364,7 @@ impl ChildEntry {
     }
 }
 
-/// Where under which element children hang: a [`ChildSlot`], an agent and a seq in one number, as it is compared
-/// most of all.
+/// A [`ChildSlot`] and a parent ID, packed into one integer for fast comparison.
 pub(crate) type ParentKey = u128;
 
 pub(super) fn parent_key(slot: ChildSlot, parent: Option<LocalId>) -> ParentKey {
@@ -377,9 +375,8 @@ fn packed_parent_key(slot: ChildSlot, parent: LocalId) -> ParentKey {
     u128::from((slot as u64) << 16 | u64::from(parent.agent)) << 64 | u128::from(parent.seq)
 }
 
-/// Where under its parent a run hangs: what is on the right is before or after the place of the
-/// parent's next dot. Those after it are kept apart, so that the way to the last element of a run's
-/// tree is found without looking at all that hangs on the run.
+/// A child's position: left, or right and either before or after the parent's next dot. The split
+/// finds a subtree's last element without scanning all children of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ChildSlot {
     Left,

@@ -8,14 +8,14 @@ use super::Chunks;
 use crate::model::{Agent, Agents, Dot, DotRun, LocalId, Minute, ReplicaId, Side};
 use crate::util::{ordered, plain, Position};
 
-/// All runs, by replica and by what they hang on.
+/// All runs, by replica and by parent.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct RunStore {
     pub(super) agents: Agents,
     /// By number of replica, in order of seq.
     of: Vec<Chunks<Run>>,
-    /// In order of hook, then of child. Made when it is first asked for, and let go when nobody asks: of most of what is typed
-    /// the place is known without.
+    /// The child index, sorted by parent and child. It is built on demand, as most insertions do
+    /// not need it.
     children: OnceLock<Chunks<ChildEntry>>,
     /// Where a run was sought last: a guess, as an edit asks for the same one several times.
     near: Position,
@@ -46,7 +46,7 @@ impl RunStore {
                 runs.map(move |run| self.listing(agent, run))
             });
             let mut listed: Vec<ChildEntry> = runs.collect();
-            // What is equal keeps its order, which is that of the dots.
+            // The sort is stable, so siblings stay in dot order.
             ordered::sort_bits(&mut listed, |listed| listed.place() as u64);
             ordered::sort_bits(&mut listed, |listed| (listed.place() >> 64) as u64);
             Chunks::copied(&listed)
@@ -130,7 +130,7 @@ impl RunStore {
         }
     }
 
-    /// Who has some, in order, and how many.
+    /// Returns the number of runs per replica, in replica order.
     pub(super) fn counts(&self) -> impl Iterator<Item = (ReplicaId, usize)> + '_ {
         self.agents.in_order().filter_map(|agent| {
             let count = self.runs(agent)?.len();
@@ -213,7 +213,7 @@ impl RunStore {
         })
     }
 
-    /// Drops elements that nothing hangs on but other dropped ones: each run loses its end, or all.
+    /// Drops elements whose descendants are dropped too. Each run loses a suffix or disappears.
     pub(super) fn drop_run(&mut self, run: DotRun) {
         let Some(agent) = self.agents.find(run.start.replica) else {
             return;
@@ -246,7 +246,7 @@ impl RunStore {
         }
     }
 
-    /// Sees whether something hangs on the right of an element still, if that is the last of a run.
+    /// Recomputes whether the element that ends a run has a right child.
     fn refresh_end_flag(&mut self, id: LocalId) {
         let found = self
             .find(id)
@@ -259,7 +259,7 @@ impl RunStore {
         run.child_flags.set_at_end(is_present);
     }
 
-    /// Whether another run hangs on the right of an element.
+    /// Whether another run is a right child of the element.
     fn has_child(&self, id: LocalId) -> bool {
         let slots = [ChildSlot::Before, ChildSlot::After];
         slots
@@ -322,7 +322,7 @@ impl RunStore {
         (id.seq + 1 < run.end()).then(|| id.plus(1))
     }
 
-    /// The children that hang on one hook, in order.
+    /// Iterates over the children in one slot of a parent.
     fn children(
         &self,
         slot: ChildSlot,

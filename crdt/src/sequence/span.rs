@@ -2,16 +2,16 @@
 
 use crate::model::{Agent, LocalId};
 
-/// What became of an element.
+/// The state of an element.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Visibility {
-    /// Alive, and read.
+    /// Live and visible.
     Shown,
-    /// Alive, and skipped by readers: its list shows it elsewhere.
+    /// Live but hidden, because the element has moved.
     Hidden,
-    /// Deleted, and read all the same: something inside of it survived.
+    /// Deleted but visible, because its container has surviving content.
     Kept,
-    /// Deleted; the content is gone.
+    /// A tombstone.
     Dead,
 }
 
@@ -29,7 +29,7 @@ impl Visibility {
     }
 }
 
-/// Neighbouring elements with neighbouring dots and one fate. Their content is with the leaf.
+/// Adjacent elements with consecutive dots and equal visibility. The leaf holds their content.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
     /// The first seq, above the bit [`INNER`] and two bits of life.
@@ -93,7 +93,7 @@ impl Span {
         }
     }
 
-    /// Whether it is known without a look at its run that its first element hangs on the one with the dot before.
+    /// Whether the first element is known to be the child of the preceding dot.
     pub(super) fn is_inner(self) -> bool {
         self.head & INNER != 0
     }

@@ -6,7 +6,7 @@ use super::payload::{RunHeader, RunStructure};
 use super::run::RunLink;
 use crate::model::{Dot, DotRun, ReplicaId, Side};
 
-/// The elements of runs that come in order of dot.
+/// The set of elements of runs that are added in dot order.
 pub(crate) struct KnownElements {
     /// The last ones, as far as they are neighbours; none before the first run.
     open: DotRun,
@@ -43,10 +43,10 @@ impl KnownElements {
     }
 }
 
-/// What runs hang on.
+/// The parent links of runs.
 ///
-/// A run hangs on what its replica had seen. So there is an order in which each comes after what it hangs on:
-/// each replica's own, as far as that waits for no other. Where there is one, nothing hangs on itself.
+/// An honest run's parent precedes it causally. The links are therefore acyclic if the replicas'
+/// runs can be interleaved so that each follows its parent.
 pub(crate) struct ParentGraph {
     /// All elements, neighbours as one run.
     known: Vec<DotRun>,
@@ -56,11 +56,11 @@ pub(crate) struct ParentGraph {
     owners: Vec<Owner>,
     /// That of the run which was added last.
     own: Owner,
-    /// What hangs on elements of others.
+    /// The links to other replicas' elements.
     across: Vec<CrossEdge>,
 }
 
-/// A replica, its number, and where its bits are.
+/// A replica, its index and its range of the bitmap.
 #[derive(Clone, Copy)]
 struct Owner {
     replica: ReplicaId,
@@ -74,7 +74,7 @@ const WORDS: u64 = 8;
 
 const WORDS_FREE: u64 = 1_024;
 
-/// How often a replica may wait for another, for each time that one hangs on another's.
+/// The budget of waits per cross-replica link.
 const WAITS: usize = 8;
 
 /// So few runs are searched in any case; fewer in debug builds, so that small tests have both.
@@ -121,7 +121,7 @@ impl ParentGraph {
         }
     }
 
-    /// Those of so many runs, which `links` gives in order of dot; `None` if one hangs on nothing.
+    /// Builds the graph of runs in dot order, or returns `None` if a parent is missing.
     pub(crate) fn among<I: Iterator<Item = RunLink>>(
         runs: usize,
         links: impl Fn() -> I,
@@ -136,8 +136,7 @@ impl ParentGraph {
         links().all(hangs).then_some(parent_graph)
     }
 
-    /// Notes that the run from `start` on hangs on an element; whether that may be. In its replica it is an older one. Runs
-    /// come in order of dot.
+    /// Adds a link and returns whether it is valid. A parent of the same replica must be older.
     #[inline(always)]
     pub(crate) fn add(&mut self, start: Dot, parent: Dot) -> bool {
         if start.replica == self.own.replica && parent.replica == start.replica {
@@ -189,7 +188,7 @@ impl ParentGraph {
         after > 0 && self.known[after - 1].contains(dot)
     }
 
-    /// All elements, neighbours as one run; and whether it is known that nothing hangs on itself.
+    /// Returns all elements, and whether the links are known to be acyclic.
     pub(crate) fn finish(self) -> (Vec<DotRun>, bool) {
         let holds = is_acyclic(&self.across, self.owners.len());
         (self.known, holds)
@@ -219,7 +218,7 @@ fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
     all
 }
 
-/// That a run of a replica hangs on an element of another.
+/// A link to another replica's element.
 struct CrossEdge {
     replica: usize,
     seq: u64,
@@ -227,12 +226,12 @@ struct CrossEdge {
     on: u64,
 }
 
-/// Whether an order was found in which each run comes after what it hangs on. They are in order of dot.
+/// Whether a topological order was found. The edges must be in dot order.
 fn is_acyclic(parent_graph: &[CrossEdge], replicas: usize) -> bool {
     if parent_graph.is_empty() {
         return true;
     }
-    // The next of the ties of each replica, and where they end.
+    // The range of each replica's remaining edges.
     let mut next: Vec<(usize, usize)> = vec![(0, 0); replicas];
     let mut from = 0;
     for of_one in parent_graph.chunk_by(|a, b| a.replica == b.replica) {
@@ -289,8 +288,7 @@ impl RunStructure {
         if self.heads().iter().all(&mut is_continuation) {
             return true;
         }
-        // What lies on the right edge of the tree, from the top: each of these hangs on the last element of the one before.
-        // Only there is something last.
+        // The right spine of the tree, from the root. Only its children can come last.
         let mut edge: Vec<DotRun> = Vec::new();
         self.heads().iter().all(|head| {
             let on = head.parent().map(|parent| {
@@ -320,7 +318,7 @@ mod tests {
     use crate::{Chars, Minute, Side, Text};
     use proptest::prelude::*;
 
-    /// A gap before a run, how long it is, and what it hangs on: of which replica, how far from its start.
+    /// A run's gap, length and parent (replica and offset).
     type Made = (u64, u64, Option<(usize, u64)>, bool);
 
     /// Mostly little: where there is much, bits are too many.
@@ -337,7 +335,7 @@ mod tests {
                 let start = Dot::new(replica(number), seq + gap);
                 let parent = parent.map(|(other, at)| {
                     let other = other % of.len();
-                    // In its own replica it mostly hangs on what is older.
+                    // Within one replica the parent is usually older.
                     let seq = if other == number {
                         start.seq.saturating_sub(at)
                     } else {
@@ -382,7 +380,7 @@ mod tests {
                 None => prop_assert!(built.is_none()),
                 Some((known, holds)) => {
                     prop_assert!(!holds || built.is_some());
-                    // Where nobody waits for somebody who waits, an order is found.
+                    // An order exists unless replicas wait for each other.
                     prop_assert!(holds || of.len() > 1);
                     let count = |runs: &[DotRun]| runs.iter().map(|run| run.len).sum::<u64>();
                     let all: Vec<DotRun> = runs.iter().map(|run| run.dots).collect();
@@ -405,7 +403,7 @@ pub(super) mod linear_tests {
     use crate::{Chars, Dot, Minute, PieceItem, ReplicaId, RunItem, RunItems, Side};
     use proptest::prelude::*;
 
-    /// A gap before a run, how long it is, and on which of the elements before it it hangs, from the last one.
+    /// A run's gap, length and parent, counted back from the last element.
     type Made = (u64, u64, prop::sample::Index, bool);
 
     /// The runs of some replicas.

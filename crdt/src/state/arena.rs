@@ -9,10 +9,10 @@ use crate::util::{plain, ChunkedVec, Position};
 /// Containers of a chunk: growing moves no more than these.
 const CHUNK: usize = 256;
 
-/// Containers, numbered from 0 on. In chunks, so that growing leaves little room unused.
+/// Containers by ID, stored in chunks to limit spare capacity.
 #[derive(Clone, Debug)]
 pub(super) struct Arena {
-    /// The first chunk, which is reached with one step less: most documents have no other.
+    /// The first chunk, stored directly because most documents have no other.
     first: Vec<Container>,
     /// All before the last are full, and none is empty.
     chunks: Vec<Vec<Container>>,
@@ -111,8 +111,7 @@ impl Default for Arena {
 /// So many take no memory of their own.
 const FEW: usize = 3;
 
-/// Containers in an order that the caller knows. A document can have a hundred thousand with one or two in each, and one list
-/// with all of these in it.
+/// A sorted list of child containers, inline when short and chunked when long.
 #[derive(Clone, Debug)]
 pub(super) enum Children {
     Few { len: u8, ids: [ContainerId; FEW] },

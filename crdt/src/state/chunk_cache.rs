@@ -10,7 +10,7 @@ use crate::model::{Interval, Value, VersionVector};
 use crate::types::LwwMap;
 use crate::util::KeyString;
 
-/// Pages by container, as of the last time that the document was saved.
+/// The chunks of the last snapshot, by container.
 #[derive(Default, Debug)]
 pub(super) struct ChunkCache(Mutex<CachedChunks>);
 
@@ -44,7 +44,7 @@ impl ChunkCache {
         })
     }
 
-    /// Remembers the page of a container of which none is here.
+    /// Caches the chunk of a container that has none.
     pub(super) fn add(&self, id: ContainerId, chunk: &Arc<Chunk>) {
         self.with(|kept| {
             kept.written = None;
@@ -52,7 +52,7 @@ impl ChunkCache {
         });
     }
 
-    /// Looks at the pages of a map, which may be none, and changes them.
+    /// Gives mutable access to a map's chunks.
     pub(super) fn of_map<T>(&self, id: ContainerId, call: impl FnOnce(&mut MapChunks) -> T) -> T {
         self.with(|kept| {
             let place = kept.maps.iter().position(|(other, _)| *other == id);
@@ -94,10 +94,10 @@ impl CachedChunks {
     }
 }
 
-/// The most keys of a page; fewer where everything is tested, so that small maps have some.
+/// The maximum number of keys per chunk. Small in debug builds, for test coverage.
 const KEYS_MAX: usize = if cfg!(debug_assertions) { 12 } else { 2_048 };
 
-/// The pages of a map, in the order of its keys.
+/// The chunks of a map, in key order.
 #[derive(Clone, Default, Debug)]
 pub(super) struct MapChunks {
     /// The version that they are of.
@@ -117,10 +117,8 @@ impl MapChunks {
         Self { version, chunks }
     }
 
-    /// Writes what changed since, and gives all pages.
-    ///
-    /// Nothing changes without a dot. So a page is as it was if nothing that is alive at its keys is new, and there is
-    /// as much as there was.
+    /// Re-encodes the changed chunks and returns all of them. A chunk is unchanged if its key range
+    /// has no new dot and the same number of values.
     pub(super) fn renew(
         &mut self,
         map: &LwwMap<KeyString, Value>,
@@ -155,7 +153,7 @@ impl MapChunks {
         let starts = starts.map(|chunk| map.count_before(&chunk.first));
         let mut ends: Vec<usize> = starts.collect();
         ends.push(map.len());
-        // What is to be written ends before the next page that stays.
+        // The pending range ends before the next unchanged chunk.
         let mut open = 0..0;
         for ((chunk, is_new), end) in before.into_iter().zip(is_new).zip(&ends) {
             let keys = open.end..*end;
@@ -176,7 +174,7 @@ impl MapChunks {
         self.write(map, open);
     }
 
-    /// Adds pages of these keys, all of about one size.
+    /// Encodes a key range as chunks of similar size.
     fn write(&mut self, map: &LwwMap<KeyString, Value>, keys: Range<usize>) {
         let count = keys.len().div_ceil(KEYS_MAX);
         for number in 0..count {
@@ -211,7 +209,7 @@ mod tests {
         });
     }
 
-    /// How many pages there are now, and how many of them were not there before.
+    /// Returns the number of chunks, and how many are new.
     fn renewed(chunks: &mut MapChunks, map: &Values) -> (usize, usize) {
         let before: Vec<_> = chunks
             .chunks

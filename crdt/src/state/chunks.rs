@@ -16,16 +16,14 @@ use crate::sequence::Extent;
 use crate::types::LwwMap;
 use crate::util::KeyString;
 
-/// Whether lists and values of maps are written by themselves. In a browser, where what is loaded counts more than what is
-/// computed, they are only read so.
+/// Whether lists and maps are written as chunks. WebAssembly only reads those, to reduce code size.
 const WRITES_ALL: bool = !cfg!(target_arch = "wasm32");
 
-/// The table of containers, what is said of some, and the pages of others, by number.
+/// The container table, the unchunked payloads and the chunks.
 type SnapshotParts<'a> = (Tabulated<PayloadView<'a>>, Vec<(u32, Arc<Chunk>)>);
 
 impl DocState {
-    /// Appends the bytes of the delta from nothing that has this head. Large texts stand apart in it, and lists and maps
-    /// too if `all_kinds` says so.
+    /// Appends the whole state. Large texts are chunked, and with `all_kinds` also lists and maps.
     pub(crate) fn encode_chunked(&self, head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
         let Some(((table, bodies), chunks)) = self.chunked(head.interval(), all_kinds) else {
             return self.encode_with(head, out);
@@ -39,7 +37,7 @@ impl DocState {
         rest.encode_into(out);
     }
 
-    /// All that there is, if some of it is large enough for a page. `all_kinds` says whether there may be pages of lists and maps.
+    /// Splits the state into payloads and chunks, or returns `None` if there are no chunks.
     fn chunked<'a>(&'a self, all: Interval<'a>, all_kinds: bool) -> Option<SnapshotParts<'a>> {
         let ids = || 0..self.containers.arena.len() as ContainerId;
         if !ids().any(|id| self.may_have_chunks(all_kinds, id)) {
@@ -63,12 +61,12 @@ impl DocState {
         (!chunks.is_empty()).then_some(((table, bodies), chunks))
     }
 
-    /// Whether a container may have pages, if there may be any but those of texts.
+    /// Like [`Self::has_chunks`], restricted to texts unless `all_kinds` is set.
     fn may_have_chunks(&self, all_kinds: bool, id: ContainerId) -> bool {
         (all_kinds || matches!(self.get(id).body, Body::Text(_))) && self.has_chunks(id)
     }
 
-    /// The pages of a container, if it has some.
+    /// Returns the chunks of a container.
     fn chunks_if_any(
         &self,
         id: ContainerId,
@@ -82,7 +80,7 @@ impl DocState {
         }
     }
 
-    /// What else is to be said of a container, if it has pages or none.
+    /// Returns the part of a container's payload that its chunks do not hold.
     fn unchunked_payload<'a>(
         &'a self,
         id: ContainerId,
@@ -100,8 +98,8 @@ impl DocState {
         payload.has(1).then_some(payload)
     }
 
-    /// Whether a container may be a large text without marks, a large list of plain values, or a map of many, in nothing but
-    /// maps: what is in a list or tree says there whether an element is shown.
+    /// Whether a container is large and plain enough for chunks. All its ancestors must be maps,
+    /// because content inside a list or tree affects the visibility of elements.
     fn has_chunks(&self, id: ContainerId) -> bool {
         let container = self.get(id);
         let is_large = match &container.body {
@@ -146,7 +144,7 @@ impl DocState {
         }
     }
 
-    /// The page that a sequence came in, that it was last written to, or that is written now.
+    /// Returns a sequence's loaded or cached chunk, or encodes one.
     fn chunk_of(
         &self,
         id: ContainerId,

@@ -14,7 +14,7 @@ use crate::model::{Dot, DotSet, EditError, Key, KeyRef, Kind, Path, PathSegment,
 use crate::types::{LwwMap, MvRegister};
 use crate::util::{plain, KeyString, Position};
 
-/// Where the next container is listed, if they are asked for in order.
+/// A position hint for looking up children in order.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ChildCursor(Position);
 
@@ -206,7 +206,7 @@ impl ContainerTree {
         self.child_at(parent, segment.key.borrowed(), segment.kind)
     }
 
-    /// As [`Self::child`], for whom has no step of their own.
+    /// Like [`Self::child`], with a borrowed key.
     pub(crate) fn child_at(
         &self,
         parent: ContainerId,
@@ -218,8 +218,7 @@ impl ContainerTree {
             .1
     }
 
-    /// As [`Self::child_at`], for whom asks for one after the other, mostly in the order in which they are listed: what is at
-    /// `next` is looked at first, which then is the place after what was found.
+    /// Like [`Self::child_at`], but tries the hint `next` first and advances it.
     pub(crate) fn child_along(
         &self,
         next: &mut ChildCursor,
@@ -257,7 +256,7 @@ impl ContainerTree {
         children.seek(|id| self.name_of(id) < (key, kind))
     }
 
-    /// The step of a container that is in another.
+    /// Returns the path segment of a non-root container.
     #[inline]
     pub(super) fn segment_of(&self, id: ContainerId) -> &PathSegment {
         let segment = self.get(id).segment.as_ref();
@@ -270,8 +269,7 @@ impl ContainerTree {
         (key.borrowed(), *kind)
     }
 
-    /// Names the containers of a table, each after what it is in and in the order of its step there. Gives which they are, the
-    /// document itself first. O(n) where there were none.
+    /// Finds or allocates the containers of a table and returns their IDs, root first.
     pub(super) fn ensure_all(&mut self, table: &[TableEntry]) -> Vec<ContainerId> {
         let mut ids = Vec::with_capacity(table.len() + 1);
         ids.push(ROOT);
@@ -299,7 +297,7 @@ impl ContainerTree {
         found.unwrap_or_else(|place| self.add_child(parent, place, segment.clone()))
     }
 
-    /// As [`Self::ensure_child`], for whom has no step of their own.
+    /// Like [`Self::ensure_child`], with a borrowed key.
     pub(crate) fn ensure_child_at(
         &mut self,
         parent: ContainerId,
@@ -364,7 +362,7 @@ impl ContainerTree {
         last.unwrap_or_else(|| self.ensure_root_slow(name.into(), kind))
     }
 
-    /// The root container that was named last, if that is its step.
+    /// Returns the cached root container if its segment matches.
     #[inline(always)]
     fn last_root(&self, is_it: impl FnOnce(&PathSegment) -> bool) -> Option<ContainerId> {
         let container = self.arena.get(self.last_root)?;
@@ -397,7 +395,7 @@ impl ContainerTree {
         }))
     }
 
-    /// The containers in this one, in the order of their steps.
+    /// Iterates over the children in segment order.
     pub(super) fn children(&self, parent: ContainerId) -> impl Iterator<Item = ContainerId> + '_ {
         self.get(parent).children.iter_from(Position::default())
     }
@@ -424,8 +422,8 @@ impl ContainerTree {
         self.ready = Some(id);
     }
 
-    /// The way up from a container, as far as it is not that of the one that is [ready](Self::is_ready): who fills a block of
-    /// a page goes from one container to the next. It holds until something else is written than that container. O(depth).
+    /// Returns the ancestors not shared with the [ready](Self::is_ready) container. The result is
+    /// valid until another container is written. O(depth).
     pub(crate) fn unchecked_ancestors(&self, from: ContainerId) -> Ancestors {
         let mut chain = self.all_ancestors(from);
         let Some(ready) = self.ready else {
@@ -447,7 +445,7 @@ impl ContainerTree {
         Ancestors { from, len, depth }
     }
 
-    /// The steps of a way, from below, each with the container in which it is taken.
+    /// Iterates upwards over a chain's segments, each with its parent.
     fn segments(
         &self,
         Ancestors { from, len, .. }: Ancestors,
@@ -483,7 +481,7 @@ impl ContainerTree {
         Ok(())
     }
 
-    /// The steps of a way of which the map in which they are taken does not say yet that a container is there.
+    /// Returns the segments of a chain that their parent maps do not link yet.
     pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, PathSegment)> {
         let mut unmarked = Vec::new();
         for (parent, segment) in self.segments(chain) {
@@ -543,7 +541,7 @@ impl ContainerTree {
         is_plain.then_some(&body.values)
     }
 
-    /// What a reader sees at a key: of a plain value and of the containers there, what was written last.
+    /// Returns the latest of the values and containers at a key.
     pub(crate) fn visible_at(&self, map: ContainerId, key: &str) -> Option<Visible<'_>> {
         if let Some(values) = self.plain_values(map) {
             return values.get(key).map(Visible::Value);
@@ -610,7 +608,7 @@ impl ContainerTree {
     }
 }
 
-/// A container and some of what it is in. All above them is known to be in order.
+/// A container and those of its ancestors that still need validation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ancestors {
     from: ContainerId,
@@ -620,15 +618,14 @@ pub(crate) struct Ancestors {
     depth: usize,
 }
 
-/// What a reader sees at a key.
+/// The visible item at a map key.
 #[derive(Clone, Copy)]
 pub(crate) enum Visible<'a> {
     Value(&'a Value),
     Container(ContainerId),
 }
 
-/// What stands at a key: the greatest is seen. A container of which only the content survived a deletion comes after all
-/// others.
+/// Ranks the items at a key, and the greatest is visible. An unlinked container ranks lowest.
 type Precedence = (Option<(Timestamp, Dot)>, Option<Kind>);
 
 fn value_in(register: &MvRegister<Value>) -> Option<(Precedence, Visible<'_>)> {

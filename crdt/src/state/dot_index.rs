@@ -3,7 +3,7 @@
 use super::ContainerId;
 use crate::model::{Dot, DotMap, DotRun, Insert};
 
-/// The containers of runs of dots: of those alive, and of the skeletons of sequences.
+/// The container of every live dot and tombstone.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct DotIndex {
     runs: DotMap,
@@ -23,7 +23,7 @@ impl DotIndex {
         self.runs.is_empty()
     }
 
-    /// Takes a run, which lies in one entry, out of the map of homes.
+    /// Removes a run that lies within one entry.
     pub(crate) fn remove(&mut self, run: DotRun) {
         self.runs.remove(run);
     }
@@ -53,7 +53,7 @@ impl DotIndex {
         self.runs.insert_all(&mut runs)
     }
 
-    /// How many dots are said to be in a container.
+    /// Counts the dots indexed for a container.
     #[cfg(any(test, debug_assertions))]
     pub(crate) fn count(&self, id: ContainerId) -> u64 {
         let runs = self.runs.iter().filter(|(_, home)| *home == id);

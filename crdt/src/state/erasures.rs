@@ -5,7 +5,7 @@ use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, ReplicaId, Timestamp};
 use crate::util::ordered::BTreeMap;
 
-/// The dots that each erasing change named; it has no content, and nothing of it ever goes.
+/// The dots that each erasure covers. Entries hold no content and are permanent.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Erasures {
     records: BTreeMap<Dot, Vec<DotRun>>,
@@ -27,7 +27,7 @@ impl Erasures {
         self.records.is_empty()
     }
 
-    /// What the changes from this one on erased, of the same replica.
+    /// Returns one replica's erasures from this dot on.
     pub(crate) fn after(&self, first: Dot) -> Vec<(Dot, Vec<DotRun>)> {
         if self.records.is_empty() {
             return Vec::new();
@@ -89,7 +89,7 @@ impl DotStore for Erasures {
     }
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
-        // Nobody who is honest removes one.
+        // An honest peer never removes an erasure.
         let has_one = |run: DotRun| {
             self.records
                 .range(run.start..)

@@ -7,10 +7,10 @@ use crate::model::Key;
 use crate::util::ordered::BTreeSet;
 use crate::util::ChunkedVec;
 
-/// What happened to each container since the edit or merge began.
+/// The events of the current edit or merge.
 #[derive(Debug)]
 pub(crate) struct EventLog {
-    /// In order of their numbers; `None` if nobody will ask.
+    /// The events by container ID, or `None` if events are off.
     containers: Option<ChunkedVec<(ContainerId, Box<ChangeKind>)>>,
     /// Containers in which nothing lives for now, whose elements are only in sight for what lived there: as a rule
     /// something follows in place of what was removed. `None` if nothing more follows.
@@ -134,7 +134,7 @@ impl ContainerTree {
         Changes::new(entries)
     }
 
-    /// What was noted, with the names of the containers: to be called before any of them is let go.
+    /// Resolves the events to paths. Call this before sweeping.
     pub(crate) fn report(&self, events: EventLog) -> Changes {
         let Some(containers) = events.containers else {
             return Changes::default();

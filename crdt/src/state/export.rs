@@ -10,7 +10,7 @@ use crate::replica::Delta;
 use crate::util::ordered;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// A table of containers, and what is said of those by number.
+/// A container table, and a value for some of its indexes.
 pub(super) type Tabulated<T> = (Vec<TableEntry>, Vec<(u32, T)>);
 
 /// Of more than one of so many, containers are not looked for one by one; fewer in debug builds, so that small tests do both.
@@ -31,7 +31,7 @@ impl DocState {
         let others = self.containers.arena.len() - ids.len();
         let mut table = Vec::with_capacity(named.len());
         let mut numbers = Vec::with_capacity(ids.len());
-        // What is still to be visited, the next one last: its number in `named`, and that of its parent.
+        // The stack of unvisited containers: the index in `named` and the parent's table index.
         let mut open: Vec<(usize, u32)> = Vec::new();
         let (mut id, mut number) = (ROOT, 0);
         loop {
@@ -61,9 +61,10 @@ impl DocState {
         }
     }
 
-    /// These containers and all that they are in, each after that and in the order of their steps there.
+    /// Returns these containers and their ancestors as (parent, child), sorted by parent and
+    /// segment.
     fn named(&self, ids: &[ContainerId]) -> Vec<(ContainerId, ContainerId)> {
-        // Of most it is quicker to pass over the others than to sort them.
+        // When most containers are involved, a scan is faster than a sort.
         if ids.len() > self.containers.arena.len() / MOST {
             let mut is_known = vec![false; self.containers.arena.len()];
             for &(mut id) in ids {
@@ -103,8 +104,8 @@ impl DocState {
         }
     }
 
-    /// The same from where what it says lies; only of containers that have older things too there is a copy. Does nothing
-    /// and says so if it may be a step, which is soon copied.
+    /// Encodes directly from the state, copying only partially covered containers. Returns `false`
+    /// without output if the delta may be compact.
     fn encode_in_place(&self, head: &Delta, out: &mut Vec<u8>) -> bool {
         let interval = head.interval();
         let mut ids = self.containers_in(interval);
@@ -112,7 +113,7 @@ impl DocState {
         if ids.len() < 2 && !is_all {
             return false;
         }
-        // A step makes containers on one way down, and says one thing of each.
+        // A compact delta touches one path, with one item per container.
         let mut is_full_delta = ids.len() > limits::DEPTH_MAX;
         let mut copies: Vec<(ContainerId, BodyPayload)> = Vec::new();
         ids.retain(|&id| {
@@ -164,7 +165,7 @@ impl DocState {
         self.erasures.collect(all)
     }
 
-    /// As [`DotStore::collect`], with all that the elements `anchors` hang on, themselves included.
+    /// Like [`DotStore::collect`], but also includes `anchors` and their ancestors.
     pub(crate) fn collect_with(&self, interval: Interval<'_>, anchors: &[Dot]) -> DeltaPayload {
         let dot_index = self.containers_in(interval);
         if let ([id], true) = (&dot_index[..], anchors.is_empty()) {
@@ -184,7 +185,7 @@ impl DocState {
             let one = DotRun { start: dot, len: 1 };
             for (_, mut id) in self.dot_index.of(one) {
                 by_container.entry(id).or_default().push(dot);
-                // Who lacks it may lack what its container is in as well, and asks for one of both at a time.
+                // The peer may also lack the elements that enclose the container.
                 while let Some(PathSegment { key, .. }) = &self.get(id).segment {
                     id = self.get(id).parent;
                     if let Key::Element(element) = key {
@@ -231,7 +232,7 @@ impl DocState {
                 }
             });
         }
-        // Of most it is quicker to pass over the others than to sort them.
+        // When most containers are involved, a scan is faster than a sort.
         if found.len() > self.containers.arena.len() / MOST {
             let mut is_present = vec![false; self.containers.arena.len()];
             for id in found.drain(..) {

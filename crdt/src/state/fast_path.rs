@@ -14,7 +14,8 @@ use crate::util::ordered::BTreeSet;
 use crate::util::KeyString;
 
 impl DocState {
-    /// Writes the way to a container, from the top; `None` if somebody else's element is on it. Gives its place on it.
+    /// Writes a container's path and returns the index of its last segment, or `None` if it has a
+    /// remote element.
     pub(crate) fn write_path(
         &self,
         id: ContainerId,
@@ -36,8 +37,7 @@ impl DocState {
         Some(at)
     }
 
-    /// The containers from this one up that these dots mark as there, the innermost first; `None` if they do
-    /// anything else.
+    /// Returns the ancestors that these dots link, or `None` if the dots do anything else.
     pub(crate) fn marked(
         &self,
         mut id: ContainerId,
@@ -70,8 +70,7 @@ impl DocState {
         (dots.len == 0).then_some(made)
     }
 
-    /// Does what a keystroke says, if all of it is in one text; gives which, and what it did. Else `None`,
-    /// with nothing done.
+    /// Applies a keystroke within one text, or returns `None` without changes.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn apply_keystroke(
         &mut self,
@@ -79,7 +78,7 @@ impl DocState {
         events: &mut EventLog,
     ) -> Option<(ContainerId, Splice)> {
         let new = keystroke.new.as_ref();
-        // Mostly it is where the last one was, and a text takes nothing that is of another.
+        // Try the last edited text first. It declines dots of other containers.
         let mut guess = self.written_text();
         let (id, splice) = loop {
             let id = guess.or_else(|| self.keystroke_container(keystroke))?;
@@ -103,7 +102,7 @@ impl DocState {
         Some((id, splice))
     }
 
-    /// Does it in a text of which it is remembered where its marks are.
+    /// Applies a keystroke and updates the text's cached mark positions.
     #[inline(never)]
     fn apply_with_marks(
         &mut self,
@@ -123,7 +122,7 @@ impl DocState {
         splice
     }
 
-    /// The one container that a keystroke is of.
+    /// Returns the single container that a keystroke touches.
     #[inline(never)]
     fn keystroke_container(&mut self, keystroke: &Keystroke<'_, '_>) -> Option<ContainerId> {
         let named = match &keystroke.new {
@@ -133,8 +132,7 @@ impl DocState {
         self.common_container(keystroke.removed, named)
     }
 
-    /// Does what a keystroke says, if all of it is in one container; gives what a reader sees of it, if that is noted. Else
-    /// `None`, with nothing done.
+    /// Applies an operation within one container, or returns `None` without changes.
     pub(crate) fn apply_op(&mut self, op: &SingleOp<'_>, mut events: EventLog) -> Option<Changes> {
         let &SingleOp {
             removed,
@@ -179,7 +177,7 @@ impl DocState {
         Some(changes)
     }
 
-    /// The one container in which all lies that is removed, and that is named if one is.
+    /// Returns the container that holds all removed runs, which must equal `named` if given.
     fn common_container(
         &mut self,
         removed: &[DotRun],
@@ -192,7 +190,7 @@ impl DocState {
         })?
     }
 
-    /// Whether another copy can say too that this container, and what it is in, is there.
+    /// Whether the container and its ancestors can each take another concurrent link.
     fn has_room_for_links(&self, mut id: ContainerId) -> bool {
         while let (
             parent,
@@ -212,8 +210,7 @@ impl DocState {
         true
     }
 
-    /// Takes in the marks of those that are made of the containers from this one up, of which there are `depth`;
-    /// the first mark has the dot `dot`.
+    /// Links the created containers on a path of length `depth`, with dots from `dot` on.
     fn link_created(
         &mut self,
         mut id: ContainerId,
@@ -250,7 +247,7 @@ impl DocState {
         }
     }
 
-    /// The container at the end of a path, if it is known and all that it is in is there.
+    /// Returns the container at a path if it is known and its enclosing elements are visible.
     fn resolve_path(&mut self, path: &[TableEntry]) -> Option<ContainerId> {
         let (mut id, mut in_element) = (ROOT, false);
         for (above, TableEntry { parent, segment }) in (0..).zip(path) {
@@ -260,24 +257,24 @@ impl DocState {
             in_element |= matches!(segment.key, Key::Element(_));
             id = self.containers.seek_child(id, segment)?;
         }
-        // What lives in an element keeps that.
+        // Live content keeps its element visible.
         (!in_element || self.containers.has_live_dots(id)).then_some(id)
     }
 }
 
-/// The dots that one replacement in a text took.
+/// The dots of one text replacement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastTextEdit {
-    /// Those of the new characters, which may be none.
+    /// The dots of the inserted characters, possibly none.
     pub(crate) made: DotRun,
-    /// Whether the next one deleted some, and made nothing.
+    /// Whether the following dot is a deletion.
     pub(crate) has_deleted: bool,
-    /// The letter and when it was typed, if it was one byte that was typed on: then its delta takes no look at the text.
+    /// The character and its time, if one ASCII character was appended.
     pub(crate) letter: Option<(u8, Timestamp)>,
 }
 
 impl LastTextEdit {
-    /// The one that an edit wrote after the change with this seq.
+    /// Describes the replacement made after sequence number `seq`.
     #[inline(always)]
     pub(crate) fn since(seq: u64, change: &Change, deleted: Extent) -> Self {
         let has_deleted = deleted.chars > 0;
@@ -292,7 +289,7 @@ impl LastTextEdit {
         }
     }
 
-    /// The same of a text that went on where the last one was typed.
+    /// Like [`Self::since`], for text appended at an insertion cursor.
     #[inline(always)]
     pub(crate) fn appended(seq: u64, change: &Change, text: &str) -> Self {
         let letter = match *text.as_bytes() {
@@ -306,18 +303,18 @@ impl LastTextEdit {
     }
 }
 
-/// What a keystroke does.
+/// A single operation to apply.
 pub(crate) struct SingleOp<'a> {
     pub(crate) removed: &'a [DotRun],
     pub(crate) new: OpContent<'a>,
-    /// The way to the container; none where that is plain from what it hangs on, or nothing is new.
+    /// The container's path. Empty if the parent element implies it or nothing is inserted.
     pub(crate) path: &'a [TableEntry],
-    /// The containers on that way that are made.
+    /// The containers on the path that the operation creates.
     pub(crate) made: CreatedContainers,
 }
 
 impl<'a> SingleOp<'a> {
-    /// The keystroke that a delta of the next changes of one replica is, if it is one.
+    /// Returns the single operation of a delta, if it has only one.
     pub(crate) fn of(delta: &'a Delta) -> Option<Self> {
         if !delta.complete || !delta.items.erasures.is_empty() || delta.removals.len() > 1 {
             return None;
@@ -349,8 +346,8 @@ impl<'a> SingleOp<'a> {
 }
 
 impl Body {
-    /// Removes runs and takes in what is new; what a reader sees of it, if that is told. `None`, with nothing done, where
-    /// that is not as simple.
+    /// Applies an operation and returns its event, or `None` without changes if it needs the
+    /// general path.
     fn try_apply(
         &mut self,
         removed: &[DotRun],

@@ -8,7 +8,7 @@ use crate::util::ordered::BTreeSet;
 const CANDIDATES_KEPT: usize = 16;
 
 impl DocState {
-    /// Notes that dots were erased by the change `by`. What is alive of them was removed before.
+    /// Records that the change `by` erased these dots, which must already be removed.
     pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
         self.recent_deletes
             .clear(&mut self.containers.gc_candidates);
@@ -26,12 +26,12 @@ impl DocState {
         self.erasures.dots()
     }
 
-    /// What the changes from this one on erased, of the same replica.
+    /// Returns one replica's erasures from this dot on.
     pub(crate) fn erased_after(&self, first: Dot) -> Vec<(Dot, Vec<DotRun>)> {
         self.erasures.after(first)
     }
 
-    /// Keeps the skeletons of what is erased, or lets go of them.
+    /// Sets whether erased containers keep their tombstones.
     pub(crate) fn keep_tombstones(&mut self, keep: bool) {
         self.keeps_tombstones = keep;
         let erased: Vec<DotRun> = self.erasures.dots().runs().collect();
@@ -61,8 +61,7 @@ impl DocState {
         living
     }
 
-    /// Lets go of the containers that became of no use since the last time. To be called when nobody
-    /// holds the number of a container.
+    /// Frees the containers that have become unneeded. This invalidates their IDs.
     #[inline]
     pub(crate) fn sweep(&mut self) {
         if !self.containers.gc_candidates.is_empty() {
@@ -80,8 +79,7 @@ impl DocState {
         self.containers.arena.trim();
     }
 
-    /// Whether a container must be kept: as something lives in it, as it is said to be there, or as
-    /// others may still hang something on what was deleted in it.
+    /// Whether a container has live content, is linked, or has tombstones that peers may reference.
     fn is_needed(&self, id: ContainerId) -> bool {
         let Some(Container {
             segment: Some(segment),

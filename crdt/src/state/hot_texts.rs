@@ -11,7 +11,7 @@ const READY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 pub(super) struct HotTexts {
     /// The container that was changed last.
     pub(super) last: ContainerId,
-    /// Those before it that are texts, each at the place that its number leads to: who comes there next takes it.
+    /// Earlier edited texts, in a direct-mapped cache indexed by container ID.
     texts: [ContainerId; READY],
 }
 

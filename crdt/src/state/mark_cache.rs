@@ -10,13 +10,13 @@ use crate::util::ordered::BTreeSet;
 /// Of so many texts; few in debug builds, so that small tests have more.
 const TEXTS: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
-/// Where changes have more characters between them, the marks there are not looked up for each merge, but when somebody asks.
+/// A merge whose patches are further apart drops the cached positions.
 const BETWEEN_MAX: usize = 1_024;
 
 /// After so many merges in a row they are not either: each may have to look at all marks.
 const UNUSED_MAX: u32 = 32;
 
-/// Those that were asked for last come last. Whoever changes a text takes its places, and may give them back up to date.
+/// An LRU cache of mark positions. A writer takes a text's entry and may put it back updated.
 #[derive(Default, Debug)]
 pub(crate) struct MarkCache(Mutex<Vec<(ContainerId, MarkPositions)>>);
 
@@ -46,7 +46,7 @@ impl MarkCache {
         })
     }
 
-    /// Takes what [`Self::put`] was given for this text, if nobody has changed it since.
+    /// Removes and returns the cached positions of a text.
     #[inline]
     pub(crate) fn take(&mut self, text: ContainerId) -> Option<MarkPositions> {
         if self.is_empty() {

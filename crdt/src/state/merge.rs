@@ -17,7 +17,7 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 /// A plan of fewer runs is not kept.
 const KEPT_MIN: usize = 8;
 
-/// What was found out while items were checked.
+/// The results of validation that the merge reuses.
 #[derive(Default)]
 pub(crate) struct MergePlans {
     /// As [`DeltaPayload::wanted`].
@@ -31,7 +31,7 @@ pub(crate) struct MergePlans {
 const MANY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 impl DocState {
-    /// The same items with the container named that they leave to [what they hang on](DeltaPayload::beside); `None` if they name it.
+    /// Adds the container path to a payload that omits it, or else returns `None`.
     pub(crate) fn with_explicit_path(
         &self,
         items: &DeltaPayload,
@@ -40,7 +40,8 @@ impl DocState {
             return Ok(None);
         };
         let Some((_, id)) = self.dot_index.first_of(DotRun { start, len: 1 }) else {
-            // With all else that may be missing: who asks for one, and then for another, never has both.
+            // Report all missing anchors at once. Separate requests would never supply them
+            // together.
             let again = items.bodies[0].1.restored_elements();
             let anchors = [start].into_iter().chain(again).collect();
             return Err(MergeError::MissingAnchors { anchors });
@@ -109,7 +110,7 @@ impl DocState {
         (ids, is_first)
     }
 
-    /// Takes in the items of containers, those that nobody else needs without a copy.
+    /// Merges each container's payload, moving the owned ones.
     fn join_each(
         &mut self,
         items: &DeltaPayload,
@@ -127,7 +128,7 @@ impl DocState {
             let container = self.get(id);
             let before = container.body.live_len();
             let counted = container.body.counted(&items);
-            // What is changed at the keys of a map may leave a container there that is of no use.
+            // Changed map keys are needed to find containers that become unneeded.
             let emits_events = !events.is_silent() || container.live > 0;
             if !are_indexed {
                 for_each_new_run(&items, seen, |run| self.dot_index.insert(id, [run]));
@@ -163,7 +164,7 @@ impl DocState {
                 self.ensure_children(id, items);
             }
         }
-        // Lists of which the delta says nothing but what is in their elements.
+        // These lists have no payload themselves, but containers in their elements do.
         for (number, wanted) in wanted {
             let id = ids[number as usize];
             let nothing = Cow::Owned(BodyPayload::none(Kind::List));
@@ -182,8 +183,8 @@ impl DocState {
         self.flush_deferred(events);
     }
 
-    /// Adds the elements of lists that were dropped here and that the items can bring back. In a journal, what they came along
-    /// for may have been erased since, and what follows hangs on them all the same.
+    /// Adds the collected list elements that the payload can restore. In a journal, later deltas
+    /// may reference them even if the content that needed them was erased.
     fn request_tombstones(
         &self,
         items: &DeltaPayload,
@@ -279,7 +280,7 @@ impl DocState {
         }
         ordered::sort(&mut parts);
         for of_one in parts.chunk_by(|(one, _), (other, _)| one == other) {
-            // Neighbours may be two entries of the homes, so each is cut out by itself.
+            // Adjacent runs may be separate index entries, so remove each separately.
             for &(_, run) in of_one {
                 self.dot_index.remove(run);
             }
@@ -300,7 +301,7 @@ fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
     Some(DotRun { start, len })
 }
 
-/// What the marks say that are new.
+/// Returns the spans of the new marks.
 fn new_spans(items: &BodyPayload, seen: &VersionVector) -> BTreeSet<MarkSpan> {
     let mut spans = BTreeSet::new();
     if let BodyPayload::Text(text) = items {
@@ -439,7 +440,7 @@ impl DotStore for DocState {
             self.dot_index
                 .each_of(run, |part, id| parts.push((id, part)));
         }
-        // What is inside goes first, or it would keep what it is in for a moment.
+        // Remove children first, or they would briefly keep their parent visible.
         ordered::sort_by_key(&mut parts, |&(id, run)| {
             (std::cmp::Reverse(self.containers.depth(id)), id, run.start)
         });

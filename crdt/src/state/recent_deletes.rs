@@ -9,8 +9,7 @@ use crate::model::{Dot, DotRun, ReplicaId};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 
-/// A deleted key leaves nothing behind, not even its name; this remembers the last ones. It is a
-/// cache, no part of the state.
+/// A cache of recently deleted items, which otherwise leave no trace.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct RecentDeletes {
     dots: BTreeMap<Dot, (ContainerId, DeletedItem)>,
@@ -62,7 +61,7 @@ impl RecentDeletes {
         // Its dots stay in the order, where they do no harm, until their turn comes.
     }
 
-    /// Forgets all: what was erased must not be found anywhere. Adds the containers that it was in to `gc_candidates`.
+    /// Clears the cache, so that no erased key remains, and queues its containers for collection.
     pub(crate) fn clear(&mut self, gc_candidates: &mut Vec<ContainerId>) {
         gc_candidates.extend(self.by_container.iter().map(|&(container, _)| container));
         *self = Self {
@@ -71,7 +70,7 @@ impl RecentDeletes {
         };
     }
 
-    /// What the dots of a run stood for, and in which container.
+    /// Returns the deleted items of a run, with their containers.
     pub(crate) fn of(&self, run: DotRun) -> impl Iterator<Item = (Dot, ContainerId, &DeletedItem)> {
         let range = run.start..=run.start.plus(run.len - 1);
         let found = self.dots.range(range);

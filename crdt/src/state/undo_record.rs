@@ -6,13 +6,13 @@ use crate::sequence::{Chars, Content, RestorePoint, Sequence, Visibility};
 use crate::types::{MapItem, Tally};
 use crate::util::{ordered, plain};
 
-/// One write: to a container, and then to those in what it removed.
+/// One write: its effect on its container, then on the containers that it deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordedWrite {
     pub(crate) parts: Vec<ContainerWrite>,
 }
 
-/// What a write did to one container.
+/// The effect of a write on one container.
 #[derive(Clone, Debug)]
 pub(crate) struct ContainerWrite {
     pub(crate) at: Path,
@@ -20,8 +20,8 @@ pub(crate) struct ContainerWrite {
     pub(crate) made: DotSet,
     /// What it removed.
     pub(crate) lost: RemovedContent,
-    /// Whether a reader did not find the container any more then, as this had been all that was in it. What others deleted is left
-    /// alone, but this may be filled again.
+    /// Whether the write made the container invisible by emptying it. Undo may refill such a
+    /// container, unlike one that another replica deleted.
     pub(crate) vanished: bool,
     /// How many containers from this one up were only in sight for what was in them, inside of one that the write removed. It
     /// may be filled again where the next above them is back.
@@ -94,12 +94,12 @@ impl ContainerWrite {
     }
 }
 
-/// What was removed from a container.
+/// The content that a write removed.
 #[derive(Clone, Default, Debug)]
 pub(crate) enum RemovedContent {
     #[default]
     Nothing,
-    /// The least in rank first.
+    /// Entries in ascending precedence.
     Map(Vec<RemovedEntry>),
     Cells {
         cells: Vec<(RestorePoint, Cell)>,
@@ -109,19 +109,19 @@ pub(crate) enum RemovedContent {
     Text {
         pieces: Vec<(RestorePoint, Chars)>,
         marks: Vec<MapItem<MarkSpan, Value>>,
-        /// For ends of these beside characters that had been deleted before: the same beside the next one inside that was there.
-        /// A text that is made anew does not know the others. In order.
+        /// Sorted fallback anchors, on the nearest live character inside the mark, for boundaries
+        /// on older tombstones. A recreated text lacks those tombstones.
         inner: Vec<(Anchor, Anchor)>,
     },
     Set(Vec<(Dot, Value)>),
     Counter {
         tallies: Vec<Tally>,
-        /// What the write added to the sum.
+        /// The amount that the write added.
         added: i64,
     },
 }
 
-/// Something that was at a key of a map.
+/// A removed map entry.
 #[derive(Clone, Debug)]
 pub(crate) struct RemovedEntry {
     pub(crate) dot: Dot,
@@ -293,7 +293,7 @@ fn in_order<C: Content>(sequence: &Sequence<C>, dots: &DotSet) -> Vec<DotRun> {
     runs
 }
 
-/// What is left of a piece without what was erased.
+/// Returns the parts of a piece that are not erased.
 fn without((spot, chars): (RestorePoint, Chars), erased: &DotSet) -> Vec<(RestorePoint, Chars)> {
     let mut left: Vec<(RestorePoint, String)> = Vec::new();
     let (mut before, mut joins) = (spot.left, false);
@@ -367,11 +367,11 @@ fn capture_cells(
     RemovedContent::Cells { cells, beside }
 }
 
-/// What an edit has recorded so far.
+/// The recorded writes of the current edit.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct UndoRecord {
     pub(crate) writes: Vec<RecordedWrite>,
-    /// What the write at hand is about to remove, or has removed, from its container.
+    /// The content that the current write removes from its container.
     pub(crate) lost: RemovedContent,
     /// The marks that it has removed.
     pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
@@ -380,7 +380,7 @@ pub(crate) struct UndoRecord {
 }
 
 impl UndoRecord {
-    /// What the write at hand did to its container.
+    /// Takes the effect of the current write on its container.
     pub(crate) fn take_part(&mut self, at: Path, made: DotSet) -> ContainerWrite {
         let mut lost = std::mem::take(&mut self.lost);
         if !self.marks.is_empty() {

@@ -121,7 +121,7 @@ impl PnCounter {
         Some(self.tallies[place])
     }
 
-    /// Says anew what this replica has added and taken away; its newest word counts.
+    /// Replaces this replica's tally.
     pub(crate) fn put(&mut self, up: u64, down: u64, change: &mut Change) -> Dot {
         let dot = change.dot();
         let tally = Tally {
@@ -212,7 +212,7 @@ impl DotStore for PnCounter {
     }
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
-        // What somebody added to is replaced before its old dot is said to be gone.
+        // A tally may be replaced before the removal of its old dot arrives.
         if !self.tallies_of(dots).is_empty() {
             self.tallies.retain(|tally| !dots.contains(tally.dot));
         }

@@ -147,7 +147,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         )
     }
 
-    /// What is at some keys, by how many come before them, in order of key and dot.
+    /// Iterates over the entries in a range of key indexes, by key and dot.
     pub(crate) fn entries_in(
         &self,
         keys: Range<usize>,
@@ -271,7 +271,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         }
     }
 
-    /// What a change wrote that is alive, and where.
+    /// Returns the key and value of a live dot.
     pub(crate) fn written(&self, dot: Dot) -> Option<(&K, &Sibling<V>)> {
         let (key, register) = self.entries.get(self.entries.slot_of(dot)?);
         let sibling = register
@@ -350,7 +350,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         V: Clone,
     {
         let is_new = |item: &MapItem<K, V>| !seen.contains(item.sibling.dot);
-        // In a browser what is loaded counts more than what is computed.
+        // WebAssembly omits this optimization to reduce code size.
         let at_once = cfg!(not(target_arch = "wasm32")) && self.is_empty();
         if at_once && (seen.is_empty() || items.iter().all(is_new)) {
             *self = Self::default();
@@ -417,7 +417,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
     where
         V: Clone,
     {
-        // In a browser what is loaded counts more than what is computed.
+        // WebAssembly omits this optimization to reduce code size.
         if cfg!(target_arch = "wasm32") {
             return self.absorb(Cow::Owned(items), &VersionVector::new());
         }
@@ -434,7 +434,7 @@ pub struct MapItem<K, V> {
     pub sibling: Sibling<V>,
 }
 
-/// One value of a map, where it lies.
+/// A borrowed map entry.
 pub(crate) struct EntryRef<'a, K, V> {
     pub(crate) key: &'a K,
     pub(crate) dot: Dot,
@@ -479,7 +479,7 @@ where
     type Plan = ();
 
     fn collect(&self, interval: Interval<'_>) -> Self::Items {
-        // In a browser what is loaded counts more than what is computed.
+        // WebAssembly omits this optimization to reduce code size.
         if cfg!(not(target_arch = "wasm32")) && interval.from.is_empty() {
             // Most are asked for, and they are in order here.
             let mut items = Vec::with_capacity(self.live_len());

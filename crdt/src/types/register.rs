@@ -31,7 +31,7 @@ pub struct MvRegister<V> {
     siblings: Siblings<V>,
 }
 
-/// In order of dot. There is rarely more than one, which then takes no memory of its own.
+/// Siblings in dot order. A single one is stored inline.
 #[derive(Clone, Debug)]
 enum Siblings<V> {
     One(Sibling<V>),

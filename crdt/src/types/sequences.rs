@@ -85,8 +85,8 @@ impl Sequence<Chars> {
     ) -> Result<(Extent, Extent), EditError> {
         let (start, end) = self.resolve_range(unit, range)?;
         let mut inserted = 0;
-        // The new text comes first, while the old one is alive to hang on: then it stays before
-        // what somebody else types after the old one meanwhile.
+        // Insert first, while the old text can serve as the parent. The new text then precedes
+        // concurrent insertions after the old.
         if !text.is_empty() {
             let extent = content::extent(text);
             inserted = extent.chars;

@@ -2,8 +2,8 @@
 
 use super::plain;
 
-/// Entries in an order that the caller knows. Finding is O(log n); inserting and removing move at most
-/// one chunk, and of a million entries a few pointers.
+/// A vector that the caller keeps sorted. Lookup is O(log n), and an update shifts at most one
+/// chunk and the chunk list.
 #[derive(Clone, Debug)]
 pub(crate) struct ChunkedVec<T, const CHUNK_BYTES: usize = 4_096> {
     /// None is empty.
@@ -11,11 +11,11 @@ pub(crate) struct ChunkedVec<T, const CHUNK_BYTES: usize = 4_096> {
     len: usize,
 }
 
-/// Where an entry is, or would be.
+/// The position of an entry or insertion point.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 pub(crate) struct Position {
     chunk: usize,
-    /// Zero in the first chunk only: what comes first in another is at the end of the one before.
+    /// A search returns the end of the previous chunk instead of index 0 of a later one.
     index: usize,
 }
 
@@ -97,7 +97,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         let Some(last) = self.chunks.last() else {
             return Position { chunk: 0, index: 0 };
         };
-        // What is new mostly comes last, and what was new is looked for most.
+        // Most insertions and lookups are at the end.
         if last.last().is_some_and(&mut is_before) {
             return Position {
                 chunk: self.chunks.len() - 1,
@@ -357,7 +357,7 @@ impl<T, const CHUNK_BYTES: usize> FromIterator<T> for ChunkedVec<T, CHUNK_BYTES>
 pub(crate) fn count_before(len: usize, guess: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let (mut from, mut to) = (guess.min(len), guess.min(len));
     let mut step = 1;
-    // The steps away from there get longer.
+    // Gallop away from the guess.
     while to < len && is_before(to) {
         from = to + 1;
         to = len.min(to + step);
@@ -390,7 +390,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    /// Few of these are a chunk.
+    /// An entry so large that a chunk holds only a few.
     #[derive(Clone, Copy, PartialEq, Debug)]
     struct Wide(u32, [u64; 63]);
 

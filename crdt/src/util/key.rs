@@ -74,12 +74,11 @@ macro_rules! ranked {
 
 ranked!(bool, char, u8, u16, u32, u64);
 
-/// A key. Up to 15 bytes take no memory of their own, and a longer one is shared by its copies: a page of blocks has the same few
-/// short keys many thousand times.
+/// A map key, stored inline up to 15 bytes and shared between clones otherwise.
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) type KeyString = ecow::EcoString;
 
-/// In a browser what is loaded counts more than what is computed.
+/// WebAssembly uses `String` to reduce code size.
 #[cfg(target_arch = "wasm32")]
 pub(crate) type KeyString = String;
 

@@ -2,8 +2,7 @@
 
 use super::plain;
 
-/// Values in numbered slots; the numbers of removed ones are given again. In chunks, so that growing
-/// moves nothing and leaves little room unused.
+/// Values in reusable slots, stored in chunks so that growth moves nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Vec<Option<T>>>,

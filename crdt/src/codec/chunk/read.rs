@@ -12,7 +12,7 @@ use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader, RunLink};
 
-/// The columns of a page.
+/// The columns of a chunk.
 pub(super) struct ChunkColumns<'a> {
     /// Whose runs there are, and the numbers of those of each.
     owners: Vec<(ReplicaId, Range<usize>)>,
@@ -28,18 +28,18 @@ pub(super) struct ChunkColumns<'a> {
     parents: RawReader<'a>,
 }
 
-/// What is found out about a page without making a sequence.
+/// The result of validating a chunk.
 pub(super) struct ChunkSummary {
     /// How many elements are alive.
     pub(super) living: u64,
     /// All elements, neighbours as one run.
     pub(super) known: Vec<DotRun>,
-    /// Whether it is known that nothing hangs on itself.
+    /// Whether the parent links are known to be acyclic.
     pub(super) holds: bool,
 }
 
 impl<'a> ChunkColumns<'a> {
-    /// Reads up to what the page shows.
+    /// Reads the columns that precede the content.
     pub(super) fn read(
         input: &mut Reader<'a>,
         replicas: &[ReplicaId],
@@ -79,7 +79,7 @@ impl<'a> ChunkColumns<'a> {
         Ok(all)
     }
 
-    /// Makes sure that they are runs which hang together; else says what is wrong. O(runs).
+    /// Checks that the runs and their parent links are valid. O(runs).
     pub(super) fn check(&self) -> Result<ChunkSummary, &'static str> {
         let mut known = KnownElements::of(self.runs);
         let runs = self.each_run(|_| (), |run, _| known.add(run));
@@ -138,7 +138,7 @@ impl<'a> ChunkColumns<'a> {
             let mut free = 1;
             for start in &mut starts[numbers.clone()] {
                 let (mut shape, first, mut len) = (shapes.short_varint()?, pieces, 0);
-                // Each piece takes two from the shape, and the next has the other fate.
+                // Each piece counts two in the shape, and live and deleted pieces alternate.
                 loop {
                     shape = shape.checked_sub(2)?;
                     let more = lens.short_varint()?;
@@ -178,7 +178,7 @@ impl<'a> ChunkColumns<'a> {
         while number < self.runs {
             let zigzag = minutes.short_varint()?;
             minute = minute.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
-            // Who types makes dozens of runs in a minute.
+            // Typing produces many runs per minute.
             let end = number + 1 + minutes.zeros();
             let numbers = (end <= self.runs).then_some(number..end)?;
             each(numbers, Minute::new(u32::try_from(minute).ok()?));
@@ -187,8 +187,8 @@ impl<'a> ChunkColumns<'a> {
         minutes.0.is_empty().then_some(())
     }
 
-    /// Tells of each run that hangs on an element: its number, its first element, that one, and the side; until one is
-    /// refused. `starts` has the first seq of each.
+    /// Visits each run that has a parent, with its index, first dot, parent and side, until the
+    /// callback refuses one. `starts` holds each run's first sequence number.
     #[inline(never)]
     fn each_parent(
         &self,

@@ -4,7 +4,7 @@ use super::{flags_of, is_compact, FIRST, OTHERS};
 use crate::bytes::RawReader;
 use crate::model::ReplicaId;
 
-/// Bytes of a replica's id, and how many of them stay in a step that is not signed.
+/// The size of a replica ID, and of the part that stays in a stripped delta.
 const ID: usize = 8;
 
 const INITIAL: usize = 1;
@@ -77,7 +77,7 @@ impl OpHeader {
     }
 }
 
-/// The seq before a step that has so many bytes of an id, and where its minute is, or would be.
+/// Returns the previous sequence number and the offset of the minute, given the ID's size.
 fn read_head(step: &[u8], id: usize) -> Option<(u64, usize)> {
     let (flags, _) = flags_of(*step.first().filter(|&&first| is_compact(first))?);
     let mut input = RawReader(step.get(1 + id..)?);
@@ -107,7 +107,7 @@ mod tests {
 
     type Write = fn(&mut Edit<'_>) -> Result<(), EditError>;
 
-    /// Steps of every kind, of two who write in turn and so name each other.
+    /// Compact deltas of every kind, from two replicas that write in turn.
     fn compact_deltas() -> Vec<Vec<u8>> {
         let writes: [Write; 9] = [
             |edit| edit.text("t").insert(0, "a bright cold day"),

@@ -13,10 +13,10 @@ use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, VersionVector};
 use crate::sequence::{content, Chars, NewRun, RunLink};
 
-/// The greatest number that is written here; a keystroke with a greater one goes the way of any other step.
+/// The largest number that this encoder writes. Larger ones use the compact encoder.
 const NUMBER_MAX: u64 = (1 << 28) - 1;
 
-/// A step that writes to a text beside something, or only removes.
+/// An operation that inserts text next to an existing element, deletes, or both.
 pub(crate) struct Keystroke<'a, 'r> {
     /// Its last change.
     pub(crate) last: Dot,
@@ -25,7 +25,7 @@ pub(crate) struct Keystroke<'a, 'r> {
     pub(crate) new: Option<NewRun<'a, Chars>>,
 }
 
-/// Room for the runs that a keystroke removes: one takes no memory.
+/// Storage for removed runs. A single run needs no allocation.
 #[derive(Default)]
 pub(crate) struct RemovalBuffer {
     one: Option<DotRun>,
@@ -131,7 +131,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
     pub(crate) fn write(&self, seen: u64, out: &mut Vec<u8>) -> Option<()> {
         let text = self.new.as_ref().map_or("", |typed| typed.content);
         let start = out.len();
-        // What is larger may be compressed.
+        // Larger deltas may be compressed.
         let len = self.write_head(seen, room(out));
         let len = len.filter(|len| len + text.len() <= PLAIN_MAX);
         out.truncate(start + len.unwrap_or(0));
@@ -144,7 +144,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         Some(())
     }
 
-    /// As [`Self::write`], of the one that comes most: a letter of one byte that hangs on the change before it.
+    /// Like [`Self::write`], for one ASCII character appended to the author's previous change.
     #[inline(always)]
     pub(crate) fn write_letter(
         seen: Dot,
@@ -212,13 +212,13 @@ fn text(bytes: &[u8]) -> Option<&str> {
     }
 }
 
-/// The replicas that a keystroke names.
+/// The replicas that a keystroke references.
 struct KeystrokeContext<'a> {
     /// The change of its own before it.
     seen: Dot,
-    /// The list of the others, as it was written.
+    /// The encoded dependency list.
     others: &'a [u8],
-    /// A bit for each of them of which nothing was seen and no dot was read yet: nobody is listed for nothing.
+    /// A bit for each listed replica that is still unused. Unused entries are not canonical.
     unused: u64,
 }
 
@@ -253,7 +253,7 @@ impl<'a> KeystrokeContext<'a> {
         ))
     }
 
-    /// Reads the runs that are removed after the first, if `version` has them; gives all, and what is needed to read on.
+    /// Reads the remaining removed runs, which `version` must cover.
     fn read_several(
         mut self,
         first: DotRun,
@@ -319,7 +319,7 @@ fn room(out: &mut Vec<u8>) -> &mut [u8; KEYSTROKE_BYTES] {
     out.last_chunk_mut().expect("so many were added")
 }
 
-/// A keystroke up to its text, written where it stays: flags, a replica, a minute, a path and five numbers, 33 bytes at most.
+/// Writes a keystroke's header in place. It takes at most 33 bytes.
 struct HeaderWriter<'a> {
     bytes: &'a mut [u8; KEYSTROKE_BYTES],
     len: usize,

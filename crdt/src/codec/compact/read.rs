@@ -21,20 +21,20 @@ use crate::replica::Delta;
 use crate::sequence::{content, Content, PieceItem, RunItem, RunItems, RunLink};
 use crate::types::{MapItem, Tally};
 
-/// A step that was read and checked; its texts lie in the bytes.
+/// A validated compact operation that borrows its strings from the input.
 pub(crate) struct DecodedOp<'a> {
     pub(super) context: OpContext,
     /// Its last change.
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
-    /// What the last change removes.
+    /// The runs that the last change removes.
     pub(crate) removed: SmallVec<[DotRun; 1]>,
     pub(super) path: Vec<TableEntry>,
     pub(crate) made: CreatedContainers,
     pub(super) written: DecodedContent<'a>,
 }
 
-/// A [`OpContent`] with what it consists of.
+/// The storage behind an [`OpContent`].
 pub(super) enum DecodedContent<'a> {
     Nothing,
     Text(RunLink, &'a str),
@@ -57,7 +57,7 @@ impl DecodedOp<'_> {
         }
     }
 
-    /// The way to its container; none where that is plain from what it hangs on, even if one was written.
+    /// Returns the container's path, or an empty one if the Fugue parent implies it.
     pub(crate) fn path(&self) -> &[TableEntry] {
         if self.op_content().has_implicit_path(self.made) {
             return &[];
@@ -220,7 +220,7 @@ impl OpContext {
         Ok(DotRun { start, len })
     }
 
-    /// What is removed besides.
+    /// Reads the removed runs after the first.
     fn read_more_removed(&self, input: &mut Reader<'_>) -> Result<Vec<DotRun>, DecodeError> {
         let (max, each) = (usize::MAX, DOT_RUN_BYTES);
         let more = input.many(max, "too many removals", each, |input, _| {
@@ -252,7 +252,7 @@ fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Timestamp, Decod
     Ok(Timestamp::new(minute.millis() + u64::from(within), counter))
 }
 
-/// Reads what follows the first byte, up to the first run that is removed: a step that writes nothing.
+/// Reads the header, from the second byte through the first removed run.
 fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<DecodedOp<'a>, DecodeError> {
     let own = ReplicaId::new(input.u64_le()?);
     let is_first = flags & FIRST != 0;
@@ -285,7 +285,7 @@ fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<DecodedOp<'a>, Dec
 }
 
 impl<'a> DecodedOp<'a> {
-    /// The step that these bytes are, if they are one that is not compressed.
+    /// Decodes an uncompressed compact delta, or returns `None`.
     pub(crate) fn of(bytes: &'a [u8]) -> Option<Self> {
         let mut input = Reader::new(bytes);
         let first = input.byte().ok().filter(|&first| is_compact(first))?;
@@ -371,8 +371,7 @@ fn read_others(
     Ok(others)
 }
 
-/// The containers from the top to the one that is written to, none if it is that of what the thing hangs on; and a bit for
-/// each that is made.
+/// Reads the path, which is empty if implicit, and a bit for each created container.
 fn read_path(
     input: &mut Reader<'_>,
     context: &OpContext,
@@ -421,7 +420,7 @@ fn read_path(
     }
 }
 
-/// What is typed into a text, and how many characters that is.
+/// Reads inserted text and returns it with its character count.
 fn read_typed<'a>(input: &mut Reader<'a>, flags: u8) -> Result<(&'a str, usize), DecodeError> {
     let is_one = flags & SEQUENCE == CHARACTER;
     let text = if is_one {
@@ -437,7 +436,7 @@ fn read_typed<'a>(input: &mut Reader<'a>, flags: u8) -> Result<(&'a str, usize),
     Ok((text, len))
 }
 
-/// What a step writes, of which all before that was read.
+/// Reads the content that follows the header and path.
 fn read_op_content<'a>(
     input: &mut Reader<'a>,
     step: &DecodedOp<'_>,

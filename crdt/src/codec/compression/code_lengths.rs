@@ -22,8 +22,7 @@ const DIGIT: u32 = 7;
 /// So a byte may come this often.
 pub(super) const COUNT_MAX: usize = 1 << (2 * DIGIT);
 
-/// How many of the [`WHOLE`] begin with each byte's code: a power of two, of which it is one more than the exponent, and 0
-/// where it has none. A byte that is the only one has no bits, and all of them.
+/// For each byte, one more than log₂ of its code's share of [`WHOLE`], or 0 if it has no code.
 pub(super) struct Widths([u8; 256]);
 
 impl Widths {
@@ -177,7 +176,7 @@ fn sort_by_digit(from: &[u32], to: &mut [u32], shift: u32) {
 /// How many codes there are of each length, for these bytes with their counts, the rarest first: again and again the two rarest
 /// become one.
 fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
-    // What was made one is in order too. What is not made yet is never the rarest.
+    // Merged nodes are created in sorted order. Unused entries never compare lowest.
     let (mut made, mut above) = ([u32::MAX; 256], [0u8; 256]);
     let (mut leaf, mut next) = (0, 0);
     let nodes = leaves.len() - 1;

@@ -62,7 +62,7 @@ pub(super) fn read(
     Ok(out)
 }
 
-/// Something for each kind and byte, to be looked up by a *place*: the kind, above the bits of the byte.
+/// A table indexed by context kind (high bits) and byte (low bits).
 type SymbolTable<T> = [T; KINDS_END * 256];
 
 /// Where the places of the next byte begin, after the one that has this.
@@ -94,7 +94,7 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
     }
     let (counts, _) = counts.as_chunks_mut::<256>();
     counts[0] = std::array::from_fn(|byte| counts[0][byte] + counts[AFTER_END][byte]);
-    // What is short or looks random is seen to be so in a fraction of the time that its codes take.
+    // A cheap lower bound rejects short or random input before any codes are built.
     let least = |kind: &usize| code_lengths::bits_min(&counts[*kind]);
     if !cfg!(target_arch = "wasm32")
         && KINDS.iter().map(least).sum::<usize>() / 8 + LANES >= part.len()
@@ -160,7 +160,7 @@ fn write_lane(
         }
         let whole = word << 1 << (63 - bits);
         out[at..at + 8].copy_from_slice(&whole.to_be_bytes());
-        // What is in no whole byte is written again.
+        // The partial last byte is rewritten.
         at += bits as usize / 8;
         bits %= 8;
     };
@@ -198,7 +198,7 @@ fn decode(
         });
     }
     let codes: &Codes = codes[..].try_into().expect("made so long");
-    // What a lane reads beyond its end is of no account, or it is refused.
+    // Bits past the end of a lane are either unused or rejected.
     let bytes = input.clone().rest();
     let (mut lanes, mut ends) = ([Lane::NEW; LANES], [0; LANES]);
     for (lane, end) in lanes.iter_mut().zip(&mut ends) {
@@ -239,11 +239,11 @@ fn decode(
     Ok(())
 }
 
-/// For each kind, and whatever comes next, what begins there.
+/// The decoding table, indexed by context kind and the next input bits.
 type Codes = [Code; KINDS_END * WHOLE];
 
-/// From the lowest bits up: how many bits a byte's code has, the byte, and from [`AFTER`] on where among the [`Codes`] those begin
-/// that come after it.
+/// From the low bits: the code length, the byte and, from [`AFTER`], the table offset of the next
+/// context.
 pub(super) type Code = u32;
 
 /// Whatever is in the bits from here on lies among the [`Codes`].
@@ -258,12 +258,12 @@ fn code(byte: u8, bits: u32, kind: usize) -> Code {
     (next as u32) << (AFTER + BITS) | u32::from(byte) << 8 | bits
 }
 
-/// Where a lane is read.
+/// The bit reader of one lane.
 #[derive(Clone, Copy)]
 struct Lane {
     /// Which eight bytes were read last.
     from: usize,
-    /// What is left of them. Their last bit is never needed, and is set: how far it has moved tells how many were taken.
+    /// The unread bits, ended by a sentinel bit that tracks how many were consumed.
     word: u64,
     /// That of the byte before.
     code: Code,

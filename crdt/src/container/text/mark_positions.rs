@@ -6,14 +6,14 @@ use crate::model::{Anchor, MarkSpan, Marks, Value};
 use crate::types::MvRegister;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// A mark, and from which to which character it is.
+/// A mark with its character range.
 type MarkRange = ((usize, usize), MarkSpan);
 
-/// The spans of marks, and from which to which character each is: neighbours together, so that most are passed over.
+/// The character ranges of all marks, grouped so that a query can skip most of them.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MarkPositions {
     parts: Vec<MarkGroup>,
-    /// How many merges they were shifted for since somebody asked for them.
+    /// The number of merges since the last query.
     pub(crate) unused_for: u32,
 }
 
@@ -232,7 +232,7 @@ impl TextBody {
         places.parts.retain(|part| !part.marks.is_empty());
     }
 
-    /// Brings the places up to date after marks came and went in a range. `new` are those that came.
+    /// Updates the positions after marks changed in a range. `new` holds the added marks.
     pub(crate) fn renew(
         &self,
         places: &mut MarkPositions,
@@ -253,7 +253,7 @@ impl TextBody {
 
     /// The marks that the character at an offset has, but for what makes it an embed.
     pub(crate) fn marks_at(&self, places: &MarkPositions, at: usize) -> Marks {
-        // What was written last has the highest level, however much there is below.
+        // The latest mark has the highest level.
         let mut levels: BTreeMap<&str, u32> = BTreeMap::new();
         let covering = || places.covering((at, at + 1));
         for span in covering().filter(|span| span.name != EMBED) {

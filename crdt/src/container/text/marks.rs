@@ -191,10 +191,10 @@ fn segments_of(
     segments
 }
 
-/// What decides which of several marks of one name counts.
+/// The precedence among overlapping marks of one name.
 pub(crate) type MarkPriority = (u32, Timestamp, Dot);
 
-/// A mark and where it is.
+/// A mark with its character range.
 #[derive(Clone, Debug)]
 pub(crate) struct ResolvedMark<'a> {
     pub(crate) name: &'a str,
@@ -214,8 +214,7 @@ fn push_segment(segments: &mut Vec<Segment>, text: String, mut marks: BTreeMap<S
     }
 }
 
-/// The marks by the characters that their ends are beside; at `None` those at the start or the end of the
-/// text. A mark is named by its dot, which is a quarter of what it says.
+/// The dots of marks by anchor character. `None` is the start or end of the text.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct AnchorIndex {
     /// Characters with marks, in order.

@@ -18,7 +18,7 @@ const PART: usize = 32;
 /// So many siblings are looked at one by one.
 const NEAR: usize = if cfg!(debug_assertions) { 2 } else { 32 };
 
-/// Which node is where.
+/// The resolved parents and children of all nodes.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Hierarchy {
     spots: BTreeMap<Dot, NodePosition>,
@@ -43,7 +43,7 @@ impl Hierarchy {
         self.contested.is_empty() && self.waiting.is_empty()
     }
 
-    /// What a node was put under, if that is gone.
+    /// Returns a node's intended parent if that parent is deleted.
     pub(crate) fn awaited_by(&self, node: Dot) -> Option<Dot> {
         self.waiting.get(&node).copied()
     }
@@ -53,7 +53,7 @@ impl Hierarchy {
         self.spots.contains_key(&node)
     }
 
-    /// What the node is under; `None` at the top.
+    /// Returns the parent, or `None` at the top level.
     pub(crate) fn parent(&self, node: Dot) -> Option<Dot> {
         self.spots.get(&node)?.under
     }
@@ -94,7 +94,7 @@ impl Hierarchy {
         false
     }
 
-    /// What a node is under that was put under this one, which may be gone.
+    /// Returns the effective parent for an intended one, which may be deleted.
     fn under(&mut self, node: Dot, put: Option<Dot>) -> Option<Dot> {
         let there = put.filter(|&put| self.has(put));
         match put {
@@ -121,8 +121,7 @@ impl Hierarchy {
     }
 }
 
-/// For each node that is not at the top one that it is somewhere under; the ways up get shorter as
-/// they are walked, so that a walk takes O(log n) on the whole.
+/// A union-find structure with path compression, used to detect cycles.
 #[derive(Default)]
 struct Roots(BTreeMap<Dot, Dot>);
 
@@ -223,7 +222,7 @@ impl TreeBody {
     fn settle_in(&self, shape: &mut Hierarchy, nodes: &Touched<Dot>, index: Option<usize>) -> bool {
         let is_present = |node: &&Dot| self.inside.contains(node) || self.is_alive(**node);
         for &node in nodes.iter().filter(|node| !is_present(node)) {
-            // What was under it and stays would be at the top.
+            // Surviving children would move to the top level.
             let inside = shape.children(Some(node));
             if !inside.iter().all(|child| nodes.contains(child)) {
                 return false;
@@ -331,8 +330,7 @@ impl TreeBody {
     }
 }
 
-/// Inserting and removing moves what is before the place or what is after it, whichever is less: many put what is new first. In a
-/// browser, where what is loaded counts more than what is computed, always the latter.
+/// A node's children, with spare room at the front so that prepending is cheap.
 #[derive(Clone, Default, Debug)]
 pub(super) struct ChildList {
     /// Behind some room.

@@ -19,7 +19,7 @@ use crate::state::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent, 
 use crate::types::{MapItem, OrSet, PnCounter, Tally};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// What came of bringing back what a write removed.
+/// The result of reinserting removed content.
 struct Restored {
     /// The dots under which it came.
     new: DotSet,
@@ -93,8 +93,8 @@ impl Edit<'_> {
             })
     }
 
-    /// Says of what came again that it replaced what it was, so that who erases it erases that too, and nobody else brings that
-    /// back: see [`RemovalLog::with_aliases`](crate::causal::removal_log::RemovalLog::with_aliases).
+    /// Records that restored dots replace their originals, so that an erasure covers both and other
+    /// replicas do not restore them again.
     pub(crate) fn record_restored(&mut self, news: Vec<(Dot, DotRun)>) {
         for (new, old) in news {
             if self.inner.store().is_element(new) {
@@ -111,8 +111,8 @@ impl Edit<'_> {
 }
 
 impl NodeEdit<'_> {
-    /// Brings back what a write removed. `None` if somebody else has written over what was written
-    /// then, or the container is gone.
+    /// Reinserts the content that a write removed. Returns `None` if another replica overwrote the
+    /// write or the container is deleted.
     fn reinsert(
         &mut self,
         part: &ContainerWrite,
@@ -303,7 +303,7 @@ pub(super) fn back(
     }
 }
 
-/// Where nothing is but what the write itself put there.
+/// Reinserts entries at keys that hold only the write's own values.
 fn reinsert_entries(
     map: &mut MapBody,
     entries: &[RemovedEntry],
@@ -372,7 +372,8 @@ fn reinsert_pieces(
         let mut chars = piece.as_str().chars();
         let end = spot.dot.plus(piece.extent().chars as u64);
         while spot.dot != end {
-            // What somebody else typed between the characters stays between them, and what came again is there.
+            // Concurrent insertions stay between the characters, and restored characters are
+            // skipped.
             let start = spot.dot;
             let len = end.seq - start.seq;
             let len = text.chars.side_by_side(DotRun { start, len });
@@ -426,7 +427,7 @@ fn reinsert_marks(
         let renamed = |anchor: Anchor| {
             let at = anchor.at.map(|dot| names.now(dot));
             let now = Anchor { at, ..anchor };
-            // What came again and is gone once more may have stood elsewhere.
+            // A character that was restored and deleted again may have had another position.
             let visibility = at.and_then(|dot| text.chars.visibility_of(dot));
             let is_gone = visibility.is_some_and(|visibility| !visibility.is_alive());
             let old = text.resolve(anchor).filter(|_| is_gone);
@@ -457,9 +458,9 @@ fn reinsert_marks(
     }
 }
 
-/// Which elements or nodes may have a place again that they lost.
+/// Decides which elements or nodes may get their previous position back.
 struct Moves {
-    /// The places that the write knew of. Who has another was moved since.
+    /// The moves that the write had seen. Any other move is later.
     known: DotSet,
     /// Whether one that is gone may: it was only in sight for what was in it, which is about to come back.
     of_gone: bool,
@@ -479,9 +480,8 @@ impl Moves {
     }
 }
 
-/// The cells as they are to come again: as what makes the elements or nodes once more, which keep their names. What is alive has
-/// come back already; what is only in sight for what somebody else wrote in it comes back too. An element of a list that is not
-/// known any more comes as a new one.
+/// Converts cells to restore operations under their original IDs. Live elements are skipped, and an
+/// unknown list element gets a new ID.
 fn restore_cells<'a>(
     cells: &'a [(RestorePoint, Cell)],
     is_alive: &dyn Fn(Dot) -> bool,
@@ -580,19 +580,19 @@ fn reinsert_nodes(
     nodes
 }
 
-/// What takes a write to a counter back.
+/// The inverse of a write to a counter.
 pub(super) struct CounterUndo {
-    /// What the tally of this replica will say, if it is written anew.
+    /// This replica's new totals, if its tally is rewritten.
     says: Option<Sums>,
     /// The dots of the lost tallies that it stands for then.
     again: Vec<Dot>,
-    /// Of what the write made: what is to go.
+    /// The write's dots to remove.
     pub(super) gone: DotSet,
     /// What goes, and by how much that changes the sum.
     pub(super) replaced: RemovedContent,
 }
 
-/// What was added, and what was taken away.
+/// The totals of increments and decrements.
 #[derive(Clone, Copy, Default)]
 struct Sums {
     up: u64,

@@ -55,7 +55,7 @@ impl Edit<'_> {
 /// How far to look for an equal element or node under another name.
 const LOOK_AHEAD: usize = 16;
 
-/// A container as it was; one that was not there was empty.
+/// A container in the earlier state. A missing one reads as empty.
 #[derive(Clone, Copy)]
 struct PastContainer<'a> {
     state: &'a DocState,
@@ -246,7 +246,7 @@ impl NodeEdit<'_> {
 
     fn restore_chars(&mut self, then: &TextBody) -> Result<(), EditError> {
         let now = &text(self).chars;
-        // What is in both: where it was, where it is, how much.
+        // The common ranges: old offset, new offset and length.
         let mut both = Vec::new();
         let mut was_at = 0;
         for (start, chars) in then.chars.shown() {
@@ -370,7 +370,7 @@ impl NodeEdit<'_> {
 
     fn wanted(&self, then: PastContainer<'_>) -> Vec<TargetElement> {
         let elements = |of| list(of).into_iter().flat_map(ListBody::elements);
-        // If it is as it was, each is what stands in its place, whatever its name.
+        // If the content is equal, elements match by position regardless of ID.
         let mut pairs = elements(then).zip(elements(self.now()));
         let is_same = pairs.all(|((_, then), (_, now))| kind_of(then) == kind_of(now))
             && then.to_value() == self.now().to_value();
@@ -392,7 +392,7 @@ impl NodeEdit<'_> {
         wanted.collect()
     }
 
-    /// What was brought back before, under another name, is there as well.
+    /// Matches equal elements that were restored earlier under other IDs.
     fn find_equal(&self, then: PastContainer<'_>, wanted: &mut [TargetElement]) {
         let kept: BTreeSet<Dot> = wanted.iter().filter_map(|wanted| wanted.now).collect();
         let Some(list) = list(self.now()) else {
@@ -415,7 +415,7 @@ impl NodeEdit<'_> {
                 }
                 _ => false,
             };
-            // Only the next few are looked at: this is to spare, not to be the shortest way.
+            // Look only a few elements ahead. The diff need not be minimal.
             let found = others.iter().take(LOOK_AHEAD).position(equal);
             if let Some(found) = found {
                 wanted.now = Some(others[found].0);
@@ -564,8 +564,7 @@ impl NodeEdit<'_> {
         tree(self.now()).expect("this is a tree").shape()
     }
 
-    /// What was brought back before, under other names, is there as well: nodes with the same data, in the same order
-    /// under the same ones.
+    /// Matches nodes with equal data, parent and order that were restored under other IDs.
     fn find_equal_nodes(&self, then: PastContainer<'_>, was: &TreeBody, names: &mut NodeAliases) {
         let taken: BTreeSet<Dot> = names.values().copied().collect();
         let mut open = vec![None];
@@ -634,7 +633,7 @@ impl NodeEdit<'_> {
                         let made = TreeEdit(self.again()).create_as(Some(node), under, index)?;
                         names.insert(node, made);
                         index += 1;
-                        // What was at the top as this was gone is under it now.
+                        // This node's orphans return under it.
                         if self.shape().children(under).len() != len + 1 {
                             index = self.index_before(next, under, None);
                         }
@@ -711,7 +710,7 @@ impl NodeEdit<'_> {
 /// Which of the numbers to leave where they are, so that the fewest are to be moved to bring them in
 /// rising order; O(n log n).
 fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
-    // The last of the best chain of each length, and what comes before each number in its chain.
+    // The tail of the best subsequence of each length, and each number's predecessor.
     let mut ends: Vec<usize> = Vec::new();
     let mut before: Vec<Option<usize>> = Vec::with_capacity(numbers.len());
     for (at, &number) in numbers.iter().enumerate() {
@@ -731,7 +730,7 @@ fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
     stay
 }
 
-/// Where a mark is to say something, by its name: start, end, what.
+/// The marks to write, by name: start, end and value.
 type MarkDiff = BTreeMap<String, Vec<(usize, usize, Value)>>;
 
 /// Of the first text, without what both begin and end with, what is unlike the second, and where in
@@ -783,7 +782,7 @@ fn add(differences: &mut MarkDiff, name: &str, (start, end): (usize, usize), val
     }
 }
 
-/// An element that is to be there, and whether it is.
+/// An element of the earlier list, and its current match if any.
 struct TargetElement {
     then: Dot,
     cell: Cell,
@@ -810,7 +809,7 @@ fn list(of: PastContainer<'_>) -> Option<&ListBody> {
 /// Taking away a place that counted can make one count that did not: then it takes another turn.
 const TURNS_MAX: usize = 8;
 
-/// The nodes that were there, and which they are now.
+/// Maps earlier node IDs to current ones.
 type NodeAliases = BTreeMap<Dot, Dot>;
 
 fn tree(of: PastContainer<'_>) -> Option<&TreeBody> {

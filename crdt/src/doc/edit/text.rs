@@ -175,7 +175,7 @@ impl TextEdit<'_> {
         self.replace_general(unit, range, new)
     }
 
-    /// As [`Self::replace_in`], where there are marks, or somebody wants to know.
+    /// The general path of [`Self::replace_in`], which handles marks, events and undo.
     #[inline(never)]
     fn replace_general(
         &mut self,

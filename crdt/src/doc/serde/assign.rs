@@ -129,7 +129,7 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
     let Some(kind) = shape.kind() else {
         return Ok(map.set(key, shape.into_value())?);
     };
-    // What is seen here now could be newer than the container, and would be seen instead of it.
+    // The currently visible item may be newer than the container and would hide it.
     if there {
         map.delete(key)?;
     }
@@ -201,7 +201,7 @@ fn assign_element(
     if let Some(tree) = there.filter(|_| kind == Some(Kind::Tree) && item.fits(Kind::List)) {
         return keep_tree(tree, &item);
     }
-    // The new element comes first, while the old one is alive to hang on.
+    // Insert first, while the old element can still serve as the parent.
     insert(list, index, item)?;
     Ok(list.delete(index + 1..index + 2)?)
 }
@@ -274,11 +274,10 @@ fn assign_counter(counter: &mut CounterEdit<'_>, sum: i64) -> Result<(), EditErr
     }
 }
 
-/// What is between the common start and the common end is compared as a whole where it has no more pairs of elements.
+/// The maximum number of element pairs for an exact diff.
 const COMPARISONS_MAX: usize = 1 << 14;
 
-/// Else, how far to look in the old and in the new sequence for how they go on: past a few that came and went, or many in a row.
-/// To compare two elements may mean to read much, so these are small.
+/// Look-ahead windows for larger diffs. They are small because a comparison can be expensive.
 const WINDOWS: [(usize, usize); 3] = [(32, 32), (4, 256), (256, 4)];
 
 /// The places, in order, of elements that an old and a new sequence share: their common start and end, and between them a longest

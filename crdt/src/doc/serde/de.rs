@@ -9,8 +9,7 @@ use super::ReadError;
 use crate::doc::read::{ItemRef, ListRef, MapRef, NodeRef};
 use crate::model::{Kind, Value, ValueMap};
 
-/// What is read: a container or a plain value. The recursion of reading is as deep as they are, and
-/// for both that is bounded.
+/// Deserializes a container or plain value. The depth limits bound the recursion.
 #[derive(Clone, Copy)]
 pub(crate) struct DocDeserializer<'a> {
     at: At<'a>,
@@ -276,7 +275,7 @@ impl<'de, I: Iterator<Item = MapEntry<'de>>> MapAccess<'de> for Entries<'de, I> 
     }
 }
 
-/// A key, which may have been a number before it was written.
+/// Deserializes a key, which may represent a number.
 struct KeyReader<'de>(&'de str);
 
 macro_rules! parsed {

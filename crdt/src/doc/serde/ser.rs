@@ -11,10 +11,10 @@ use crate::model::{EditError, Kind, Value};
 use crate::state::check_key;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// What a Rust value becomes in a document.
+/// The document representation of a Rust value.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Shape {
-    /// `None`; nothing else has it inside.
+    /// `None`. It never occurs inside another shape.
     Absent,
     Plain(Value),
     Map(BTreeMap<String, Shape>),
@@ -29,7 +29,8 @@ impl Shape {
         value.serialize(ShapeSerializer::default())
     }
 
-    /// What is in a document, for [`Self::is`]. A tree is its plain value, and a counter beyond `i64` like nothing.
+    /// Returns the shape of existing content, for [`Self::is`]. A tree is its plain value, and a
+    /// counter beyond `i64` equals nothing.
     pub(crate) fn found(item: ItemRef<'_>) -> Self {
         match item {
             ItemRef::Container(node, Kind::Map) => {
@@ -186,7 +187,7 @@ fn too_deep() -> EditError {
 /// checked later; newtypes and options count here as well. This only keeps the stack small.
 const NESTING_MAX: usize = 4 * limits::DEPTH_MAX;
 
-/// Makes a shape, so many values down.
+/// Serializes a value at a given depth.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ShapeSerializer {
     nesting: usize,
@@ -231,7 +232,7 @@ impl ShapeSerializer {
     }
 }
 
-/// What becomes of a struct, map, tuple or sequence that is complete.
+/// How to finish a struct, map, tuple or sequence.
 enum End {
     Container,
     Plain,
@@ -396,7 +397,7 @@ impl Serializer for ShapeSerializer {
     }
 }
 
-/// A sequence or tuple in the making.
+/// Serializes a sequence or tuple.
 pub(super) struct SeqSerializer {
     inside: ShapeSerializer,
     made: Vec<Shape>,
@@ -408,7 +409,7 @@ impl SeqSerializer {
         let index = self.made.len();
         let item = value.serialize(self.inside);
         let item = item.map_err(|error| error.within(format_args!("[{index}]")))?;
-        // What is nothing has its place in a sequence all the same.
+        // `None` still occupies a position in a sequence.
         self.made.push(match item {
             Shape::Absent => Shape::Plain(Value::Null),
             item => item,
@@ -445,7 +446,7 @@ items! {
     SerializeTupleVariant: serialize_field;
 }
 
-/// A map or struct in the making.
+/// Serializes a map or struct.
 pub(super) struct MapSerializer {
     inside: ShapeSerializer,
     made: BTreeMap<String, Shape>,

@@ -31,7 +31,7 @@ impl<'de> Deserialize<'de> for Value {
     }
 }
 
-/// A value so many lists and maps down.
+/// Deserializes a value at a given depth.
 #[derive(Clone, Copy)]
 struct ValueAt {
     depth: usize,

@@ -10,8 +10,7 @@ use crate::sequence::content::{even, Content, Extent, Unit};
 use crate::sequence::span::Span;
 use crate::sequence::SPAN_MAX;
 
-/// The leaf in which something was found last, what is shown before it, and what of it comes before the span
-/// that was found: the next edit is mostly near.
+/// The last lookup: its leaf, the visible length before that leaf, and the position within it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Finger {
     pub(super) leaf: u32,
@@ -19,7 +18,7 @@ pub(super) struct Finger {
     pub(super) lead: LeafPrefix,
 }
 
-/// What of a leaf comes before one of its spans.
+/// The part of a leaf that precedes one of its spans.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 pub(super) struct LeafPrefix {
     pub(super) slot: usize,
@@ -46,7 +45,7 @@ impl Finger {
         }
     }
 
-    /// The same, and what is shown before it.
+    /// Returns the span at the finger and the visible length before it.
     fn found(self) -> (SpanPos, Extent) {
         (self.place(), self.before + self.lead.shown)
     }
@@ -150,7 +149,7 @@ impl<C: Content> SpanTree<C> {
         (id, state)
     }
 
-    /// The span in which the unit `offset` lies, and what is shown before that span; O(log n).
+    /// Returns the span that contains `offset` and the visible length before it. O(log n).
     pub(in crate::sequence) fn find(&self, unit: Unit, offset: usize) -> Option<(SpanPos, Extent)> {
         let finger = self.find_span(unit, offset)?;
         Some(finger.found())
@@ -217,7 +216,7 @@ impl<C: Content> SpanTree<C> {
         (&mut self.leaves[place.leaf as usize], at)
     }
 
-    /// Before a span is changed: what comes before later ones is not known any more.
+    /// Invalidates the finger's prefix for spans after one that is about to change.
     #[inline]
     pub(super) fn step_back(&mut self, place: SpanPos) {
         if self.finger.leaf == place.leaf && self.finger.lead.slot > place.slot {
@@ -225,7 +224,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Puts a pen at the end of a span that is shown, and is the last of its replica.
+    /// Sets an insertion cursor at the end of a replica's latest visible span.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn set_cursor(&mut self, place: SpanPos, next: Dot, minute: Minute) {
         if self
@@ -235,7 +234,7 @@ impl<C: Content> SpanTree<C> {
         {
             return;
         }
-        // What is deleted next is mostly near, too.
+        // The next deletion is usually nearby too.
         self.seek_before(place);
         let leaf = &self.leaves[place.leaf as usize];
         let LeafPrefix { at, shown, .. } =
@@ -269,7 +268,7 @@ impl<C: Content> SpanTree<C> {
         Some((content, (len > dots.len).then_some(cursor.minute)))
     }
 
-    /// What is shown before the pen whose run would go on with this element; it is held from now on.
+    /// Selects the cursor whose run this element would extend, and returns its offset.
     #[inline(always)]
     pub(in crate::sequence) fn cursor_before(
         &mut self,
@@ -280,7 +279,7 @@ impl<C: Content> SpanTree<C> {
         (cursor.minute == minute).then_some(cursor.end)
     }
 
-    /// Checks that the pens are where they are said to be.
+    /// Checks the positions of the insertion cursors.
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_cursors(&self) {
         let InsertCursors { held, other } = self.cursors;
@@ -304,7 +303,8 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Makes the span at the pen that is held longer, if it and its leaf have room. The caller puts the content in. O(height).
+    /// Extends the span at the selected cursor if there is room. The caller inserts the content.
+    /// O(height).
     #[inline(always)]
     pub(in crate::sequence) fn write(&mut self, by: Extent) -> Option<Reserved<'_, C>> {
         let InsertCursors { held, other } = &mut self.cursors;
@@ -372,7 +372,7 @@ impl<C: Content> SpanTree<C> {
 }
 
 impl<C: Content> Leaf<C> {
-    /// What comes before the span after this one.
+    /// Returns the prefix of the next span.
     #[inline]
     pub(super) fn lead_after(&self, lead: LeafPrefix, span: Span) -> LeafPrefix {
         LeafPrefix {
@@ -382,7 +382,7 @@ impl<C: Content> Leaf<C> {
         }
     }
 
-    /// What comes before the span before one.
+    /// Returns the prefix of the previous span.
     fn lead_before(&self, lead: LeafPrefix) -> LeafPrefix {
         let (slot, span) = (lead.slot - 1, self.spans[lead.slot - 1]);
         let at = lead.at - span.content_len();
@@ -406,7 +406,7 @@ impl<C: Content> Leaf<C> {
     }
 }
 
-/// The end of a span that was written last.
+/// The end of a recently written span.
 #[derive(Clone, Copy, Debug)]
 struct InsertCursor {
     place: SpanPos,
@@ -419,15 +419,15 @@ struct InsertCursor {
     minute: Minute,
 }
 
-/// Two pens, the one that was used last first: two who write at two places take turns. Any other change of the index
-/// takes both away, so as long as there is one nothing was put between or hung on what it wrote.
+/// Two insertion cursors, most recent first, for two authors who type in turn. Any other change
+/// clears both, so a valid cursor's span has no new neighbour or child.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct InsertCursors {
     held: Option<InsertCursor>,
     other: Option<InsertCursor>,
 }
 
-/// Elements that have their place, and no content yet.
+/// Elements that have a position but no content yet.
 pub(crate) struct Reserved<'a, C> {
     pub(in crate::sequence) start: LocalId,
     pub(in crate::sequence) leaf: u32,
@@ -437,7 +437,7 @@ pub(crate) struct Reserved<'a, C> {
 }
 
 impl InsertCursors {
-    /// The first pen of which this is so, which is held from now on.
+    /// Selects the first cursor that matches.
     #[inline(always)]
     fn select_if(&mut self, is_it: impl Fn(&InsertCursor) -> bool) -> Option<&mut InsertCursor> {
         if !self.held.as_ref().is_some_and(&is_it) {
@@ -448,7 +448,7 @@ impl InsertCursors {
     }
 }
 
-/// How much the leaf that was found last shows, and how much its parent takes that to be.
+/// The actual length of the finger's leaf, and the length that its parent has cached.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PendingLength {
     is: Extent,

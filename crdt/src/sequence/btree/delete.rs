@@ -142,7 +142,7 @@ mod tests {
     use crate::testing::test;
     use crate::{Doc, ReplicaId, Replicated, Text, Unit};
 
-    /// Who watches goes the long way.
+    /// Collecting events forces the general path.
     #[test]
     fn backspace_held_down_does_what_any_deletion_does() {
         const NOW: u64 = 1_700_000_000_000;

@@ -102,8 +102,7 @@ impl<C: Content> SpanTree<C> {
         self.split_if_full(place)
     }
 
-    /// Replaces a whole span's fate and content: `content` is what it holds if it held none, and the span
-    /// may show what it hid; O(log n).
+    /// Changes a span's visibility. `content` is used if the span had none. O(log n).
     pub(in crate::sequence) fn change(&mut self, place: SpanPos, span: Span, content: Option<C>) {
         let (leaf, at) = self.leaf_to_change(place);
         let old = std::mem::replace(&mut leaf.spans[place.slot], span);
@@ -349,10 +348,10 @@ impl<C: Content> SpanTree<C> {
     }
 }
 
-/// An index that is filled from its start to its end.
+/// Builds a span tree from left to right.
 pub(crate) struct SpanTreeBuilder<'a, C: Content + 'a> {
     leaves: Vec<Leaf<C>>,
-    /// What comes into the next leaf, which is made once that is full, in no more room than it takes.
+    /// The spans of the next leaf, which is allocated exactly once it is full.
     spans: Vec<Span>,
     content: Vec<C::View<'a>>,
     content_len: usize,

@@ -10,7 +10,7 @@ use crate::model::{dot, Dot, DotMap, DotRun};
 use crate::types::register::MvRegister;
 use crate::util::{plain, ChunkedVec, KeyPrefix, Position, Slab};
 
-/// A key with what is at it.
+/// A key and its register.
 pub(super) type KeyEntry<K, V> = (K, MvRegister<V>);
 
 /// Keys of a map that is searched from end to end; few in debug builds, so that small tests have many.
@@ -19,10 +19,9 @@ const FEW_MAX: usize = if cfg!(debug_assertions) { 3 } else { 8 };
 /// Values at one of its keys.
 const FEW_SIBLINGS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 4 };
 
-/// Keys with their registers. A document can have a hundred thousand maps of some keys each, so these are a sorted vector
-/// and no more; what many take besides is made when they become many.
+/// Keys and their registers: a sorted vector while small, and an indexed slab when large.
 ///
-/// A *slot* is the number by which an entry is reached once it was found: good until a key is put in or taken out.
+/// A *slot* addresses an entry until a key is inserted or removed.
 #[derive(Clone)]
 pub(super) enum KeyTable<K, V> {
     /// In order of key.
@@ -45,10 +44,10 @@ pub(super) struct LargeTable<K, V> {
     live: usize,
 }
 
-/// The entries, in whichever form they are.
+/// The entries of either representation.
 type TableParts<'a, K, V> = (&'a [KeyEntry<K, V>], Option<&'a LargeTable<K, V>>);
 
-/// Where an entry is. Beside it the rank of its key in two halves, so that this takes 12 bytes.
+/// A slot and its key's prefix, which is split in halves to fit 12 bytes.
 #[derive(Clone, Copy, Debug)]
 struct KeyIndexEntry {
     rank: [u32; 2],
@@ -157,7 +156,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// What is at a key. A value that is put in or taken out is to be told to [`Self::note`] or [`Self::forget`].
+    /// Returns a register. Report changes to it with [`Self::note`] or [`Self::forget`].
     pub(super) fn register_mut(&mut self, slot: u32) -> &mut MvRegister<V> {
         match self {
             Self::Few(few) => &mut few[slot as usize].1,
@@ -343,7 +342,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
             Ordering::Equal => is_before(&many.slots.get(at.slot).0),
             order => order.is_lt(),
         };
-        // In a browser what is loaded counts more than what is computed.
+        // WebAssembly omits this optimization to reduce code size.
         if cfg!(target_arch = "wasm32") {
             return many.order.seek(is_before);
         }
@@ -463,7 +462,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Whenever somebody begins to ask, and with keys of which many have one rank.
+        /// Covers building the index at any point, and keys with equal prefixes.
         #[test]
         fn each_dot_is_found_at_its_key(
             steps in prop::collection::vec((0..40u32, 0..5u8), 1..90),

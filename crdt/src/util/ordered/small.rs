@@ -20,7 +20,7 @@ pub struct Map<K, V> {
     len: usize,
 }
 
-/// Where an entry is: always a chunk and an entry in it, or the end.
+/// The position of an entry, or the end.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct EntryPos {
     chunk: usize,
@@ -30,7 +30,7 @@ struct EntryPos {
 /// How many of `len` things, of which the first ones are `before` something, are. One copy for all that is looked for.
 fn count(len: usize, before: &mut dyn FnMut(usize) -> bool) -> usize {
     let (mut from, mut to) = (0, len);
-    // What is new mostly comes last, and what was new is looked for most.
+    // Most insertions and lookups are at the end.
     if len > 0 && before(len - 1) {
         return len;
     }
@@ -151,7 +151,7 @@ impl<K, V> Map<K, V> {
             entries.insert(index, entry);
             return EntryPos { chunk, index };
         }
-        // What comes in order leaves full chunks behind.
+        // Ascending inserts leave full chunks behind.
         let half = if index == CHUNK { CHUNK } else { CHUNK / 2 };
         let mut right = entries.split_off(half);
         let place = if let Some(index) = index.checked_sub(half) {

@@ -8,7 +8,7 @@ pub(crate) fn sort<T>(items: &mut [T], compare: &mut dyn FnMut(&T, &T) -> Orderi
     let mut order = order(items.len(), &mut |a, b| {
         compare(&items[a as usize], &items[b as usize]).is_gt()
     });
-    // Each cycle of the order is walked once, and each step of it puts one item where it belongs.
+    // Apply the permutation one cycle at a time.
     for start in 0..order.len() {
         let mut at = start;
         loop {
@@ -34,7 +34,7 @@ fn near(start: usize, at: usize, mut is_before: impl FnMut(usize) -> bool) -> Op
 /// So many others before it are looked at.
 const NEAR: usize = 8;
 
-/// Which item comes at each place once they are sorted: what is in order already is merged, neighbours first.
+/// Returns the sorting permutation, using a natural merge sort.
 fn order(len: usize, is_after: &mut dyn FnMut(u32, u32) -> bool) -> Vec<u32> {
     let mut order: Vec<u32> = (0..len as u32).collect();
     let mut starts = vec![0];
