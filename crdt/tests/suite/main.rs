@@ -26,6 +26,7 @@ mod saved;
 mod saved_blocks;
 mod saved_lists;
 mod since;
+mod snapshot_vectors;
 #[cfg(not(target_arch = "wasm32"))]
 mod tombstones;
 mod undo;
