@@ -19,15 +19,16 @@ test("the inspector follows a change from this device to the relay, and shows a 
   const [, memory, device, onRelay] = (await own.allInnerTexts()).map(Number);
   expect([device, onRelay]).toEqual([memory, memory! - 3]);
 
-  await two.title.fill("Plan B");
+  // Both replace the title. The demo would merge two additions that meet within a second.
+  await two.title.fill("Route");
   await two.title.blur();
-  await one.title.fill("Plan A");
+  await one.title.fill("Trip");
   await one.goOffline(false);
   await expect(region(page, "Unsent changes")).toContainText("None");
   await expect(region(page, "Recent changes").getByRole("row", { name: "This tab body" })).toContainText("Relay");
-  for (const text of ["meta.title", '"Plan A"This tab, shown', '"Plan B"Phone, hidden']) await expect(region(page, "Conflicts")).toContainText(text);
+  for (const text of ["meta.title", '"Trip"This tab, shown', '"Route"Phone, hidden']) await expect(region(page, "Conflicts")).toContainText(text);
   await expect(region(page, "Storage")).toContainText(/[1-9][\d.]* (Ki)?B on this device/);
   await expect(region(page, "Traffic")).toContainText(/Peak: [1-9]/);
-  await button(page, "Plan B").click();
+  await button(page, "Route").click();
   await expect(region(page, "Conflicts")).toContainText("None");
 });
