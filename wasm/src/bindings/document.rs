@@ -3,7 +3,9 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use driftwood_crdt::{Dot, Item, Kind, NodeEdit, NodeRef, PathSegment, VersionVector};
+use driftwood_crdt::{
+    Doc, Dot, Item, Kind, LoadError, NodeEdit, NodeRef, PathSegment, VersionVector,
+};
 use driftwood_sync::{DocumentName, Input, Level};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -263,7 +265,16 @@ impl RawDocument {
     #[wasm_bindgen(js_name = importChanges)]
     pub fn import_changes(&self, bytes: &[u8]) -> Result<(), Failure> {
         memory::reserve_for(bytes.len());
-        Ok(self.0.import(bytes)?)
+        match Doc::load(self.0.replica(), bytes) {
+            Err(LoadError::NotADocument) => Ok(self.0.import(bytes)?),
+            // Stores and peers take deltas, not the output of `Doc::save`.
+            Ok(snapshot) => Ok(self.0.import(&snapshot.encode_whole())?),
+            // A delta can start with the magic bytes of a snapshot by chance.
+            Err(error) => self
+                .0
+                .import(bytes)
+                .map_err(|_| Failure::new("BAD_BYTES", error.to_string())),
+        }
     }
 
     /// As [`Self::import_changes`], for `len` bytes in the shared buffer. Returns -1 on failure, and -2 if the change
