@@ -42,7 +42,8 @@ for (const [processes, runs] of [[1, FULL_SCALE ? 200 : 6], [2, FULL_SCALE ? 25 
     const [text, replicas] = await runScript({ folder }, READER);
     console.log(`${saved.length} saved entries, ${String(replicas)} replica IDs`);
     expect(saved.filter((entry) => !text.includes(entry))).toEqual([]);
-    expect(replicas).toBeLessThanOrEqual(processes);
+    // The pool has one ID for each process. Processes that create the document at once can each give it a salt.
+    expect(replicas).toBeLessThanOrEqual(processes * processes);
     // With a reused dot, the relay would keep another text than the folder.
     expect(await runScript({ folder, relay: relay.url }, READER)).toEqual([text, replicas]);
     expect(await onRelay(relay, "log")).toBe(text);
