@@ -19,6 +19,7 @@ mod order;
 mod process;
 mod rustflags;
 mod schedules;
+mod servers;
 mod setup;
 mod size;
 mod system;

@@ -4,6 +4,7 @@ use crate::process;
 use crate::workspace::Workspace;
 use anyhow::Result;
 use std::env;
+use std::path::Path;
 
 pub(crate) fn is_ci() -> bool {
     env::var("CI").is_ok_and(|value| !matches!(value.as_str(), "" | "0" | "false"))
@@ -38,4 +39,11 @@ pub(crate) fn try_install(workspace: &Workspace, packages: &[&str]) -> Result<()
             .args(packages)
             .env("DEBIAN_FRONTEND", "noninteractive"),
     )
+}
+
+/// Installs a conda-forge package into the folder `prefix` with micromamba.
+pub(crate) fn conda_install(workspace: &Workspace, package: &str, prefix: &Path) -> Result<()> {
+    let mut create = workspace.command("micromamba");
+    create.args(["create", "-q", "-y", "-c", "conda-forge", package, "-p"]);
+    process::run(create.arg(prefix))
 }

@@ -3,6 +3,7 @@
 //! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. Such a test is marked
 //! `#[ignore]` instead, and its name ends in one of the suffixes below. It is run explicitly where its prerequisite is met.
 
+use crate::servers::{Server, PGBOUNCER, POSTGRES};
 use crate::workspace::Workspace;
 use crate::{process, system};
 use anyhow::{ensure, Result};
@@ -17,6 +18,7 @@ pub(super) fn met(workspace: &Workspace) -> Vec<&'static str> {
         ("_needs_root", system::is_root()),
         ("_needs_traces", traces),
         ("_needs_seaweedfs", seaweedfs(workspace).is_some()),
+        ("_needs_postgres", POSTGRES.find(workspace).is_ok()),
     ]
     .into_iter()
     .filter_map(|(suffix, met)| met.then_some(suffix))
@@ -32,14 +34,29 @@ pub(super) fn seaweedfs(workspace: &Workspace) -> Option<PathBuf> {
         .or_else(|| installed.is_file().then_some(installed))
 }
 
-/// Installs missing servers. Outside CI, a server that cannot be installed only skips its tests.
-pub(super) fn install(workspace: &Workspace) -> Result<()> {
+/// Installs PostgreSQL and PgBouncer if they are missing, and returns the variables that locate them.
+///
+/// Outside CI, a server that cannot be installed only skips its tests. A variable with a wrong path is always an error.
+pub(super) fn databases(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
+    let mut variables = Vec::new();
+    for server in [POSTGRES, PGBOUNCER] {
+        let Server { name, variable, .. } = server;
+        match server.ensure(workspace) {
+            Ok(path) => variables.push((variable, path)),
+            Err(error) if system::is_ci() || server.is_configured() => return Err(error),
+            Err(error) => println!("The {name} tests will be skipped: {error:#}"),
+        }
+    }
+    Ok(variables)
+}
+
+/// Installs SeaweedFS if it is missing. Outside CI, a failure only skips the S3 tests.
+pub(super) fn install_seaweedfs(workspace: &Workspace) -> Result<()> {
     if seaweedfs(workspace).is_some() {
         return Ok(());
     }
-    let mut create = workspace.command("micromamba");
-    create.args(["create", "-q", "-y", "-c", "conda-forge", "seaweedfs", "-p"]);
-    if let Err(error) = process::run(create.arg(workspace.cache().join("seaweedfs"))) {
+    let prefix = workspace.cache().join("seaweedfs");
+    if let Err(error) = system::conda_install(workspace, "seaweedfs", &prefix) {
         let remedy = "install micromamba, or set DRIFTWOOD_WEED to SeaweedFS's `weed` binary";
         ensure!(
             !system::is_ci(),

@@ -12,9 +12,9 @@ use crate::{
     bench, browser, build, dist, docs, hygiene, mutants, native, process, schedules, setup, size,
     system,
 };
-use anyhow::Result;
-use std::env;
+use anyhow::{ensure, Context, Result};
 use std::process::Command;
+use std::{env, fs};
 
 /// Where proptest reads from what the random cases are made.
 const CASES_FROM: &str = "PROPTEST_RNG_SEED";
@@ -343,13 +343,15 @@ fn documentation(workspace: &Workspace) -> Result<()> {
 /// Every run tries the same cases, so that a change is not blamed for what somebody else's luck finds; `cargo test` by
 /// itself tries new ones.
 fn native_tests(workspace: &Workspace) -> Result<()> {
-    prerequisites::install(workspace)?;
+    prerequisites::install_seaweedfs(workspace)?;
+    let databases = prerequisites::databases(workspace)?;
     let test = || {
         let mut test = workspace.cargo("test", &native::CRATES);
         if env::var_os(CASES_FROM).is_none() {
             test.env(CASES_FROM, "1");
         }
         test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
+        test.envs(databases.iter().cloned());
         test
     };
     // The first run filters these tests out, so that they are not also counted as skipped.
@@ -422,10 +424,26 @@ fn deployment_tests(workspace: &Workspace) -> Result<()> {
     if system::is_ci() && ["nginx", "openssl"].map(process::find).contains(&None) {
         system::try_install(workspace, &["nginx-light", "openssl"])?;
     }
+    let mut test = node_tests(workspace, "relay/e2e", &[])?;
+    process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
+}
+
+/// The command for the `*.test.mjs` files of one folder. They are listed because Node would also run those of subfolders.
+fn node_tests(workspace: &Workspace, folder: &str, flags: &[&str]) -> Result<Command> {
+    let path = workspace.path(folder);
+    let mut files = Vec::new();
+    for entry in fs::read_dir(&path).with_context(|| format!("cannot list {folder}"))? {
+        files.push(entry?.file_name());
+    }
+    files.retain(|file| file.to_string_lossy().ends_with(".test.mjs"));
+    files.sort();
+    ensure!(!files.is_empty(), "{folder} has no *.test.mjs files");
     let mut test = with_programs(workspace, workspace.command("node"));
     test.args(["--test", "--test-reporter=spec"])
-        .current_dir(workspace.path("relay/e2e"));
-    process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
+        .args(flags)
+        .args(files)
+        .current_dir(path);
+    Ok(test)
 }
 
 /// The command for one project of `tests/playwright.config.ts`.

@@ -1,0 +1,194 @@
+//! Finds or installs the database servers that the tests, the benchmarks and `cargo xtask cluster` start.
+
+use crate::workspace::Workspace;
+use crate::{process, system};
+use anyhow::{ensure, Context, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+/// A server program, and how to find and install it.
+pub(crate) struct Server {
+    pub(crate) name: &'static str,
+    /// Overrides the search, and passes the result to child processes.
+    pub(crate) variable: &'static str,
+    /// The programs that must be in one folder. `variable` names the folder if there are several, otherwise the program.
+    programs: &'static [&'static str],
+    /// The folders to search after PATH.
+    folders: fn() -> Vec<PathBuf>,
+    /// The package's name in both Debian and conda-forge.
+    package: &'static str,
+}
+
+pub(crate) const POSTGRES: Server = Server {
+    name: "PostgreSQL",
+    variable: "DRIFTWOOD_POSTGRES_BIN",
+    programs: &["postgres", "initdb", "pg_ctl", "psql"],
+    folders: postgres_folders,
+    package: "postgresql",
+};
+
+pub(crate) const PGBOUNCER: Server = Server {
+    name: "PgBouncer",
+    variable: "DRIFTWOOD_PGBOUNCER",
+    programs: &["pgbouncer"],
+    folders: || vec!["/usr/sbin".into()],
+    package: "pgbouncer",
+};
+
+impl Server {
+    /// Returns the value for `self.variable`, or an error that says how to install the server.
+    pub(crate) fn find(&self, workspace: &Workspace) -> Result<PathBuf> {
+        let Self { name, variable, .. } = self;
+        if let Some(path) = self.configured() {
+            let valid = match self.programs {
+                [_] => path.is_file(),
+                _ => self.locate_in(&path).is_some(),
+            };
+            ensure!(
+                valid,
+                "{variable} is set to {}; expected {}",
+                path.display(),
+                self.expected()
+            );
+            return Ok(std::path::absolute(path)?);
+        }
+        // PATH may hold links to only some of the programs, so follow the link.
+        let on_path = process::find(self.programs[0]);
+        let linked = on_path.as_ref().and_then(|file| file.canonicalize().ok());
+        let on_path = [on_path, linked].into_iter().flatten();
+        on_path
+            .filter_map(|file| Some(file.parent()?.to_owned()))
+            .chain((self.folders)())
+            .chain([self.conda_prefix(workspace).join("bin")])
+            .find_map(|folder| self.locate_in(&folder))
+            .with_context(|| format!("{name} not found; {}", self.remedy()))
+    }
+
+    /// Like [`Self::find`], but first installs a missing server: with apt as root, otherwise with micromamba.
+    pub(crate) fn ensure(&self, workspace: &Workspace) -> Result<PathBuf> {
+        if self.configured().is_none() && self.find(workspace).is_err() {
+            self.install(workspace)
+                .with_context(|| format!("cannot install {}; {}", self.name, self.remedy()))?;
+        }
+        self.find(workspace)
+    }
+
+    /// Whether the user chose an installation.
+    pub(crate) fn is_configured(&self) -> bool {
+        self.configured().is_some()
+    }
+
+    fn install(&self, workspace: &Workspace) -> Result<()> {
+        if let Err(error) = system::try_install(workspace, &[self.package]) {
+            println!("Setup: apt failed ({error:#}); trying micromamba");
+        }
+        if self.find(workspace).is_ok() {
+            return Ok(());
+        }
+        system::conda_install(workspace, self.package, &self.conda_prefix(workspace))
+    }
+
+    fn conda_prefix(&self, workspace: &Workspace) -> PathBuf {
+        workspace.cache().join(self.package)
+    }
+
+    fn configured(&self) -> Option<PathBuf> {
+        env::var_os(self.variable)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    }
+
+    fn locate_in(&self, folder: &Path) -> Option<PathBuf> {
+        let file = |name: &str| folder.join(format!("{name}{}", env::consts::EXE_SUFFIX));
+        let complete = self.programs.iter().all(|name| file(name).is_file());
+        complete.then(|| match self.programs {
+            [only] => file(only),
+            _ => folder.to_owned(),
+        })
+    }
+
+    fn expected(&self) -> String {
+        match self.programs {
+            [only] => format!("the path of {only}"),
+            several => format!("the folder that holds {}", several.join(", ")),
+        }
+    }
+
+    fn remedy(&self) -> String {
+        format!(
+            "install it (Debian: apt-get install {}), install micromamba, or set {} to {}",
+            self.package,
+            self.variable,
+            self.expected()
+        )
+    }
+}
+
+/// The folder that `pg_config` reports, then the versioned folders of Debian and Homebrew.
+fn postgres_folders() -> Vec<PathBuf> {
+    let reported = process::read(Command::new("pg_config").arg("--bindir"));
+    let versioned = [
+        ("/usr/lib/postgresql", ""),
+        ("/opt/homebrew/opt", "postgresql@"),
+        ("/usr/local/opt", "postgresql@"),
+    ]
+    .into_iter()
+    .flat_map(|(parent, prefix)| newest_first(Path::new(parent), prefix));
+    let reported = reported.map(PathBuf::from);
+    reported.into_iter().chain(versioned).collect()
+}
+
+/// Lists the folders `parent/{prefix}{major version}/bin`.
+fn newest_first(parent: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+    let mut versions: Vec<(u32, PathBuf)> = entries
+        .filter_map(|entry| {
+            let name = entry.file_name();
+            let version = name.to_str()?.strip_prefix(prefix)?.parse().ok()?;
+            Some((version, entry.path().join("bin")))
+        })
+        .collect();
+    versions.sort();
+    versions.into_iter().rev().map(|(_, bin)| bin).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn create(folder: &Path, program: &str) -> PathBuf {
+        let file = folder.join(format!("{program}{}", env::consts::EXE_SUFFIX));
+        fs::write(&file, "").unwrap();
+        file
+    }
+
+    #[test]
+    fn versions_are_ordered_numerically() {
+        let parent = tempfile::tempdir().unwrap();
+        for name in ["postgresql@9", "postgresql@15", "redis"] {
+            fs::create_dir(parent.path().join(name)).unwrap();
+        }
+        let expected = ["postgresql@15/bin", "postgresql@9/bin"].map(|bin| parent.path().join(bin));
+        assert_eq!(newest_first(parent.path(), "postgresql@"), expected);
+    }
+
+    #[test]
+    fn a_client_only_installation_is_not_a_server() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        for program in ["initdb", "pg_ctl", "psql"] {
+            create(folder, program);
+        }
+        assert_eq!(POSTGRES.locate_in(folder), None);
+        create(folder, "postgres");
+        assert_eq!(POSTGRES.locate_in(folder).as_deref(), Some(folder));
+    }
+
+    #[test]
+    fn a_single_program_is_located_by_its_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = create(folder.path(), "pgbouncer");
+        assert_eq!(PGBOUNCER.locate_in(folder.path()), Some(file));
+    }
+}
