@@ -6,6 +6,7 @@
 
 mod client;
 mod contender;
+mod cores;
 mod dialect;
 mod document;
 mod marker;
@@ -19,6 +20,7 @@ mod socket;
 use anyhow::{bail, ensure, Context, Result};
 use clap::{Parser, Subcommand};
 use contender::Contender;
+use cores::Cores;
 use report::Report;
 use rows::Row;
 use session::Session;
@@ -123,7 +125,7 @@ fn main() -> Result<()> {
     if let Some(Command::Serve { listen, log }) = &args.command {
         return raw::serve(listen, log.as_deref());
     }
-    server::pin_self()?;
+    cores::pin(Cores::Generator)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

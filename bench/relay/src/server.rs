@@ -1,9 +1,9 @@
-//! A server under test: a process of its own on core 0.
+//! A server under test: a process of its own.
 
 use crate::contender::Contender;
+use crate::cores::{pin, Cores};
 use crate::Site;
 use anyhow::{ensure, Context, Result};
-use nix::sched::{sched_setaffinity, CpuSet};
 use nix::sys::signal::{kill, Signal};
 use nix::time::{clock_getcpuclockid, ClockId};
 use nix::unistd::Pid;
@@ -13,10 +13,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
-
-/// Where the server runs, and where the generator does.
-const SERVER_CORE: usize = 0;
-const OWN_CORE: usize = 1;
 
 /// How long a server may take to listen, and to end.
 const START_TIME_MAX: Duration = Duration::from_secs(20);
@@ -30,21 +26,6 @@ pub struct Server {
     contender: Contender,
     /// What it keeps is in here.
     folder: tempfile::TempDir,
-}
-
-/// Puts the calling thread, and what it starts from now on, on a core.
-fn pin(core: usize) -> Result<()> {
-    let mut cores = CpuSet::new();
-    cores.set(core)?;
-    sched_setaffinity(Pid::from_raw(0), &cores).context("cannot choose a core")
-}
-
-/// Puts the generator where it belongs. With one core everything shares it.
-pub fn pin_self() -> Result<()> {
-    if std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1) {
-        pin(OWN_CORE)?;
-    }
-    Ok(())
 }
 
 impl Server {
@@ -69,9 +50,9 @@ impl Server {
             .stdin(Stdio::null())
             .stdout(said.try_clone()?)
             .stderr(said);
-        pin(SERVER_CORE)?;
+        pin(Cores::Server)?;
         let child = command.spawn();
-        pin_self()?;
+        pin(Cores::Generator)?;
         let child = child.with_context(|| format!("cannot start {}", contender.name()))?;
         let clock = clock_getcpuclockid(Pid::from_raw(child.id().cast_signed()))?;
         let mut server = Self {
