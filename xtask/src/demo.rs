@@ -2,16 +2,13 @@
 
 use crate::build;
 use crate::process;
+use crate::program::{self, answers, must_be_free, Program, LOOK_EVERY};
 use crate::workspace::Workspace;
-use anyhow::{bail, ensure, Context, Result};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
 
 /// The options of `cargo xtask demo`.
 #[derive(clap::Args)]
@@ -30,12 +27,6 @@ pub(crate) struct Args {
     relays: u16,
 }
 
-/// How long a program may take until it answers for the first time.
-const START_LIMIT: Duration = Duration::from_secs(30);
-/// How long a program may take to end after it was asked to. The relay flushes what it holds.
-const STOP_LIMIT: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-
 /// Builds everything, runs it until Ctrl-C, and ends it in good order.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let second_port = args
@@ -49,14 +40,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         must_be_free(port, "a relay", "--relay-port")?;
     }
 
-    build::run(workspace, &build::Args::default())?;
-    println!("Build: the relay (the first time, 1 to 3 minutes)");
-    process::run(&mut workspace.cargo("build", &["--package", "driftwood-relay"]))?;
-
-    let stop = Arc::new(AtomicBool::new(false));
-    let seen = Arc::clone(&stop);
-    ctrlc::set_handler(move || seen.store(true, Ordering::SeqCst))
-        .context("cannot install the Ctrl-C handler")?;
+    build_all(workspace)?;
+    let stop = program::stop_on_ctrl_c()?;
 
     let mut programs = Vec::new();
     let outcome = serve(workspace, args, relay_ports, &mut programs, &stop);
@@ -90,20 +75,11 @@ fn serve(
             relay_address(port),
             data.display()
         );
-        programs.push(Program::start(name, port, "/healthz", relay)?);
+        programs.push(Program::start(name, relay, move || {
+            answers(port, "/healthz")
+        })?);
     }
-    let mut page = workspace.command("vite");
-    page.current_dir(workspace.path("web-demo")).args([
-        "preview",
-        "--host",
-        "127.0.0.1",
-        "--strictPort",
-        "--logLevel",
-        "warn",
-        "--port",
-    ]);
-    page.arg(args.port.to_string());
-    programs.push(Program::start("the page".to_owned(), args.port, "/", page)?);
+    programs.push(start_page(workspace, args.port)?);
 
     for program in programs.iter_mut() {
         program.wait_until_it_answers(stop)?;
@@ -147,114 +123,18 @@ fn data_folder(first: &Path, index: usize) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn must_be_free(port: u16, whose: &str, option: &str) -> Result<()> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-        .map(drop)
-        .with_context(|| {
-            format!("cannot bind port {port} for {whose}; choose another with {option}")
-        })
+/// Builds the npm package, the demo page and the relay.
+pub(crate) fn build_all(workspace: &Workspace) -> Result<()> {
+    build::run(workspace, &build::Args::default())?;
+    println!("Build: the relay (the first time, 1 to 3 minutes)");
+    process::run(&mut workspace.cargo("build", &["--package", "driftwood-relay"]))
 }
 
-/// A running part of the demo.
-struct Program {
-    name: String,
-    port: u16,
-    path: &'static str,
-    child: Child,
-}
-
-impl Program {
-    fn start(name: String, port: u16, path: &'static str, mut command: Command) -> Result<Self> {
-        println!("Starting {name}");
-        keep_from_ctrl_c(&mut command);
-        let child = command
-            .stdin(Stdio::null())
-            .spawn()
-            .with_context(|| format!("cannot start {name}"))?;
-        Ok(Self {
-            name,
-            port,
-            path,
-            child,
-        })
-    }
-
-    fn must_run(&mut self) -> Result<()> {
-        if let Some(status) = self.child.try_wait()? {
-            bail!(
-                "{} exited unexpectedly ({status}); see its output above",
-                self.name
-            );
-        }
-        Ok(())
-    }
-
-    fn wait_until_it_answers(&mut self, stop: &AtomicBool) -> Result<()> {
-        let started = Instant::now();
-        while !stop.load(Ordering::SeqCst) && !answers(self.port, self.path) {
-            self.must_run()?;
-            ensure!(
-                started.elapsed() < START_LIMIT,
-                "{} did not respond in time",
-                self.name
-            );
-            thread::sleep(LOOK_EVERY);
-        }
-        Ok(())
-    }
-
-    /// Asks the program to end, and insists if it does not.
-    fn end(&mut self) {
-        ask_to_end(&self.child);
-        let asked = Instant::now();
-        while asked.elapsed() < STOP_LIMIT {
-            // An error here says that there is no such child any more.
-            if !matches!(self.child.try_wait(), Ok(None)) {
-                return;
-            }
-            thread::sleep(LOOK_EVERY);
-        }
-        eprintln!("{} did not shut down in time; killing it", self.name);
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// A terminal sends Ctrl-C to its whole process group. The programs get one of their own: we end them, in order.
-#[cfg(unix)]
-fn keep_from_ctrl_c(command: &mut Command) {
-    use std::os::unix::process::CommandExt;
-    command.process_group(0);
-}
-
-#[cfg(not(unix))]
-fn keep_from_ctrl_c(_command: &mut Command) {}
-
-#[cfg(unix)]
-fn ask_to_end(child: &Child) {
-    use rustix::process::{kill_process, Pid, Signal};
-    // An error says that it has ended already.
-    let _ = kill_process(Pid::from_child(child), Signal::TERM);
-}
-
-#[cfg(not(unix))]
-fn ask_to_end(_child: &Child) {
-    // Ctrl-C reached every program of the console, and there is no other way to ask.
-}
-
-/// Whether something on a port of this machine answers a GET with a 200.
-fn answers(port: u16, path: &str) -> bool {
-    let ask = || -> std::io::Result<bool> {
-        let address = (Ipv4Addr::LOCALHOST, port).into();
-        let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
-        stream.set_read_timeout(Some(Duration::from_secs(2)))?;
-        write!(
-            stream,
-            "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n"
-        )?;
-        let mut status = [0; 12];
-        stream.read_exact(&mut status)?;
-        Ok(&status == b"HTTP/1.1 200")
-    };
-    ask().unwrap_or(false)
+/// Serves the built demo page on a loopback port.
+pub(crate) fn start_page(workspace: &Workspace, port: u16) -> Result<Program> {
+    let mut page = workspace.command("vite");
+    page.current_dir(workspace.path("web-demo"))
+        .args(["preview", "--host", "127.0.0.1", "--strictPort"])
+        .args(["--logLevel", "warn", "--port", &port.to_string()]);
+    Program::start("the page".to_owned(), page, move || answers(port, "/"))
 }

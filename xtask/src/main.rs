@@ -6,6 +6,7 @@
 mod bench;
 mod browser;
 mod build;
+mod cluster;
 mod crash;
 mod demo;
 mod dist;
@@ -17,6 +18,7 @@ mod mutants;
 mod native;
 mod order;
 mod process;
+mod program;
 mod rustflags;
 mod schedules;
 mod servers;
@@ -53,6 +55,8 @@ enum Command {
     Build(build::Args),
     /// Build everything, start a relay, serve the page and print its address
     Demo(demo::Args),
+    /// Start a database, three relays, a load balancer and the demo page on loopback
+    Cluster(cluster::Args),
     /// Build the manual and the API reference into target/site
     Docs(docs::Args),
     /// Build the release artifacts into target/dist: npm tarballs, archives, crates and checksums
@@ -89,6 +93,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Setup => setup::run(&workspace),
         Command::Build(args) => build::run(&workspace, &args),
         Command::Demo(args) => demo::run(&workspace, &args),
+        Command::Cluster(args) => cluster::run(&workspace, &args),
         Command::Docs(args) => docs::run(&workspace, &args),
         Command::Dist(args) => dist::run(&workspace, &args),
         Command::Test(args) => test::run(&workspace, &args),
