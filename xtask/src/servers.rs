@@ -36,6 +36,14 @@ pub(crate) const PGBOUNCER: Server = Server {
     package: "pgbouncer",
 };
 
+pub(crate) const REDIS: Server = Server {
+    name: "Redis",
+    variable: "DRIFTWOOD_REDIS",
+    programs: &["redis-server"],
+    folders: Vec::new,
+    package: "redis-server",
+};
+
 impl Server {
     /// Returns the value for `self.variable`, or an error that says how to install the server.
     pub(crate) fn find(&self, workspace: &Workspace) -> Result<PathBuf> {

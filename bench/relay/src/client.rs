@@ -102,6 +102,12 @@ impl Client {
         updates.iter().map(message).collect()
     }
 
+    /// The message that sets its presence.
+    pub fn presence(&self, client: u64, count: u64, state: &str) -> Result<Vec<u8>> {
+        let message = self.dialect.presence(client, count, state);
+        message.context("this protocol has no presence")
+    }
+
     /// Where its messages go.
     pub fn outgoing(&self) -> Outgoing {
         self.outgoing.clone()
@@ -119,6 +125,9 @@ pub struct Seen {
     pub save_latencies: Vec<u32>,
     /// When the last one was seen.
     pub last: Option<Instant>,
+    /// Deliveries of this marker and higher ones are counted in `finals`.
+    pub final_from: Option<u32>,
+    pub finals: usize,
     /// How many updates the authors were told are saved.
     pub saved: u64,
     /// Bytes of changes that came.
@@ -255,6 +264,9 @@ async fn read(
     seen: &RefCell<Seen>,
 ) -> Result<()> {
     while let Some(heard) = client.hear().await? {
+        for marker in heard.presence.iter().flat_map(|state| marker::find(state)) {
+            seen.borrow_mut().saw(marker, &mut mine, client.arrived());
+        }
         let Some(change) = heard.change else { continue };
         let mut seen = seen.borrow_mut();
         seen.note(contender, &change, &mut mine, client.arrived())?;
@@ -275,7 +287,7 @@ impl Seen {
     ) -> Result<()> {
         self.bytes += change.len() as u64;
         if change.len() < 256 {
-            for marker in marker::find(change) {
+            for marker in marker::find(&readable(contender, change)?) {
                 self.saw(marker, mine, arrived);
             }
             return Ok(());
@@ -302,6 +314,7 @@ impl Seen {
             let late = arrived.saturating_duration_since(*due);
             self.latencies.push(late.as_micros() as u32);
             self.last = Some(arrived);
+            self.finals += usize::from(self.final_from.is_some_and(|from| marker >= from));
         }
     }
 }

@@ -54,6 +54,11 @@ impl Contender {
         matches!(self, Self::Driftwood | Self::RawLog | Self::Hocuspocus)
     }
 
+    /// Whether the cluster rows can run several instances of it on one database.
+    pub fn has_cluster_mode(self) -> bool {
+        matches!(self, Self::Driftwood | Self::Hocuspocus)
+    }
+
     /// Whether it can be started here.
     pub fn is_here(self, site: &Site) -> bool {
         match self {
@@ -70,18 +75,8 @@ impl Contender {
         let listen = format!("127.0.0.1:{port}");
         let mut command = match self {
             Self::Driftwood => {
-                let mut command = Command::new(&site.relay);
-                command.args(["--listen", &listen, "--log", "warn", "--data"]);
-                command.arg(folder.join("data"));
-                // All clients are at one address here, and none is to be slowed down.
-                for rate in [
-                    "principal-changes",
-                    "principal-bytes",
-                    "address-changes",
-                    "address-bytes",
-                ] {
-                    command.arg(format!("--{rate}")).arg("0");
-                }
+                let mut command = relay_command(site, port);
+                command.arg("--data").arg(folder.join("data"));
                 command
             }
             Self::RawLog | Self::Raw => {
@@ -132,4 +127,20 @@ impl Contender {
             Self::YSweet => Box::new(Yjs::new(YjsFlavour::Sweet, room)),
         }
     }
+}
+
+/// Driftwood's relay, without the flags that choose its store.
+pub fn relay_command(site: &Site, port: u16) -> Command {
+    let mut command = Command::new(&site.relay);
+    command.args(["--listen", &format!("127.0.0.1:{port}"), "--log", "warn"]);
+    // All clients share one address, so the rate limits are off.
+    for rate in [
+        "principal-changes",
+        "principal-bytes",
+        "address-changes",
+        "address-bytes",
+    ] {
+        command.arg(format!("--{rate}")).arg("0");
+    }
+    command
 }

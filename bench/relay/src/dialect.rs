@@ -25,6 +25,8 @@ pub struct Update {
 pub struct Heard {
     /// Something changed in the document.
     pub change: Option<Bytes>,
+    /// A message that carries presence states.
+    pub presence: Option<Bytes>,
     /// So much of what this client sent is saved.
     pub saved: Option<Saved>,
     /// The server wants what it lacks.
@@ -57,6 +59,11 @@ pub trait Dialect {
 
     /// The message that brings what the server asked for, if it waits for one; `None` is nothing.
     fn offer(&mut self, update: Option<&[u8]>) -> Option<Vec<u8>>;
+
+    /// The message that sets this client's presence to the JSON `state`, if the protocol has one. `count` must increase.
+    fn presence(&self, _client: u64, _count: u64, _state: &str) -> Option<Vec<u8>> {
+        None
+    }
 
     /// What came.
     fn hear(&mut self, message: Bytes) -> Result<Heard>;

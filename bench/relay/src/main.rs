@@ -3,6 +3,8 @@
 //! The server runs on core 0, this program on core 1, over loopback; contenders take turns within a
 //! round, and medians count. Every client speaks its server's protocol and carries real changes; every
 //! row checks that its readers got all of it, and one of them to the letter.
+//!
+//! The rows of `--cluster` run several relays on PostgreSQL instead, and all their processes share all cores.
 
 mod client;
 mod contender;
@@ -16,14 +18,16 @@ mod rows;
 mod server;
 mod session;
 mod socket;
+mod stack;
 
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{ensure, Context, Result};
 use clap::{Parser, Subcommand};
 use contender::Contender;
 use cores::Cores;
 use report::Report;
-use rows::Row;
+use rows::{Load, Row, Traffic};
 use session::Session;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -51,6 +55,21 @@ struct Args {
     /// Only these servers, with commas in between
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     peers: Vec<String>,
+    /// Run the cluster rows instead of the single-server rows
+    #[arg(long, requires = "postgres")]
+    cluster: bool,
+    /// Messages per second in the cluster rows
+    #[arg(long, value_name = "N", default_value = "2000")]
+    rate: NonZeroUsize,
+    /// Readers per document in the cluster rows
+    #[arg(long, value_name = "N", default_value = "1")]
+    readers: NonZeroUsize,
+    /// The folder of PostgreSQL's programs, for the cluster rows
+    #[arg(long, value_name = "DIR")]
+    postgres: Option<PathBuf>,
+    /// The Redis server, for Hocuspocus in the cluster rows
+    #[arg(long, value_name = "FILE")]
+    redis: Option<PathBuf>,
     /// Driftwood's relay
     #[arg(
         long,
@@ -91,6 +110,8 @@ enum Command {
 pub struct Site {
     pub relay: PathBuf,
     pub y_sweet: PathBuf,
+    pub postgres: Option<PathBuf>,
+    pub redis: Option<PathBuf>,
     pub npm: PathBuf,
     pub own: PathBuf,
     pub work: PathBuf,
@@ -115,6 +136,7 @@ pub struct Scale {
     pub passing: usize,
     pub ingest_time: Duration,
     pub session: Session,
+    pub cluster: Load,
 }
 
 /// A server that takes longer for a row has stalled.
@@ -125,7 +147,6 @@ fn main() -> Result<()> {
     if let Some(Command::Serve { listen, log }) = &args.command {
         return raw::serve(listen, log.as_deref());
     }
-    cores::pin(Cores::Generator)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -137,6 +158,8 @@ async fn run(args: &Args) -> Result<()> {
     let site = Site {
         relay: args.relay.clone(),
         y_sweet: args.y_sweet.clone(),
+        postgres: args.postgres.clone(),
+        redis: args.redis.clone(),
         npm: Path::new(env!("CARGO_MANIFEST_DIR")).to_owned(),
         own: std::env::current_exe()?,
         work: args.work.clone(),
@@ -150,12 +173,14 @@ async fn run(args: &Args) -> Result<()> {
         args.rounds
     };
     let mut report = Report::new(&contenders);
+    let mut failures = Vec::new();
     for round in 0..rounds {
         for &row in &rows {
             for &contender in contenders.iter().filter(|one| row.takes(**one)) {
                 if report.has_failed(row, contender) {
                     continue; // once is enough
                 }
+                cores::pin(Cores::Generator)?;
                 let measuring = row.measure(&site, contender, &scale);
                 let measured = match tokio::time::timeout(ROW_TIME_MAX, measuring).await {
                     Ok(measured) => measured.map_err(|error| format!("{error:#}")),
@@ -167,14 +192,17 @@ async fn run(args: &Args) -> Result<()> {
                     Err(why) => eprintln!("round {}: {row_name}, {name}: {why}", round + 1),
                 }
                 if let (Err(why), false) = (&measured, contender.is_peer()) {
-                    bail!("{row_name}, {name}: {why}");
+                    // A high `--rate` may overload one cluster size only, so the other rows still run.
+                    ensure!(row.is_cluster(), "{row_name}, {name}: {why}");
+                    failures.push(format!("{row_name}, {name}: {why}"));
                 }
                 report.add(row, contender, measured);
             }
         }
     }
-    let text = report.markdown(&scale, rounds);
+    let text = report.markdown(&site, &scale, rounds);
     println!("{text}");
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
     if let Some(file) = &args.results {
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
@@ -189,6 +217,7 @@ fn contenders(args: &Args, site: &Site) -> Result<Vec<Contender>> {
     };
     let (here, missing): (Vec<_>, Vec<_>) = contender::ALL
         .into_iter()
+        .filter(|one| !args.cluster || one.has_cluster_mode())
         .filter(named)
         .partition(|one| one.is_here(site));
     for one in missing {
@@ -200,15 +229,23 @@ fn contenders(args: &Args, site: &Site) -> Result<Vec<Contender>> {
 }
 
 fn rows(args: &Args, scale: &Scale) -> Result<Vec<Row>> {
-    let mut rows: Vec<Row> = scale.fan_out.iter().copied().map(Row::FanOut).collect();
-    rows.extend([
-        Row::Burst,
-        Row::Documents,
-        Row::Idle,
-        Row::Ingest,
-        Row::Rejoin,
-        Row::Slow,
-    ]);
+    let mut rows = Vec::new();
+    if args.cluster {
+        let sizes = |traffic| [1, 2, 4].map(|relays| Row::Cluster(relays, traffic));
+        rows.extend(sizes(Traffic::Changes));
+        rows.extend([Traffic::LightLoad, Traffic::Compaction].map(|it| Row::Cluster(2, it)));
+        rows.extend(sizes(Traffic::Presence));
+    } else {
+        rows.extend(scale.fan_out.iter().copied().map(Row::FanOut));
+        rows.extend([
+            Row::Burst,
+            Row::Documents,
+            Row::Idle,
+            Row::Ingest,
+            Row::Rejoin,
+            Row::Slow,
+        ]);
+    }
     let wanted = |row: &Row| {
         args.only
             .iter()
@@ -224,6 +261,12 @@ fn scale(args: &Args) -> Result<Scale> {
         Some(folder) if !args.smoke => Session::read(folder, most),
         _ => Ok(Session::made_up(most.unwrap_or(250_000))),
     };
+    let cluster = |documents, seconds| Load {
+        rate: args.rate.get(),
+        documents,
+        readers: args.readers.get(),
+        seconds,
+    };
     Ok(if args.smoke {
         Scale {
             fan_out: &[5],
@@ -236,6 +279,7 @@ fn scale(args: &Args) -> Result<Scale> {
             passing: 50,
             ingest_time: Duration::from_secs(20),
             session: session(Some(300))?,
+            cluster: cluster(5, 1),
         }
     } else if args.quick {
         Scale {
@@ -249,6 +293,7 @@ fn scale(args: &Args) -> Result<Scale> {
             passing: 2_000,
             ingest_time: Duration::from_secs(20),
             session: session(Some(20_000))?,
+            cluster: cluster(500, 2),
         }
     } else {
         Scale {
@@ -262,6 +307,8 @@ fn scale(args: &Args) -> Result<Scale> {
             passing: 10_000,
             ingest_time: Duration::from_secs(60),
             session: session(None)?,
+            // With the warm-up, this is two of the periods in which Hocuspocus stores a busy document.
+            cluster: cluster(500, 18),
         }
     })
 }

@@ -3,6 +3,9 @@
 /// How long one is.
 pub const LENGTH: usize = 8;
 
+/// The number of distinct markers.
+pub const COUNT: usize = 10_000_000;
+
 const SIGN: u8 = b'~';
 
 /// The word of an update.

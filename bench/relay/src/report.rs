@@ -5,7 +5,7 @@ mod machine;
 
 use crate::contender::Contender;
 use crate::rows::{Row, Values};
-use crate::Scale;
+use crate::{Scale, Site};
 use goals::Goals;
 use std::fmt::Write as _;
 
@@ -88,12 +88,21 @@ impl Report {
     }
 
     /// All of it.
-    pub fn markdown(&self, scale: &Scale, rounds: usize) -> String {
-        let mut out = format!(
-            "# Results of `cargo xtask bench relay`\n\n{}\n{}",
-            machine::about(&self.began, &scale.session.name, rounds),
-            machine::NOTES
-        );
+    pub fn markdown(&self, site: &Site, scale: &Scale, rounds: usize) -> String {
+        let machine = machine::about(&self.began, rounds);
+        let mut out = if self.rows.iter().all(|row| row.is_cluster()) {
+            format!(
+                "# Results of `cargo xtask bench relay --only cluster`\n\n{machine}\n\n{}\n\n{}",
+                machine::cluster_versions(site),
+                machine::CLUSTER_NOTES
+            )
+        } else {
+            format!(
+                "# Results of `cargo xtask bench relay`\n\n{machine} Session: {}.\n\n{}",
+                scale.session.name,
+                machine::NOTES
+            )
+        };
         let _ = writeln!(out, "\n{}", Goals(self));
         for &row in &self.rows {
             let _ = writeln!(out, "## {}\n\n{}.\n", row.name(), row.about(scale));

@@ -1,6 +1,7 @@
 //! What is measured: each row on a server of its own.
 
 mod burst;
+mod cluster;
 mod documents;
 mod fan_out;
 mod idle;
@@ -17,6 +18,7 @@ use crate::server::Server;
 use crate::socket::Outgoing;
 use crate::{Scale, Site};
 use anyhow::Result;
+pub use cluster::{Load, Traffic};
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
@@ -30,6 +32,9 @@ const LATE_MAX: Duration = Duration::from_secs(20);
 pub const CPU: &str = "CPU s per 100,000";
 pub const P50: &str = "p50 ms";
 pub const P99: &str = "p99 ms";
+pub const ACK_P99: &str = "ack p99 ms";
+pub const TOTAL_CPU: &str = "CPU µs per delivery";
+pub const ROWS_WRITTEN: &str = "rows per change";
 pub const PER_CORE_SECOND: &str = "deliveries per core-second";
 pub const CPU_S: &str = "CPU s";
 pub const BASE: &str = "base RSS MB";
@@ -48,6 +53,8 @@ pub enum Row {
     Ingest,
     Rejoin,
     Slow,
+    /// This many relays on one database.
+    Cluster(usize, Traffic),
 }
 
 impl Row {
@@ -61,6 +68,10 @@ impl Row {
             Self::Ingest => "ingest and cold join".to_owned(),
             Self::Rejoin => "return of 200".to_owned(),
             Self::Slow => "slow reader".to_owned(),
+            Self::Cluster(1, traffic) => format!("cluster: {}, 1 relay", traffic.name()),
+            Self::Cluster(relays, traffic) => {
+                format!("cluster: {}, {relays} relays", traffic.name())
+            }
         }
     }
 
@@ -94,6 +105,7 @@ impl Row {
                 "one of 11 readers stops while {} updates of 2 KiB are sent, then resumes",
                 scale.passing
             ),
+            Self::Cluster(_, traffic) => cluster::about(traffic, scale),
         }
     }
 
@@ -101,8 +113,14 @@ impl Row {
     pub fn takes(self, contender: Contender) -> bool {
         match self {
             Self::Ingest | Self::Rejoin => contender.keeps(),
+            Self::Cluster(..) => contender.has_cluster_mode(),
             _ => true,
         }
+    }
+
+    /// Whether the row needs PostgreSQL.
+    pub fn is_cluster(self) -> bool {
+        matches!(self, Self::Cluster(..))
     }
 
     /// Measures it once.
@@ -115,6 +133,9 @@ impl Row {
             Self::Ingest => ingest::measure(site, contender, scale).await,
             Self::Rejoin => rejoin::measure(site, contender, scale).await,
             Self::Slow => slow::measure(site, contender, scale).await,
+            Self::Cluster(relays, traffic) => {
+                cluster::measure(site, contender, relays, traffic, scale).await
+            }
         }
     }
 }

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -40,20 +40,33 @@ impl Server {
         contender: Contender,
         folder: tempfile::TempDir,
     ) -> Result<Self> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
-            .local_addr()?
-            .port();
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut command = contender.command(site, port, folder.path());
-        let said = File::create(site.work.join(format!("{}.log", contender.name())))?;
-        command
-            .stdin(Stdio::null())
-            .stdout(said.try_clone()?)
-            .stderr(said);
+        let port = free_port()?;
+        let command = contender.command(site, port, folder.path());
         pin(Cores::Server)?;
-        let child = command.spawn();
+        let child = spawn(site, command, contender.name());
         pin(Cores::Generator)?;
-        let child = child.with_context(|| format!("cannot start {}", contender.name()))?;
+        Self::watch(child?, contender, port, folder).await
+    }
+
+    /// Runs `command`, which listens on `port`, on the cores of the calling thread. Its output goes to `{log}.log`.
+    pub async fn start_unpinned(
+        site: &Site,
+        contender: Contender,
+        command: Command,
+        port: u16,
+        log: &str,
+    ) -> Result<Self> {
+        let folder = tempfile::tempdir_in(&site.work)?;
+        Self::watch(spawn(site, command, log)?, contender, port, folder).await
+    }
+
+    async fn watch(
+        child: Child,
+        contender: Contender,
+        port: u16,
+        folder: tempfile::TempDir,
+    ) -> Result<Self> {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let clock = clock_getcpuclockid(Pid::from_raw(child.id().cast_signed()))?;
         let mut server = Self {
             child,
@@ -156,6 +169,22 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// A loopback port that is free now.
+pub fn free_port() -> Result<u16> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    Ok(listener.local_addr()?.port())
+}
+
+fn spawn(site: &Site, mut command: Command, log: &str) -> Result<Child> {
+    let output = File::create(site.work.join(format!("{log}.log")))?;
+    command
+        .stdin(Stdio::null())
+        .stdout(output.try_clone()?)
+        .stderr(output);
+    let child = command.spawn();
+    child.with_context(|| format!("cannot start {log}"))
 }
 
 fn folder_bytes(folder: &Path) -> Result<u64> {

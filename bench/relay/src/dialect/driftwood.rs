@@ -91,6 +91,16 @@ impl Dialect for Driftwood {
         update.map(|update| self.change(update))
     }
 
+    fn presence(&self, client: u64, count: u64, state: &str) -> Option<Vec<u8>> {
+        let presence = Message::Presence {
+            channel: CHANNEL,
+            peer: NodeId(client),
+            count,
+            state: Some(state.as_bytes().into()),
+        };
+        Some(presence.encode().to_vec())
+    }
+
     fn hear(&mut self, mut message: Bytes) -> Result<Heard> {
         let mut heard = Heard::default();
         if let Some(&tag @ (DELTA | NEXT)) = message.first() {
@@ -135,6 +145,7 @@ impl Dialect for Driftwood {
                     heard.change = Some(std::mem::take(&mut self.parts).into());
                 }
             }
+            Message::Presence { .. } => heard.presence = Some(message.clone()),
             Message::Ping { number } => {
                 heard
                     .answers

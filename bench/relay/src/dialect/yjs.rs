@@ -6,6 +6,7 @@ use anyhow::{bail, ensure, Context, Result};
 use bytes::{Buf as _, Bytes};
 
 const SYNC: u64 = 0;
+const AWARENESS: u64 = 1;
 const AUTH: u64 = 2;
 const SYNC_STATUS: u64 = 8;
 
@@ -88,6 +89,16 @@ impl Dialect for Yjs {
         Some(self.message(&[SYNC, STEP_2], update.unwrap_or(NOTHING)))
     }
 
+    fn presence(&self, client: u64, count: u64, state: &str) -> Option<Vec<u8>> {
+        let mut update = Vec::new();
+        // An awareness update starts with the number of clients in it.
+        for number in [1, client, count] {
+            write_number(&mut update, number);
+        }
+        write_bytes(&mut update, state.as_bytes());
+        Some(self.message(&[AWARENESS], &update))
+    }
+
     fn hear(&mut self, mut message: Bytes) -> Result<Heard> {
         let mut heard = Heard::default();
         if self.flavour == Flavour::Named {
@@ -111,7 +122,7 @@ impl Dialect for Yjs {
                 let updates = self.saved.saturating_sub(self.offered);
                 heard.saved = (updates > 0).then_some(Saved::Messages(updates));
             }
-            // Who else is there.
+            AWARENESS => heard.presence = Some(message),
             _ => {}
         }
         Ok(heard)

@@ -2,7 +2,10 @@
 
 use super::{shown, Report};
 use crate::contender::{Contender, ALL};
-use crate::rows::{Row, BASE, CPU, CPU_S, EACH, EACH_OWN, JOIN, P50, PER_CORE_SECOND, WHOLE};
+use crate::rows::{
+    Row, Traffic, ACK_P99, BASE, CPU, CPU_S, EACH, EACH_OWN, JOIN, P50, P99, PER_CORE_SECOND,
+    ROWS_WRITTEN, TOTAL_CPU, WHOLE,
+};
 use std::fmt;
 
 /// What a number is held against.
@@ -14,6 +17,9 @@ enum Limit {
     OfRaw(f64),
     /// At most this.
     AtMost(f64),
+    BelowHocuspocus,
+    /// At most this multiple of Driftwood's figure in a cluster of one relay.
+    TimesOneRelay(f64),
 }
 
 struct Goal {
@@ -26,7 +32,15 @@ const fn goal(row: Row, column: &'static str, limit: Limit) -> Goal {
     Goal { row, column, limit }
 }
 
-const GOALS: [Goal; 11] = [
+const CLUSTERS: [Row; 5] = [
+    Row::Cluster(1, Traffic::Changes),
+    Row::Cluster(2, Traffic::Changes),
+    Row::Cluster(4, Traffic::Changes),
+    Row::Cluster(2, Traffic::LightLoad),
+    Row::Cluster(2, Traffic::Compaction),
+];
+
+const GOALS: [Goal; 20] = [
     goal(Row::FanOut(10), CPU, Limit::TimesRawLog(1.5)),
     goal(Row::FanOut(100), CPU, Limit::TimesRawLog(1.3)),
     goal(Row::FanOut(500), CPU, Limit::TimesRawLog(1.3)),
@@ -38,10 +52,19 @@ const GOALS: [Goal; 11] = [
     goal(Row::Ingest, CPU_S, Limit::AtMost(4.0)),
     goal(Row::Ingest, JOIN, Limit::AtMost(25.0)),
     goal(Row::Rejoin, CPU_S, Limit::TimesRawLog(1.5)),
+    goal(CLUSTERS[1], ACK_P99, Limit::AtMost(50.0)),
+    goal(CLUSTERS[1], P99, Limit::AtMost(100.0)),
+    goal(CLUSTERS[2], ACK_P99, Limit::AtMost(50.0)),
+    goal(CLUSTERS[2], P99, Limit::AtMost(100.0)),
+    goal(CLUSTERS[0], TOTAL_CPU, Limit::BelowHocuspocus),
+    goal(CLUSTERS[1], TOTAL_CPU, Limit::BelowHocuspocus),
+    goal(CLUSTERS[2], TOTAL_CPU, Limit::BelowHocuspocus),
+    goal(CLUSTERS[1], ROWS_WRITTEN, Limit::TimesOneRelay(1.05)),
+    goal(CLUSTERS[2], ROWS_WRITTEN, Limit::TimesOneRelay(1.05)),
 ];
 
 /// The columns in which the peers that keep their data are to be behind.
-const COMPARED: [(&[Row], &str); 7] = [
+const COMPARED: [(&[Row], &str); 9] = [
     (
         &[
             Row::FanOut(10),
@@ -65,6 +88,8 @@ const COMPARED: [(&[Row], &str); 7] = [
     (&[Row::Ingest, Row::Rejoin], CPU_S),
     (&[Row::Ingest], JOIN),
     (&[Row::Rejoin], WHOLE),
+    (&CLUSTERS, TOTAL_CPU),
+    (&CLUSTERS, P50),
 ];
 
 /// The goals of a report.
@@ -95,37 +120,27 @@ impl Goals<'_> {
         let Some(ours) = value(Contender::Driftwood) else {
             return Ok(());
         };
-        let (other, is, limit, met) = match goal.limit {
-            Limit::TimesRawLog(limit) => {
-                let Some(theirs) = value(Contender::RawLog) else {
-                    return Ok(());
-                };
-                let is = ours / theirs;
-                let limit_shown = format!("≤ {limit} × raw-log");
-                (
-                    shown(theirs),
-                    format!("{is:.2} ×"),
-                    limit_shown,
-                    is <= limit,
-                )
-            }
-            Limit::OfRaw(limit) => {
-                let Some(theirs) = value(Contender::Raw) else {
-                    return Ok(());
-                };
-                let is = ours / theirs;
-                let limit_shown = format!("≥ {limit} × raw");
-                (
-                    shown(theirs),
-                    format!("{is:.2} ×"),
-                    limit_shown,
-                    is >= limit,
-                )
-            }
-            Limit::AtMost(limit) => {
-                let met = ours <= limit;
-                ("–".to_owned(), shown(ours), format!("≤ {limit}"), met)
-            }
+        let baseline = match goal.limit {
+            Limit::TimesRawLog(_) => value(Contender::RawLog),
+            Limit::OfRaw(_) => value(Contender::Raw),
+            Limit::BelowHocuspocus => value(Contender::Hocuspocus),
+            Limit::TimesOneRelay(_) => self.0.value(CLUSTERS[0], Contender::Driftwood, goal.column),
+            Limit::AtMost(_) => Some(1.0),
+        };
+        let Some(baseline) = baseline else {
+            return Ok(());
+        };
+        let ratio = ours / baseline;
+        let (limit, met) = match goal.limit {
+            Limit::TimesRawLog(limit) => (format!("≤ {limit} × raw-log"), ratio <= limit),
+            Limit::OfRaw(limit) => (format!("≥ {limit} × raw"), ratio >= limit),
+            Limit::BelowHocuspocus => ("< hocuspocus".to_owned(), ratio < 1.0),
+            Limit::TimesOneRelay(limit) => (format!("≤ {limit} × one relay"), ratio <= limit),
+            Limit::AtMost(limit) => (format!("≤ {limit}"), ours <= limit),
+        };
+        let (other, is) = match goal.limit {
+            Limit::AtMost(_) => ("–".to_owned(), shown(ours)),
+            _ => (shown(baseline), format!("{ratio:.2} ×")),
         };
         writeln!(
             f,
@@ -160,5 +175,27 @@ impl Goals<'_> {
             }
         }
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cluster_goals_compare_with_hocuspocus_and_with_one_relay() {
+        let (ours, peer) = (Contender::Driftwood, Contender::Hocuspocus);
+        let mut report = Report::new(&[ours, peer]);
+        report.add(CLUSTERS[0], ours, Ok(vec![(ROWS_WRITTEN, 2.0)]));
+        let two_relays = vec![(ROWS_WRITTEN, 4.0), (TOTAL_CPU, 100.0)];
+        report.add(CLUSTERS[1], ours, Ok(two_relays));
+        report.add(CLUSTERS[1], peer, Ok(vec![(TOTAL_CPU, 400.0)]));
+        let text = Goals(&report).to_string();
+        for line in [
+            "| 100 | 400 | 0.25 × | < hocuspocus | met |",
+            "| 4.00 | 2.00 | 2.00 × | ≤ 1.05 × one relay | **missed** |",
+        ] {
+            assert!(text.contains(line), "{text}");
+        }
     }
 }

@@ -1,11 +1,15 @@
 //! What it ran on, and when. Neither names nor paths: they say nothing to others.
 
+use crate::Site;
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 pub(super) const NOTES: &str = "\
+Versions: @y/websocket-server 0.1.1 with y-leveldb, @hocuspocus/server 4.7.0 with its SQLite, y-sweet 0.9.1, tokio-tungstenite 0.29.
+
 The server runs on core 0 and the load generator on core 1, over loopback. Servers alternate within a round, and each scenario
 starts a new process. Figures are medians. CPU is the user and system time of all server threads. Latency is measured from an
 update's scheduled send time. A delivery is one update reaching one reader. Every reader must receive all updates, and one
@@ -15,6 +19,30 @@ reader's text is verified in each scenario.
 to a log and acknowledges after a group commit (`fdatasync`). Hocuspocus acknowledges before storing, and the others do not
 acknowledge. y-sweet writes its documents ten seconds later. Compare ratios within one run only, because p99 latency and
 throughput depend on the machine's other load.
+";
+
+pub(super) const CLUSTER_NOTES: &str = "\
+The relays, PostgreSQL, Redis and the load generator share all cores, over loopback, without TLS or authentication. Each measurement
+starts a new PostgreSQL with default settings, including `fsync` and `synchronous_commit`. Hocuspocus runs with its Redis and Database
+extensions at their defaults, also as a single instance. With several relays, a document's first reader uses another relay than its writer.
+A change inserts eight characters. Latency is measured from the scheduled send time. Figures are medians of the rounds.
+
+**The two stacks promise different things.** Driftwood commits each change before it acknowledges it or passes it to another relay.
+Hocuspocus does both from memory, and stores the whole document 2 s after its last change, or every 10 s while changes continue.
+A crash can therefore lose changes that Hocuspocus has acknowledged. It writes fewer rows, but their size grows with the document,
+and the documents stay small here. Hocuspocus also merges each change into a document in memory, while Driftwood stores and forwards it.
+
+| Column | Meaning |
+|---|---|
+| CPU µs per delivery | User and system time of the relays, PostgreSQL and Redis, for one message reaching one reader. A saturated server batches more, which lowers this figure and raises its latency |
+| relays, PostgreSQL, Redis, generator µs | Each program's CPU time per message sent |
+| rows per change | Rows inserted, updated or deleted (`pg_stat_user_tables`), including the creation of the documents |
+| WAL bytes per change | The run is too short for a PostgreSQL checkpoint, so this omits the full-page writes that follow one |
+| KiB per connection | Growth of the relays' RSS while the clients join, including the open documents |
+| delivered % | A server may skip superseded presence updates, but must deliver the last one |
+
+Driftwood compacts a document after about 1,000 changes. Only the compaction row reaches that number, so only it includes the cost of
+merging and deleting the stored changes. No row runs long enough to include the steady cost of autovacuum.
 ";
 
 /// When it began, and how busy the machine was.
@@ -30,7 +58,7 @@ impl Moment {
     }
 }
 
-pub(super) fn about(began: &Moment, session: &str, rounds: usize) -> String {
+pub(super) fn about(began: &Moment, rounds: usize) -> String {
     let cores = thread::available_parallelism().map_or(0, usize::from);
     let model = field("/proc/cpuinfo", "model name", ':');
     let cores = fs::read_to_string("/proc/cpuinfo").map_or(cores, |text| {
@@ -42,16 +70,28 @@ pub(super) fn about(began: &Moment, session: &str, rounds: usize) -> String {
     let node = Command::new("node").arg("--version").output();
     let node = node.map(|said| String::from_utf8_lossy(&said.stdout).trim().to_owned());
     format!(
-        "{}, {cores} cores ({model}), {}, {system}, node {}. Load average {} before, {} after; {rounds} rounds took {} s. \
-         Session: {session}.\n\nVersions: @y/websocket-server 0.1.1 with y-leveldb, @hocuspocus/server 4.7.0 with its SQLite, \
-         y-sweet 0.9.1, tokio-tungstenite 0.29.\n",
+        "{}, {cores} cores ({model}), {}, {system}, node {}. Load average {} before, {} after; {rounds} {} took {} s.",
         today(),
         std::env::consts::ARCH,
         node.unwrap_or_default(),
         began.load,
         load(),
+        if rounds == 1 { "round" } else { "rounds" },
         began.at.elapsed().as_secs(),
     )
+}
+
+pub(super) fn cluster_versions(site: &Site) -> String {
+    let version = |program: Option<PathBuf>| {
+        let output = Command::new(program?).arg("--version").output().ok()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let number = text.split([' ', '=']).find(|word| word.contains('.'))?;
+        Some(number.trim().to_owned())
+    };
+    let postgres = site.postgres.as_ref().map(|bin| bin.join("postgres"));
+    let [postgres, redis] = [postgres, site.redis.clone()]
+        .map(|program| version(program).unwrap_or_else(|| "unknown".to_owned()));
+    format!("Versions: PostgreSQL {postgres}, Redis {redis}, @hocuspocus/server 4.7.0.")
 }
 
 fn field(file: &str, name: &str, separator: char) -> String {

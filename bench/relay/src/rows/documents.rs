@@ -1,7 +1,8 @@
 //! Many documents, each of one writer and one reader.
 
 use super::{
-    moments, per_100k, percentile, saves, send_when_due, Author, Values, CPU, LATE_MAX, P50, P99,
+    moments, per_100k, percentile, saves, send_when_due, Author, Values, ACK_P99, CPU, LATE_MAX,
+    P50, P99,
 };
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;
@@ -56,7 +57,7 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
         (P50, percentile(&mut seen.latencies, 50)),
         (P99, percentile(&mut seen.latencies, 99)),
         ("ack p50 ms", percentile(&mut seen.save_latencies, 50)),
-        ("ack p99 ms", percentile(&mut seen.save_latencies, 99)),
+        (ACK_P99, percentile(&mut seen.save_latencies, 99)),
         ("RSS MB", server.memory()?.0 / 1024.0),
     ])
 }
