@@ -48,6 +48,11 @@ pub trait Replica<O>: Structure<O> {
     /// Makes edits while nobody listens, then encodes what is to be told of them. Nothing when the time is over.
     fn apply_offline(&mut self, ops: &[O], cap: &Cap) -> Option<Vec<Vec<u8>>>;
 
+    /// Makes edits in one transaction and encodes them. Returns `None` if the time runs out.
+    fn commit(&mut self, ops: &[O], cap: &Cap) -> Option<Vec<Vec<u8>>> {
+        self.apply_offline(ops, cap)
+    }
+
     /// Everything, for a copy that has nothing. An engine that only has single updates gives nothing.
     fn full(&mut self) -> Option<Vec<u8>>;
 
@@ -76,6 +81,11 @@ pub trait Replica<O>: Structure<O> {
     /// Takes in updates one by one until the time is over; how many were.
     fn merge_each(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
         cap.each(updates, |update| self.merge(update))
+    }
+
+    /// Like [`Self::merge_each`], with the call that returns change events if the engine has one.
+    fn merge_each_with_events(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
+        self.merge_each(updates, cap)
     }
 }
 

@@ -40,6 +40,9 @@ Each library uses its default compression: LZ4 in diamond-types (text) and Loro 
 entropy coding in Driftwood, and none in yrs and cola. Loro loads lazily, so part of its *load* cost appears in
 *load, merge a delta, edit*. yrs-v2 differs from yrs only in its encoding, so its local edits are not measured separately.
 
+In the rows *with change events*, Driftwood calls `Doc::merge_encoded` and builds its change report. The other merge rows call
+`Doc::merge_without_events`. The peers run without subscribers in both, although cola always computes the changed offsets.
+
 *Save* and *encode full history* encode an unchanged document, for which Driftwood reuses cached chunks. The count below excludes them.
 *Save after one more edit* is the cost in an editor. In that row yrs writes four to seven times as many bytes for a text.
 ";

@@ -1,5 +1,6 @@
 //! What is measured of a workload, and the taking of turns.
 
+pub mod branches;
 pub mod crowd;
 pub mod growth;
 pub mod history;

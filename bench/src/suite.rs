@@ -2,7 +2,7 @@
 
 use crate::contender::{Contender, Op, OURS};
 use crate::op::Patch;
-use crate::rows::{crowd, growth, history, offline, Budget};
+use crate::rows::{branches, crowd, growth, history, offline, Budget};
 use crate::table::Table;
 use crate::workload::{self, from_trace, History};
 use crate::{report, Args};
@@ -17,6 +17,7 @@ struct Scale {
     keys: usize,
     offline: usize,
     peers: usize,
+    authors: usize,
     growth: usize,
 }
 
@@ -25,6 +26,7 @@ const FULL: Scale = Scale {
     keys: 1_000,
     offline: 10_000,
     peers: 1_000,
+    authors: 200,
     growth: 100_000,
 };
 const QUICK: Scale = Scale {
@@ -32,6 +34,7 @@ const QUICK: Scale = Scale {
     keys: 1_000,
     offline: 1_000,
     peers: 200,
+    authors: 20,
     growth: 1_000,
 };
 const SMOKE: Scale = Scale {
@@ -39,6 +42,7 @@ const SMOKE: Scale = Scale {
     keys: 30,
     offline: 100,
     peers: 20,
+    authors: 10,
     growth: 200,
 };
 
@@ -86,6 +90,8 @@ pub fn run(args: &Args) -> Result<()> {
     for history in &texts {
         run.history(history)?;
     }
+    run.history(&workload::words_lines_and_pastes(scale.operations / 5))?;
+    run.branches(&workload::repository(scale.authors))?;
     run.history(&workload::sets_over_keys(scale.operations, scale.keys))?;
     run.history(&workload::sets_of_distinct_keys(scale.operations))?;
     run.history(&workload::pushes(scale.operations))?;
@@ -160,6 +166,7 @@ fn texts(args: &Args) -> Result<Vec<History<Patch>>> {
 fn is_row(part: &str) -> bool {
     let names = history::names()
         .into_iter()
+        .chain(branches::names())
         .chain(offline::names())
         .chain(crowd::names());
     names.into_iter().any(|name| name.contains(part))
@@ -198,6 +205,13 @@ impl Run<'_> {
     fn history<O: Op>(&mut self, history: &History<O>) -> Result<()> {
         let wanted = |row: &str| self.wants(&history.name, row);
         let table = history::run(history, &self.contenders(), &wanted, &self.budget)?;
+        self.show(table);
+        Ok(())
+    }
+
+    fn branches(&mut self, repository: &workload::Repository) -> Result<()> {
+        let wanted = |row: &str| self.wants(&repository.name, row);
+        let table = branches::run(repository, &self.contenders(), &wanted, &self.budget)?;
         self.show(table);
         Ok(())
     }

@@ -1,12 +1,15 @@
 //! What is done to a document: a recorded or made-up history, or many people at once.
 
+mod editing;
 mod random;
+mod repository;
 mod trace;
 mod typing;
 
 use crate::contender::Op;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 pub use random::Random;
+pub use repository::{repository, Event, Repository};
 use std::collections::HashSet;
 use std::ops::Range;
 pub use trace::{read_folder, Trace};
@@ -169,7 +172,16 @@ pub fn from_trace(trace: Trace) -> History<Patch> {
 
 /// A made-up history of typing.
 pub fn typed(name: &str, ops: usize, seed: u64) -> History<Patch> {
-    let ops = type_text(ops, &mut Random::new(seed));
+    generated_text(name, type_text(ops, &mut Random::new(seed)))
+}
+
+/// A generated history of larger edits.
+pub fn words_lines_and_pastes(ops: usize) -> History<Patch> {
+    let ops = editing::edit_text(ops, &mut Random::new(6));
+    generated_text("words, lines and pastes", ops)
+}
+
+fn generated_text(name: &str, ops: Vec<Patch>) -> History<Patch> {
     let about = format!("made up, {} edits", ops.len());
     History::alone(name, about, ops, |end| match end {
         Shown::Text(end) => two_patches(end),

@@ -4,6 +4,7 @@ use super::{wide, Open, Replica, Structure};
 use crate::measure::Cap;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 use driftwood_crdt::{Doc, Edit, Item, ReplicaId, VersionVector};
+use std::hint::black_box;
 use std::marker::PhantomData;
 
 /// The clock of somebody who works at a steady pace.
@@ -65,6 +66,19 @@ impl<O: Write> Replica<O> for Driftwood<O> {
         // Nobody asks what changed: as with the others, that is told to who listens.
         let merged = self.doc.merge_without_events(update);
         merged.expect("deltas of our own can be read, and come in their order");
+    }
+
+    fn merge_each_with_events(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
+        cap.each(updates, |update| {
+            let changes = self.doc.merge_encoded(update);
+            black_box(changes.expect("the deltas are valid and in order"));
+        })
+    }
+
+    fn commit(&mut self, ops: &[O], _: &Cap) -> Option<Vec<Vec<u8>>> {
+        let mut edit = self.edit();
+        ops.iter().for_each(|op| op.write(&mut edit));
+        Some(vec![edit.commit_encoded()])
     }
 
     fn apply_offline(&mut self, ops: &[O], cap: &Cap) -> Option<Vec<Vec<u8>>> {

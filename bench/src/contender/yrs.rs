@@ -40,6 +40,17 @@ impl<O: Write, const V2: bool> Yrs<O, V2> {
         }
     }
 
+    /// Makes edits in one transaction and returns its update.
+    fn transact(&self, ops: &[O]) -> Vec<u8> {
+        let mut txn = self.doc.transact_mut();
+        ops.iter().for_each(|op| op.write(&self.root, &mut txn));
+        if V2 {
+            txn.encode_update_v2()
+        } else {
+            txn.encode_update_v1()
+        }
+    }
+
     fn decode(update: &[u8]) -> Update {
         if V2 {
             Update::decode_v2(update).expect(OWN)
@@ -66,13 +77,11 @@ impl<O: Write, const V2: bool> Structure<O> for Yrs<O, V2> {
 
 impl<O: Write, const V2: bool> Replica<O> for Yrs<O, V2> {
     fn apply_encoded(&mut self, op: &O) -> Vec<u8> {
-        let mut txn = self.doc.transact_mut();
-        op.write(&self.root, &mut txn);
-        if V2 {
-            txn.encode_update_v2()
-        } else {
-            txn.encode_update_v1()
-        }
+        self.transact(std::slice::from_ref(op))
+    }
+
+    fn commit(&mut self, ops: &[O], _: &Cap) -> Option<Vec<Vec<u8>>> {
+        Some(vec![self.transact(ops)])
     }
 
     fn merge(&mut self, update: &[u8]) {

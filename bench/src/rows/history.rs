@@ -9,6 +9,7 @@ use crate::op::Shown;
 use crate::table::{Column, Table, Unit, CACHED_ENCODE, CACHED_SAVE};
 use crate::workload::{History, Session};
 use anyhow::{ensure, Result};
+use measures::Merge;
 use std::time::Duration;
 
 /// What one contender made of the history, for the rows after the editing.
@@ -162,16 +163,19 @@ fn rows<O: Op>() -> Vec<Row<O>> {
             measures::full_size(case)
         }),
         kept("c1 merge small deltas one by one (ms)", Ms, |case| {
-            measures::merge_small(case, false)
+            measures::merge_small(case, Merge::Each)
         }),
         kept("c2 merge small deltas at once + read (ms)", Ms, |case| {
-            measures::merge_small(case, true)
+            measures::merge_small(case, Merge::Together)
         }),
         kept(
             "c3 average small delta (bytes)",
             BytesEach,
             measures::average_delta,
         ),
+        kept("c4 merge deltas with change events (ms)", Ms, |case| {
+            measures::merge_small(case, Merge::EachWithEvents)
+        }),
         kept(CACHED_SAVE, Ms, measures::save),
         kept("d2 saved (bytes)", Bytes, |case| {
             Ok(bytes(case.kept().saved.len()))

@@ -130,18 +130,27 @@ pub(super) fn full_size<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     Ok(full.map_or(Sample::Absent, |full| bytes(full.len())))
 }
 
-pub(super) fn merge_small<O: Op>(case: &mut Case<'_, O>, together: bool) -> Result<Sample> {
+/// How a series of updates is merged.
+#[derive(Clone, Copy)]
+pub(super) enum Merge {
+    Each,
+    EachWithEvents,
+    Together,
+}
+
+pub(super) fn merge_small<O: Op>(case: &mut Case<'_, O>, how: Merge) -> Result<Sample> {
     let Some(mut empty) = case.contender.new_replica(9) else {
         return Ok(Sample::Absent);
     };
     let limit = case.cap;
     let updates = &case.kept().updates;
-    let (sample, shown) = sample(updates.len(), limit, |cap| {
-        if !together {
-            return (empty.merge_each(updates, cap), None);
+    let (sample, shown) = sample(updates.len(), limit, |cap| match how {
+        Merge::Each => (empty.merge_each(updates, cap), None),
+        Merge::EachWithEvents => (empty.merge_each_with_events(updates, cap), None),
+        Merge::Together => {
+            let merged = empty.merge_together(updates, cap);
+            (merged, (merged == updates.len()).then(|| empty.read()))
         }
-        let merged = empty.merge_together(updates, cap);
-        (merged, (merged == updates.len()).then(|| empty.read()))
     });
     if let Sample::Took(_) = sample {
         let shown = shown.unwrap_or_else(|| empty.read());
