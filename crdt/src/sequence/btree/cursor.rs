@@ -117,6 +117,9 @@ impl<C: Content> SpanTree<C> {
         if offset >= self.extent.get(unit) {
             return None;
         }
+        if let Some(finger) = self.find_adjacent_leaf(unit, offset) {
+            return Some(finger);
+        }
         let pending = self
             .pending()
             .filter(|_| offset >= self.finger.before.get(unit));
@@ -131,6 +134,23 @@ impl<C: Content> SpanTree<C> {
             Some(before + child).filter(|after| after.get(unit) <= event)
         });
         Some(Finger::at_start(leaf, pending.ahead(before)))
+    }
+
+    /// Returns the start of the leaf next to the finger's if it contains `offset`. O(1).
+    #[inline]
+    fn find_adjacent_leaf(&self, unit: Unit, offset: usize) -> Option<Finger> {
+        let (leaf, before) = (&self.leaves[self.finger.leaf as usize], self.finger.before);
+        let (id, before) = if offset < before.get(unit) {
+            // Leaves have no backward link. The parent's lengths are stale only for the finger's leaf.
+            let siblings = &self.nodes.get(leaf.parent as usize)?.children;
+            let previous = siblings[leaf.rank.checked_sub(1)? as usize];
+            (previous.id, before - previous.extent)
+        } else {
+            (leaf.next, before + leaf.extent)
+        };
+        let within = offset.checked_sub(before.get(unit))?;
+        let len = self.leaves.get(id as usize)?.extent.get(unit);
+        (within < len).then(|| Finger::at_start(id, before))
     }
 
     /// Goes down to a leaf, past each child for which `pass` gives the next state.
@@ -182,6 +202,14 @@ impl<C: Content> SpanTree<C> {
             &self.leaves[finger.leaf as usize],
             offset - finger.before.get(unit),
         );
+        // In another leaf, scan from the nearer end.
+        if finger.leaf != self.finger.leaf && within > leaf.extent.get(unit) / 2 {
+            finger.lead = LeafPrefix {
+                slot: leaf.spans.len(),
+                at: leaf.content.extent().chars,
+                shown: leaf.extent,
+            };
+        }
         if !leaf.is_even() {
             finger.lead = leaf.find_uneven(finger.lead, unit, within);
             return Some(finger);
