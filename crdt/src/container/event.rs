@@ -1,5 +1,6 @@
 //! Change events of edits and merges.
 
+use smallvec::SmallVec;
 use std::ops::Range;
 
 use super::cell::Cells;
@@ -123,7 +124,8 @@ impl From<Patch<Cells>> for ListPatch {
 #[derive(Clone, Default, Debug)]
 pub struct Changes {
     /// The changed containers and their ancestors, sorted by parent and path segment.
-    entries: Vec<EventNode>,
+    /// Most edits change one root container, whose node needs no allocation.
+    entries: SmallVec<[EventNode; 1]>,
 }
 
 /// A container and its event, if any.
@@ -132,8 +134,7 @@ pub(crate) struct EventNode {
     pub(crate) parent: EventNodeId,
     pub(crate) number: EventNodeId,
     pub(crate) segment: PathSegment,
-    // Boxed, as in many that are named nothing happened.
-    pub(crate) change: Option<Box<ChangeKind>>,
+    pub(crate) change: Option<ChangeKind>,
 }
 
 impl EventNode {
@@ -153,6 +154,14 @@ impl Changes {
     pub(crate) fn new(mut entries: Vec<EventNode>) -> Self {
         // In place: a delta may name many containers.
         ordered::sort_unstable_by(&mut entries, |a, b| a.place().cmp(&b.place()));
+        let entries = SmallVec::from_vec(entries);
+        Self { entries }
+    }
+
+    /// Creates the report of a change in one root container.
+    #[inline]
+    pub(crate) fn of_root(node: EventNode) -> Self {
+        let entries = SmallVec::from_buf([node]);
         Self { entries }
     }
 
@@ -169,7 +178,7 @@ impl Changes {
             let entry = &self.entries[at];
             steps.push(entry.segment.clone());
             open.push(self.inside(entry.number));
-            if let Some(change) = entry.change.as_deref() {
+            if let Some(change) = entry.change.as_ref() {
                 return Some((Path::from_segments(steps.clone()), change));
             }
         })
@@ -182,7 +191,7 @@ impl Changes {
             let parent = last.map_or(TOP, |entry: &EventNode| entry.number);
             last = Some(&self.entries[self.find(parent, segment).ok()?]);
         }
-        last?.change.as_deref()
+        last?.change.as_ref()
     }
 
     /// Returns `true` if nothing changed.
@@ -207,7 +216,7 @@ impl Changes {
                 let number = if let Ok(own) = self.find(parent, &entry.segment) {
                     let own = &mut self.entries[own];
                     match (&mut own.change, change) {
-                        (Some(earlier), Some(change)) => earlier.extend(*change),
+                        (Some(earlier), Some(change)) => earlier.extend(change),
                         (None, change) => own.change = change,
                         (Some(_), None) => {}
                     }
@@ -226,7 +235,7 @@ impl Changes {
             }
         }
         if !new.is_empty() {
-            self.entries.append(&mut new);
+            self.entries.extend(new);
             // The stable sort merges the already sorted prefix cheaply.
             ordered::sort_by(&mut self.entries, |a, b| a.place().cmp(&b.place()));
         }

@@ -109,29 +109,43 @@ impl ContainerTree {
     }
 
     /// As [`Self::report`], and what happened to one container, mostly nothing else.
+    #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn report_with(
         &self,
         mut events: EventLog,
         id: ContainerId,
         change: ChangeKind,
     ) -> Changes {
-        if !events.is_empty() || events.is_silent() || id == ROOT {
+        if !events.is_empty() || events.is_silent() {
             events.add(id, change);
             return self.report(events);
         }
-        let mut entries = Vec::with_capacity(1);
-        let (mut number, mut change) = (id, Some(Box::new(change)));
-        while let Some(segment) = self.get(number).segment.clone() {
-            let parent = self.get(number).parent;
-            entries.push(EventNode {
-                parent,
-                number,
-                segment,
-                change: change.take(),
-            });
-            number = parent;
+        let Some(node) = self.event_node(id, Some(change)) else {
+            return Changes::default();
+        };
+        let mut parent = node.parent;
+        if parent == ROOT {
+            return Changes::of_root(node);
+        }
+        let mut entries = Vec::with_capacity(self.depth(id));
+        entries.push(node);
+        while let Some(node) = self.event_node(parent, None) {
+            parent = node.parent;
+            entries.push(node);
         }
         Changes::new(entries)
+    }
+
+    /// Returns a container's node in a report, or `None` for the document root.
+    #[inline]
+    fn event_node(&self, number: ContainerId, change: Option<ChangeKind>) -> Option<EventNode> {
+        let container = self.get(number);
+        Some(EventNode {
+            parent: container.parent,
+            number,
+            segment: container.segment.clone()?,
+            change,
+        })
     }
 
     /// Resolves the events to paths. Call this before sweeping.
@@ -152,17 +166,9 @@ impl ContainerTree {
         }
         let mut entries = Vec::with_capacity(containers.len() + above.len());
         let changed = containers.into_entries();
-        let changed = changed.map(|(id, change)| (id, Some(change)));
+        let changed = changed.map(|(id, change)| (id, Some(*change)));
         let all = changed.chain(above.into_iter().map(|id| (id, None)));
-        entries.extend(all.filter_map(|(number, change)| {
-            let container = self.get(number);
-            Some(EventNode {
-                parent: container.parent,
-                number,
-                segment: container.segment.clone()?,
-                change,
-            })
-        }));
+        entries.extend(all.filter_map(|(id, change)| self.event_node(id, change)));
         Changes::new(entries)
     }
 }

@@ -397,6 +397,7 @@ impl Body {
     }
 }
 
+#[cfg_attr(not(target_arch = "wasm32"), inline)]
 pub(crate) fn text_patches(splice: &Splice, typed: &str) -> Vec<TextPatch> {
     let gone = splice.gone.map(|(at, deleted)| TextPatch {
         at,
@@ -408,5 +409,9 @@ pub(crate) fn text_patches(splice: &Splice, typed: &str) -> Vec<TextPatch> {
         deleted: Extent::default(),
         inserted: typed.to_owned(),
     });
-    gone.into_iter().chain(came).collect()
+    match (gone, came) {
+        (Some(gone), Some(came)) => vec![gone, came],
+        (Some(only), None) | (None, Some(only)) => vec![only],
+        (None, None) => Vec::new(),
+    }
 }
