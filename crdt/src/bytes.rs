@@ -413,6 +413,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If it is zero or exceeds [`limits::SEQ_MAX`].
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn seq(&mut self) -> Result<u64, DecodeError> {
         let seq = self.varint()?;
         if seq == 0 || seq > limits::SEQ_MAX {

@@ -139,6 +139,7 @@ impl DocState {
     pub(crate) fn remove_from(&mut self, id: ContainerId, dots: &DotSet, events: &mut EventLog) {
         let before = self.get(id).body.live_len();
         self.record_deletes(id, dots);
+        let keeps_deleted_ids = self.get(id).body.keeps_deleted_ids();
         let places = self.mark_cache.take(id);
         let change = self.body_mut(id).remove(dots);
         if let Some(places) = places {
@@ -146,7 +147,9 @@ impl DocState {
                 .put_shifted(id, &self.get(id).body, places, &change, BTreeSet::new());
         }
         self.containers.note(id, change, events);
-        self.unindex(dots.runs(), Some(id));
+        if !keeps_deleted_ids {
+            self.unindex(dots.runs(), Some(id));
+        }
         self.recount(id, before, events);
     }
 

@@ -228,7 +228,8 @@ fn write_dot_runs(out: &mut Writer, runs: &[DotRun], names: &ReplicaTable) {
 pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
     let delta = full.head;
     // Those that made changes come first and in order, and neighbours are mostly of one replica.
-    let mut names: Vec<ReplicaId> = Vec::new();
+    let mut names: Vec<ReplicaId> = Vec::with_capacity(delta.from.len() + delta.to.len());
+    names.extend(delta.from.iter().map(|(replica, _)| replica));
     let mut last = None;
     let mut note = |replica| {
         if last.replace(replica) != Some(replica) {
@@ -239,8 +240,7 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
             }
         }
     };
-    let versions = delta.from.iter().chain(delta.to.iter());
-    versions.for_each(|(replica, _)| note(replica));
+    delta.to.iter().for_each(|(replica, _)| note(replica));
     let removals = delta.removals.values().map(|removal| removal.minute);
     let mut first = removals.min();
     for (_, payload) in &full.bodies {
@@ -287,7 +287,7 @@ fn read_version(
     names: &ReplicaTable,
 ) -> Result<VersionVector, DecodeError> {
     let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, ENTRY_BYTES)?;
-    let mut version = VersionVector::new();
+    let mut version = VersionVector::with_capacity(count);
     let mut last = None;
     for _ in 0..count {
         let replica = names.read_replica(input)?;
@@ -299,7 +299,7 @@ fn read_version(
         if seq > limits::SEQ_MAX {
             return Err(input.error("seq out of range"));
         }
-        version.advance(replica, seq);
+        version.push(replica, seq);
     }
     Ok(version)
 }

@@ -43,6 +43,7 @@ impl ReplicaTable {
         }
     }
 
+    #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn read_replica(&self, input: &mut Reader<'_>) -> Result<ReplicaId, DecodeError> {
         let number = if self.many() { input.varint()? } else { 0 };
         self.replica(number, input)

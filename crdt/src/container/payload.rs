@@ -337,19 +337,25 @@ impl BodyPayload {
         }
     }
 
-    /// Calls back with all dots that name something, sorted.
+    /// Like [`Self::for_each_run`], in dot order and with adjacent runs joined.
     pub(crate) fn for_each_sorted_run(&self, each: &mut dyn FnMut(DotRun)) {
+        let mut last: Option<DotRun> = None;
+        let mut join = |run: DotRun| match &mut last {
+            Some(last) if last.start.plus(last.len) == run.start => last.len += run.len,
+            _ => last.replace(run).into_iter().for_each(&mut *each),
+        };
         match self {
             // They come in order of dot.
-            Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(each),
-            Self::Text(text) if text.marks.is_empty() => self.for_each_run(each),
+            Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(&mut join),
+            Self::Text(text) if text.marks.is_empty() => self.for_each_run(&mut join),
             _ => {
                 let mut all = Vec::with_capacity(self.run_count());
                 self.for_each_run(&mut |run| all.push(run));
                 dot::sort_dots(&mut all, |run| run.start);
-                all.into_iter().for_each(each);
+                all.into_iter().for_each(join);
             }
         }
+        last.into_iter().for_each(each);
     }
 
     pub(crate) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Timestamp> {

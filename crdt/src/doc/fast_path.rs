@@ -352,11 +352,8 @@ impl Doc {
 
     /// Like [`Self::merge_compact`], for a decoded delta.
     pub(crate) fn apply_op(&mut self, delta: &Delta) -> Option<Changes> {
-        if !self.inner.is_next(delta) {
-            return None;
-        }
-        let state = self.inner.store_mut();
-        let changes = state.apply_op(&SingleOp::of(delta)?, EventLog::default())?;
+        let op = SingleOp::of(delta).filter(|_| self.inner.is_next(delta))?;
+        let changes = self.inner.store_mut().apply_op(&op, EventLog::default())?;
         self.inner.note_merged(delta);
         Some(changes)
     }

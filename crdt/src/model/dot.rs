@@ -125,16 +125,13 @@ impl DotSet {
             }
         }
         let (mut start, mut end) = (run.start, run.end());
-        if let Some(before) = self.last_until(start) {
-            if before.start.replica == start.replica && before.end() >= start.seq {
-                start = before.start;
-                end = end.max(before.end());
+        // Absorb the runs that touch or overlap the new one, last first.
+        while let Some(other) = self.last_until(Dot::new(start.replica, end)) {
+            if other.start.replica != start.replica || other.end() < start.seq {
+                break;
             }
-        }
-        let replica = start.replica;
-        while let Some((&next, &len)) = self.runs.range(start..=Dot::new(replica, end)).next() {
-            end = end.max(next.seq + len);
-            self.runs.remove(&next);
+            (start, end) = (start.min(other.start), end.max(other.end()));
+            self.runs.remove(&other.start);
         }
         self.runs.insert(start, end - start.seq);
     }

@@ -41,6 +41,25 @@ impl VersionVector {
         Self::default()
     }
 
+    /// Creates an empty version with room for `len` entries.
+    pub(crate) fn with_capacity(len: usize) -> Self {
+        let rest = Vec::with_capacity(len.saturating_sub(1));
+        Self { first: None, rest }
+    }
+
+    /// Appends an entry. The replica must follow all others, and `seq` must be a valid sequence number.
+    #[inline]
+    pub(crate) fn push(&mut self, replica: ReplicaId, seq: u64) {
+        debug_assert!((1..=limits::SEQ_MAX).contains(&seq));
+        match &self.first {
+            Some(first) => {
+                debug_assert!(self.rest.last().unwrap_or(first).0 < replica);
+                self.rest.push((replica, seq));
+            }
+            None => self.first = Some((replica, seq)),
+        }
+    }
+
     /// Returns the highest sequence number seen from `replica`, or 0.
     #[inline]
     pub fn get(&self, replica: ReplicaId) -> u64 {
@@ -96,9 +115,16 @@ impl VersionVector {
             let seen = match other.first {
                 Some((first, seen)) if first == replica => seen,
                 _ => {
-                    rest = from(rest, replica);
-                    let next = rest.first().filter(|&&(id, _)| id == replica);
-                    next.map_or(0, |&(_, seen)| seen)
+                    if rest.first().is_some_and(|&(id, _)| id < replica) {
+                        rest = from(rest, replica);
+                    }
+                    match rest {
+                        [(id, seen), after @ ..] if *id == replica => {
+                            rest = after;
+                            *seen
+                        }
+                        _ => 0,
+                    }
                 }
             };
             (replica, seq, seen)

@@ -163,7 +163,7 @@ fn in_order(
     new: &dyn Fn(u32) -> Option<RunLink>,
     known: &dyn Fn(Dot) -> bool,
 ) -> Result<Vec<u32>, Vec<Dot>> {
-    let mut ready = Vec::new();
+    let mut ready = Vec::with_capacity(count as usize);
     let mut waiting: Vec<(Dot, u32)> = Vec::new();
     for item in 0..count {
         let Some(run) = new(item) else {
@@ -177,8 +177,8 @@ fn in_order(
     // Stable: siblings stay in order.
     ordered::sort_by_key(&mut waiting, |&(parent, _)| parent);
     let mut taken = vec![false; waiting.len()];
-    let mut next = 0;
-    while let Some(&item) = ready.get(next) {
+    let (mut next, all) = (0, ready.len() + waiting.len());
+    while let Some(&item) = ready.get(next).filter(|_| ready.len() < all) {
         let dots = new(item).expect("what is new was filtered above").dots;
         let end = dots.start.plus(dots.len);
         let first = waiting.partition_point(|&(parent, _)| parent < dots.start);

@@ -140,13 +140,15 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Where the element at an offset is, if it is alive and to be removed.
+    /// If the element at an offset is live and in the delete set, returns the first element of its
+    /// span that belongs to the same run of the set.
     fn target_at(&self, offset: usize, delete_set: &DeleteSet<'_>) -> Option<(SpanPos, u64)> {
         let (place, before) = self.index.find(Unit::Chars, offset)?;
         let (within, span) = ((offset - before.chars) as u64, self.index.span(place));
         let is_shown = span.visibility() == Visibility::Shown;
         let run = delete_set.find(span.start().plus(within), &self.runs.agents);
-        run.filter(|_| is_shown).map(|_| (place, within))
+        let start = delete_set.runs[run.filter(|_| is_shown)?].start;
+        Some((place, start.seq.saturating_sub(span.seq())))
     }
 
     /// Deletes `len` shown elements from one on, up to the end of its leaf at most, or some of one span: their content

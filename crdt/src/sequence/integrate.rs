@@ -20,19 +20,16 @@ impl<C: Content> Sequence<C> {
     /// Puts elements where the tree says they belong. Their parent is here.
     pub(super) fn integrate(&mut self, run: RunItem<C>, on_insert: &mut dyn FnMut(Extent, &C)) {
         let (place, within) = self.attach(&run.link());
-        let place = self.cut_at(place, within);
-        self.put_pieces(place, run.start, run.pieces.into_iter(), on_insert);
-    }
-
-    /// As [`Self::integrate`]; a piece is copied when it is its turn.
-    pub(super) fn integrate_copy(
-        &mut self,
-        run: &RunItem<C>,
-        on_insert: &mut dyn FnMut(Extent, &C),
-    ) {
-        let (place, within) = self.attach(&run.link());
-        let place = self.cut_at(place, within);
-        self.put_pieces(place, run.start, run.pieces.iter().cloned(), on_insert);
+        // Each of the following steps counts from the finger.
+        self.index.seek_before(place);
+        let (mut place, mut start) = (self.cut_at(place, within), run.start);
+        for PieceItem { len, content } in run.pieces {
+            place = match content {
+                Some(content) => self.put_content(place, start, content, on_insert),
+                None => self.put_dead(place, start, len),
+            };
+            start = start.plus(len);
+        }
     }
 
     /// Links a run into the Fugue tree. Returns the span and the offset in it at which its elements
@@ -69,22 +66,6 @@ impl<C: Content> Sequence<C> {
         let new = Run::new(seq, run.dots.len, parent, run.side, run.minute);
         self.runs.insert(start.agent, new);
         place
-    }
-
-    fn put_pieces(
-        &mut self,
-        mut place: SpanPos,
-        mut start: Dot,
-        pieces: impl Iterator<Item = PieceItem<C>>,
-        on_insert: &mut dyn FnMut(Extent, &C),
-    ) {
-        for PieceItem { len, content } in pieces {
-            place = match content {
-                Some(content) => self.put_content(place, start, content, on_insert),
-                None => self.put_dead(place, start, len),
-            };
-            start = start.plus(len);
-        }
     }
 
     /// Inserts live elements as one or more spans and returns the position after them.
@@ -193,8 +174,9 @@ impl<C: Content> Sequence<C> {
 
     fn settle_leaf(&mut self, new: u32) {
         if let Some(dot_index) = self.id_index.dot_index.get_mut() {
-            for &span in self.index.leaf(new) {
-                dot_index.assign(span.start(), span.len(), new);
+            for spans in self.index.leaf(new).chunk_by(|a, b| a.end() == b.start()) {
+                let len = spans.iter().map(|span| span.len()).sum();
+                dot_index.assign(spans[0].start(), len, new);
             }
         }
     }

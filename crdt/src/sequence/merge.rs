@@ -1,7 +1,5 @@
 //! The [`DotStore`] implementation of a sequence: export, validation and merge.
 
-use std::borrow::Cow;
-
 use super::bulk_load::{build, Prebuilt};
 use super::causal_order::Incoming;
 use super::content::{Content, Extent};
@@ -66,7 +64,9 @@ impl<C: Content> DotStore for Sequence<C> {
     }
 
     fn remove(&mut self, dots: &DotSet, patches: &mut Vec<Patch<C>>) {
-        self.remove_runs(&dots.runs().collect::<Vec<_>>(), patches);
+        let mut runs = Vec::with_capacity(dots.run_count());
+        runs.extend(dots.runs());
+        self.remove_runs(&runs, patches);
     }
 }
 
@@ -175,7 +175,7 @@ impl<C: Content> Sequence<C> {
         built: Option<Prebuilt<C>>,
         wanted: impl IntoIterator<Item = Dot>,
         seen: &VersionVector,
-        patches: Option<&mut Vec<Patch<C>>>,
+        mut patches: Option<&mut Vec<Patch<C>>>,
     ) {
         let wanted: Vec<Dot> = wanted.into_iter().collect();
         if let Some(built) = built.or_else(|| self.built(items, &wanted, seen)) {
@@ -200,32 +200,31 @@ impl<C: Content> Sequence<C> {
             }
             return;
         }
-        let mut none = Vec::new();
-        let patches = patches.unwrap_or(&mut none);
         let incoming = self.incoming(items, wanted, seen);
         let Ok(Incoming { restored, new }) = incoming else {
             unreachable!("the items were checked")
         };
         self.restored = restored.iter().map(RunItem::dots).collect();
-        for run in &restored {
-            self.absorb(run, patches);
+        for run in restored {
+            self.absorb(run, None);
         }
         for run in new {
-            // Of the only one, which may be what was typed, no copy is made.
-            let lone = items.lone().first().map(Cow::Borrowed);
-            let whole = lone.unwrap_or_else(|| Cow::Owned(items.item(run as usize)));
-            let run = whole.after(seen.get(whole.start.replica));
+            let whole = items.item(run as usize);
+            let seen = seen.get(whole.start.replica);
+            let run = whole.after(seen);
             let run = run.expect("the items in order are those with something new");
-            self.absorb(&run, patches);
+            self.absorb(run, patches.as_deref_mut());
         }
     }
 
     /// Takes in a run of which all is new.
-    fn absorb(&mut self, run: &RunItem<C>, patches: &mut Vec<Patch<C>>) {
-        let mut builder = PatchBuilder::new(patches);
-        self.integrate_copy(run, &mut |at, content| {
-            let all = content.extent();
-            builder.came(at, all, content.view(0..all.chars));
+    fn absorb(&mut self, run: RunItem<C>, patches: Option<&mut Vec<Patch<C>>>) {
+        let mut builder = patches.map(PatchBuilder::new);
+        self.integrate(run, &mut |at, content| {
+            if let Some(builder) = &mut builder {
+                let all = content.extent();
+                builder.came(at, all, content.view(0..all.chars));
+            }
         });
     }
 }

@@ -1,7 +1,6 @@
 //! Runs and their parent links, in deltas and in storage.
 
 use smallvec::SmallVec;
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use super::content::Content;
@@ -121,12 +120,11 @@ impl<C: Content> RunItem<C> {
     }
 
     /// Without the elements up to and including seq `seen`; `None` when that is all.
-    pub(crate) fn after(&self, seen: u64) -> Option<Cow<'_, Self>> {
-        if seen < self.start.seq {
-            return Some(Cow::Borrowed(self));
+    pub(crate) fn after(self, seen: u64) -> Option<Self> {
+        match seen.checked_sub(self.start.seq) {
+            Some(last) => self.cut(last + 1).1,
+            None => Some(self),
         }
-        let (_, rest) = self.clone().cut(seen - self.start.seq + 1);
-        rest.map(Cow::Owned)
     }
 
     /// Its first `at` elements, at least one, and the rest.

@@ -131,7 +131,7 @@ impl DocState {
             // Changed map keys are needed to find containers that become unneeded.
             let emits_events = !events.is_silent() || container.live > 0;
             if !are_indexed {
-                for_each_new_run(&items, seen, |run| self.dot_index.insert(id, [run]));
+                items.for_each_sorted_run(&mut |run| self.dot_index.insert(id, new_of(run, seen)));
             }
             // Of what is taken over nothing is left then; else it is cheaper in memory when all is joined.
             let kept = match &items {
@@ -314,24 +314,6 @@ fn new_spans(items: &BodyPayload, seen: &VersionVector) -> BTreeSet<MarkSpan> {
     spans
 }
 
-/// Calls back with the dots that are new, neighbours together.
-fn for_each_new_run(items: &BodyPayload, seen: &VersionVector, mut each: impl FnMut(DotRun)) {
-    let mut last: Option<DotRun> = None;
-    items.for_each_sorted_run(&mut |run| {
-        let Some(DotRun { start, len }) = new_of(run, seen) else {
-            return;
-        };
-        match &mut last {
-            Some(last) if last.start.plus(last.len) == start => last.len += len,
-            _ => {
-                let before = last.replace(DotRun { start, len });
-                before.into_iter().for_each(&mut each);
-            }
-        }
-    });
-    last.into_iter().for_each(each);
-}
-
 impl DotStore for DocState {
     type Items = DeltaPayload;
     type Effects = EventLog;
@@ -435,7 +417,7 @@ impl DotStore for DocState {
     }
 
     fn remove(&mut self, dots: &DotSet, events: &mut EventLog) {
-        let mut parts: Vec<(ContainerId, DotRun)> = Vec::new();
+        let mut parts: Vec<(ContainerId, DotRun)> = Vec::with_capacity(dots.run_count());
         for run in dots.runs() {
             self.dot_index
                 .each_of(run, |part, id| parts.push((id, part)));
