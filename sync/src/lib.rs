@@ -116,6 +116,7 @@ pub use protocol::message::{
     FeedEntry, FeedPage, Hello, Message, Part, PurgeRecords, Symbols, PROTOCOL_VERSIONS,
 };
 pub use protocol::output::{Frame, Level, Output};
+pub use protocol::shared;
 pub use protocol::wire::WireError;
 pub use protocol::workspace::{
     DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCH_DELTAS_MAX,

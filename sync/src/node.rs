@@ -3,6 +3,7 @@
 mod connection;
 mod ingest;
 mod purge;
+mod shared;
 mod subscribe;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use crate::protocol::control::NOTICE_BYTES_MAX;
 use crate::protocol::event::Event;
 use crate::protocol::input::{Input, LinkKind};
 use crate::protocol::output::{Level, Output};
+use crate::protocol::shared::Broadcast;
 use crate::protocol::workspace::DocumentLog;
 use crate::relay::admission::{Admission, Arrival, HeldDelta};
 use crate::relay::change_feed::Feed;
@@ -342,6 +344,9 @@ impl Node {
                 ErrorCode::FrameTooLarge,
                 NOTICE_BYTES_MAX as u64,
             );
+        } else if self.cx.is_shared() {
+            let payload = payload.into();
+            self.cx.broadcast(|| Broadcast::Notice { payload });
         } else {
             self.notices
                 .flood(&mut self.cx, None, id, Duration::MAX, payload.into());
@@ -426,7 +431,9 @@ impl Node {
 
     /// Whether a document is refused because it was purged.
     pub fn is_purged(&self, document: &DocumentName) -> bool {
-        self.purges.is_purged(document)
+        let known = self.cx.documents.by_name(document);
+        let cursor = known.and_then(|it| it.tracking()?.cursor);
+        cursor.is_some_and(|it| it.is_purged()) || self.purges.is_purged(document)
     }
 
     /// Whether this client holds everything that a connected relay had when it opened the document.
@@ -675,8 +682,9 @@ impl Node {
         while let Some(alarm) = self.cx.timers.pop_due(self.cx.now) {
             match alarm {
                 Alarm::Listing(link) => self.listings.resume(&mut self.cx, &self.purges, link),
+                Alarm::Poll if RELAY => self.poll_store(),
                 // Retries start in `finish_call`.
-                Alarm::Downloads => {}
+                Alarm::Downloads | Alarm::Poll => {}
                 Alarm::Link(link) => self.link_alarm(link),
                 Alarm::Document(key) => self.document_alarm(key),
                 Alarm::Reassembly => incoming::assembly_alarm(&mut self.cx, &mut self.reassembly),

@@ -5,5 +5,6 @@ pub(crate) mod event;
 pub(crate) mod input;
 pub(crate) mod message;
 pub(crate) mod output;
+pub mod shared;
 pub(crate) mod wire;
 pub(crate) mod workspace;

@@ -1,5 +1,6 @@
 //! The state that all parts of a node share: its links, its documents and their peers.
 
+pub(crate) mod catalog;
 pub(crate) mod context;
 pub(crate) mod document;
 pub(crate) mod fingerprints;
@@ -12,3 +13,4 @@ pub(crate) mod outbox;
 pub(crate) mod outgoing;
 pub(crate) mod peer;
 pub(crate) mod presence_table;
+pub(crate) mod shared;

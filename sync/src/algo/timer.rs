@@ -13,6 +13,7 @@ pub(crate) enum Alarm {
     Reassembly,
     Listing(LinkId),
     Downloads,
+    Poll,
 }
 
 /// Alarms in deadline order. Handlers check what is due and rearm, so an early alarm is harmless and

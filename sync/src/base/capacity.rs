@@ -1,9 +1,12 @@
 //! Storage limits of a relay: the document size limit and quotas per name prefix.
 
-use driftwood_crdt::ordered::BTreeMap;
+use std::time::Duration;
+
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::base::error::ErrorCode;
 use crate::base::ids::DocumentName;
+use crate::base::time::Time;
 
 /// Whether `used` has reached 75 % of `limit`, the threshold of every warning.
 pub const fn is_near_limit(used: u64, limit: u64) -> bool {
@@ -58,6 +61,14 @@ impl Capacity {
     /// The document size limit in bytes.
     pub fn document_bytes(&self) -> u64 {
         self.document_bytes
+    }
+
+    /// The prefixes of the quotas that match a document.
+    fn prefixes<'a>(&self, name: &'a DocumentName) -> BTreeSet<&'a str> {
+        self.quotas
+            .iter()
+            .filter_map(|it| it.prefix(name))
+            .collect()
     }
 }
 
@@ -124,6 +135,23 @@ struct Total {
     documents: u64,
 }
 
+impl Total {
+    /// Records a change of one document's size. A document of size 0 does not exist.
+    fn resize(&mut self, before: u64, after: u64) {
+        self.bytes = (self.bytes + after).saturating_sub(before);
+        let documents = self.documents + u64::from(after > 0);
+        self.documents = documents.saturating_sub(u64::from(before > 0));
+    }
+}
+
+/// A shared store's total for a prefix, plus what this relay has accepted since.
+#[derive(Debug)]
+struct Report {
+    total: Total,
+    /// When it was last requested or received; `None` if it must be requested at once.
+    time: Option<Time>,
+}
+
 /// A capacity and the running totals of its quotas.
 #[derive(Debug)]
 pub(crate) struct Usage {
@@ -132,15 +160,18 @@ pub(crate) struct Usage {
     totals: Vec<BTreeMap<Box<str>, Total>>,
     /// The attachment bytes of each document that has any.
     attachments: BTreeMap<DocumentName, u64>,
+    /// On a shared store, the usage of documents by prefix. `totals` then counts only attachments.
+    reports: Option<BTreeMap<Box<str>, Report>>,
 }
 
 impl Usage {
-    pub(crate) fn new(capacity: Capacity) -> Self {
+    pub(crate) fn new(capacity: Capacity, is_shared: bool) -> Self {
         let totals = capacity.quotas.iter().map(|_| BTreeMap::new()).collect();
         Self {
             capacity,
             totals,
             attachments: BTreeMap::new(),
+            reports: is_shared.then(BTreeMap::new),
         }
     }
 
@@ -151,7 +182,8 @@ impl Usage {
     /// Sets the attachment bytes of a document of `size` bytes.
     pub(crate) fn attach(&mut self, name: &DocumentName, size: u64, bytes: u64) {
         let before = self.attachments.remove(name).unwrap_or(0);
-        self.resize(name, size + before, size + bytes);
+        let size = self.reports.as_ref().map_or(size, |_| 0);
+        self.resize_totals(name, size + before, size + bytes);
         if bytes > 0 {
             self.attachments.insert(name.clone(), bytes);
         }
@@ -164,20 +196,73 @@ impl Usage {
         }
     }
 
-    /// Records a change of a document's size. A document of size 0 does not exist.
+    /// Records a change of a document's size.
     pub(crate) fn resize(&mut self, name: &DocumentName, before: u64, after: u64) {
-        let attached = self.attached(name);
-        let (before, after) = (before + attached, after + attached);
+        let Some(reports) = &mut self.reports else {
+            let attached = self.attached(name);
+            return self.resize_totals(name, before + attached, after + attached);
+        };
+        for prefix in self.capacity.prefixes(name) {
+            if let Some(report) = reports.get_mut(prefix) {
+                report.total.resize(before, after);
+            }
+        }
+    }
+
+    fn resize_totals(&mut self, name: &DocumentName, before: u64, after: u64) {
         for (quota, totals) in self.capacity.quotas.iter().zip(&mut self.totals) {
             let Some(prefix) = quota.prefix(name) else {
                 continue;
             };
             let total = totals.entry(prefix.into()).or_default();
-            total.bytes = total.bytes - before + after;
-            total.documents = total.documents - u64::from(before > 0) + u64::from(after > 0);
+            total.resize(before, after);
             if total.documents == 0 {
                 totals.remove(prefix);
             }
+        }
+    }
+
+    /// The prefixes of a document whose usage is unknown or older than `age`. Known ones count as requested.
+    pub(crate) fn take_outdated(
+        &mut self,
+        name: &DocumentName,
+        now: Time,
+        age: Duration,
+    ) -> Vec<Box<str>> {
+        let is_outdated = |prefix: &&str| {
+            let Some(report) = self.reports.as_mut().and_then(|it| it.get_mut(*prefix)) else {
+                return true;
+            };
+            let is_old = report.time.is_none_or(|time| now >= time + age);
+            report.time = report.time.max(is_old.then_some(now));
+            is_old
+        };
+        let prefixes = self.capacity.prefixes(name).into_iter();
+        prefixes.filter(is_outdated).map(Box::from).collect()
+    }
+
+    /// Makes the usage of a document's prefixes outdated.
+    pub(crate) fn expire(&mut self, name: &DocumentName) {
+        for prefix in self.capacity.prefixes(name) {
+            if let Some(report) = self.reports.as_mut().and_then(|it| it.get_mut(prefix)) {
+                report.time = None;
+            }
+        }
+    }
+
+    /// Records a shared store's usage of a prefix.
+    pub(crate) fn report(&mut self, prefix: &str, (bytes, documents): (u64, u64), now: Time) {
+        if let Some(reports) = &mut self.reports {
+            let (total, time) = (Total { bytes, documents }, Some(now));
+            reports.insert(prefix.into(), Report { total, time });
+        }
+    }
+
+    /// Drops the reports that apply to none of these documents.
+    pub(crate) fn retain_reports<'a>(&mut self, names: impl Iterator<Item = &'a DocumentName>) {
+        if let Some(reports) = self.reports.as_mut().filter(|it| !it.is_empty()) {
+            let used: BTreeSet<&str> = names.flat_map(|it| self.capacity.prefixes(it)).collect();
+            reports.retain(|prefix, _| used.contains(&**prefix));
         }
     }
 
@@ -196,7 +281,12 @@ impl Usage {
         let quotas = self.capacity.quotas.iter().zip(&self.totals);
         let quotas = quotas.filter_map(move |(quota, totals)| {
             let prefix = quota.prefix(name)?;
-            let total = totals.get(prefix).copied().unwrap_or_default();
+            let mut total = totals.get(prefix).copied().unwrap_or_default();
+            if let Some(report) = self.reports.as_ref().and_then(|it| it.get(prefix)) {
+                total.bytes += report.total.bytes;
+                // Documents with attachments are usually stored too, so the counts overlap.
+                total.documents = total.documents.max(report.total.documents);
+            }
             let gauge = |code, used, limit| Gauge {
                 code,
                 used,

@@ -18,7 +18,7 @@ pub enum Right {
 }
 
 /// The documents that a grant covers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// The document with this name.
     Name(Box<str>),

@@ -139,7 +139,7 @@ impl Node {
         }
         let fits = match session.kind {
             LinkKind::Up => hello.role == Role::Relay,
-            LinkKind::Mesh => relays,
+            LinkKind::Mesh => relays && self.cx.shared.is_none(),
             LinkKind::Tab => hello.role == Role::Client,
             LinkKind::Down => true,
         };

@@ -18,7 +18,7 @@ use crate::protocol::event::Event;
 use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::Arrival;
-use crate::relay::ownership;
+use crate::relay::{exchanges, ownership};
 use crate::replication::{acks, catch_up, fork_detection, forward, incoming, opens, uplink};
 use crate::state::document::Unsent;
 use crate::state::header_compression::LastWrite;
@@ -139,8 +139,8 @@ impl Node {
         true
     }
 
-    /// Stores a new delta, and forwards it now or once it is durable.
-    fn accept_delta(
+    /// Takes a new delta into the document.
+    pub(super) fn accept_delta(
         &mut self,
         key: DocumentKey,
         (from, to): (&VersionVector, &VersionVector),
@@ -157,6 +157,38 @@ impl Node {
             .resumable_upload
             .take_if(|_| Delta::is_erasing(&bytes));
         document.version.merge(to);
+        if self.cx.is_shared() {
+            exchanges::enqueue(&mut self.cx, key, (from, to), bytes, origin);
+        } else {
+            self.store_delta(key, (from, to), bytes, origin);
+        }
+        if let Some(link) = origin {
+            self.cx.clear_gap(link, key);
+            acks::owe_for_delta(&mut self.cx, link, key, to);
+        }
+        ownership::request_withheld(&mut self.cx, key);
+        self.warn_of_replicas(key);
+        match self.cx.config.role() {
+            Role::Relay => uplink::check_synced(&mut self.cx, key),
+            Role::Client => {
+                uplink::check_synced_soon(&mut self.cx, key);
+                let from_relay = origin.is_some_and(|link| self.cx.is_uplink(link));
+                uplink::retry_soon(&mut self.cx, key, from_relay);
+            }
+        }
+    }
+
+    /// Passes a delta to the shell's own store, and forwards it now or once it is durable.
+    fn store_delta(
+        &mut self,
+        key: DocumentKey,
+        (from, to): (&VersionVector, &VersionVector),
+        bytes: Arc<[u8]>,
+        origin: Option<LinkId>,
+    ) {
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
         self.cx.outbox.push(Output::Store {
             document: document.name.clone(),
             delta: Arc::clone(&bytes),
@@ -176,20 +208,6 @@ impl Node {
                 origin,
             };
             document.push_unsent(unsent);
-        }
-        if let Some(link) = origin {
-            self.cx.clear_gap(link, key);
-            acks::owe_for_delta(&mut self.cx, link, key, to);
-        }
-        ownership::request_withheld(&mut self.cx, key);
-        self.warn_of_replicas(key);
-        match self.cx.config.role() {
-            Role::Relay => uplink::check_synced(&mut self.cx, key),
-            Role::Client => {
-                uplink::check_synced_soon(&mut self.cx, key);
-                let from_relay = origin.is_some_and(|link| self.cx.is_uplink(link));
-                uplink::retry_soon(&mut self.cx, key, from_relay);
-            }
         }
     }
 
@@ -234,6 +252,9 @@ impl Node {
         };
         if to.is_empty() {
             return;
+        }
+        if self.cx.is_shared() {
+            return self.commit_own(name, (&from, &to), bytes, None);
         }
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
@@ -309,7 +330,9 @@ impl Node {
             return;
         };
         // A flush only helps peers whose last load was empty, or whose changes waited for durability.
-        let waits = self.cx.config.role() == Role::Client || self.cx.config.is_guarded();
+        let waits = self.cx.config.role() == Role::Client
+            || self.cx.config.is_guarded()
+            || self.cx.is_shared();
         let lacks = |peer: &Peer| {
             let of = |replica| document.durable.get(replica);
             waits
@@ -442,11 +465,17 @@ impl Node {
         if let Some(replica) = own {
             let principal = rights.principal.clone();
             ownership::bind(&mut self.cx, &name, replica, principal.clone());
-            self.cx.outbox.push(Output::Bind {
-                document: name,
-                replica,
-                principal,
-            });
+            if self.cx.is_shared() {
+                exchanges::update(&mut self.cx, key, |it| {
+                    it.claim = Some((replica, principal));
+                });
+            } else {
+                self.cx.outbox.push(Output::Bind {
+                    document: name,
+                    replica,
+                    principal,
+                });
+            }
         }
         true
     }

@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Sends `PURGED` to a document's subscribers and removes it.
-    fn forget(&mut self, name: &DocumentName, key: DocumentKey) {
+    pub(super) fn forget(&mut self, name: &DocumentName, key: DocumentKey) {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };

@@ -183,11 +183,7 @@ impl Node {
             }
         } else if let Some(open) = access.unpark(name) {
             self.on_open(link, open.channel, name, open.version, open.own);
-            if !access::has_open(&self.cx, link, name) {
-                if let Some(access) = self.cx.link_access(link) {
-                    access.forget(name);
-                }
-            }
+            access::forget_unless_open(&mut self.cx, link, name);
         }
     }
 
@@ -261,26 +257,38 @@ impl Node {
                 .refuse(link, name, channel, ErrorCode::LimitDocuments, max as u64);
         }
         let may_read = session.may(name, Right::Read);
+        let mut open = ParkedOpen {
+            channel,
+            version,
+            own,
+        };
         if access::needs_decision(&self.cx, link, name) {
-            access::park(
-                &mut self.cx,
-                link,
-                name,
-                ParkedOpen {
-                    channel,
-                    version,
-                    own,
-                },
-            );
+            access::park(&mut self.cx, link, name, open);
             return access::request_access(&mut self.cx, link, name);
         }
         if !may_read {
             return access::forbid(&mut self.cx, link, name, channel, Denial::Unspecified);
         }
-        if self.purges.is_purged(name) {
+        if self.cx.is_shared() {
+            let Some(repeated) = self.read_before_open(link, name, open) else {
+                return;
+            };
+            open = repeated;
+        }
+        self.finish_open(link, name, open);
+    }
+
+    /// Checks an authorized Open against the document's state.
+    pub(super) fn finish_open(&mut self, link: LinkId, name: &DocumentName, open: ParkedOpen) {
+        let ParkedOpen {
+            channel,
+            version,
+            own,
+        } = open;
+        if self.is_purged(name) {
             return self.cx.refuse(link, name, channel, ErrorCode::Purged, 0);
         }
-        if let (Some(key), Some(own)) = (known, own) {
+        if let (Some(key), Some(own)) = (self.cx.documents.key(name), own) {
             if ownership::is_forged(&self.cx, link, key, own) {
                 return self.forged(link, name, Some(channel));
             }

@@ -8,12 +8,14 @@ use driftwood_crdt::VersionVector;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::rights::Right;
+use crate::base::time::Time;
+use crate::protocol::shared::Broadcast;
 
 /// A notification from [`Node::events`](crate::Node::events).
 ///
 /// A relay's shell must answer [`Event::Read`] to serve workspace downloads. Other events need an answer only after
-/// [`Node::defer_opens`](crate::Node::defer_opens), [`Node::set_capacity`](crate::Node::set_capacity)
-/// or [`Node::open_workspace`](crate::Node::open_workspace).
+/// [`Node::defer_opens`](crate::Node::defer_opens), [`Node::set_capacity`](crate::Node::set_capacity),
+/// [`Node::share_store`](crate::Node::share_store) or [`Node::open_workspace`](crate::Node::open_workspace).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -106,6 +108,38 @@ pub enum Event {
         link: LinkId,
         /// The documents; possibly none.
         documents: Vec<DocumentName>,
+    },
+    /// Send this to the other relays on the shared store.
+    Broadcast(Broadcast),
+    /// Deltas that this relay accepted are durable in the shared store.
+    Committed {
+        /// The document.
+        document: DocumentName,
+        /// The version entries that the deltas raise.
+        version: VersionVector,
+        /// When each delta was accepted.
+        accepted: Vec<Time>,
+    },
+    /// A change from [`Node::commit`](crate::Node::commit) was not stored.
+    Rejected {
+        /// The document.
+        document: DocumentName,
+        /// The version entries that the change would have raised.
+        version: VersionVector,
+        /// `GAP` if the document has advanced, `PURGED`, or `TIMEOUT` if the store has lost what the change
+        /// depends on.
+        code: ErrorCode,
+    },
+    /// Answers [`Node::refresh`](crate::Node::refresh).
+    Refreshed {
+        /// The shell's ticket.
+        ticket: u64,
+    },
+    /// The shared store has lost committed records, as after a failover to a lagging standby. The node asks
+    /// its clients for the changes.
+    RecordsLost {
+        /// The document.
+        document: DocumentName,
     },
 }
 

@@ -57,6 +57,15 @@ pub(crate) fn park(cx: &mut Context, link: LinkId, name: &DocumentName, open: Pa
     }
 }
 
+/// Drops the decision on a document whose Open was refused.
+pub(crate) fn forget_unless_open(cx: &mut Context, link: LinkId, name: &DocumentName) {
+    if !has_open(cx, link, name) {
+        if let Some(access) = cx.link_access(link) {
+            access.forget(name);
+        }
+    }
+}
+
 /// Tells a client that it has no access to a document.
 pub(crate) fn forbid(
     cx: &mut Context,

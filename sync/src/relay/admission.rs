@@ -81,7 +81,7 @@ impl Admission {
     }
 
     pub(crate) fn set_capacity(&mut self, cx: &Context, capacity: Capacity) {
-        let mut usage = Usage::new(capacity);
+        let mut usage = Usage::new(capacity, cx.is_shared());
         if let Some(earlier) = &self.usage {
             usage.inherit_attachments(earlier);
         }
@@ -89,6 +89,10 @@ impl Admission {
             usage.resize(&document.name, 0, document.size.bytes);
         }
         self.usage = Some(usage);
+    }
+
+    pub(crate) fn usage_mut(&mut self) -> Option<&mut Usage> {
+        self.usage.as_mut()
     }
 
     pub(crate) fn capacity(&self) -> Option<&Capacity> {

@@ -109,7 +109,7 @@ impl Feed {
 
     /// Gives a document a new number if its durable version has changed.
     pub(crate) fn list(&mut self, cx: &mut Context, key: DocumentKey) {
-        if !RELAY || cx.config.role() == Role::Client {
+        if !RELAY || cx.config.role() == Role::Client || cx.is_shared() {
             return;
         }
         let Some(document) = cx.documents.get_mut(key) else {

@@ -16,7 +16,7 @@ use crate::base::config::RELAY;
 use crate::base::deletion;
 use crate::base::error::ErrorCode;
 use crate::base::hash::HashKey;
-use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::base::ids::{DocumentName, LinkId};
 use crate::base::rights::{Right, Scope};
 use crate::base::time::Time;
 use crate::protocol::event::Event;
@@ -26,7 +26,6 @@ use crate::protocol::workspace::{
 };
 use crate::relay::purge::Purges;
 use crate::state::context::Context;
-use crate::state::document::Document;
 
 /// The least time between two pushes on one link.
 const PUSH_INTERVAL: Duration = Duration::from_millis(250);
@@ -55,6 +54,10 @@ struct Subscription {
     access: PrefixAccess,
     /// `None` until the client's listing has been compared under its current rights.
     backlog: Option<Backlog>,
+    /// On a shared store, the scopes that the catalog must follow.
+    scopes: Vec<Scope>,
+    /// Whether the catalog has yet to list one of them.
+    is_waiting: bool,
 }
 
 /// What a subscriber has yet to receive.
@@ -79,6 +82,8 @@ struct Subscriber {
 pub(crate) struct Listings {
     subscribers: BTreeMap<LinkId, Subscriber>,
     by_prefix: BTreeMap<Arc<str>, BTreeSet<LinkId>>,
+    /// The links that may have a subscription which waits for the catalog.
+    waiting: BTreeSet<LinkId>,
 }
 
 impl Subscriber {
@@ -116,9 +121,11 @@ impl Listings {
                 let subscription = all.entry(prefix.clone()).or_default();
                 subscription.request = request;
                 subscription.backlog = None;
+                subscription.is_waiting = false;
                 if let Err(status) = subscription.start(cx, link, prefix, key, &symbols) {
                     send_status(cx, link, request, status);
                 }
+                self.waiting.extend(subscription.is_waiting.then_some(link));
                 subscriber.next_push = cx.now;
             }
             WorkspaceMessage::Unsubscribe { request } => {
@@ -150,7 +157,31 @@ impl Listings {
             .map(|prefix| &**prefix)
     }
 
+    /// The scopes of all subscriptions on a shared store.
+    pub(crate) fn scopes(&self) -> impl Iterator<Item = &Scope> {
+        let subscribers = self.subscribers.values();
+        let subscriptions = subscribers.flat_map(|it| it.subscriptions.values());
+        subscriptions.flat_map(|it| &it.scopes)
+    }
+
+    /// Restarts the subscriptions whose scopes the catalog has now listed.
+    pub(crate) fn resume_waiting(&mut self, cx: &mut Context) {
+        self.waiting.retain(|&link| {
+            let subscriber = self.subscribers.get_mut(&link).into_iter();
+            let subscriptions = subscriber.flat_map(|it| it.subscriptions.values_mut());
+            let mut still_waits = false;
+            for subscription in subscriptions.filter(|it| it.is_waiting) {
+                if watch(cx, &subscription.scopes) {
+                    subscription.restart(cx, link);
+                }
+                still_waits |= subscription.is_waiting;
+            }
+            still_waits
+        });
+    }
+
     pub(crate) fn disconnected(&mut self, cx: &mut Context, link: LinkId) {
+        self.waiting.remove(&link);
         if let Some(subscriber) = self.subscribers.remove(&link) {
             cx.timers.set(Alarm::Listing(link), None);
             for prefix in subscriber.subscriptions.keys() {
@@ -268,7 +299,7 @@ impl Listings {
         // Rights may have ended, or a purge begun, during the read.
         documents.retain(|(name, deltas)| {
             let bytes = deltas.iter().map(|delta| delta.len() as u64).sum();
-            subscription.may_fetch(cx, link, prefix, name)
+            subscription.fetch_bytes(cx, link, prefix, name).is_some()
                 && deltas.len() <= FETCH_DELTAS_MAX
                 && take_room(&mut room, bytes)
         });
@@ -303,22 +334,29 @@ impl Subscription {
             }
             PrefixAccess::Unavailable | PrefixAccess::Decided(_) => {}
         }
-        let keys = if granted.or(self.access.decided()).is_some() {
-            cx.documents.with_prefix(&prefix).collect()
+        let scopes = if granted.or(self.access.decided()).is_some() {
+            vec![Scope::Prefix((*prefix).into())]
         } else {
-            granted_documents(cx, link, &prefix).ok_or(ListingStatus::Forbidden)?
+            granted_scopes(cx, link, &prefix).ok_or(ListingStatus::Forbidden)?
         };
+        let names = names_in(cx, &scopes);
+        if cx.is_shared() {
+            self.is_waiting = !watch(cx, &scopes);
+            self.scopes = scopes;
+        }
         if let Some(session) = cx.links.get_mut(&link) {
             let rate = cx.config.limits.messages;
-            let cost = ((keys.len() + symbols.len()) / ITEMS_PER_MESSAGE) as u64;
+            let cost = ((names.len() + symbols.len()) / ITEMS_PER_MESSAGE) as u64;
             session.bucket.take(cx.now, cost.min(rate.burst / 8), rate);
+        }
+        if self.is_waiting {
+            return Ok(());
         }
         let mut sketch = Sketch::new(HashKey([key, 0]), symbols.len());
         let mut items = Vec::new();
-        for document in keys.iter().filter_map(|&key| cx.documents.get(key)) {
-            let name = &document.name;
+        for name in &names {
             let right = self.access.right(cx, link, name);
-            if let Some(item) = right.and_then(|right| summary(document, right).item(key, name)) {
+            if let Some(item) = right.and_then(|right| summary(cx, name, right).item(key, name)) {
                 sketch.toggle(item);
                 items.push((item, name));
             }
@@ -338,6 +376,7 @@ impl Subscription {
 
     fn restart(&mut self, cx: &mut Context, link: LinkId) {
         self.backlog = None;
+        self.is_waiting = false;
         send_status(cx, link, self.request, ListingStatus::Restart);
     }
 
@@ -359,10 +398,9 @@ impl Subscription {
             let Some(right) = self.access.right(cx, link, &name) else {
                 continue;
             };
-            let summary = match cx.documents.by_name(&name) {
-                Some(document) => summary(document, right),
-                None if purges.is_purged(&name) => Summary::Purged,
-                None => Summary::Missing,
+            let summary = match summary(cx, &name, right) {
+                Summary::Missing if purges.is_purged(&name) => Summary::Purged,
+                summary => summary,
             };
             name_bytes += name.as_str().len();
             entries.push((name, summary));
@@ -389,19 +427,30 @@ impl Subscription {
         let mut documents = self.backlog.as_mut()?.fetches.pop_front()?;
         let mut room = ANSWER_BYTES_MAX;
         documents.retain(|name| {
-            self.may_fetch(cx, link, prefix, name) && take_room(&mut room, cx.size(name))
+            let bytes = self.fetch_bytes(cx, link, prefix, name);
+            bytes.is_some_and(|bytes| take_room(&mut room, bytes))
         });
         cx.events.push(Event::Read { link, documents });
         Some(self.request)
     }
 
-    fn may_fetch(&self, cx: &Context, link: LinkId, prefix: &str, name: &DocumentName) -> bool {
-        name.as_str().starts_with(prefix)
-            && self.access.right(cx, link, name).is_some()
-            && cx
-                .documents
-                .by_name(name)
-                .is_some_and(|it| it.listed.is_some())
+    /// The stored size of a document that the client may fetch.
+    fn fetch_bytes(
+        &self,
+        cx: &Context,
+        link: LinkId,
+        prefix: &str,
+        name: &DocumentName,
+    ) -> Option<u64> {
+        let right = self.access.right(cx, link, name);
+        match summary(
+            cx,
+            name,
+            right.filter(|_| name.as_str().starts_with(prefix))?,
+        ) {
+            Summary::Stored { bytes, .. } => Some(bytes),
+            Summary::Missing | Summary::Purged => None,
+        }
     }
 }
 
@@ -423,35 +472,61 @@ impl PrefixAccess {
     }
 }
 
-/// The documents of the grants that lie within a prefix; `None` if there is no such grant.
-fn granted_documents(cx: &Context, link: LinkId, prefix: &str) -> Option<BTreeSet<DocumentKey>> {
-    let mut keys: Option<BTreeSet<DocumentKey>> = None;
-    for grant in &cx.links.get(&link)?.rights.as_ref()?.grants {
-        match &grant.scope {
-            Scope::Prefix(inner) if inner.starts_with(prefix) => keys
-                .get_or_insert_default()
-                .extend(cx.documents.with_prefix(inner)),
-            Scope::Name(name) if name.starts_with(prefix) => {
-                let key = DocumentName::new(name)
-                    .ok()
-                    .and_then(|name| cx.documents.key(&name));
-                keys.get_or_insert_default().extend(key);
-            }
-            _ => {}
-        }
-    }
-    keys
+/// The scopes of the grants that lie within a prefix; `None` if there is no such grant.
+fn granted_scopes(cx: &Context, link: LinkId, prefix: &str) -> Option<Vec<Scope>> {
+    let grants = cx.links.get(&link)?.rights.as_ref()?.grants.iter();
+    let scopes = grants.map(|grant| &grant.scope);
+    let within = scopes.filter(|(Scope::Prefix(it) | Scope::Name(it))| it.starts_with(prefix));
+    Some(within.cloned().collect::<Vec<_>>()).filter(|it| !it.is_empty())
 }
 
-fn summary(document: &Document, right: Right) -> Summary {
-    document
-        .listed
-        .map_or(Summary::Missing, |listed| Summary::Stored {
-            digest: listed.digest,
-            bytes: document.size.bytes,
-            deleted: deletion::is_deleted(&document.durable),
-            read_only: right < Right::Write,
-        })
+/// Makes a shared store's catalog follow the scopes, and returns whether it has listed all of them.
+fn watch(cx: &mut Context, scopes: &[Scope]) -> bool {
+    let store = cx.shared.as_mut();
+    store.is_none_or(|it| {
+        scopes
+            .iter()
+            .filter(|scope| !it.catalog.watch(scope))
+            .count()
+            == 0
+    })
+}
+
+/// The names in the scopes that may be stored.
+fn names_in(cx: &Context, scopes: &[Scope]) -> BTreeSet<DocumentName> {
+    let mut names = BTreeSet::new();
+    for scope in scopes {
+        match (&cx.shared, scope) {
+            (Some(store), _) => names.extend(store.catalog.names_in(scope).cloned()),
+            (None, Scope::Name(name)) => names.extend(DocumentName::new(name)),
+            (None, Scope::Prefix(prefix)) => {
+                let keys = cx.documents.with_prefix(prefix);
+                names.extend(keys.filter_map(|key| Some(cx.documents.get(key)?.name.clone())));
+            }
+        }
+    }
+    names
+}
+
+fn summary(cx: &Context, name: &DocumentName, right: Right) -> Summary {
+    let mut summary = match &cx.shared {
+        Some(store) => store.catalog.get(name),
+        None => stored_here(cx, name).unwrap_or(Summary::Missing),
+    };
+    if let Summary::Stored { read_only, .. } = &mut summary {
+        *read_only = right < Right::Write;
+    }
+    summary
+}
+
+fn stored_here(cx: &Context, name: &DocumentName) -> Option<Summary> {
+    let document = cx.documents.by_name(name)?;
+    Some(Summary::Stored {
+        digest: document.listed?.digest,
+        bytes: document.size.bytes,
+        deleted: deletion::is_deleted(&document.durable),
+        read_only: false,
+    })
 }
 
 fn take_room(room: &mut u64, bytes: u64) -> bool {

@@ -23,7 +23,7 @@ fn open(key: DocumentKey, document: &Document) -> Message {
     Message::Open {
         channel: key,
         document: document.name.clone(),
-        version: document.version.clone(),
+        version: document.declared().clone(),
         own: document.own,
     }
 }

@@ -9,12 +9,15 @@ use std::sync::Arc;
 use crate::base::config::{Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId, NodeId, PeerId};
+use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
+use crate::protocol::shared::Broadcast;
 use crate::replication::opens;
 use crate::state::context::Context;
 use crate::state::presence_table::RemotePresence;
+use crate::state::shared::BUS;
 
 /// Sets this node's presence.
 pub(crate) fn announce(cx: &mut Context, name: &DocumentName, state: Option<Arc<[u8]>>) {
@@ -90,6 +93,45 @@ pub(crate) fn on_presence(
     if !relayed && is_impersonating(cx, link, key, peer) {
         return;
     }
+    let (kind, update) = (session.kind, (peer, count, state));
+    receive(cx, key, (link, kind), update);
+}
+
+/// Handles the presence of another relay's client on a shared store.
+pub(crate) fn on_broadcast(
+    cx: &mut Context,
+    name: &DocumentName,
+    peer: PeerId,
+    count: u64,
+    state: Option<Arc<[u8]>>,
+) {
+    if let Some(key) = cx.documents.key(name) {
+        receive(cx, key, (BUS, LinkKind::Mesh), (peer, count, state));
+    }
+}
+
+/// Sends the presences of this relay's clients to the other relays on a shared store.
+pub(crate) fn repeat_to_relays(cx: &mut Context, name: &DocumentName) {
+    let presences = cx.documents.by_name(name).map(|it| &it.presences.others);
+    for (&peer, presence) in presences.into_iter().flatten() {
+        if presence.via != BUS && presence.state.is_some() {
+            cx.events.push(Event::Broadcast(Broadcast::Presence {
+                document: name.clone(),
+                peer,
+                count: presence.count,
+                state: presence.state.clone(),
+            }));
+        }
+    }
+}
+
+fn receive(
+    cx: &mut Context,
+    key: DocumentKey,
+    (link, kind): (LinkId, LinkKind),
+    (peer, count, state): (PeerId, u64, Option<Arc<[u8]>>),
+) {
+    let limits = &cx.config.limits;
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
@@ -100,10 +142,11 @@ pub(crate) fn on_presence(
         expires,
         via: link,
         also: None,
-        is_tab: session.kind == LinkKind::Tab,
+        is_tab: kind == LinkKind::Tab,
     };
     let presences = &mut document.presences;
-    let is_news = document.open && !presences.take_path(peer, &news, session.is_mesh());
+    let is_mesh = RELAY && kind == LinkKind::Mesh;
+    let is_news = document.open && !presences.take_path(peer, &news, is_mesh);
     if is_news && presences.take(peer, news, limits) {
         pass_on(cx, key, peer, count, state, Some(link));
     }
@@ -224,7 +267,18 @@ fn pass_on(
                 state,
             });
         }
-        Role::Relay => spread(cx, key, peer, count, state, via),
+        Role::Relay => {
+            if via != Some(BUS) {
+                let (document, state) = (document.name.clone(), state.clone());
+                cx.broadcast(|| Broadcast::Presence {
+                    document,
+                    peer,
+                    count,
+                    state,
+                });
+            }
+            spread(cx, key, peer, count, state, via);
+        }
     }
 }
 

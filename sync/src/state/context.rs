@@ -11,12 +11,14 @@ use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
+use crate::protocol::shared::Broadcast;
 use crate::state::document::Documents;
 use crate::state::frame_cache::FrameCache;
 use crate::state::link::Link;
 use crate::state::link_access::LinkAccess;
 use crate::state::outbox::Outbox;
 use crate::state::peer::Peer;
+use crate::state::shared::SharedStore;
 
 /// A node's settings, clock, links, documents and pending outputs.
 #[derive(Debug)]
@@ -34,6 +36,8 @@ pub(crate) struct Context {
     pub(crate) events: Vec<Event>,
     /// Whether the shell decides on access beyond what tokens grant.
     pub(crate) defers_opens: bool,
+    /// Set on a relay that shares its store with others.
+    pub(crate) shared: Option<Box<SharedStore>>,
 }
 
 impl Context {
@@ -49,6 +53,18 @@ impl Context {
             outbox: Outbox::default(),
             events: Vec::new(),
             defers_opens: false,
+            shared: None,
+        }
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        RELAY && self.shared.is_some()
+    }
+
+    /// Sends a message to the other relays on a shared store, if there is one.
+    pub(crate) fn broadcast(&mut self, message: impl FnOnce() -> Broadcast) {
+        if self.is_shared() {
+            self.events.push(Event::Broadcast(message()));
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::base::config::Role;
+use crate::base::config::{Role, RELAY};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::protocol::output::Level;
@@ -15,6 +15,7 @@ use crate::state::fingerprints::Fingerprints;
 use crate::state::outgoing::ResumableUpload;
 use crate::state::peer::Peer;
 use crate::state::presence_table::Presences;
+use crate::state::shared::Tracking;
 
 /// The most deltas that wait in memory for a flush. Beyond this they are loaded from storage.
 const UNSENT_MAX: usize = 1_024;
@@ -129,6 +130,8 @@ pub(crate) struct Document {
     pub(crate) size: Size,
     /// Whether a relay's copy was found corrupt. An empty version then does not mean an empty document.
     pub(crate) lost: bool,
+    /// Set for every document of a relay on a shared store.
+    pub(crate) tracking: Option<Box<Tracking>>,
 }
 
 /// A delta that waits for its flush.
@@ -165,7 +168,21 @@ impl Document {
             near_replica_limit: false,
             size: Size::default(),
             lost: false,
+            tracking: None,
         }
+    }
+
+    pub(crate) fn tracking(&self) -> Option<&Tracking> {
+        self.tracking.as_deref().filter(|_| RELAY)
+    }
+
+    pub(crate) fn tracking_mut(&mut self) -> Option<&mut Tracking> {
+        self.tracking.as_deref_mut().filter(|_| RELAY)
+    }
+
+    /// The version to state in an Open. It omits changes that a shared store may still refuse.
+    pub(crate) fn declared(&self) -> &VersionVector {
+        self.tracking().map_or(&self.version, |_| &self.durable)
     }
 
     /// The version that may be sent. A client sends only durable changes, because it could reuse their
@@ -173,7 +190,7 @@ impl Document {
     pub(crate) fn sendable(&self, role: Role) -> &VersionVector {
         match role {
             Role::Client => &self.durable,
-            Role::Relay => &self.version,
+            Role::Relay => self.declared(),
         }
     }
 
@@ -225,9 +242,10 @@ impl Document {
         }
     }
 
-    /// Whether the state can be dropped without loss.
+    /// Whether the state can be dropped without loss. Documents of a shared store are dropped periodically.
     pub(crate) fn is_idle(&self, role: Role) -> bool {
         self.peers.is_empty()
+            && self.tracking().is_none()
             && match role {
                 Role::Client => !self.open,
                 Role::Relay => self.version.is_empty() && self.failed_until.is_none() && !self.lost,

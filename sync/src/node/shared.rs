@@ -1,0 +1,275 @@
+//! The API of a relay on a shared store.
+
+mod outcome;
+
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::BTreeSet;
+use driftwood_crdt::{Delta, VersionVector};
+
+use crate::algo::timer::Alarm;
+use crate::base::config::Role;
+use crate::base::error::ErrorCode;
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::base::rights::Scope;
+use crate::base::time::Time;
+use crate::node::Node;
+use crate::protocol::event::Event;
+use crate::protocol::output::Output;
+use crate::protocol::shared::{Broadcast, Exchange, Outcome};
+use crate::protocol::workspace::Summary;
+use crate::relay::access;
+use crate::relay::exchanges::{self, POLL_INTERVAL};
+use crate::replication::presence;
+use crate::state::document::Document;
+use crate::state::link_access::ParkedOpen;
+
+impl Node {
+    /// Makes this relay one of several that [share a store](crate::shared). Call it before any input.
+    ///
+    /// The node then emits no `Store`, `Bind`, `Mark` or `Purge` output, and refuses links to other
+    /// relays. The shell must instead:
+    ///
+    /// - execute the requests of [`take_writes`](Self::take_writes), [`take_reads`](Self::take_reads) and
+    ///   [`take_listing`](Self::take_listing), and report each result;
+    /// - pass each [`Event::Broadcast`] to the other relays' [`receive_broadcast`](Self::receive_broadcast);
+    /// - answer [`Output::Load`] and [`Event::Read`] from the store, and purge documents there.
+    ///
+    /// # Panics
+    /// If the node is a client.
+    pub fn share_store(&mut self, now: Time) {
+        assert!(
+            self.cx.config.role() == Role::Relay,
+            "only relays share a store"
+        );
+        self.cx.shared = Some(Box::default());
+        self.cx.timers.set(Alarm::Poll, Some(now + POLL_INTERVAL));
+        let capacity = self.capacity().cloned().unwrap_or_default();
+        self.set_capacity(capacity);
+    }
+
+    /// Takes a batch of exchanges that append. Answer each with [`exchanged`](Self::exchanged). Deltas that
+    /// arrive between two calls share one record per document.
+    pub fn take_writes(&mut self) -> Vec<Exchange> {
+        exchanges::take_writes(&mut self.cx, &mut self.admission)
+    }
+
+    /// Takes a batch of exchanges that only read. Answer each with [`exchanged`](Self::exchanged).
+    pub fn take_reads(&mut self) -> Vec<Exchange> {
+        exchanges::take_reads(&mut self.cx, &mut self.admission)
+    }
+
+    /// Reports the result of a document's exchange. `None` means that it failed or that its outcome is
+    /// unknown; the node then offers it again, so the shell should pause first.
+    pub fn exchanged(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        outcome: Option<Outcome>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        match (self.cx.documents.key(document), outcome) {
+            (Some(key), Some(outcome)) => self.apply_outcome(document, key, &outcome),
+            (Some(key), None) => exchanges::retry(&mut self.cx, key),
+            (None, _) => {}
+        }
+        self.finish_call()
+    }
+
+    /// The memory that deltas take while they wait for the shared store. The shell bounds it by not
+    /// reading from its links.
+    pub fn queued_bytes(&self) -> usize {
+        self.cx.shared.as_ref().map_or(0, |it| it.queued_bytes)
+    }
+
+    /// Takes the scopes that workspaces need listed. Answer with [`listed`](Self::listed).
+    pub fn take_listing(&mut self) -> Option<Vec<Scope>> {
+        self.cx.shared.as_mut()?.catalog.take_request()
+    }
+
+    /// Reports every stored document in the scopes of [`take_listing`](Self::take_listing), and every purged
+    /// one that was asked for by name. `read_only` is ignored. `None` means that the request failed.
+    pub fn listed(
+        &mut self,
+        now: Time,
+        documents: Option<Vec<(DocumentName, Summary)>>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        match (&mut self.cx.shared, documents) {
+            (Some(store), Some(documents)) => {
+                for name in store.catalog.update(now, documents) {
+                    self.listings.document_changed(&mut self.cx, &name);
+                }
+                self.listings.resume_waiting(&mut self.cx);
+            }
+            (Some(store), None) => store.catalog.request_failed(),
+            (None, _) => {}
+        }
+        self.finish_call()
+    }
+
+    /// Reads a document from the shared store, and then emits [`Event::Refreshed`] with the ticket. Until
+    /// the next [`Input::Tick`](crate::Input::Tick) after that, the node knows the document's version, size,
+    /// quotas and purge state.
+    pub fn refresh(&mut self, document: &DocumentName, ticket: u64) {
+        if self.cx.is_shared() {
+            let key = exchanges::track(&mut self.cx, document);
+            exchanges::update(&mut self.cx, key, |it| it.waiters.tickets.push(ticket));
+        }
+    }
+
+    /// The shortest quota prefix whose limit `growth` more bytes would exceed. The document's next exchange
+    /// reads the usage of its quotas again, so the shell can compact that prefix and then
+    /// [`refresh`](Self::refresh).
+    pub fn recheck_quotas(&mut self, document: &DocumentName, growth: u64) -> Option<Box<str>> {
+        let size = self.cx.size(document);
+        let usage = self.admission.usage_mut()?;
+        usage.expire(document);
+        let exceeded = usage.exceeded(document, size, growth);
+        exceeded.filter_map(|it| it.prefix).min().map(Box::from)
+    }
+
+    /// Appends the relay's own change to a document that was just [refreshed](Self::refresh). With `only_at`,
+    /// it succeeds only if no relay has committed anything beyond that version. The result is
+    /// [`Event::Committed`] or [`Event::Rejected`].
+    pub fn commit(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        delta: &Delta,
+        only_at: Option<VersionVector>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        let span = (delta.from(), delta.to());
+        self.commit_own(document, span, delta.encode().into(), only_at.map(Box::new));
+        self.finish_call()
+    }
+
+    /// Handles another relay's [`Event::Broadcast`].
+    pub fn receive_broadcast(
+        &mut self,
+        now: Time,
+        message: Broadcast,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        match message {
+            Broadcast::Changed { document, head } => {
+                if let Some(store) = &mut self.cx.shared {
+                    store.catalog.document_changed(&document);
+                }
+                if let Some(key) = self.cx.documents.key(&document) {
+                    exchanges::update(&mut self.cx, key, |it| it.hinted = it.hinted.max(head));
+                }
+            }
+            Broadcast::Presence {
+                document,
+                peer,
+                count,
+                state,
+            } => presence::on_broadcast(&mut self.cx, &document, peer, count, state),
+            Broadcast::Joined { document } => presence::repeat_to_relays(&mut self.cx, &document),
+            Broadcast::Notice { payload } => self.cx.events.push(Event::Notice { payload }),
+        }
+        self.finish_call()
+    }
+
+    /// Reads all tracked documents and listings again. Call it when broadcasts may have been lost.
+    pub fn resync(&mut self, now: Time) {
+        if let Some(store) = &mut self.cx.shared {
+            store.catalog.relist(now, true);
+            store.polls = self.cx.documents.open().collect();
+        }
+    }
+
+    /// Parks an Open until an exchange has read the document, so that the client receives every change that
+    /// any relay had acknowledged. Returns the Open if it can proceed.
+    pub(super) fn read_before_open(
+        &mut self,
+        link: LinkId,
+        name: &DocumentName,
+        open: ParkedOpen,
+    ) -> Option<ParkedOpen> {
+        if self.cx.their_channel(link, name).is_some() {
+            return Some(open);
+        }
+        access::park(&mut self.cx, link, name, open);
+        let key = exchanges::track(&mut self.cx, name);
+        exchanges::update(&mut self.cx, key, |it| {
+            it.waiters.opens.insert(link);
+        });
+        None
+    }
+
+    pub(super) fn commit_own(
+        &mut self,
+        name: &DocumentName,
+        (from, to): (&VersionVector, &VersionVector),
+        delta: Arc<[u8]>,
+        only_at: Option<Box<VersionVector>>,
+    ) {
+        let document = self.cx.documents.by_name(name).filter(|it| it.open);
+        let has_advanced = |it: &Document| {
+            let is_writing = it.tracking.as_ref().is_some_and(|it| !it.queue.is_empty());
+            (only_at.as_ref()).is_some_and(|at| is_writing || !at.includes(&it.version))
+        };
+        let code = match (document, self.cx.documents.key(name)) {
+            _ if self.is_purged(name) => ErrorCode::Purged,
+            (Some(document), _) if has_advanced(document) => ErrorCode::Gap,
+            (Some(document), Some(key)) if document.version.includes(from) => {
+                self.accept_delta(key, (from, to), delta, None);
+                return exchanges::update(&mut self.cx, key, |tracking| {
+                    if let Some(queued) = tracking.queue.back_mut() {
+                        queued.only_at = only_at;
+                    }
+                });
+            }
+            // The store has lost records since the change was made.
+            _ => ErrorCode::Timeout,
+        };
+        self.cx.events.push(Event::Rejected {
+            document: name.clone(),
+            version: to.clone(),
+            code,
+        });
+    }
+
+    /// Drops the state that is no longer in use, and reads the rest again. O(tracked documents).
+    pub(super) fn poll_store(&mut self) {
+        self.cx
+            .timers
+            .set(Alarm::Poll, Some(self.cx.now + POLL_INTERVAL));
+        let keys: Vec<DocumentKey> = self.cx.documents.with_prefix("").collect();
+        for key in keys {
+            let Some(document) = self.cx.documents.get_mut(key) else {
+                continue;
+            };
+            let has_peers = !document.peers.is_empty();
+            let Some(tracking) = &mut document.tracking else {
+                continue;
+            };
+            tracking.waiters.opens.retain(|link| {
+                let access = self.cx.links.get(link).and_then(|it| it.access.as_ref());
+                access.is_some_and(|it| it.parked.contains_key(&document.name))
+            });
+            if tracking.is_idle() && !has_peers {
+                self.cx.timers.set(Alarm::Document(key), None);
+                self.cx.documents.remove(key);
+            }
+        }
+        let Some(store) = &mut self.cx.shared else {
+            return;
+        };
+        let documents = &self.cx.documents;
+        store.reads.retain(|&key| documents.get(key).is_some());
+        // A store that has not finished the last round gets no new one.
+        if store.polls.is_empty() {
+            store.polls = documents.open().collect();
+        }
+        let used: BTreeSet<&Scope> = self.listings.scopes().collect();
+        store.catalog.retain(&used);
+        store.catalog.relist(self.cx.now, false);
+        if let Some(usage) = self.admission.usage_mut() {
+            usage.retain_reports(documents.all().map(|it| &it.name));
+        }
+    }
+}

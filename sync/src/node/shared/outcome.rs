@@ -1,0 +1,270 @@
+//! Applies a shared store's answer to a document.
+//!
+//! The relay validated its queued deltas against an earlier state. If the answer could change a verdict,
+//! the queue is rolled back and each delta passes through the ordinary checks again.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, VersionVector};
+
+use crate::base::error::ErrorCode;
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::node::Node;
+use crate::protocol::event::Event;
+use crate::protocol::shared::{Broadcast, Outcome};
+use crate::relay::admission::Arrival;
+use crate::relay::{access, exchanges, ownership};
+use crate::replication::{acks, catch_up, fork_detection, forward};
+use crate::state::document::Document;
+use crate::state::frame_cache::FrameCache;
+use crate::state::shared::{Queued, Waiters};
+
+/// Only compact deltas have fingerprints, and those are short.
+const FINGERPRINT_BYTES_MAX: usize = 256;
+
+impl Node {
+    pub(super) fn apply_outcome(
+        &mut self,
+        name: &DocumentName,
+        mut key: DocumentKey,
+        outcome: &Outcome,
+    ) {
+        let document = self.cx.documents.get_mut(key);
+        let Some(tracking) = document.and_then(Document::tracking_mut) else {
+            return;
+        };
+        let Some(running) = tracking.running.take() else {
+            return;
+        };
+        match tracking.cursor.replace(outcome.cursor) {
+            Some(before) if before.purges != outcome.cursor.purges => {
+                key = self.restart_after_purge(name, key);
+            }
+            Some(_) => {}
+            None => self.cx.broadcast(|| Broadcast::Joined {
+                document: name.clone(),
+            }),
+        }
+
+        let appended = if outcome.appended { running.deltas } else { 0 };
+        let mut committed = exchanges::dequeue(&mut self.cx, key, appended);
+        let was_refused = running.deltas > appended;
+        let must_recheck = was_refused || self.invalidates_queue(key, outcome);
+        let recheck = if must_recheck {
+            self.roll_back(key)
+        } else {
+            Vec::new()
+        };
+        self.adopt(name, key, outcome);
+        self.forward_committed(name, key, outcome, &committed);
+        for queued in recheck {
+            committed.extend(self.check_again(name, key, queued));
+        }
+        if must_recheck {
+            // Subscribers may hold changes that were dropped, or that the store has lost.
+            catch_up::request_missing(&mut self.cx, key);
+        }
+        self.announce(name, outcome.cursor.seq, &committed);
+        self.resume_waiters(name, running.waiters);
+        exchanges::update(&mut self.cx, key, |_| {});
+    }
+
+    /// Ends all subscriptions and queued writes. The document stays tracked, under a new key.
+    fn restart_after_purge(&mut self, name: &DocumentName, key: DocumentKey) -> DocumentKey {
+        for queued in exchanges::dequeue(&mut self.cx, key, usize::MAX) {
+            if queued.origin.is_none() {
+                self.cx.events.push(Event::Rejected {
+                    document: name.clone(),
+                    version: queued.to,
+                    code: ErrorCode::Purged,
+                });
+            }
+        }
+        let document = self.cx.documents.get_mut(key);
+        let tracking = document.and_then(|it| it.tracking.replace(Box::default()));
+        self.cx.frames = FrameCache::default();
+        self.forget(name, key);
+        self.reassembly.forget(name);
+        let key = self.cx.documents.add(name.clone());
+        if let (Some(document), Some(mut tracking)) = (self.cx.documents.get_mut(key), tracking) {
+            (tracking.in_writes, tracking.in_reads) = (false, false);
+            document.tracking = Some(tracking);
+        }
+        key
+    }
+
+    /// Whether other relays' records could make a queued delta forged, outdated or redundant. A redundant
+    /// one must not be appended, because it may hold content that has been erased since.
+    fn invalidates_queue(&self, key: DocumentKey, outcome: &Outcome) -> bool {
+        if outcome.reset || !outcome.owners.is_empty() {
+            return true;
+        }
+        let document = self.cx.documents.get(key);
+        let Some(document) = document.filter(|_| !outcome.version.is_empty()) else {
+            return false;
+        };
+        let is_stored = |(replica, seq)| {
+            seq <= (document.durable.get(replica)).max(outcome.version.get(replica))
+        };
+        let mut queue = document.tracking.iter().flat_map(|it| &it.queue);
+        queue.any(|queued| queued.only_at.is_some() || queued.to.iter().all(is_stored))
+    }
+
+    /// Undoes the acceptance of all queued deltas, and returns them.
+    fn roll_back(&mut self, key: DocumentKey) -> Vec<Queued> {
+        let queue = exchanges::dequeue(&mut self.cx, key, usize::MAX);
+        let bytes: u64 = queue.iter().map(|it| it.delta.len() as u64).sum();
+        self.admission
+            .resize(&mut self.cx, key, |size| size.saturating_sub(bytes));
+        if let Some(document) = self.cx.documents.get_mut(key) {
+            document.version = document.durable.clone();
+            for (replica, _) in queue.iter().filter_map(|it| it.claim.as_ref()) {
+                document.authors.remove(replica);
+            }
+        }
+        queue
+    }
+
+    /// Takes over the store's owners and sizes, and any loss of records.
+    fn adopt(&mut self, name: &DocumentName, key: DocumentKey, outcome: &Outcome) {
+        if let Some(usage) = self.admission.usage_mut() {
+            for it in &outcome.usage {
+                usage.report(&it.prefix, (it.bytes, it.documents), self.cx.now);
+            }
+        }
+        let Some(document) = self.cx.documents.get_mut(key) else {
+            return;
+        };
+        document.open = true;
+        let queue = document.tracking.iter().flat_map(|it| &it.queue);
+        document.size.bytes = outcome.bytes + queue.map(|it| it.delta.len() as u64).sum::<u64>();
+        if outcome.reset {
+            document.authors.clear();
+            if !outcome.version.includes(&document.durable) {
+                document.version = VersionVector::new();
+                document.durable = VersionVector::new();
+                document.elsewhere = VersionVector::new();
+                self.cx.events.push(Event::RecordsLost {
+                    document: name.clone(),
+                });
+            }
+        }
+        if outcome.owners.is_empty() {
+            return;
+        }
+        document.authors.extend(outcome.owners.iter().cloned());
+        // The loser of a race for a replica ID must not get an acknowledgement for the winner's dots.
+        let peers = document.peers.iter();
+        let peers = peers.filter_map(|(&link, it)| Some((link, it.own?, it.their_channel)));
+        for (link, own, channel) in peers.collect::<Vec<_>>() {
+            if ownership::is_forged(&self.cx, link, key, own) {
+                self.forged(link, name, channel);
+            }
+        }
+    }
+
+    /// Forwards and acknowledges other relays' records and the appended one.
+    fn forward_committed(
+        &mut self,
+        name: &DocumentName,
+        key: DocumentKey,
+        outcome: &Outcome,
+        appended: &[Queued],
+    ) {
+        let cx = &mut self.cx;
+        for bytes in &outcome.deltas {
+            if bytes.len() <= FINGERPRINT_BYTES_MAX {
+                if let Ok(delta) = Delta::decode(bytes) {
+                    fork_detection::record_fingerprint(cx, key, &delta, bytes);
+                    forward::broadcast(cx, key, bytes, delta.from(), delta.to(), None);
+                }
+            } else if let Ok((from, to)) = Delta::span(bytes) {
+                forward::broadcast(cx, key, bytes, &from, &to, None);
+            }
+        }
+        let mut version = outcome.version.clone();
+        for it in appended {
+            forward::broadcast(cx, key, &it.delta, &it.from, &it.to, it.origin);
+            version.merge(&it.to);
+        }
+        // This also retries the loads that have failed.
+        self.flushed(name, &version);
+        if !outcome.version.is_empty() {
+            ownership::request_withheld(&mut self.cx, key);
+            self.warn_of_replicas(key);
+        }
+        let document = self.cx.documents.get(key).filter(|_| outcome.replicated);
+        if let Some(document) = document {
+            let replicated = document.durable.difference(&document.elsewhere).collect();
+            acks::saved_elsewhere(&mut self.cx, key, &replicated);
+        }
+    }
+
+    /// Validates a rolled-back delta again. Returns it if it is committed, by an exchange whose outcome was
+    /// unknown or by another relay. The delta of a closed link is dropped; it was never acknowledged.
+    fn check_again(
+        &mut self,
+        name: &DocumentName,
+        key: DocumentKey,
+        queued: Queued,
+    ) -> Option<Queued> {
+        if self.cx.documents.get(key)?.durable.includes(&queued.to) {
+            return Some(queued);
+        }
+        if let Some(link) = queued.origin {
+            let channel = self.cx.peer_mut(link, key)?.their_channel?;
+            // Its size has been admitted already.
+            self.delta_arrived(link, channel, queued.delta, Arrival::Measured { growth: 0 });
+        } else {
+            let span = (&queued.from, &queued.to);
+            self.commit_own(name, span, Arc::clone(&queued.delta), queued.only_at);
+        }
+        None
+    }
+
+    /// Tells the shell and the other relays about the deltas that this relay has committed.
+    fn announce(&mut self, name: &DocumentName, head: u64, committed: &[Queued]) {
+        let Some(store) = self.cx.shared.as_mut().filter(|_| !committed.is_empty()) else {
+            return;
+        };
+        store.catalog.document_changed(name);
+        let mut version = VersionVector::new();
+        for queued in committed {
+            version.merge(&queued.to);
+        }
+        self.cx.events.push(Event::Committed {
+            document: name.clone(),
+            version,
+            accepted: committed.iter().map(|it| it.accepted).collect(),
+        });
+        self.cx.broadcast(|| Broadcast::Changed {
+            document: name.clone(),
+            head,
+        });
+    }
+
+    fn resume_waiters(&mut self, name: &DocumentName, waiters: Waiters) {
+        for link in waiters.opens {
+            self.resume_open(link, name);
+        }
+        let tickets = waiters.tickets.into_iter();
+        (self.cx.events).extend(tickets.map(|ticket| Event::Refreshed { ticket }));
+    }
+
+    fn resume_open(&mut self, link: LinkId, name: &DocumentName) {
+        // If access changed during the read, the Open has been refused or waits for a decision.
+        let right = self.cx.links.get(&link).and_then(|it| it.right(name));
+        if right.is_none() || access::needs_decision(&self.cx, link, name) {
+            return;
+        }
+        // A newer Open has replaced the one that this exchange was for.
+        let tracking = self.cx.documents.by_name(name).and_then(Document::tracking);
+        if tracking.is_some_and(|it| it.waiters.opens.contains(&link)) {
+            return;
+        }
+        if let Some(open) = self.cx.link_access(link).and_then(|it| it.unpark(name)) {
+            self.finish_open(link, name, open);
+            access::forget_unless_open(&mut self.cx, link, name);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Schedules a relay's exchanges with a shared store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::{Delta, VersionVector};
+
+use crate::base::deletion;
+use crate::base::hash::{mix, GOLDEN};
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::protocol::shared::{Append, Exchange};
+use crate::relay::admission::Admission;
+use crate::state::context::Context;
+use crate::state::document::Document;
+use crate::state::shared::{Queued, Running, Tracking};
+
+/// How often every tracked document is read, in case the announcement of a change was lost.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The age at which a quota's usage is read again for a client that opens a document.
+const USAGE_AGE_AT_OPEN: Duration = Duration::from_secs(1);
+
+/// The most documents in one batch.
+const BATCH_DOCUMENTS_MAX: usize = 512;
+
+/// A record ends at this size, and so does a batch. A larger delta is appended alone.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Returns a document's key, and starts to track the document if necessary.
+pub(crate) fn track(cx: &mut Context, name: &DocumentName) -> DocumentKey {
+    let key = cx.documents.key(name);
+    let key = key.unwrap_or_else(|| cx.documents.add(name.clone()));
+    if let Some(document) = cx.documents.get_mut(key) {
+        document.tracking.get_or_insert_default();
+    }
+    key
+}
+
+/// Changes a document's tracking state, and queues the exchange that it then needs.
+pub(crate) fn update(cx: &mut Context, key: DocumentKey, change: impl FnOnce(&mut Tracking)) {
+    let tracking = cx.documents.get_mut(key).and_then(Document::tracking_mut);
+    let (Some(store), Some(tracking)) = (&mut cx.shared, tracking) else {
+        return;
+    };
+    change(tracking);
+    if tracking.running.is_some() {
+        return;
+    }
+    if !tracking.queue.is_empty() {
+        if !std::mem::replace(&mut tracking.in_writes, true) {
+            store.writes.push_back(key);
+        }
+    } else if tracking.wants_read() && !std::mem::replace(&mut tracking.in_reads, true) {
+        store.reads.push_back(key);
+    }
+}
+
+/// Queues an accepted delta for the document's next record.
+pub(crate) fn enqueue(
+    cx: &mut Context,
+    key: DocumentKey,
+    (from, to): (&VersionVector, &VersionVector),
+    delta: Arc<[u8]>,
+    origin: Option<LinkId>,
+) {
+    let mut queued = Queued {
+        delta,
+        from: from.clone(),
+        to: to.clone(),
+        origin,
+        claim: None,
+        only_at: None,
+        accepted: cx.now,
+    };
+    if let Some(store) = &mut cx.shared {
+        store.queued_bytes += queued.cost();
+    }
+    update(cx, key, |tracking| {
+        queued.claim = tracking.claim.take();
+        tracking.queue.push_back(queued);
+    });
+}
+
+/// Removes up to `count` deltas from the front of a document's queue.
+pub(crate) fn dequeue(cx: &mut Context, key: DocumentKey, count: usize) -> Vec<Queued> {
+    let tracking = cx.documents.get_mut(key).and_then(Document::tracking_mut);
+    let (Some(store), Some(Tracking { queue, .. })) = (&mut cx.shared, tracking) else {
+        return Vec::new();
+    };
+    let taken: Vec<Queued> = queue.drain(..count.min(queue.len())).collect();
+    store.queued_bytes -= taken.iter().map(Queued::cost).sum::<usize>();
+    taken
+}
+
+pub(crate) fn take_writes(cx: &mut Context, admission: &mut Admission) -> Vec<Exchange> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while batch.len() < BATCH_DOCUMENTS_MAX && bytes < BATCH_BYTES {
+        let Some(store) = &mut cx.shared else { break };
+        let Some(key) = store.writes.pop_front() else {
+            break;
+        };
+        let Some(document) = cx.documents.get_mut(key) else {
+            continue;
+        };
+        store.stamps += 1;
+        let stamp = mix(mix(cx.config.node.0).wrapping_add(store.stamps.wrapping_mul(GOLDEN)));
+        let append = next_record(document, stamp);
+        if let Some(tracking) = document.tracking_mut() {
+            tracking.in_writes = false;
+        }
+        if let Some(append) = append {
+            bytes += append.deltas.iter().map(|it| it.len()).sum::<usize>();
+            batch.extend(start(cx, admission, key, Some(append)));
+        }
+    }
+    batch
+}
+
+pub(crate) fn take_reads(cx: &mut Context, admission: &mut Admission) -> Vec<Exchange> {
+    let mut batch = Vec::new();
+    while batch.len() < BATCH_DOCUMENTS_MAX {
+        let Some(store) = &mut cx.shared else { break };
+        let wanted = store.reads.pop_front();
+        let Some(key) = wanted.or_else(|| store.polls.pop()) else {
+            break;
+        };
+        let Some(tracking) = cx.documents.get_mut(key).and_then(Document::tracking_mut) else {
+            continue;
+        };
+        tracking.in_reads &= wanted.is_none();
+        // A write reads too.
+        if tracking.queue.is_empty() && (wanted.is_none() || tracking.wants_read()) {
+            batch.extend(start(cx, admission, key, None));
+        }
+    }
+    batch
+}
+
+/// The record for the deltas at the front of the queue.
+fn next_record(document: &Document, stamp: u64) -> Option<Append> {
+    let queue = &document.tracking.as_ref()?.queue;
+    let exact = queue.front()?.only_at.is_some();
+    let (mut deltas, mut owners, mut raises) = (Vec::new(), Vec::new(), VersionVector::new());
+    let mut bytes = 0;
+    for queued in queue {
+        bytes += queued.delta.len();
+        if !deltas.is_empty() && (exact || bytes > BATCH_BYTES) {
+            break;
+        }
+        deltas.push(Arc::clone(&queued.delta));
+        owners.extend(queued.claim.clone());
+        raises.merge(&queued.to);
+    }
+    let mut version = document.durable.clone();
+    version.merge(&raises);
+    Some(Append {
+        stamp,
+        erases: deltas.iter().any(|delta| Delta::is_erasing(delta)),
+        deltas,
+        raises,
+        owners,
+        exact,
+        digest: version.digest(),
+        deleted: deletion::is_deleted(&version),
+    })
+}
+
+/// Starts an exchange, unless one is running.
+fn start(
+    cx: &mut Context,
+    admission: &mut Admission,
+    key: DocumentKey,
+    append: Option<Append>,
+) -> Option<Exchange> {
+    let document = cx.documents.get_mut(key)?;
+    let name = document.name.clone();
+    let tracking = document.tracking_mut().filter(|it| it.running.is_none())?;
+    let usage_age = if tracking.waiters.is_empty() {
+        // Below the interval, so that every poll finds the usage too old.
+        POLL_INTERVAL / 2
+    } else {
+        USAGE_AGE_AT_OPEN
+    };
+    tracking.running = Some(Running {
+        deltas: append.as_ref().map_or(0, |it| it.deltas.len()),
+        waiters: std::mem::take(&mut tracking.waiters),
+        hinted: std::mem::take(&mut tracking.hinted),
+    });
+    let usage = admission.usage_mut();
+    Some(Exchange {
+        quotas: usage.map_or_else(Vec::new, |it| it.take_outdated(&name, cx.now, usage_age)),
+        document: name,
+        cursor: tracking.cursor,
+        append,
+    })
+}
+
+/// Queues a failed exchange again. Its record may have been committed, but a repeated delta is harmless.
+pub(crate) fn retry(cx: &mut Context, key: DocumentKey) {
+    update(cx, key, |tracking| {
+        if let Some(mut running) = tracking.running.take() {
+            tracking.waiters.opens.append(&mut running.waiters.opens);
+            tracking.waiters.tickets.extend(running.waiters.tickets);
+            tracking.hinted = tracking.hinted.max(running.hinted);
+        }
+    });
+}
