@@ -654,6 +654,11 @@ impl Node {
                 link,
                 document,
                 deltas,
+            } if self.cx.is_shared() => self.read_before_sending(link, &document, deltas),
+            Input::Loaded {
+                link,
+                document,
+                deltas,
             } => {
                 catch_up::loaded(&mut self.cx, link, &document, &deltas);
                 anti_entropy::send_feed(&mut self.cx, &self.feed, link);

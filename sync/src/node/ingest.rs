@@ -94,11 +94,7 @@ impl Node {
             }
             return;
         }
-        let new = to
-            .iter()
-            .filter(|&(replica, _)| document.version.get(replica) == 0)
-            .count();
-        if document.version.len() + new > replicas_max {
+        if document.replicas_with(to) > replicas_max {
             let max = replicas_max as u64;
             return self.cx.reject(link, key, ErrorCode::LimitReplicas, max);
         }

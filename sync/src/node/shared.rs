@@ -20,7 +20,7 @@ use crate::protocol::shared::{Broadcast, Exchange, Outcome};
 use crate::protocol::workspace::Summary;
 use crate::relay::access;
 use crate::relay::exchanges::{self, POLL_INTERVAL};
-use crate::replication::presence;
+use crate::replication::{catch_up, presence};
 use crate::state::document::Document;
 use crate::state::link_access::ParkedOpen;
 
@@ -70,7 +70,7 @@ impl Node {
         self.cx.start_call(now);
         match (self.cx.documents.key(document), outcome) {
             (Some(key), Some(outcome)) => self.apply_outcome(document, key, &outcome),
-            (Some(key), None) => exchanges::retry(&mut self.cx, key),
+            (Some(key), None) => exchanges::retry(&mut self.cx, &mut self.admission, key),
             (None, _) => {}
         }
         self.finish_call()
@@ -178,6 +178,17 @@ impl Node {
         if let Some(store) = &mut self.cx.shared {
             store.catalog.relist(now, true);
             store.polls = self.cx.documents.open().collect();
+            // A running exchange may have read the log before the change whose broadcast was lost.
+            for &key in &store.polls {
+                let tracking = self
+                    .cx
+                    .documents
+                    .get_mut(key)
+                    .and_then(Document::tracking_mut);
+                if let Some(tracking) = tracking.filter(|it| it.running.is_some()) {
+                    tracking.hinted = u64::MAX;
+                }
+            }
         }
     }
 
@@ -200,6 +211,35 @@ impl Node {
         None
     }
 
+    /// Holds a load's answer back until the node has read every record in it. A client that was ahead of its
+    /// relay would upload other users' changes and be refused, and the relay would not notice their loss.
+    pub(super) fn read_before_sending(
+        &mut self,
+        link: LinkId,
+        name: &DocumentName,
+        deltas: Vec<Arc<[u8]>>,
+    ) {
+        match self.cx.documents.key(name) {
+            Some(key) if self.already_read(name, &deltas).len() < deltas.len() => {
+                exchanges::update(&mut self.cx, key, |it| {
+                    it.waiters.loads.push((link, deltas));
+                });
+            }
+            _ => catch_up::loaded(&mut self.cx, link, name, &deltas),
+        }
+    }
+
+    /// The leading deltas that the document's cursor covers. A corrupt one is reported when it is sent.
+    fn already_read<'a>(&self, name: &DocumentName, deltas: &'a [Arc<[u8]>]) -> &'a [Arc<[u8]>] {
+        let Some(document) = self.cx.documents.by_name(name) else {
+            return &[];
+        };
+        let is_unread = |delta: &Arc<[u8]>| {
+            Delta::span(delta).is_ok_and(|(_, to)| !document.durable.includes(&to))
+        };
+        &deltas[..deltas.iter().position(is_unread).unwrap_or(deltas.len())]
+    }
+
     pub(super) fn commit_own(
         &mut self,
         name: &DocumentName,
@@ -215,6 +255,9 @@ impl Node {
         let code = match (document, self.cx.documents.key(name)) {
             _ if self.is_purged(name) => ErrorCode::Purged,
             (Some(document), _) if has_advanced(document) => ErrorCode::Gap,
+            (Some(document), _) if document.replicas_with(to) > self.cx.config.limits.replicas => {
+                ErrorCode::LimitReplicas
+            }
             (Some(document), Some(key)) if document.version.includes(from) => {
                 self.accept_delta(key, (from, to), delta, None);
                 return exchanges::update(&mut self.cx, key, |tracking| {

@@ -126,8 +126,8 @@ pub enum Event {
         document: DocumentName,
         /// The version entries that the change would have raised.
         version: VersionVector,
-        /// `GAP` if the document has advanced, `PURGED`, or `TIMEOUT` if the store has lost what the change
-        /// depends on.
+        /// `GAP` if the document has advanced, `PURGED`, `LIMIT_REPLICAS`, or `TIMEOUT` if the store has lost
+        /// what the change depends on.
         code: ErrorCode,
     },
     /// Answers [`Node::refresh`](crate::Node::refresh).

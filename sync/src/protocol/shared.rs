@@ -84,11 +84,11 @@ pub struct Outcome {
     pub deltas: Vec<Arc<[u8]>>,
     /// The owners that those records bind.
     pub owners: Vec<(ReplicaId, Arc<str>)>,
-    /// The document's stored size.
+    /// The document's stored size, including an appended record.
     pub bytes: u64,
     /// Whether the log up to `cursor` is also durable on a second machine.
     pub replicated: bool,
-    /// The answer to [`Exchange::quotas`].
+    /// The answer to [`Exchange::quotas`], including an appended record. An unused prefix has zeros.
     pub usage: Vec<QuotaUsage>,
 }
 

@@ -26,6 +26,10 @@ const BATCH_DOCUMENTS_MAX: usize = 512;
 /// A record ends at this size, and so does a batch. A larger delta is appended alone.
 const BATCH_BYTES: usize = 1 << 20;
 
+/// Within this distance of the replica limit, a record with a new replica ID must directly follow the cursor.
+/// Two relays could otherwise both take the last ID, and no replica could merge the log.
+const REPLICAS_MARGIN: usize = 1_024;
+
 /// Returns a document's key, and starts to track the document if necessary.
 pub(crate) fn track(cx: &mut Context, name: &DocumentName) -> DocumentKey {
     let key = cx.documents.key(name);
@@ -104,7 +108,7 @@ pub(crate) fn take_writes(cx: &mut Context, admission: &mut Admission) -> Vec<Ex
         };
         store.stamps += 1;
         let stamp = mix(mix(cx.config.node.0).wrapping_add(store.stamps.wrapping_mul(GOLDEN)));
-        let append = next_record(document, stamp);
+        let append = next_record(document, stamp, cx.config.limits.replicas);
         if let Some(tracking) = document.tracking_mut() {
             tracking.in_writes = false;
         }
@@ -137,14 +141,14 @@ pub(crate) fn take_reads(cx: &mut Context, admission: &mut Admission) -> Vec<Exc
 }
 
 /// The record for the deltas at the front of the queue.
-fn next_record(document: &Document, stamp: u64) -> Option<Append> {
+fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<Append> {
     let queue = &document.tracking.as_ref()?.queue;
-    let exact = queue.front()?.only_at.is_some();
+    let is_conditional = queue.front()?.only_at.is_some();
     let (mut deltas, mut owners, mut raises) = (Vec::new(), Vec::new(), VersionVector::new());
     let mut bytes = 0;
     for queued in queue {
         bytes += queued.delta.len();
-        if !deltas.is_empty() && (exact || bytes > BATCH_BYTES) {
+        if !deltas.is_empty() && (is_conditional || bytes > BATCH_BYTES) {
             break;
         }
         deltas.push(Arc::clone(&queued.delta));
@@ -153,13 +157,15 @@ fn next_record(document: &Document, stamp: u64) -> Option<Append> {
     }
     let mut version = document.durable.clone();
     version.merge(&raises);
+    let takes_scarce_id =
+        version.len() > document.durable.len() && version.len() + REPLICAS_MARGIN > replicas_max;
     Some(Append {
         stamp,
         erases: deltas.iter().any(|delta| Delta::is_erasing(delta)),
         deltas,
         raises,
         owners,
-        exact,
+        exact: is_conditional || takes_scarce_id,
         digest: version.digest(),
         deleted: deletion::is_deleted(&version),
     })
@@ -196,11 +202,16 @@ fn start(
 }
 
 /// Queues a failed exchange again. Its record may have been committed, but a repeated delta is harmless.
-pub(crate) fn retry(cx: &mut Context, key: DocumentKey) {
+pub(crate) fn retry(cx: &mut Context, admission: &mut Admission, key: DocumentKey) {
+    // The exchange may have asked for the usage of the document's quotas.
+    if let (Some(usage), Some(document)) = (admission.usage_mut(), cx.documents.get(key)) {
+        usage.expire(&document.name);
+    }
     update(cx, key, |tracking| {
         if let Some(mut running) = tracking.running.take() {
             tracking.waiters.opens.append(&mut running.waiters.opens);
             tracking.waiters.tickets.extend(running.waiters.tickets);
+            tracking.waiters.loads.extend(running.waiters.loads);
             tracking.hinted = tracking.hinted.max(running.hinted);
         }
     });

@@ -102,6 +102,9 @@ impl Catalog {
 
     /// Queues the scopes whose listing is old, or all of them.
     pub(crate) fn relist(&mut self, now: Time, all: bool) {
+        // The running request may have read the store already.
+        let running = self.running.iter().flatten().filter(|_| all);
+        self.due.extend(running.cloned());
         let is_due = |watch: &mut Watch| watch.relist_at.take_if(|at| all || now >= *at).is_some();
         for (prefix, watch) in &mut self.prefixes {
             self.due

@@ -194,6 +194,12 @@ impl Document {
         }
     }
 
+    /// The number of replica IDs in use once `version` is merged.
+    pub(crate) fn replicas_with(&self, version: &VersionVector) -> usize {
+        let is_new = |&(replica, _): &(ReplicaId, u64)| self.version.get(replica) == 0;
+        self.version.len() + version.iter().filter(is_new).count()
+    }
+
     /// How far `replica` is saved at a level.
     pub(crate) fn saved(&self, role: Role, level: Level, replica: ReplicaId) -> u64 {
         match (role, level) {

@@ -1,7 +1,7 @@
 //! Fingerprints of recent compact deltas, for fork detection.
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::{Delta, ReplicaId};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
 use crate::base::config::RELAY;
 use crate::base::hash::fnv1a;
@@ -42,6 +42,13 @@ impl Fingerprints {
     pub(crate) fn note(&mut self, delta: &Delta, bytes: &[u8]) {
         if let Some((replica, step)) = Self::read(delta, bytes) {
             self.0.insert(replica, step);
+        }
+    }
+
+    /// Drops the fingerprints of the replicas in these versions.
+    pub(crate) fn forget<'a>(&mut self, versions: impl Iterator<Item = &'a VersionVector>) {
+        for (replica, _) in versions.flat_map(VersionVector::iter) {
+            self.0.remove(&replica);
         }
     }
 

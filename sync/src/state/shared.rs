@@ -78,11 +78,13 @@ pub(crate) struct Waiters {
     pub(crate) opens: BTreeSet<LinkId>,
     /// The shell's tickets from `Node::refresh`.
     pub(crate) tickets: Vec<u64>,
+    /// Loaded deltas that go beyond the cursor, with their recipients.
+    pub(crate) loads: Vec<(LinkId, Vec<Arc<[u8]>>)>,
 }
 
 impl Waiters {
     pub(crate) fn is_empty(&self) -> bool {
-        self.opens.is_empty() && self.tickets.is_empty()
+        self.opens.is_empty() && self.tickets.is_empty() && self.loads.is_empty()
     }
 }
 

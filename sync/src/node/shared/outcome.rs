@@ -93,8 +93,8 @@ impl Node {
         key
     }
 
-    /// Whether other relays' records could make a queued delta forged, outdated or redundant. A redundant
-    /// one must not be appended, because it may hold content that has been erased since.
+    /// Whether other relays' records could make a queued delta forged, outdated, redundant or over the replica
+    /// limit. A redundant one must not be appended, because it may hold content that has been erased since.
     fn invalidates_queue(&self, key: DocumentKey, outcome: &Outcome) -> bool {
         if outcome.reset || !outcome.owners.is_empty() {
             return true;
@@ -107,7 +107,8 @@ impl Node {
             seq <= (document.durable.get(replica)).max(outcome.version.get(replica))
         };
         let mut queue = document.tracking.iter().flat_map(|it| &it.queue);
-        queue.any(|queued| queued.only_at.is_some() || queued.to.iter().all(is_stored))
+        document.replicas_with(&outcome.version) > self.cx.config.limits.replicas
+            || queue.any(|queued| queued.only_at.is_some() || queued.to.iter().all(is_stored))
     }
 
     /// Undoes the acceptance of all queued deltas, and returns them.
@@ -118,6 +119,8 @@ impl Node {
             .resize(&mut self.cx, key, |size| size.saturating_sub(bytes));
         if let Some(document) = self.cx.documents.get_mut(key) {
             document.version = document.durable.clone();
+            // The fingerprint of a dropped delta would contradict the one that the store has.
+            document.fingerprints.forget(queue.iter().map(|it| &it.to));
             for (replica, _) in queue.iter().filter_map(|it| it.claim.as_ref()) {
                 document.authors.remove(replica);
             }
@@ -246,6 +249,11 @@ impl Node {
     fn resume_waiters(&mut self, name: &DocumentName, waiters: Waiters) {
         for link in waiters.opens {
             self.resume_open(link, name);
+        }
+        for (link, deltas) in waiters.loads {
+            // The store has lost or purged any deltas that are still unread.
+            let deltas = self.already_read(name, &deltas);
+            catch_up::loaded(&mut self.cx, link, name, deltas);
         }
         let tickets = waiters.tickets.into_iter();
         (self.cx.events).extend(tickets.map(|ticket| Event::Refreshed { ticket }));
