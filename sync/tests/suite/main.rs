@@ -18,6 +18,7 @@ mod random;
 mod refusals;
 mod saving;
 mod scale;
+mod shared;
 mod slow;
 mod survey;
 mod wire;

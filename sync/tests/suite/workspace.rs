@@ -13,26 +13,13 @@ use driftwood_sync::{
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 use crate::devices::PREFIX;
-use crate::world::{name, World};
+use crate::world::{name, scaled, World};
 
 const RELAY: usize = 0;
 const ADA: usize = 1;
 const BOB: usize = 2;
 const NOTE: &str = "notes/a/1";
 const LISTING_TAG: u8 = 0x1b;
-
-fn scaled(default: usize, full: usize) -> usize {
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "only the size of the test depends on it"
-    )]
-    let is_full = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|it| it == "1");
-    if is_full {
-        full
-    } else {
-        default
-    }
-}
 
 /// Ada has written a note, and Bob has subscribed with this token.
 fn shared_note(token: &str, keep: Keep) -> World {

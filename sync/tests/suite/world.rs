@@ -115,6 +115,20 @@ pub(crate) fn name(text: &str) -> DocumentName {
     DocumentName::new(text).unwrap()
 }
 
+/// The size of a test: `full` with `DRIFTWOOD_FULL_SCALE=1`.
+pub(crate) fn scaled(default: usize, full: usize) -> usize {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "only the size of the test depends on it"
+    )]
+    let is_full = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|it| it == "1");
+    if is_full {
+        full
+    } else {
+        default
+    }
+}
+
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
         Self {

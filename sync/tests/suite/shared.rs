@@ -1,0 +1,8 @@
+//! Several relays on one shared store.
+
+mod cluster;
+mod races;
+mod recovery;
+mod service;
+mod simulation;
+mod store;

@@ -1,0 +1,117 @@
+//! Recovery from lost broadcasts and lost records.
+
+use driftwood_sync::{Event, Keep, Level};
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+use super::cluster::{Cluster, Task, NOTE};
+use crate::world::name;
+
+/// Runs the cluster until a task that matches is waiting, and returns its index.
+fn run_until(cluster: &mut Cluster, relay: usize, is_wanted: fn(&Task) -> bool) -> usize {
+    for _ in 0..1_000 {
+        cluster.take_requests(relay);
+        if let Some(at) = cluster.tasks.iter().position(|it| is_wanted(&it.1)) {
+            return at;
+        }
+        if !cluster.world.deliver(false) {
+            cluster.run_task();
+        }
+    }
+    panic!("the task never appears");
+}
+
+#[test]
+fn an_open_and_a_poll_find_a_change_whose_broadcast_was_lost() {
+    let mut cluster = Cluster::new(0, true);
+    let (writer, reader) = (cluster.join(0), cluster.join(1));
+    cluster.loses_broadcasts = true;
+    cluster.write(writer, "a");
+    assert!(cluster.is_saved(writer, Level::Relay));
+    assert_eq!(cluster.world.text(reader, NOTE), "");
+    let newcomer = cluster.join(1);
+    assert_eq!(cluster.world.text(newcomer, NOTE), "a");
+    cluster.write(writer, "b");
+    cluster.run(5);
+    assert_eq!(cluster.world.text(reader, NOTE), "ba");
+}
+
+#[test]
+fn a_load_does_not_put_a_client_ahead_of_its_relay() {
+    let mut cluster = Cluster::new(0, true);
+    cluster.loses_broadcasts = true;
+    let writer = cluster.join(0);
+    cluster.write(writer, "a");
+    let newcomer = cluster.world.client(&[1], NOTE);
+    cluster.world.connect_all();
+    run_until(&mut cluster, 1, |it| matches!(it, Task::Load(_)));
+    cluster.paused = vec![1];
+    cluster.write(writer, "b");
+    cluster.paused.clear();
+    cluster.settle();
+    cluster.write(newcomer, "c");
+    assert_eq!(cluster.last_error(newcomer), None);
+    assert_eq!(cluster.stored_text(), "cba");
+}
+
+#[test]
+fn a_resync_repeats_the_requests_that_are_running() {
+    let is_read: fn(&Task) -> bool = |it| matches!(it, Task::Exchanged(..));
+    let is_listing: fn(&Task) -> bool = |it| matches!(it, Task::Listed(_));
+    for is_answer in [is_read, is_listing] {
+        let mut cluster = Cluster::new(0, false);
+        cluster.loses_broadcasts = true;
+        let device = cluster.world.device(&[1], "ada", Keep::Opened);
+        let (writer, reader) = (cluster.join(0), cluster.join(1));
+        cluster.world.hosts[1].node.resync(cluster.world.now);
+        run_until(&mut cluster, 1, is_answer);
+        cluster.paused = vec![1];
+        cluster.write(writer, "a");
+        cluster.world.hosts[1].node.resync(cluster.world.now);
+        cluster.settle();
+        cluster.paused.clear();
+        cluster.run(1);
+        assert_eq!(cluster.world.text(reader, NOTE), "a");
+        assert_eq!(cluster.world.names(device), [NOTE]);
+    }
+}
+
+#[test]
+fn a_loss_is_noticed_although_the_record_numbers_are_reused() {
+    for guarded in [false, true] {
+        let mut cluster = Cluster::new(0, guarded);
+        let author = cluster.join(0);
+        cluster.write(author, "a");
+        cluster.write(author, "b");
+        cluster.log().lose(1);
+        let other = cluster.join(1);
+        cluster.write(other, "c");
+        assert_eq!(
+            (cluster.log().records.len(), cluster.stored_text().len()),
+            (2, 2)
+        );
+        cluster.run(5);
+        let document = name(NOTE);
+        assert_eq!(cluster.events, [(0, Event::RecordsLost { document })]);
+        assert_eq!(cluster.stored_text().len(), 3);
+        for client in [author, other] {
+            assert_eq!(cluster.stored_text(), cluster.world.text(client, NOTE));
+        }
+    }
+}
+
+/// Each user's upload holds the other's lost changes, and only a relay that sees both waiting accepts one.
+#[test]
+fn two_users_restore_interleaved_changes_through_one_relay() {
+    let mut cluster = Cluster::new(0, true);
+    let users = [cluster.join(0), cluster.join(1)];
+    for user in [users, users].concat() {
+        cluster.write(user, "x");
+    }
+    cluster.log().lose(2);
+    cluster.run(11);
+    assert_eq!(cluster.stored_text(), "xx");
+    cluster.move_to(users[1], 0);
+    cluster.settle();
+    assert_eq!(cluster.stored_text(), "xxxx");
+}
