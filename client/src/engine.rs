@@ -207,6 +207,9 @@ impl Engine {
             return Ok(true);
         }
         self.uplink.check()?;
+        if let (Level::Replicated, Some(error)) = (level, self.node().replication_error(name)) {
+            return Err(Error::Protocol(error));
+        }
         let tracked = self.scheduler.documents.get(name).ok_or(Error::Closed)?;
         tracked.status.error.clone().map_or(Ok(false), Err)
     }

@@ -161,6 +161,19 @@ impl Node {
             && up.all(|(_, peer)| peer.theirs.is_none())
     }
 
+    /// [`ErrorCode::NOT_REPLICATED`], if every relay that has the document open has said that its changes cannot
+    /// reach [`Level::Replicated`].
+    pub fn replication_error(&self, document: &DocumentName) -> Option<ProtocolError> {
+        let peers = &self.cx.documents.by_name(document)?.peers;
+        let mut up = peers.iter().filter(|&(&link, _)| self.cx.is_uplink(link));
+        let is_refused = up.clone().next().is_some() && up.all(|(_, peer)| peer.single_copy);
+        is_refused.then_some(ProtocolError {
+            code: ErrorCode::NOT_REPLICATED,
+            value: 0,
+            reporter: Reporter::Peer,
+        })
+    }
+
     /// The received and total bytes of an incoming large delta, if there is one.
     pub fn receiving(&self, document: &DocumentName) -> Option<(u64, u64)> {
         self.reassembly.progress(document)

@@ -311,6 +311,8 @@ export class RawDocument {
   /** 0 local, 1 relay, 2 replicated. */
   isSaved(level: number, mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
+  /** Throws `NOT_REPLICATED`. */
+  checkReplication(): void;
   /** `undefined` if it is the same as at the last call. */
   changedStatus(): RawStatus | undefined;
   setPresence(state: Uint8Array | undefined): void;

@@ -75,7 +75,11 @@ export class Saving {
 
   async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
     const number = checkedName(level, LEVELS, "the level");
-    const ask = () => this.session.ask(() => isSaved(number));
+    const ask = (): boolean => this.session.ask((raw) => {
+      if (isSaved(number)) return true;
+      if (level === "replicated") raw.checkReplication();
+      return false;
+    });
     if (ask()) return;
     const { state, persistent } = this.session.status.current;
     if (level === "local" && !persistent) {

@@ -55,7 +55,8 @@ export interface Write {
    * retried; `status` and the `storage` event tell), so a resolved promise always means saved.
    *
    * Rejects with a {@link DriftwoodErrorShape} of code `NOT_PERSISTENT` (level `"local"`, but the document lives in
-   * memory only), `NO_RELAY` (the document was opened without one) or `CLOSED` (closed before it was saved).
+   * memory only), `NO_RELAY` (the document was opened without one), `NOT_REPLICATED` (level `"replicated"`, but the
+   * relay's database has no synchronous standby) or `CLOSED` (closed before it was saved).
    *
    * Above `"local"`, it also waits for the document's pending attachments, and rejects if a relay refuses one.
    */

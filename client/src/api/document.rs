@@ -130,7 +130,7 @@ impl Document {
     /// Waits until the content at the time of this call is durable at `level`.
     ///
     /// The relay levels need an acknowledgement since the document was opened, so they stay pending while offline.
-    /// [`Level::Replicated`] needs a second, linked relay.
+    /// [`Level::Replicated`] needs a second, linked relay, or a database with a synchronous standby.
     ///
     /// # Errors
     /// If storage fails, or if the level needs a relay and there is none or it refuses. The edits are kept.

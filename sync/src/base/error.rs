@@ -118,6 +118,8 @@ codes! {
     ACCESS_UNAVAILABLE = 20;
     /// No connected relay speaks protocol version 4, which workspaces need.
     WORKSPACES_UNSUPPORTED = 21;
+    /// The relay's shared store has no synchronous standby, so no change reaches the replicated level.
+    NOT_REPLICATED = 22;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
@@ -259,6 +261,7 @@ impl ProtocolError {
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
             ErrorCode::QUOTA_DOCUMENTS => "the quota of # documents is reached; purge a document, or raise the relay's --quota",
             ErrorCode::WORKSPACES_UNSUPPORTED => "the relay does not support workspaces; upgrade the relay",
+            ErrorCode::NOT_REPLICATED => "the relay's database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::Other(_) => "unknown error code; the peer may run a newer version",
         }

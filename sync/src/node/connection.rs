@@ -214,6 +214,14 @@ impl Node {
             }
             Control::Warning {
                 about,
+                code: ErrorCode::NOT_REPLICATED,
+                used,
+                limit,
+            } if self.cx.is_uplink(link) => {
+                acks::on_copies(&mut self.cx, link, about, used < limit);
+            }
+            Control::Warning {
+                about,
                 code,
                 used,
                 limit,

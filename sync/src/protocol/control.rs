@@ -47,7 +47,8 @@ pub enum Control {
         /// The stored size in bytes; 0 without access.
         bytes: u64,
     },
-    /// A document has reached 75 % of a limit.
+    /// A document has reached 75 % of a limit. With [`ErrorCode::NOT_REPLICATED`], the relay's store keeps
+    /// `used` durable copies, and the replicated level needs `limit`.
     Warning {
         /// The receiver's channel for the document.
         about: Channel,

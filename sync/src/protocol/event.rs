@@ -48,6 +48,11 @@ pub enum Event {
         /// The limit.
         limit: u64,
     },
+    /// The result of [`Node::replication_error`](crate::Node::replication_error) may have changed.
+    Replication {
+        /// The document.
+        document: DocumentName,
+    },
     /// The relay asked for a pause. If the link closes, do not reconnect sooner: see
     /// [`Backoff::at_least`](crate::Backoff::at_least).
     RetryAfter {

@@ -10,7 +10,10 @@ use std::time::Duration;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::config::{Role, RELAY};
+use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, LinkId};
+use crate::protocol::control::Control;
+use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::{Level, Output};
@@ -171,6 +174,41 @@ pub(crate) fn saved_elsewhere(cx: &mut Context, key: DocumentKey, version: &Vers
         }
         send_owed(cx, key);
         queue_batch(cx, key, raised);
+    }
+}
+
+/// Tells a document's clients when the shared store starts or stops keeping only a single copy.
+pub(crate) fn report_copies(cx: &mut Context, key: DocumentKey, is_single: bool) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    for (&link, peer) in &mut document.peers {
+        let Some(about) = peer.their_channel.filter(|_| peer.single_copy != is_single) else {
+            continue;
+        };
+        peer.single_copy = is_single;
+        if cx.links.get(&link).is_some_and(|it| it.knows_control()) {
+            let warning = Control::Warning {
+                about,
+                code: ErrorCode::NOT_REPLICATED,
+                used: if is_single { 1 } else { 2 },
+                limit: 2,
+            };
+            cx.outbox.send_frame(link, Some(key), warning.encode());
+        }
+    }
+}
+
+/// Records on a client whether a relay's store keeps only a single copy.
+pub(crate) fn on_copies(cx: &mut Context, link: LinkId, key: DocumentKey, is_single: bool) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    if let Some(peer) = document.peers.get_mut(&link) {
+        peer.single_copy = is_single;
+        cx.events.push(Event::Replication {
+            document: document.name.clone(),
+        });
     }
 }
 

@@ -62,6 +62,8 @@ pub(crate) struct Peer {
     pub(crate) undeliverable: bool,
     /// One bit for each storage limit that the peer has been warned of.
     pub(crate) warned: u8,
+    /// Whether the relay has told the client that its store keeps a single copy.
+    pub(crate) single_copy: bool,
     /// Only on a client's links to relays.
     pub(crate) subscription: Option<Box<UplinkState>>,
 }

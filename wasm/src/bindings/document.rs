@@ -330,6 +330,18 @@ impl RawDocument {
         Ok(self.0.is_version_saved(self::level(level), &version))
     }
 
+    /// Checks that changes can reach the replicated level.
+    ///
+    /// # Errors
+    /// `NOT_REPLICATED`.
+    #[wasm_bindgen(js_name = checkReplication)]
+    pub fn check_replication(&self) -> Result<(), Failure> {
+        let error = self.0.client.node.borrow().replication_error(&self.0.name);
+        error.map_or(Ok(()), |it| {
+            Err(Failure::new(it.code.as_str(), it.explanation()))
+        })
+    }
+
     /// The status, or `undefined` if it is the same as at the last call.
     #[wasm_bindgen(js_name = changedStatus)]
     pub fn changed_status(&self) -> JsValue {

@@ -192,7 +192,9 @@ impl Client {
             NodeEvent::Workspace { .. } => self.workspaces.wake(),
             NodeEvent::Fetched { documents } => self.workspaces.on_fetched(documents),
             NodeEvent::Refresh { document } => self.workspaces.on_refresh(&document),
-            NodeEvent::Progress { document, .. } => update(&document, &|_| {}),
+            NodeEvent::Progress { document, .. } | NodeEvent::Replication { document } => {
+                update(&document, &|_| {});
+            }
             NodeEvent::NearLimit {
                 document,
                 code,

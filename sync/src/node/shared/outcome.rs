@@ -66,6 +66,7 @@ impl Node {
         }
         self.announce(name, outcome.cursor.seq, &committed);
         self.resume_waiters(name, running.waiters);
+        acks::report_copies(&mut self.cx, key, !outcome.replicated);
         exchanges::update(&mut self.cx, key, |_| {});
     }
 

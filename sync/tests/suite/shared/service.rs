@@ -113,14 +113,20 @@ fn a_repeated_exchange_still_asks_for_the_usage() {
 fn changes_are_replicated_only_with_a_standby() {
     let mut cluster = Cluster::new(0, false);
     let ada = cluster.join(0);
+    let refusal = |cluster: &Cluster| {
+        let node = &cluster.world.hosts[ada].node;
+        node.replication_error(&name(NOTE)).map(|it| it.code)
+    };
     for _ in 0..2 {
         cluster.store.has_standby = false;
         cluster.write(ada, "a");
         cluster.run(6);
         assert!(cluster.is_saved(ada, Level::Relay));
         assert!(!cluster.is_saved(ada, Level::Replicated));
+        assert_eq!(refusal(&cluster), Some(ErrorCode::NOT_REPLICATED));
         cluster.store.has_standby = true;
         cluster.run(5);
+        assert_eq!(refusal(&cluster), None);
         assert!(cluster.is_saved(ada, Level::Replicated));
         cluster.write(ada, "b");
         assert!(cluster.is_saved(ada, Level::Replicated));
