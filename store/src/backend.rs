@@ -2,6 +2,8 @@
 
 pub(crate) mod log;
 pub(crate) mod memory;
+#[cfg(feature = "postgres")]
+pub mod postgres;
 #[cfg(feature = "redb")]
 pub(crate) mod redb;
 #[cfg(feature = "legacy-sled")]

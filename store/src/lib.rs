@@ -10,6 +10,8 @@ mod testing;
 
 pub use backend::log::LogStore;
 pub use backend::memory::MemoryStore;
+#[cfg(feature = "postgres")]
+pub use backend::postgres;
 #[cfg(feature = "redb")]
 pub use backend::redb::RedbStore;
 #[cfg(feature = "legacy-sled")]

@@ -80,6 +80,15 @@ pub trait Store: Send + Sync {
         Ok(all.find(|stored| stored.name == *name))
     }
 
+    /// Returns the metadata of those documents that exist. `names` must be sorted.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    fn describe(&self, names: &[DocumentName]) -> Result<Vec<Stored>, StoreError> {
+        let found = names.iter().map(|name| self.document(name));
+        found.filter_map(Result::transpose).collect()
+    }
+
     /// Returns up to `max` names in ascending order, starting at `from` inclusive.
     ///
     /// # Errors

@@ -100,6 +100,12 @@ pub enum StoreError {
     /// The backend failed. The state on disk is unknown, so the process must restart.
     #[error("storage engine: {0}")]
     Engine(String),
+    /// The database did not answer or refused a statement. A write may have been committed. It can be retried.
+    #[error("the database is unavailable: {0}")]
+    Unavailable(String),
+    /// The database's address, settings, rights or schema prevent its use.
+    #[error("{0}")]
+    Unusable(String),
 }
 
 impl StoreError {

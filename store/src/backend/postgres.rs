@@ -1,0 +1,147 @@
+//! PostgreSQL as a store that [several relays share](driftwood_sync::shared).
+//!
+//! Each operation is one statement without session state, so it also works through a pooler in
+//! transaction mode. `postgres/schema.sql` has the tables and the functions that make writes atomic.
+
+mod blocking;
+mod bus;
+mod checkpoint;
+mod connection;
+mod exchange;
+mod listing;
+mod log;
+mod purge;
+mod revocations;
+mod schema;
+mod tls;
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use deadpool::managed::{Object, Pool, PoolError};
+use tokio::time::timeout;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::Row;
+
+pub use self::blocking::PostgresStore;
+pub use self::bus::{Bus, BusEvent};
+use self::connection::{describe, Endpoint};
+pub use self::exchange::Exchanged;
+pub use self::purge::PurgeResult;
+pub use self::revocations::RevocationEntry;
+pub use self::schema::SchemaState;
+use crate::base::error::StoreError;
+
+/// The most connections of one [`Database`]. A [`Bus`] has two more.
+const CONNECTIONS_MAX: usize = 10;
+
+/// The time limit of a statement that moves little data.
+const SHORT: Duration = Duration::from_secs(10);
+
+/// The time limit of a statement that may move a whole document or listing.
+const LONG: Duration = Duration::from_secs(120);
+
+type Result<T> = std::result::Result<T, StoreError>;
+
+type Param<'a> = (&'a (dyn ToSql + Sync), Type);
+
+/// A pool of connections to a database. Cheap to clone.
+///
+/// Once it is open, every failure is [`StoreError::Unavailable`]. A failed write may have been committed.
+#[derive(Clone)]
+pub struct Database {
+    pool: Pool<Endpoint>,
+}
+
+impl Database {
+    /// Connects to a `postgres://` URL, and checks that the server can store changes durably. It does not
+    /// touch the schema; call [`migrate`](Self::migrate) next.
+    ///
+    /// # Errors
+    /// [`StoreError::Unusable`], with the cause and never the password.
+    pub async fn connect(url: &str) -> Result<Self> {
+        let pool = Pool::builder(Endpoint::parse(url)?).max_size(CONNECTIONS_MAX);
+        let pool = pool.build().expect("a pool without timeouts is valid");
+        let database = Self { pool };
+        database.check_server().await?;
+        Ok(database)
+    }
+
+    /// The user, hosts and database name, for messages.
+    pub fn address(&self) -> String {
+        self.pool.manager().to_string()
+    }
+
+    /// Whether the connection crosses a network without a verified certificate.
+    pub fn is_unverified(&self) -> bool {
+        self.pool.manager().is_unverified()
+    }
+
+    /// Checks that the server would commit a change now.
+    ///
+    /// # Errors
+    /// If it is unreachable, read-only, or waits in vain for its synchronous standby.
+    pub async fn probe(&self) -> Result<()> {
+        let probe = self.query("select driftwood.durably()", &[], SHORT / 4);
+        probe.await.map(drop)
+    }
+
+    /// Whether commits wait for a standby.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub async fn has_synchronous_standby(&self) -> Result<bool> {
+        let sql = "select current_setting('synchronous_standby_names') <> ''";
+        Ok(self.query_one(sql, &[], SHORT).await?.get(0))
+    }
+
+    async fn query_one(&self, sql: &str, params: &[Param<'_>], limit: Duration) -> Result<Row> {
+        let row = self.query(sql, params, limit).await?.pop();
+        row.ok_or_else(|| StoreError::Unavailable("a query returned no row".into()))
+    }
+
+    /// Runs one statement in its own transaction.
+    async fn query(&self, sql: &str, params: &[Param<'_>], limit: Duration) -> Result<Vec<Row>> {
+        let connection = self.connection().await?;
+        let result = timeout(limit, connection.client.query_typed(sql, params)).await;
+        let problem = match result {
+            // A cancelled wait for the standby reports success with a warning.
+            Ok(Ok(_)) if connection.was_cut_short.load(Ordering::Relaxed) => {
+                "the wait for the synchronous standby was cancelled".to_owned()
+            }
+            Ok(Ok(rows)) => return Ok(rows),
+            Ok(Err(error)) => describe(&error),
+            Err(_) => {
+                // Otherwise the server would keep the statement's locks and its connection slot.
+                self.pool.manager().cancel(&connection);
+                format!("no answer within {limit:?}")
+            }
+        };
+        // After a failover the other connections lead to the wrong server too.
+        drop(Object::take(connection));
+        self.pool.retain(|_, _| false);
+        Err(StoreError::Unavailable(problem))
+    }
+
+    async fn connection(&self) -> Result<Object<Endpoint>> {
+        let problem = match timeout(2 * SHORT, self.pool.get()).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(PoolError::Backend(problem))) => problem,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no connection within {:?}", 2 * SHORT),
+        };
+        Err(StoreError::Unavailable(problem))
+    }
+}
+
+/// PostgreSQL has no unsigned integers. IDs, stamps and digests keep their bits, and counts stay small.
+fn signed(number: u64) -> i64 {
+    number.cast_signed()
+}
+
+fn unsigned(row: &Row, column: &str) -> u64 {
+    row.get::<_, i64>(column).cast_unsigned()
+}
+
+#[cfg(all(test, unix))]
+mod tests;

@@ -1,0 +1,221 @@
+//! A database behind the blocking [`Store`] trait, for HTTP reads, backups and migrations.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::Future;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
+use driftwood_sync::shared::{Append, Exchange};
+use driftwood_sync::{deletion, DocumentName, PurgeId, PurgeRecord};
+use tokio::runtime::Handle;
+
+use super::listing::name;
+use super::log::corrupt;
+use super::{unsigned, Database, Result, StoreError, LONG};
+use crate::checkpoint::job::Compaction;
+use crate::store::{Owner, Store, Stored};
+
+/// The number of documents in one statement.
+const PAGE: usize = 1_000;
+
+/// A record ends at this size.
+const RECORD_BYTES: usize = 1 << 20;
+
+/// A [`Store`] on a [`Database`]. Its methods block, so they must not run on an async task.
+///
+/// Appends wait in memory until [`Store::flush`] or the next read. They are not announced to relays, and are
+/// meant for filling a new database.
+pub struct PostgresStore {
+    database: Database,
+    runtime: Handle,
+    unflushed: Mutex<BTreeMap<DocumentName, VecDeque<Record>>>,
+}
+
+#[derive(Default)]
+struct Record {
+    deltas: Vec<Arc<[u8]>>,
+    bytes: usize,
+    raises: VersionVector,
+    owners: Vec<(ReplicaId, Arc<str>)>,
+}
+
+impl PostgresStore {
+    /// Wraps a database whose connections run on `runtime`, which must have worker threads.
+    pub fn new(database: Database, runtime: Handle) -> Self {
+        Self {
+            database,
+            runtime,
+            unflushed: Mutex::default(),
+        }
+    }
+
+    fn unflushed(&self) -> MutexGuard<'_, BTreeMap<DocumentName, VecDeque<Record>>> {
+        self.unflushed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, document: &DocumentName, change: impl FnOnce(&mut Record)) {
+        let mut unflushed = self.unflushed();
+        let records = unflushed.entry(document.clone()).or_default();
+        if records.back().is_none_or(|it| it.bytes >= RECORD_BYTES) {
+            records.push_back(Record::default());
+        }
+        records.back_mut().map(change);
+    }
+
+    /// Runs a query that sees all earlier appends.
+    fn run<T>(&self, query: impl Future<Output = Result<T>>) -> Result<T> {
+        self.flush()?;
+        self.runtime.block_on(query)
+    }
+
+    /// Appends the oldest record of up to [`PAGE`] documents. One that meets a concurrent write stays queued.
+    async fn write_page(
+        &self,
+        unflushed: &mut BTreeMap<DocumentName, VecDeque<Record>>,
+    ) -> Result<()> {
+        let reads = unflushed.keys().take(PAGE).map(|name| Exchange {
+            document: name.clone(),
+            cursor: None,
+            append: None,
+            quotas: Vec::new(),
+        });
+        let mut batch: Vec<Exchange> = reads.collect();
+        let found = self.database.exchange(&batch).await?;
+        for (exchange, found) in batch.iter_mut().zip(found) {
+            let (found, record) = (found.outcome?, &unflushed[&exchange.document][0]);
+            let mut version = found.version;
+            version.merge(&record.raises);
+            exchange.cursor = Some(found.cursor);
+            exchange.append = Some(Append {
+                stamp: getrandom::u64().map_err(|error| StoreError::Engine(error.to_string()))?,
+                deltas: record.deltas.clone(),
+                raises: record.raises.clone(),
+                owners: record.owners.clone(),
+                erases: record.deltas.iter().any(|it| Delta::is_erasing(it)),
+                exact: true,
+                digest: version.digest(),
+                deleted: deletion::is_deleted(&version),
+            });
+        }
+        let written = self.database.exchange(&batch).await?;
+        for (exchange, written) in batch.iter().zip(written) {
+            let outcome = written.outcome?;
+            let records = unflushed.get_mut(&exchange.document);
+            let records = records.expect("the batch has only queued documents");
+            if outcome.appended {
+                records.pop_front();
+            }
+            if records.is_empty() || outcome.cursor.is_purged() {
+                unflushed.remove(&exchange.document);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Store for PostgresStore {
+    fn documents(&self) -> Result<Vec<Stored>> {
+        let (mut all, mut from) = (Vec::new(), String::new());
+        loop {
+            let names = self.names(&from, PAGE)?;
+            let Some(last) = names.last() else {
+                return Ok(all);
+            };
+            from = format!("{last}\0");
+            all.extend(self.describe(&names)?);
+        }
+    }
+
+    fn document(&self, name: &DocumentName) -> Result<Option<Stored>> {
+        Ok(self.describe(std::slice::from_ref(name))?.pop())
+    }
+
+    fn describe(&self, names: &[DocumentName]) -> Result<Vec<Stored>> {
+        self.run(self.database.describe(names))
+    }
+
+    fn names(&self, from: &str, max: usize) -> Result<Vec<DocumentName>> {
+        self.run(self.database.names(from, max))
+    }
+
+    fn version(&self, document: &DocumentName) -> Result<Option<VersionVector>> {
+        match self.document(document)? {
+            Some(it) if it.damaged => Err(corrupt(document, "a record's version does not decode")),
+            stored => Ok(stored.map(|it| it.version)),
+        }
+    }
+
+    fn append(&self, document: &DocumentName, delta: &[u8], to: &VersionVector) -> Result<()> {
+        self.add(document, |record| {
+            record.deltas.push(delta.into());
+            record.bytes += delta.len();
+            record.raises.merge(to);
+        });
+        Ok(())
+    }
+
+    fn bind(&self, document: &DocumentName, replica: ReplicaId, principal: &str) -> Result<()> {
+        self.add(document, |it| it.owners.push((replica, principal.into())));
+        Ok(())
+    }
+
+    fn owners(&self) -> Result<Vec<Owner>> {
+        let sql = "select name, replica, principal from driftwood.owners join driftwood.documents using (id)";
+        let rows = self.run(self.database.query(sql, &[], LONG))?;
+        let owners = rows.iter().filter_map(|row| {
+            Some(Owner {
+                document: name(row)?,
+                replica: ReplicaId::new(unsigned(row, "replica")),
+                principal: String::from_utf8_lossy(row.get("principal")).into(),
+            })
+        });
+        Ok(owners.collect())
+    }
+
+    fn mark(&self, mark: &PurgeRecord) -> Result<()> {
+        self.run(self.database.raise_purges(mark.id, mark.count))
+            .map(drop)
+    }
+
+    fn marks(&self) -> Result<Vec<PurgeRecord>> {
+        self.run(self.database.purge_records())
+    }
+
+    /// [`mark`](Store::mark) has deleted the documents already, in the same transaction.
+    fn purge(&self, _: &BTreeSet<PurgeId>) -> Result<()> {
+        Ok(())
+    }
+
+    fn flush(&self) -> Result<()> {
+        let mut unflushed = self.unflushed();
+        while !unflushed.is_empty() {
+            self.runtime.block_on(self.write_page(&mut unflushed))?;
+        }
+        Ok(())
+    }
+
+    fn load_some(
+        &self,
+        document: &DocumentName,
+        version: &VersionVector,
+        bytes_max: usize,
+    ) -> Result<Vec<Arc<[u8]>>> {
+        self.run(self.database.load(document, version, None, bytes_max))
+    }
+
+    /// Relays schedule checkpoints from [`Exchanged::is_due`](super::Exchanged) instead.
+    fn due(&self) -> Vec<DocumentName> {
+        Vec::new()
+    }
+
+    fn checkpoint(&self, document: &DocumentName) -> Result<()> {
+        self.run(self.database.checkpoint(document)).map(drop)
+    }
+
+    fn compact(&self, document: &DocumentName) -> Result<()> {
+        self.run(self.database.compact(document, Compaction::Full))
+            .map(drop)
+    }
+}
