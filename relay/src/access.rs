@@ -11,18 +11,26 @@ mod sessions;
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 
 use driftwood_net::clock;
+use driftwood_store::postgres::Database;
+use driftwood_store::StoreError;
 use driftwood_sync::Rights;
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::authorizer::{Authorizer, Target};
-use self::revocation::Denylist;
-pub(crate) use self::revocation::{Action, Revocation};
+pub(crate) use self::revocation::{Action, Denylist, Revocation};
 pub(crate) use self::rules::Rule;
 pub(crate) use self::sessions::{Effect, Resource, Sessions, Update};
 use crate::auth::{Fingerprint, Keys, TokenError};
+
+/// How often a shared database is asked for new revocations.
+const REVOCATION_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Each poll reaches this much further back than the last, to cover slow commits.
+const REVOCATION_POLL_OVERLAP: Duration = Duration::from_secs(60);
 
 /// A user with an accepted token.
 pub(crate) struct Login {
@@ -43,6 +51,8 @@ pub(crate) struct Access {
     denylist: Mutex<Denylist>,
     /// Keeps an older denylist from being written over a newer one.
     saving: Mutex<()>,
+    /// Holds the denylist instead of the data folder.
+    database: OnceLock<Database>,
     updates: mpsc::UnboundedSender<Update>,
 }
 
@@ -62,6 +72,7 @@ impl Access {
             rules,
             denylist,
             saving: Mutex::default(),
+            database: OnceLock::new(),
             updates,
         };
         Ok(Sessions::new(Arc::new(access), receiver))
@@ -111,13 +122,42 @@ impl Access {
         affected.await.ok()
     }
 
-    /// Writes the denylist to the data folder, and logs a failure. Blocks.
-    pub(crate) fn save_denylist(&self) -> std::io::Result<()> {
+    /// Writes the denylist to the data folder or the database, and logs a failure. Blocks.
+    pub(crate) fn save_denylist(&self) -> Result<(), StoreError> {
         let _turn = lock(&self.saving);
         let denylist = self.denylist().clone();
-        denylist.save().inspect_err(
+        let saved = match self.database.get() {
+            Some(database) => tokio::runtime::Handle::current()
+                .block_on(database.save_revocations(&denylist.entries(), clock::system())),
+            None => denylist.save().map_err(StoreError::Io),
+        };
+        saved.inspect_err(
             |error| tracing::error!(%error, "cannot save revocations; a restart will lose them"),
         )
+    }
+
+    /// Loads the denylist from a shared database, and keeps it there from now on.
+    pub(crate) async fn use_database(&self, database: &Database) -> Result<(), StoreError> {
+        let entries = database.revocations(None).await?;
+        self.denylist().merge(&entries);
+        self.database.get_or_init(|| database.clone());
+        Ok(())
+    }
+
+    /// Applies the revocations that other relays save in a shared database. Without one, it returns.
+    pub(crate) async fn follow_database(self: Arc<Self>) {
+        let mut polled = Instant::now();
+        while let Some(database) = self.database.get() {
+            tokio::time::sleep(REVOCATION_POLL_INTERVAL).await;
+            let (now, age) = (Instant::now(), polled.elapsed() + REVOCATION_POLL_OVERLAP);
+            // The health check reports an outage, and the next poll covers it.
+            if let Ok(entries) = database.revocations(Some(age.as_secs())).await {
+                polled = now;
+                if !entries.is_empty() {
+                    self.send(Update::Stored(entries));
+                }
+            }
+        }
     }
 
     /// Keeps the keys current, and ends the sessions of removed keys. Never returns.

@@ -109,10 +109,10 @@ impl Attachments {
 
     /// Fails if the document is purged.
     pub(crate) async fn check_document(&self, document: &DocumentName) -> Result<()> {
-        let document = document.clone();
+        let name = document.clone();
         let purged = self
             .handle
-            .with_node(move |node| node.is_purged(&document))
+            .with_document(document.clone(), move |node| node.is_purged(&name))
             .await;
         if purged.ok_or(AttachmentError::Unavailable)? {
             return Err(AttachmentError::Purged);
@@ -281,7 +281,8 @@ impl Attachments {
         }
         self.store.check_space(upload.file.size)?;
         let (this, upload) = (Arc::clone(self), upload.clone());
-        let admitted = self.handle.with_node(move |node| {
+        let name = upload.file.document.clone();
+        let admitted = self.handle.with_document(name, move |node| {
             let (mut catalog, document) = (this.catalog(), &upload.file.document);
             if !upload.is_from_peer() && catalog.last_write(&upload).is_none() {
                 node.admit_attachment(document, upload.file.charge())?;

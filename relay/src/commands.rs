@@ -1,7 +1,9 @@
 //! The subcommands of `driftwood-relay`.
 
+mod database;
 mod doctor;
 mod maintenance;
+mod migrate;
 mod purge;
 mod token;
 
@@ -29,20 +31,20 @@ pub enum Command {
         /// The backup file, which must not exist yet
         file: PathBuf,
     },
-    /// Restore a backup into a new data folder
+    /// Restore a backup into a new data folder or an empty database
     Restore {
         /// The backup
         file: PathBuf,
     },
     /// Permanently delete a document on all relays; repeat the command to see which have confirmed
     Purge(purge::Args),
-    /// Copy a data folder into a new one with the --store backend; stop the relay first
+    /// Copy a data folder or database into a new one; stop the relays first
     Migrate {
-        /// The old folder
-        #[arg(long, value_name = "FOLDER")]
+        /// The old folder, a postgres:// URL, or env:NAME for a URL in that variable
+        #[arg(long, value_name = "FOLDER|URL")]
         from: PathBuf,
-        /// The new folder
-        #[arg(long, value_name = "FOLDER")]
+        /// The new folder, which gets the --store backend, or an empty database
+        #[arg(long, value_name = "FOLDER|URL")]
         to: PathBuf,
     },
     /// Check every document and attachment in the data folder or a backup; the relay may be running
@@ -78,7 +80,7 @@ impl Command {
             Self::Backup { file } => maintenance::backup(config, options, &file, out),
             Self::Restore { file } => maintenance::restore(config, options, &file, out),
             Self::Purge(args) => purge::run(args, config, options, out),
-            Self::Migrate { from, to } => maintenance::migrate(config, options, &from, &to, out),
+            Self::Migrate { from, to } => migrate::run(config, options, &from, &to, out),
             Self::Verify { file } => maintenance::verify(config, options, file.as_deref(), out),
         }
     }

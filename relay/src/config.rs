@@ -48,6 +48,46 @@ pub struct Args {
     command: Option<Command>,
 }
 
+/// The values of `--store`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+enum Backend {
+    #[value(skip)]
+    Sled,
+    /// An append-only log with a sled index.
+    Log,
+    /// A redb database.
+    Redb,
+    /// The PostgreSQL database of --database-url.
+    Postgres,
+}
+
+impl Backend {
+    /// The backend of the data folder; `None` for a database.
+    fn kind(self) -> Option<Kind> {
+        match self {
+            Self::Sled => Some(Kind::Sled),
+            Self::Log => Some(Kind::Log),
+            Self::Redb => Some(Kind::Redb),
+            Self::Postgres => None,
+        }
+    }
+
+    /// Refuses settings that would silently put documents in the wrong place.
+    fn check(store: Option<Self>, options: &Options) -> Result<(), ConfigError> {
+        let (flag, problem) = match (store, &options.database_url, &options.bus_url) {
+            (Some(Self::Postgres), None, _) => ("--store postgres", "needs --database-url"),
+            (_, None, Some(_)) => ("--bus-url", "needs --database-url"),
+            (None | Some(Self::Postgres), ..) | (_, None, None) => return Ok(()),
+            _ => (
+                "--database-url",
+                "needs --store postgres, not a data folder's backend",
+            ),
+        };
+        Err(invalid(flag, problem.into()))
+    }
+}
+
 #[derive(Debug, clap::Args)]
 struct Settings {
     /// Address to listen on [default: 127.0.0.1:4455, or the port in $PORT]
@@ -63,9 +103,9 @@ struct Settings {
     #[arg(global = true, long, value_name = "FOLDER", env = "DRIFTWOOD_DATA")]
     data: Option<PathBuf>,
 
-    /// Storage backend for a new data folder [default: log]
+    /// Storage backend: that of a new data folder, or a shared database [default: log]
     #[arg(global = true, long, value_name = "KIND", env = "DRIFTWOOD_STORE")]
-    store: Option<Kind>,
+    store: Option<Backend>,
 
     /// Relay to replicate with; repeatable
     #[arg(
@@ -229,7 +269,7 @@ struct Settings {
 struct File {
     listen: Option<String>,
     data: Option<PathBuf>,
-    store: Option<Kind>,
+    store: Option<Backend>,
     #[serde(default)]
     peer: Vec<String>,
     #[serde(default)]
@@ -252,6 +292,8 @@ struct File {
     address_changes: Option<u64>,
     address_bytes: Option<u64>,
     log: Option<String>,
+    database_url: Option<String>,
+    bus_url: Option<String>,
     auth_issuer: Option<String>,
     #[serde(default)]
     auth_rule: Vec<String>,
@@ -317,7 +359,12 @@ impl Args {
     /// When the file cannot be read or has an unknown key, or `PORT` is not a port number.
     pub fn into_parts(self) -> Result<(Config, Options, Option<Command>), ConfigError> {
         let port = std::env::var("PORT").ok().filter(|port| !port.is_empty());
-        let (config, mut options) = self.settings.resolve(port)?;
+        // `migrate` names its stores itself.
+        let uses_store = !matches!(
+            self.command,
+            Some(Command::Migrate { .. } | Command::Token(_))
+        );
+        let (config, mut options) = self.settings.resolve(port, uses_store)?;
         options.read_otel_variables();
         Ok((config, options, self.command))
     }
@@ -333,7 +380,7 @@ fn invalid(source: &str, problem: String) -> ConfigError {
 impl Settings {
     /// Dropping options silently could leave a relay without authentication.
     fn into_config(self) -> Result<Config, ConfigError> {
-        let (config, options) = self.resolve(None)?;
+        let (config, options) = self.resolve(None, true)?;
         if let Some((name, _)) = options.to_toml().split_once(' ') {
             return Err(invalid(
                 name,
@@ -343,7 +390,11 @@ impl Settings {
         Ok(config)
     }
 
-    fn resolve(self, port: Option<String>) -> Result<(Config, Options), ConfigError> {
+    fn resolve(
+        self,
+        port: Option<String>,
+        uses_store: bool,
+    ) -> Result<(Config, Options), ConfigError> {
         let file = match &self.config {
             Some(path) => File::read(path)?,
             None => File::default(),
@@ -360,6 +411,8 @@ impl Settings {
         };
         let flags = self.options;
         let options = Options {
+            database_url: flags.database_url.or(file.database_url),
+            bus_url: flags.bus_url.or(file.bus_url),
             auth_issuer: flags.auth_issuer.or(file.auth_issuer),
             auth_rule: listed(flags.auth_rule, file.auth_rule),
             authorize_url: flags.authorize_url.or(file.authorize_url),
@@ -378,11 +431,15 @@ impl Settings {
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),
             otel: flags.otel,
         };
+        let store = self.store.or(file.store);
+        if uses_store {
+            Backend::check(store, &options)?;
+        }
         let port = port.filter(|_| self.listen.is_none() && file.listen.is_none());
         let mut config = Config {
             listen: self.listen.or(file.listen).unwrap_or(default.listen),
             data: self.data.or(file.data).unwrap_or(default.data),
-            store: self.store.or(file.store),
+            store: store.and_then(Backend::kind),
             peers: listed(self.peers, file.peer),
             allow_origins: listed(self.allow_origins, file.allow_origin),
             auth_keys: if self.auth_keys.is_empty() {

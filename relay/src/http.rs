@@ -258,6 +258,10 @@ async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> 
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
     }
     match state.handle.report().await {
+        Some(report) if report.database.is_some_and(|it| !it.is_available) => refuse(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the database is unavailable\n",
+        ),
         Some(_) => Response::new(Body::from("ok\n")),
         None => refuse(StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
     }

@@ -4,11 +4,11 @@ mod error;
 mod listeners;
 mod peers;
 pub(crate) mod setup;
+mod storage;
 mod tcp;
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use driftwood_net::connection::{Event, Links, GOING_AWAY};
 use driftwood_net::tls::Identity;
 use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Node, NodeId, PurgeId, RelayId, Role};
+use driftwood_sync::{Node, NodeId, RelayId, Role};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch as signal, Semaphore};
 use tokio::task::JoinSet;
@@ -25,20 +25,19 @@ use tokio::time::timeout;
 pub use self::error::ServeError;
 use self::listeners::{local, Listeners};
 use self::peers::Peers;
+use self::storage::{Place, Writer};
 use crate::access::{Access, Sessions};
 use crate::attachments::replication::Replicator;
-use crate::attachments::Attachments;
 pub use crate::auth::KeyError;
 use crate::http::api::attachments::AttachmentApi;
 use crate::http::api::Api;
 pub use crate::http::origin::OriginError;
 use crate::http::origin::Origins;
 use crate::http::{connection_limit, HttpState};
-use crate::pipeline::committer::{Committer, Done};
+use crate::pipeline::committer::Done;
 use crate::pipeline::event_loop::EventLoop;
 use crate::pipeline::handle::{Handle, Request};
 use crate::pipeline::purge_status::PeerStates;
-use crate::pipeline::startup::restore;
 use crate::settings::{Config, Options};
 use crate::telemetry::metrics::Metrics;
 pub use crate::telemetry::otlp::OtlpError;
@@ -74,7 +73,7 @@ pub struct Server {
     identity: Option<Arc<Identity>>,
     events: mpsc::Receiver<Event>,
     requests: mpsc::Receiver<Request>,
-    committer: Committer,
+    writer: Writer,
     sessions: Option<Sessions>,
     webhook: Option<Webhook>,
     exporter: Option<Exporter>,
@@ -102,7 +101,7 @@ impl Server {
     }
 
     /// Like [`bind`](Self::bind), with further settings. If `store` is given, the relay has no data folder, as with
-    /// [`bind_with`](Self::bind_with).
+    /// [`bind_with`](Self::bind_with). Otherwise [`Options::database_url`], if set, replaces the data folder.
     ///
     /// # Errors
     /// As [`bind`](Self::bind), and when an option is invalid.
@@ -112,7 +111,12 @@ impl Server {
         store: Option<Arc<dyn Store>>,
     ) -> Result<Self, ServeError> {
         if let Some(store) = store {
-            return Self::bind_as(config, options, store, RelayId(random()), None).await;
+            let place = Place::Store(store, None);
+            return Self::bind_as(config, options, place, RelayId(random())).await;
+        }
+        if let Some(url) = &options.database_url {
+            setup::check_shared(config)?;
+            return Self::bind_as(config, options, Place::Database(url), RelayId(random())).await;
         }
         let (data, kind) = (config.data.clone(), config.store);
         let store = tokio::task::spawn_blocking(move || driftwood_store::open(&data, kind))
@@ -121,14 +125,8 @@ impl Server {
         let store: Arc<dyn Store> = store.into();
         let relay = driftwood_store::relay_id(&config.data);
         let relay = relay.map_err(|error| StoreError::Io(error).in_folder(&config.data))?;
-        let server = Self::bind_as(
-            config,
-            options,
-            Arc::clone(&store),
-            relay,
-            Some(&config.data),
-        )
-        .await?;
+        let place = Place::Store(Arc::clone(&store), Some(&config.data));
+        let server = Self::bind_as(config, options, place, relay).await?;
         #[cfg(unix)]
         let server = Self {
             admin_socket: server.http.attachments.as_ref().and_then(|api| {
@@ -157,10 +155,10 @@ impl Server {
     async fn bind_as(
         config: &Config,
         options: &Options,
-        store: Arc<dyn Store>,
+        place: Place<'_>,
         relay: RelayId,
-        data: Option<&Path>,
     ) -> Result<Self, ServeError> {
+        let data = place.folder();
         let peers = Peers::new(config)?;
         let origins = Arc::new(Origins::new(&config.allow_origins)?);
         let proxies = Arc::new(setup::proxies(options)?);
@@ -199,25 +197,23 @@ impl Server {
         links.on_close(move |link, kind, transport, ended| {
             traces.connection(link, kind, transport, ended);
         });
-        let (handle, requests) = Handle::new();
+        let (handle, requests) = Handle::new(matches!(place, Place::Database(_)));
         let report = report_source(handle.clone());
         let exporter = collector.map(|it| Exporter::new(it, relay, Arc::clone(&metrics), report));
         let mut node = Node::new(settings);
         let capacity = setup::capacity(options)?;
-        let api = Arc::new(Api::new(Arc::clone(&store), capacity.document_bytes()));
+        let document_bytes = capacity.document_bytes();
         node.set_capacity(capacity);
         if options.authorize_url.is_some() {
             node.defer_opens();
         }
-        let to_do = restore(&mut node, &*store)?;
-        let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
-        tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), "listening");
-        let (committer, done) = Committer::start(&store, &metrics, purge_hook(attachments.clone()))
-            .map_err(ServeError::Thread)?;
-        for task in to_do {
-            committer.ask(task);
-        }
         let access = sessions.as_ref().map(|it| Arc::clone(&it.access));
+        // Unboxed, the database's futures would take an embedding program past rustc's recursion limit.
+        let opened = Box::pin(place.open(options, &mut node, access.as_deref())).await?;
+        let api = Arc::new(Api::new(opened.store(), document_bytes));
+        let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
+        let (writer, done) = Box::pin(opened.start(options, &metrics, attachments.clone())).await?;
+        tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), "listening");
         let attachments =
             attachments.map(|it| Replicator::new(it, access.clone(), config.peer_token.clone()));
         let (end, ending) = signal::channel(false);
@@ -243,7 +239,7 @@ impl Server {
             identity,
             events,
             requests,
-            committer,
+            writer,
             sessions,
             webhook,
             exporter,
@@ -280,9 +276,10 @@ impl Server {
         let metrics = Arc::clone(&http.metrics);
         let peer_states = PeerStates::default();
         let changed = self.webhook.is_some().then(Arc::<Changed>::default);
+        let mut tasks = JoinSet::new();
         let mut event_loop = EventLoop::new(
             self.node,
-            self.committer,
+            self.writer.into_storage(&mut tasks),
             self.sessions,
             Arc::clone(&metrics),
             changed.clone(),
@@ -294,7 +291,6 @@ impl Server {
         let (mut events, mut done) = (self.events, self.done);
 
         let store = http.api.store();
-        let mut tasks = JoinSet::new();
         let goodbyes = self.listeners.quic.clone();
         if let Some(endpoint) = self.listeners.quic {
             let ending = http.ending.clone();
@@ -347,10 +343,7 @@ impl Server {
         }
         // Closing the store blocks, so a committer thread must hold the last reference.
         drop(store);
-        let joined = tokio::task::spawn_blocking(move || event_loop.into_committer().join()).await;
-        if joined.is_err() {
-            tracing::error!("storage threads did not shut down cleanly");
-        }
+        event_loop.into_storage().close().await;
         served.and(drained).map_err(ServeError::Store)
     }
 }
@@ -374,10 +367,6 @@ fn check_exposure(config: &Config, listeners: &Listeners) -> Result<(), ServeErr
     Ok(())
 }
 
-fn purge_hook(attachments: Option<Arc<Attachments>>) -> impl Fn(&[PurgeId]) -> std::io::Result<()> {
-    move |ids| attachments.as_ref().map_or(Ok(()), |it| it.purge(ids))
-}
-
 fn report_source(handle: Handle) -> ReportSource {
     Box::new(move || {
         let handle = handle.clone();
@@ -385,13 +374,14 @@ fn report_source(handle: Handle) -> ReportSource {
     })
 }
 
-/// Reloads token keys and the certificate when they change.
+/// Reloads token keys, shared revocations and the certificate when they change.
 fn follow_keys(
     tasks: &mut JoinSet<()>,
     access: Option<Arc<Access>>,
     identity: Option<Arc<Identity>>,
 ) {
     if let Some(access) = access {
+        tasks.spawn(Arc::clone(&access).follow_database());
         tasks.spawn(access.follow_keys());
     }
     if let Some(identity) = identity {

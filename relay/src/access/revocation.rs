@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use driftwood_store::postgres::RevocationEntry;
 use driftwood_sync::{DocumentName, Time};
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +56,15 @@ impl Revocation {
         Err(problem.into())
     }
 
+    pub(super) fn of_user(user: String) -> Self {
+        Self {
+            action: Action::Revoke,
+            user: Some(user),
+            document: None,
+            prefix: None,
+        }
+    }
+
     pub(super) fn names_documents(&self) -> bool {
         self.document.is_some() || self.prefix.is_some()
     }
@@ -96,9 +106,18 @@ pub(super) enum Notice {
     KeySetChanged,
 }
 
+/// The key of a row in a shared database, as JSON.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Subject {
+    User(String),
+    /// With its expiry in milliseconds.
+    Token(u64, Fingerprint),
+}
+
 /// Tokens that are refused although they verify.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Denylist {
+pub(crate) struct Denylist {
     /// For each revoked user, the last second whose tokens are refused.
     users: BTreeMap<String, u64>,
     /// Tokens that were in use at a revocation, after their expiry in milliseconds.
@@ -111,7 +130,7 @@ pub(super) struct Denylist {
 }
 
 impl Denylist {
-    pub(super) fn load(folder: Option<&Path>) -> io::Result<Self> {
+    pub(crate) fn load(folder: Option<&Path>) -> io::Result<Self> {
         let stored = match folder.map(|folder| driftwood_net::text::read(folder.join(FILE_NAME))) {
             Some(Ok(text)) => serde_json::from_str(&text)?,
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -123,11 +142,45 @@ impl Denylist {
         })
     }
 
-    /// Replaces the file atomically.
+    /// The users and tokens, as rows of a shared database.
+    pub(crate) fn entries(&self) -> Vec<RevocationEntry> {
+        let users = self.users.iter();
+        let users = users.map(|(user, &time_s)| (Subject::User(user.clone()), time_s, u64::MAX));
+        let tokens = self.tokens.iter();
+        let tokens = tokens.map(|&(expires, token)| (Subject::Token(expires, token), 0, expires));
+        let entries = users
+            .chain(tokens)
+            .map(|(subject, value, expires)| RevocationEntry {
+                subject: serde_json::to_vec(&subject).expect("a subject is strings and numbers"),
+                value,
+                expires: Time::from_millis(expires),
+            });
+        entries.collect()
+    }
+
+    /// Adds a database's rows, and returns the users whose revocation is new, with its time.
+    pub(crate) fn merge(&mut self, entries: &[RevocationEntry]) -> Vec<(String, u64)> {
+        let mut news = Vec::new();
+        for entry in entries {
+            match serde_json::from_slice(&entry.subject) {
+                Ok(Subject::User(user)) if self.users.get(&user) < Some(&entry.value) => {
+                    self.users.insert(user.clone(), entry.value);
+                    news.push((user, entry.value));
+                }
+                Ok(Subject::User(_)) => {}
+                Ok(Subject::Token(expires, token)) => drop(self.tokens.insert((expires, token))),
+                Err(error) => tracing::warn!(%error, "ignored an unknown kind of revocation"),
+            }
+        }
+        news
+    }
+
     pub(super) fn save(&self) -> io::Result<()> {
-        let Some(folder) = &self.folder else {
-            return Ok(());
-        };
+        self.folder.as_deref().map_or(Ok(()), |it| self.save_in(it))
+    }
+
+    /// Replaces the file atomically.
+    pub(crate) fn save_in(&self, folder: &Path) -> io::Result<()> {
         let path = folder.join(FILE_NAME);
         let partial = path.with_extension("partial");
         let _ = fs::remove_file(&partial);

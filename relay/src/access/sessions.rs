@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_net::clock;
+use driftwood_store::postgres::RevocationEntry;
 use driftwood_sync::{Denial, DocumentName, LinkId, Node, Rights};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -35,6 +36,8 @@ pub(crate) enum Update {
     /// The keys were reloaded.
     Keys,
     Revoke(Revocation, oneshot::Sender<usize>),
+    /// The recent revocations in a shared database, whose notices may have been lost.
+    Stored(Vec<RevocationEntry>),
 }
 
 /// What the event loop must tell the node.
@@ -182,6 +185,15 @@ impl Sessions {
             }
             Update::Decided(..) | Update::Expired(_) => Vec::new(),
             Update::Keys => self.keys_reloaded(),
+            Update::Stored(entries) => {
+                let users = self.access.denylist().merge(&entries);
+                let mut effects = Vec::new();
+                for (user, time_s) in users {
+                    effects.extend(self.revoke_remote(node, &Revocation::of_user(user), time_s));
+                }
+                effects.extend(self.end_invalid_logins());
+                effects
+            }
             Update::Revoke(revocation, reply) => {
                 let time_s = clock::system().as_millis() / 1_000;
                 let (affected, mut effects) = self.revoke(node, &revocation, time_s);
@@ -196,12 +208,7 @@ impl Sessions {
     pub(crate) fn notice(&mut self, node: &Node, payload: &[u8]) -> Vec<Effect> {
         match serde_json::from_slice(payload) {
             Ok(Notice::Revocation { revocation, time_s }) => {
-                let (_, effects) = self.revoke(node, &revocation, time_s);
-                if revocation.action == Action::Revoke {
-                    let access = Arc::clone(&self.access);
-                    tokio::task::spawn_blocking(move || access.save_denylist());
-                }
-                return effects;
+                return self.revoke_remote(node, &revocation, time_s);
             }
             // The key files that this relay started with are newer than a replayed notice.
             Ok(Notice::Key { time_ms, .. }) if time_ms < self.started_ms => {}
@@ -222,6 +229,16 @@ impl Sessions {
             Err(error) => tracing::warn!(%error, "ignored an unknown notice from a linked relay"),
         }
         Vec::new()
+    }
+
+    /// Applies another relay's revocation, and saves the tokens that it finds in use here.
+    fn revoke_remote(&mut self, node: &Node, revocation: &Revocation, time_s: u64) -> Vec<Effect> {
+        let (_, effects) = self.revoke(node, revocation, time_s);
+        if revocation.action == Action::Revoke {
+            let access = Arc::clone(&self.access);
+            tokio::task::spawn_blocking(move || access.save_denylist());
+        }
+        effects
     }
 
     fn check(&mut self, link: LinkId, resource: Resource, grace: Duration) {

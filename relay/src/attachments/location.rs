@@ -1,12 +1,13 @@
-//! Chooses between the data folder and a bucket. All functions block.
+//! Chooses between the data folder and a bucket. All synchronous functions block.
 //!
-//! A data folder records the bucket that it uses. Otherwise a forgotten `--attachments` would hide every file from
+//! A data folder or database records the bucket that it uses. Otherwise a forgotten `--attachments` would hide every file from
 //! clients, backups and purges.
 
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 
 use anyhow::{ensure, Context as _, Result};
+use driftwood_store::postgres::Database;
 use object_store::ObjectStoreExt as _;
 
 use super::{block_on, s3, AttachmentStore};
@@ -73,6 +74,37 @@ pub(crate) fn open_bucket(url: &str, options: &Options) -> Result<AttachmentStor
         anyhow::anyhow!("cannot use {url}; check the bucket and the AWS_* variables: {error}")
     })?;
     Ok(AttachmentStore::in_bucket(bucket))
+}
+
+/// The bucket of a relay on a database, or a stand-in without files.
+pub(crate) fn open_bucket_or_empty(options: &Options) -> Result<AttachmentStore> {
+    let url = options.attachments.as_deref();
+    url.map_or_else(
+        || Ok(AttachmentStore::empty()),
+        |url| open_bucket(url, options),
+    )
+}
+
+/// Checks that `--attachments` names the bucket that a database has recorded. With `record`, the first bucket is
+/// recorded.
+pub(crate) async fn check_database(
+    database: &Database,
+    options: &Options,
+    record: bool,
+) -> Result<()> {
+    let wanted = options.attachments.as_deref().map(normalize);
+    let mut recorded = database.attachments_url().await?;
+    if let Some(url) = wanted.filter(|_| record && recorded.is_none()) {
+        database.record_attachments_url(url).await?;
+        recorded = database.attachments_url().await?;
+    }
+    match recorded {
+        Some(url) if wanted != Some(&url) => anyhow::bail!(
+            "database {} keeps its attachments in a bucket; pass --attachments {url}",
+            database.address()
+        ),
+        _ => Ok(()),
+    }
 }
 
 fn recorded_url(data: &Path) -> Result<Option<String>> {

@@ -74,6 +74,11 @@ impl AttachmentStore {
         }
     }
 
+    /// Stands in for the attachments of a database without a bucket.
+    pub(crate) fn empty() -> Self {
+        Self::in_bucket(object_store::memory::InMemory::new())
+    }
+
     /// Whether other relays may write to this store too.
     pub(super) fn is_bucket(&self) -> bool {
         self.folder.is_none()
@@ -292,7 +297,7 @@ impl AttachmentStore {
         Ok(counts)
     }
 
-    pub(super) async fn document_ids(&self) -> Result<Vec<PurgeId>> {
+    pub(crate) async fn document_ids(&self) -> Result<Vec<PurgeId>> {
         let listing = self.objects.list_with_delimiter(None).await?;
         Ok(listing
             .common_prefixes

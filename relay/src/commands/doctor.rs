@@ -1,5 +1,6 @@
 //! `driftwood-relay doctor`: checks settings, data and connectivity, and suggests remedies.
 
+mod database;
 mod peer;
 mod web;
 
@@ -58,7 +59,10 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     if let Err(error) = Origins::new(&config.allow_origins) {
         findings.wrong(&error.to_string())?;
     }
-    data(config, options, &mut findings)?;
+    match &options.database_url {
+        Some(url) => database::check(url, config, options, &mut findings)?,
+        None => data(config, options, &mut findings)?,
+    }
     if let Some(url) = &options.attachments {
         match crate::attachments::location::open_bucket(url, options) {
             Ok(_) => findings.good(&format!("{url} can store attachments"))?,
@@ -154,7 +158,8 @@ fn keys(
     outbound: &Outbound,
     findings: &mut Findings<'_>,
 ) -> anyhow::Result<()> {
-    let access = match setup::sessions(config, options, outbound, Some(&config.data)) {
+    let data = options.database_url.is_none().then_some(&*config.data);
+    let access = match setup::sessions(config, options, outbound, data) {
         Ok(sessions) => sessions.map(|it| it.access),
         Err(error) => return findings.wrong(&error.to_string()),
     };

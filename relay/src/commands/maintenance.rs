@@ -1,4 +1,4 @@
-//! The commands `inspect`, `verify`, `backup`, `restore` and `migrate`.
+//! The commands `inspect`, `verify`, `backup` and `restore`.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write};
@@ -8,8 +8,9 @@ use std::sync::atomic::AtomicBool;
 use anyhow::{bail, ensure, Context as _};
 use driftwood_store::files::create_private;
 
+use super::database::OpenDatabase;
 use super::print_line;
-use crate::admin::drop_privileges::{self, AsOwner};
+use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, backup, Request};
 use crate::attachments::location;
 use crate::settings::{Config, Options};
@@ -103,8 +104,14 @@ pub(super) fn restore(
     let open = || File::open(file).with_context(|| format!("cannot read {}", file.display()));
     // Verify first, so that a damaged backup is not partly restored.
     let checked = backup::verify(BufReader::new(open()?));
-    checked.with_context(|| format!("{} cannot be used", file.display()))?;
+    let checked = checked.with_context(|| format!("{} cannot be used", file.display()))?;
     let input = BufReader::new(open()?);
+    if let Some(url) = &options.database_url {
+        let summary = OpenDatabase::import(url, options, checked.attachments > 0, |new, files| {
+            backup::restore(input, &new.store, files)
+        })?;
+        return print_line(out, &describe(&summary)).map(|()| true);
+    }
     let data = &config.data;
     let _owner = AsOwner::of(data)?;
     let store = driftwood_store::open(data, config.store)?;
@@ -120,52 +127,7 @@ pub(super) fn restore(
     Ok(true)
 }
 
-/// Copies documents, attachments and replica ownership to a new folder.
-pub(super) fn migrate(
-    config: &Config,
-    options: &Options,
-    from: &Path,
-    to: &Path,
-    out: &mut dyn Write,
-) -> anyhow::Result<bool> {
-    let is_there = driftwood_store::kind_of(from)?.is_some();
-    ensure!(is_there, "there is no store in {}", from.display());
-    let is_same =
-        fs::canonicalize(to).is_ok_and(|to| fs::canonicalize(from).is_ok_and(|it| it == to));
-    ensure!(
-        !is_same,
-        "{} is the source folder; choose a new one (--to)",
-        to.display()
-    );
-    drop_privileges::create_with_owner_of(to, from)
-        .with_context(|| format!("cannot create {}", to.display()))?;
-    let _owner = AsOwner::of(from)?;
-    let old = driftwood_store::open_existing(from)?.context("the source store no longer exists")?;
-    let new = driftwood_store::open(to, config.store)?;
-    ensure!(
-        new.documents()?.is_empty(),
-        "{} has documents; choose a new folder (--to)",
-        to.display()
-    );
-    let target = location::open_for_writing(to, options)?;
-    let summary = driftwood_store::populate(to, || {
-        driftwood_store::copy_relay_id(from, to)?;
-        let mut summary = backup::copy(&*old, &*new, |name, why| {
-            print_line(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
-        })?;
-        let files =
-            admin::attachments::copy(&*old, &location::open_recorded(from, options)?, &target)?;
-        for message in &files.damaged {
-            print_line(out, message)?;
-        }
-        summary.add_attachments(&files);
-        anyhow::Ok(summary)
-    })?;
-    print_line(out, &describe(&summary))?;
-    Ok(summary.is_complete())
-}
-
-fn describe(summary: &backup::Summary) -> String {
+pub(super) fn describe(summary: &backup::Summary) -> String {
     let mut parts = vec![format!(
         "{} documents in {} deltas",
         summary.documents, summary.deltas
@@ -180,13 +142,18 @@ fn describe(summary: &backup::Summary) -> String {
     parts.join(", ")
 }
 
-/// Sends the request to the running relay, or executes it on the folder if none is running.
+/// Executes the request on the database, in the running relay, or on the folder if no relay is running.
 pub(super) fn answer(
     config: &Config,
     options: &Options,
     request: Request,
     out: &mut dyn Write,
 ) -> anyhow::Result<bool> {
+    if let Some(url) = &options.database_url {
+        let open = OpenDatabase::existing(url)?;
+        let files = open.attachments(options)?;
+        return admin::execute(request, &open.store, &files, out, &AtomicBool::new(false));
+    }
     let data = &config.data;
     if let Some(answer) = admin::ask(data, &request, out)? {
         return Ok(answer);

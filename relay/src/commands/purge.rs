@@ -7,6 +7,7 @@ use anyhow::{bail, ensure};
 use driftwood_store::Store;
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
+use super::database::OpenDatabase;
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request};
@@ -38,6 +39,10 @@ pub(super) fn run(
 ) -> anyhow::Result<bool> {
     let name = DocumentName::new(&args.document)?;
     let lift = args.lift;
+    if let Some(url) = &options.database_url {
+        let purged = OpenDatabase::existing(url)?.purge(options, &name, lift, out);
+        return purged.map(|()| true);
+    }
     let request = Request::Purge {
         document: args.document,
         lift,

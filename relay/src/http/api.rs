@@ -152,11 +152,8 @@ async fn list(
             let more = names.len() > limit;
             names.truncate(limit);
             let next = names.last().filter(|_| more).map(DocumentName::as_str);
-            let mut documents = Vec::with_capacity(names.len());
-            for name in &names {
-                // One may have been purged since.
-                documents.extend(store.document(name)?.as_ref().map(entry));
-            }
+            // One may have been purged since.
+            let documents: Vec<_> = store.describe(&names)?.iter().map(entry).collect();
             Ok(json_response(
                 &json!({ "documents": documents, "next": next }),
                 None,
@@ -332,13 +329,19 @@ async fn apply_changes(
             last,
             only_at,
         };
-        match state.handle.commit(commit).await.ok_or(Problem::Busy)? {
+        match state
+            .handle
+            .commit(commit)
+            .await
+            .ok_or(Problem::Unconfirmed)?
+        {
             Ok(()) => api.last().insert(id, last),
             Err(error) if error.code == ErrorCode::Gap => {
                 // The change was not forwarded.
                 api.last().extend(before.map(|before| (id, before)));
                 return Err(Problem::Changed);
             }
+            Err(error) if error.code == ErrorCode::Timeout => return Err(Problem::Unconfirmed),
             Err(error) if error.code == ErrorCode::Purged => return Err(Problem::Gone),
             Err(error) => {
                 // A change refused for its size reached nobody, so its replica ID stays usable.

@@ -25,10 +25,12 @@ use tokio::sync::mpsc;
 use self::append::append;
 use self::groups::{Ending, Groups};
 use self::load::load;
+pub(crate) use self::load::{shorten, with_anchors};
+pub(crate) use self::maintenance::rest_after;
 use self::maintenance::{checkpoint, scrub};
 use self::recent::Recent;
 use self::trial::run_trials;
-pub(crate) use self::trial::Trial;
+pub(crate) use self::trial::{run_trial, Trial};
 use crate::telemetry::metrics::Metrics;
 
 /// A request to the store. Requests take effect in order.
@@ -113,6 +115,8 @@ pub(crate) enum Done {
         sizes: Vec<(DocumentName, u64)>,
         trial: Option<Box<Trial>>,
     },
+    /// A result from a shared database.
+    Database(super::database::Answer),
     /// The store has failed permanently.
     Broken(StoreError),
 }

@@ -2,11 +2,13 @@
 //! next.
 
 mod access;
+mod shared;
 mod sizes;
 
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_net::connection::{Event, Outboxes};
@@ -17,8 +19,10 @@ use driftwood_sync::{
 };
 use futures_util::future::Either;
 use tokio::sync::mpsc;
-use tokio::time::{sleep_until, Instant};
+use tokio::time::{sleep_until, timeout, Instant};
 
+pub(crate) use self::shared::Shared;
+use self::shared::Waiting;
 use self::sizes::SizeQueries;
 use super::committer::{Committer, Done, Task, Trial};
 use super::handle::{Commit, Request};
@@ -32,14 +36,53 @@ use crate::webhook::{ChangeKind, Changed};
 /// Reading from connections pauses while this many bytes wait for the disk.
 const UNSTORED_BYTES_MAX: usize = 32 << 20;
 
+const LAST_BROADCAST_TIME: Duration = Duration::from_secs(1);
+
 /// The retained capacity of the output buffer.
 const OUTPUTS_KEPT: usize = 1024;
+
+/// Where a relay keeps its documents.
+pub(crate) enum Storage {
+    Own(Committer),
+    Shared(Box<Shared>),
+}
+
+impl Storage {
+    fn shared(&mut self) -> Option<&mut Shared> {
+        match self {
+            Self::Own(_) => None,
+            Self::Shared(shared) => Some(shared),
+        }
+    }
+
+    /// Waits until the store's threads have exited, or tells the other relays about the last commits.
+    pub(crate) async fn close(self) {
+        match self {
+            Self::Own(committer) => {
+                if tokio::task::spawn_blocking(|| committer.join())
+                    .await
+                    .is_err()
+                {
+                    tracing::error!("storage threads did not shut down cleanly");
+                }
+            }
+            Self::Shared(shared) => {
+                // Without it, they find the commits at their next poll.
+                let _ = timeout(
+                    LAST_BROADCAST_TIME,
+                    shared.executor.connections().bus.flush(),
+                )
+                .await;
+            }
+        }
+    }
+}
 
 /// A node with its links and its store.
 pub(crate) struct EventLoop {
     node: Node,
     links: Outboxes,
-    committer: Committer,
+    storage: Storage,
     /// The logins of all connections; `None` when authentication is off.
     sessions: Option<Sessions>,
     metrics: Arc<Metrics>,
@@ -58,7 +101,7 @@ pub(crate) struct EventLoop {
 impl EventLoop {
     pub(crate) fn new(
         mut node: Node,
-        committer: Committer,
+        storage: Storage,
         sessions: Option<Sessions>,
         metrics: Arc<Metrics>,
         changed: Option<Arc<Changed>>,
@@ -70,7 +113,7 @@ impl EventLoop {
         Self {
             node,
             links: Outboxes::default(),
-            committer,
+            storage,
             sessions,
             open_spans: OpenSpans::new(metrics.traces().clone()),
             metrics,
@@ -99,6 +142,8 @@ impl EventLoop {
         let mut tick = pin!(sleep_until(Instant::now()));
         let mut armed = None;
         loop {
+            self.pump();
+            let has_room = self.unstored_bytes() < UNSTORED_BYTES_MAX;
             let deadline = self.node.next_deadline();
             if let Some(at) = deadline.filter(|_| deadline != armed) {
                 tick.as_mut()
@@ -117,7 +162,11 @@ impl EventLoop {
                     self.update_access(|sessions, node| sessions.apply(node, update));
                     Ok(())
                 }
-                Some(next) = receive(events, &mut requests), if self.unstored_bytes < UNSTORED_BYTES_MAX => {
+                Some(events) = async { self.storage.shared()?.next_broadcasts().await } => {
+                    self.on_broadcasts(events);
+                    Ok(())
+                }
+                Some(next) = receive(events, &mut requests), if has_room => {
                     match next {
                         Either::Left(event) => self.on_link_event(event),
                         Either::Right(request) => self.on_request(request),
@@ -133,39 +182,104 @@ impl EventLoop {
 
     /// Closes the task queue. Queued tasks still complete.
     pub(crate) fn finish(&mut self) {
-        self.committer.finish();
+        if let Storage::Own(committer) = &mut self.storage {
+            committer.finish();
+        }
     }
 
-    /// Handles the store's remaining results until its threads exit.
+    /// Handles the store's remaining results until its threads exit, or a database has every accepted delta.
     pub(crate) async fn settle(
         &mut self,
         done: &mut mpsc::UnboundedReceiver<Done>,
     ) -> Result<(), StoreError> {
-        while let Some(done) = done.recv().await {
+        while self.storage.shared().is_none() || self.node.queued_bytes() > 0 {
+            self.pump();
+            let Some(done) = done.recv().await else {
+                break;
+            };
             self.stored(done)?;
         }
         Ok(())
     }
 
-    pub(crate) fn into_committer(self) -> Committer {
-        self.committer
+    pub(crate) fn into_storage(self) -> Storage {
+        self.storage
+    }
+
+    fn pump(&mut self) {
+        if let Some(shared) = self.storage.shared() {
+            shared.pump(&mut self.node);
+        }
+    }
+
+    fn unstored_bytes(&self) -> usize {
+        self.unstored_bytes + self.node.queued_bytes()
+    }
+
+    /// Passes a task to the store. A node on a shared database only causes reads and trials.
+    fn ask(&mut self, task: Task) {
+        match (&mut self.storage, task) {
+            (Storage::Own(committer), task) => committer.ask(task),
+            (
+                Storage::Shared(shared),
+                Task::Load {
+                    link,
+                    document,
+                    since,
+                    anchors,
+                },
+            ) => {
+                let upto = self.node.saved(&document, Level::Relay);
+                shared
+                    .executor
+                    .load((link, document), (since, upto), anchors);
+            }
+            (Storage::Shared(shared), Task::Fetch { link, documents }) => {
+                shared.executor.fetch(link, documents);
+            }
+            (Storage::Shared(shared), Task::Try(trial)) => {
+                shared.refresh(
+                    &mut self.node,
+                    &trial.document.clone(),
+                    Waiting::Trial(trial),
+                );
+            }
+            (Storage::Shared(_), _) => unreachable!("the node writes through exchanges"),
+        }
     }
 
     fn on_request(&mut self, request: Request) {
-        // A send fails only if the requester has gone.
-        match request {
-            Request::WithNode(call) => call(&mut self.node),
-            Request::Commit { commit, answer } => self.commit(commit, answer, None),
-            Request::Purge {
-                document,
-                what,
-                answer,
-            } => {
-                let _ = answer.send(self.purge(&document, what));
+        // A send fails only if the requester has gone. A dropped request is answered with `None`.
+        match (self.storage.shared(), request) {
+            (_, Request::Report { answer }) => drop(answer.send(self.report())),
+            (_, Request::WithNode(call)) | (None, Request::WithDocument { call, .. }) => {
+                call(&mut self.node);
             }
-            Request::Report { answer } => {
-                let _ = answer.send(self.report());
+            (None, Request::Commit { commit, answer }) => self.commit(commit, answer, None),
+            (
+                None,
+                Request::Purge {
+                    document,
+                    what,
+                    answer,
+                },
+            ) => drop(answer.send(self.purge(&document, what))),
+            (Some(shared), _) if !shared.is_available() => {}
+            (Some(shared), Request::WithDocument { document, call }) => {
+                shared.refresh(&mut self.node, &document, Waiting::Call(call));
             }
+            (Some(shared), Request::Commit { commit, answer }) => {
+                let document = commit.document.clone();
+                shared.refresh(&mut self.node, &document, Waiting::Commit(commit, answer));
+            }
+            (
+                Some(shared),
+                Request::Purge {
+                    document,
+                    what,
+                    answer,
+                },
+            ) => shared.executor.purge(document, what, answer),
         }
     }
 
@@ -258,9 +372,8 @@ impl EventLoop {
             }
             Done::Purged { ids } => self.handle(Input::Purged { ids }),
             Done::Checkpointed { document } => self.query_sizes(vec![document], None),
-            Done::Tried(mut trial) => {
-                self.query_sizes(std::mem::take(&mut trial.compact), Some(trial));
-            }
+            Done::Tried(trial) => self.update_sizes(trial),
+            Done::Database(answer) => self.on_database(answer),
             Done::Sizes { sizes, trial } => {
                 for (document, bytes) in sizes {
                     self.sizes.answered(&mut self.node, document, bytes);
@@ -321,7 +434,7 @@ impl EventLoop {
                 }
             }
             NodeEvent::Read { link, documents } => {
-                self.committer.ask(Task::Fetch { link, documents });
+                self.ask(Task::Fetch { link, documents });
             }
             NodeEvent::Notice { payload } => {
                 self.update_access(|sessions, node| sessions.notice(node, &payload));
@@ -334,7 +447,7 @@ impl EventLoop {
             } => {
                 tracing::warn!(document = document.as_str(), %code, used, limit, "document is near a limit");
             }
-            _ => {}
+            event => self.shared_event(event),
         }
     }
 
@@ -342,7 +455,18 @@ impl EventLoop {
         for document in &documents {
             self.sizes.asked(&self.node, document);
         }
-        self.committer.ask(Task::Sizes { documents, trial });
+        self.ask(Task::Sizes { documents, trial });
+    }
+
+    /// Brings the node's sizes up to date after a trial's compactions, and then finishes the trial.
+    fn update_sizes(&mut self, mut trial: Box<Trial>) {
+        if let Some(shared) = self.storage.shared() {
+            let document = trial.document.clone();
+            self.node.recheck_quotas(&document, trial.growth);
+            shared.refresh(&mut self.node, &document, Waiting::Tried(trial));
+        } else {
+            self.query_sizes(std::mem::take(&mut trial.compact), Some(trial));
+        }
     }
 
     fn start_trial(
@@ -353,7 +477,7 @@ impl EventLoop {
     ) {
         let growth = delta.len() as u64;
         let compact = self.node.take_compactable(&document, growth);
-        self.committer.ask(Task::Try(Box::new(Trial {
+        self.ask(Task::Try(Box::new(Trial {
             document,
             delta,
             compact,
@@ -408,6 +532,13 @@ impl EventLoop {
             let _ = answer.send(Err(error));
             return;
         }
+        self.commits.wait(document.clone(), commit.last, answer);
+        if let (Some(_), Ok(delta)) = (self.storage.shared(), Delta::decode(&delta)) {
+            let now = driftwood_net::clock::now();
+            self.outputs
+                .extend(self.node.commit(now, &document, &delta, commit.only_at));
+            return self.drain();
+        }
         if self.node.version(&document).is_none() {
             self.handle(Input::Open {
                 document: document.clone(),
@@ -415,7 +546,6 @@ impl EventLoop {
                 own: None,
             });
         }
-        self.commits.wait(document.clone(), commit.last, answer);
         self.handle(Input::Local { document, delta });
     }
 
@@ -451,7 +581,11 @@ impl EventLoop {
             over_quic: self.links.over_quic(),
             backlog_bytes,
             congested,
-            unstored_bytes: self.unstored_bytes,
+            unstored_bytes: self.unstored_bytes(),
+            database: match &self.storage {
+                Storage::Own(_) => None,
+                Storage::Shared(shared) => Some(shared.report()),
+            },
             gossip_lag: self.unreplicated.lag(),
         }
     }
@@ -472,17 +606,17 @@ impl EventLoop {
                 replica,
                 principal,
             } => {
-                self.committer.ask(Task::Bind {
+                self.ask(Task::Bind {
                     document,
                     replica,
                     principal,
                 });
             }
-            Output::Mark { mark } => self.committer.ask(Task::Mark { mark }),
+            Output::Mark { mark } => self.ask(Task::Mark { mark }),
             Output::Purge { ids } => {
                 self.commits.purged(&ids);
                 self.unreplicated.forget(&ids);
-                self.committer.ask(Task::Purge { ids });
+                self.ask(Task::Purge { ids });
             }
             Output::Store {
                 document,
@@ -492,7 +626,7 @@ impl EventLoop {
                 origin: _,
             } => {
                 self.unstored_bytes += delta.len();
-                self.committer.ask(Task::Append {
+                self.ask(Task::Append {
                     document,
                     delta,
                     from,
@@ -506,7 +640,7 @@ impl EventLoop {
                 since,
                 anchors,
             } => {
-                self.committer.ask(Task::Load {
+                self.ask(Task::Load {
                     link,
                     document,
                     since,

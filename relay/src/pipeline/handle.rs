@@ -16,10 +16,17 @@ const QUEUE_CAPACITY: usize = 1024;
 /// An event loop that takes longer to report counts as not ready.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The longest wait for a request that depends on a shared database.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(30);
+
 const PURGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) enum Request {
     WithNode(Box<dyn FnOnce(&mut Node) + Send>),
+    WithDocument {
+        document: DocumentName,
+        call: Box<dyn FnOnce(&mut Node) + Send>,
+    },
     Commit {
         commit: Commit,
         answer: oneshot::Sender<Result<(), ProtocolError>>,
@@ -44,20 +51,50 @@ pub(crate) struct Commit {
     pub(crate) only_at: Option<VersionVector>,
 }
 
-/// Sends requests to the event loop. Every method returns `None` once the relay is shutting down.
+/// Sends requests to the event loop. Every method returns `None` once the relay is shutting down, and
+/// while a shared database is unavailable.
 #[derive(Clone)]
-pub(crate) struct Handle(mpsc::Sender<Request>);
+pub(crate) struct Handle {
+    sender: mpsc::Sender<Request>,
+    time_limit: Duration,
+}
 
 impl Handle {
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Request>) {
+    pub(crate) fn new(uses_database: bool) -> (Self, mpsc::Receiver<Request>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self(sender), receiver)
+        let time_limit = if uses_database {
+            DATABASE_TIMEOUT
+        } else {
+            Duration::MAX
+        };
+        (Self { sender, time_limit }, receiver)
     }
 
     async fn call<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
         let (answer, answered) = oneshot::channel();
-        self.0.send(request(answer)).await.ok()?;
-        answered.await.ok()
+        let call = async {
+            self.sender.send(request(answer)).await.ok()?;
+            answered.await.ok()
+        };
+        timeout(self.time_limit, call).await.ok()?
+    }
+
+    /// Like [`with_node`](Self::with_node), once the node knows the document's current size, quotas and
+    /// purge state.
+    pub(crate) async fn with_document<T: Send + 'static>(
+        &self,
+        document: DocumentName,
+        call: impl FnOnce(&mut Node) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.call(|answer| Request::WithDocument {
+            document,
+            call: Box::new(|node| {
+                if !answer.is_closed() {
+                    drop(answer.send(call(node)));
+                }
+            }),
+        })
+        .await
     }
 
     /// Runs `call` on the event loop. It must not block or make the node produce outputs.

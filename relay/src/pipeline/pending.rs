@@ -16,7 +16,7 @@ pub(crate) fn refusal(code: ErrorCode) -> Result<(), ProtocolError> {
     })
 }
 
-/// The pending writes with their last dots. Requests are serialized, so each document has at most one.
+/// The pending writes with their last dots. Requests are serialized, so a document rarely has several.
 #[derive(Default)]
 pub(crate) struct PendingCommits(Vec<(DocumentName, Dot, Answer)>);
 
@@ -33,6 +33,16 @@ impl PendingCommits {
     /// Fails a document's pending writes.
     pub(crate) fn failed(&mut self, document: &DocumentName, code: ErrorCode) {
         self.answer(document, refusal(code), |_| true);
+    }
+
+    /// Fails the write that would have raised `version`.
+    pub(crate) fn rejected(
+        &mut self,
+        document: &DocumentName,
+        version: &VersionVector,
+        code: ErrorCode,
+    ) {
+        self.answer(document, refusal(code), |last| version.contains(last));
     }
 
     pub(crate) fn purged(&mut self, ids: &[MarkId]) {

@@ -85,6 +85,11 @@ impl PurgeStatus {
         Self::new(mark, &places, peers.to_vec())
     }
 
+    /// The status in a shared database, where no relay has to confirm.
+    pub(crate) fn in_database(mark: &PurgeRecord) -> Self {
+        Self::new(mark, &BTreeMap::new(), Vec::new())
+    }
+
     fn new(mark: &PurgeRecord, places: &BTreeMap<RelayId, String>, unreached: Vec<String>) -> Self {
         let relays = mark.relays.iter().map(|(&id, &done)| Relay {
             id,

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_net::tls::Identity;
-use driftwood_sync::{Capacity, Node};
+use driftwood_sync::{Capacity, Node, NodeId};
 
 use super::ServeError;
 use crate::access::{Access, Authorizer, Sessions};
 use crate::attachments::{location, Attachments};
 use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
+use crate::pipeline::database::Connections;
 use crate::pipeline::handle::Handle;
 use crate::settings::{capacity, Config, Options};
 use crate::telemetry::metrics::Metrics;
@@ -31,6 +32,29 @@ fn invalid(flag: &'static str, problem: impl Display) -> ServeError {
 
 pub(crate) fn outbound(options: &Options) -> Result<Outbound, ServeError> {
     Outbound::new(options.outbound_ca.as_deref()).map_err(|error| invalid("--outbound-ca", error))
+}
+
+/// Checks the settings of a relay on a shared database.
+pub(crate) fn check_shared(config: &Config) -> Result<(), ServeError> {
+    if config.peers.is_empty() {
+        return Ok(());
+    }
+    let problem = "cannot be used with --store postgres; relays on one database need no links";
+    Err(invalid("--peer", problem))
+}
+
+/// Connects to the shared database, and loads what every relay keeps in memory.
+pub(super) async fn database(
+    url: &str,
+    options: &Options,
+    node: NodeId,
+    access: Option<&Access>,
+) -> Result<Connections, ServeError> {
+    let connections = Connections::open(url, options.bus_url.as_deref(), node).await?;
+    if let Some(access) = access {
+        access.use_database(&connections.database).await?;
+    }
+    Ok(connections)
 }
 
 pub(crate) fn proxies(options: &Options) -> Result<TrustedProxies, ServeError> {

@@ -15,6 +15,28 @@ use serde::Serialize;
 #[command(about = None, long_about = None)]
 #[non_exhaustive]
 pub struct Options {
+    /// PostgreSQL database that all relays share, instead of a data folder; implies --store postgres
+    #[arg(
+        global = true,
+        long,
+        value_name = "URL",
+        env = "DRIFTWOOD_DATABASE_URL",
+        hide_env_values = true
+    )]
+    #[serde(skip_serializing)]
+    pub database_url: Option<String>,
+
+    /// Direct PostgreSQL connection for notifications, if --database-url leads to a pooler [default: --database-url]
+    #[arg(
+        global = true,
+        long,
+        value_name = "URL",
+        env = "DRIFTWOOD_BUS_URL",
+        hide_env_values = true
+    )]
+    #[serde(skip_serializing)]
+    pub bus_url: Option<String>,
+
     /// Accept tokens from this OIDC issuer: discovers its keys and requires `iss` and `aud`
     #[arg(global = true, long, value_name = "URL", env = "DRIFTWOOD_AUTH_ISSUER")]
     pub auth_issuer: Option<String>,
@@ -114,7 +136,15 @@ pub struct Options {
 impl Options {
     /// These settings as lines of a `--config` file.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("settings are strings, numbers and lists")
+        let urls = [
+            ("database-url", &self.database_url),
+            ("bus-url", &self.bus_url),
+        ];
+        let mut text = toml::to_string(self).expect("settings are strings, numbers and lists");
+        for (key, _) in urls.iter().filter(|(_, url)| url.is_some()) {
+            text.extend(["# ", key, " is not shown, because it may hold a password\n"]);
+        }
+        text
     }
 
     /// Applies the process's `OTEL_*` environment variables.

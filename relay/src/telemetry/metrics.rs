@@ -46,10 +46,11 @@ impl LabelledCounter {
 
 /// A latency histogram. That of `prometheus_client` does not expose its buckets.
 #[derive(Default)]
-struct Latency(Mutex<Histogram>);
+pub(crate) struct Latency(Mutex<Histogram>);
 
 impl Latency {
-    fn observe(&self, seconds: f64) {
+    pub(crate) fn observe(&self, time: Duration) {
+        let seconds = time.as_secs_f64();
         let mut histogram = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         histogram.sum += seconds;
         histogram.counts[BOUNDS.partition_point(|&bound| bound < seconds)] += 1;
@@ -83,6 +84,37 @@ pub(crate) struct Report {
     pub(crate) unstored_bytes: usize,
     /// For how long the oldest change has been here that no other relay has yet.
     pub(crate) gossip_lag: Duration,
+    /// Set on a shared database.
+    pub(crate) database: Option<DatabaseReport>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DatabaseReport {
+    pub(crate) is_available: bool,
+    pub(crate) has_bus: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct DatabaseMetrics {
+    pub(crate) records: Counter,
+    pub(crate) errors: Counter,
+    pub(crate) write_seconds: Latency,
+    pub(crate) read_seconds: Latency,
+}
+
+impl DatabaseMetrics {
+    fn metrics(&self, report: DatabaseReport) -> [Metric; 6] {
+        #[rustfmt::skip]
+        let table = [
+            ("database_up", "Whether the database accepts writes", gauge(report.is_available.into())),
+            ("database_bus_up", "Whether notifications between relays get through", gauge(report.has_bus.into())),
+            ("database_records", "Records appended; each holds one or more deltas", counter(&self.records)),
+            ("database_errors", "Failed database requests", counter(&self.errors)),
+            ("database_write_seconds", "Duration of one batch of appends", self.write_seconds.data()),
+            ("database_read_seconds", "Duration of one batch of reads", self.read_seconds.data()),
+        ];
+        table.map(|(name, help, data)| Metric { name, help, data })
+    }
 }
 
 #[derive(Default)]
@@ -101,6 +133,7 @@ pub(crate) struct AttachmentMetrics {
 pub(crate) struct Metrics {
     traces: Traces,
     pub(crate) attachments: AttachmentMetrics,
+    pub(crate) database: DatabaseMetrics,
     deltas_in: Counter,
     deltas_out: Counter,
     stored: Counter,
@@ -166,6 +199,12 @@ impl Metrics {
             ("attachment_errors", "Failed attachment requests by code", attachments.errors.data("code")),
         ];
         let mut metrics = Vec::from(table.map(|(name, help, data)| Metric { name, help, data }));
+        metrics.extend(
+            report
+                .database
+                .into_iter()
+                .flat_map(|it| self.database.metrics(it)),
+        );
         metrics
             .retain(|metric| !matches!(&metric.data, Data::Counter(points) if points.is_empty()));
         Snapshot(metrics)
@@ -215,15 +254,21 @@ impl Metrics {
     }
 
     pub(crate) fn acknowledged(&self, taken: Instant) {
-        self.acknowledged.observe(taken.elapsed().as_secs_f64());
+        self.acknowledged.observe(taken.elapsed());
+    }
+
+    /// Counts a delta that a shared database has committed.
+    pub(crate) fn committed(&self, taken: Instant) {
+        self.stored.inc();
+        self.acknowledged(taken);
     }
 
     pub(crate) fn synced(&self, time: Duration) {
-        self.fsync.observe(time.as_secs_f64());
+        self.fsync.observe(time);
     }
 
     fn replicated(&self, time: Duration) {
-        self.replicated.observe(time.as_secs_f64());
+        self.replicated.observe(time);
     }
 }
 

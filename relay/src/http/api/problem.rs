@@ -41,6 +41,8 @@ pub(super) enum Problem {
     RateLimited(Duration),
     #[error("server overloaded; retry later")]
     Busy,
+    #[error("the change was not confirmed, because storage is unavailable; read the document before retrying")]
+    Unconfirmed,
     #[error("the authorization endpoint is unavailable; retry later")]
     Authorizer,
     #[error("not stored: {}: {}", .0.code, .0.explanation())]
@@ -65,7 +67,10 @@ impl Problem {
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
-            Self::Busy | Self::Authorizer => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Busy
+            | Self::Unconfirmed
+            | Self::Authorizer
+            | Self::Store(StoreError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }

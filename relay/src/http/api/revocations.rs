@@ -8,7 +8,6 @@ use axum::extract::{Extension, State};
 use axum::http::Request;
 use axum::routing::{post, MethodRouter};
 use driftwood_net::clock;
-use driftwood_store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::{json_response, Answer, Caller, Problem, BODY_BYTES_MAX, BODY_TIME_MAX};
@@ -62,7 +61,7 @@ async fn revoke(
     let connections = access.revoke(revocation).await.ok_or(Problem::Busy)?;
     if action == Action::Revoke {
         let saved = tokio::task::spawn_blocking(move || access.save_denylist()).await;
-        saved.map_err(|_| Problem::Busy)?.map_err(StoreError::Io)?;
+        saved.map_err(|_| Problem::Busy)??;
         // `iat` counts whole seconds. Let this one pass, so that tokens issued after our response work.
         sleep(Duration::from_millis(
             1_000 - clock::system().as_millis() % 1_000,

@@ -73,7 +73,7 @@ fn read(
         // The client opens a document that is left out, and that load reports the error.
         let documents: Vec<_> = documents
             .into_iter()
-            .filter_map(|name| read_whole(store, name).ok())
+            .filter_map(|name| shorten((name.clone(), store.load(&name).ok()?)))
             .collect();
         let bytes = documents
             .iter()
@@ -125,7 +125,7 @@ fn read(
 
 /// The missing changes as one delta, with the tombstones that the peer has collected. Reads the whole
 /// document.
-pub(super) fn with_anchors(
+pub(crate) fn with_anchors(
     store: &dyn Store,
     document: &DocumentName,
     since: &VersionVector,
@@ -135,11 +135,14 @@ pub(super) fn with_anchors(
     Ok(vec![doc.delta_with_anchors(since, anchors).encode().into()])
 }
 
-/// Reads a whole document. A long log is merged, so that the client stores few records.
-fn read_whole(store: &dyn Store, name: DocumentName) -> Result<DocumentLog, StoreError> {
-    let mut deltas = store.load(&name)?;
+/// Merges a long log, so that the client stores few records. `None` if it cannot be merged.
+pub(crate) fn shorten((name, mut deltas): DocumentLog) -> Option<DocumentLog> {
     if deltas.len() > FETCH_DELTAS_MAX {
-        deltas = vec![store.merged(&name)?.encode_whole().into()];
+        let mut doc = driftwood_store::empty_document();
+        for delta in &deltas {
+            doc.merge_without_events(delta).ok()?;
+        }
+        deltas = vec![doc.encode_whole().into()];
     }
-    Ok((name, deltas))
+    Some((name, deltas))
 }

@@ -62,11 +62,16 @@ pub(super) fn checkpoint(
     }
 }
 
+/// The delay before a document's next checkpoint, given the duration of its last.
+pub(crate) fn rest_after(duration: Duration) -> Duration {
+    (duration * REST).min(REST_MAX)
+}
+
 /// Writes a checkpoint or schedules a retry. Returns the delay before the document's next one.
 fn make(store: &dyn Store, name: &DocumentName, failed: &mut BTreeSet<DocumentName>) -> Duration {
     let begun = Instant::now();
     let made = store.checkpoint(name);
-    let rest = (begun.elapsed() * REST).min(REST_MAX);
+    let rest = rest_after(begun.elapsed());
     let (document, had_failed) = (name.as_str(), failed.remove(name));
     let Err(error) = made else {
         tracing::debug!(document, "checkpoint written");

@@ -33,20 +33,30 @@ pub(super) fn run_trials(
     done: &Results,
     is_stopping: impl Fn() -> bool,
 ) {
-    for mut trial in trials.iter().take_while(|_| !is_stopping()) {
-        let started = Instant::now();
-        for document in trial.compact.iter().take_while(|_| !is_stopping()) {
-            if let Err(error) = store.compact(document) {
-                tracing::warn!(document = document.as_str(), %error, "compaction failed");
-            }
-        }
-        trial.growth = growth(store, &trial).unwrap_or(trial.growth);
-        let _ = done.send(Done::Tried(trial));
-        if let Err(error) = store.tidy() {
-            tracing::warn!(%error, "store maintenance failed");
-        }
-        thread::sleep(started.elapsed().min(PAUSE_MAX));
+    for trial in trials.iter().take_while(|_| !is_stopping()) {
+        run_trial(store, trial, done, &is_stopping);
     }
+}
+
+/// Compacts, measures and answers, and then pauses. Blocks.
+pub(crate) fn run_trial(
+    store: &dyn Store,
+    mut trial: Box<Trial>,
+    done: &Results,
+    is_stopping: &dyn Fn() -> bool,
+) {
+    let started = Instant::now();
+    for document in trial.compact.iter().take_while(|_| !is_stopping()) {
+        if let Err(error) = store.compact(document) {
+            tracing::warn!(document = document.as_str(), %error, "compaction failed");
+        }
+    }
+    trial.growth = growth(store, &trial).unwrap_or(trial.growth);
+    let _ = done.send(Done::Tried(trial));
+    if let Err(error) = store.tidy() {
+        tracing::warn!(%error, "store maintenance failed");
+    }
+    thread::sleep(started.elapsed().min(PAUSE_MAX));
 }
 
 /// `None` if the document cannot be read or the delta does not merge.

@@ -1,0 +1,155 @@
+//! `driftwood-relay migrate`: copies documents, attachments and replica ownership between data folders
+//! and databases.
+
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+
+use anyhow::{ensure, Context as _};
+use driftwood_store::Store;
+
+use super::database::OpenDatabase;
+use super::maintenance::describe;
+use super::print_line;
+use crate::access::Denylist;
+use crate::admin::drop_privileges::{self, AsOwner};
+use crate::admin::{self, backup};
+use crate::attachments::{block_on, location, AttachmentStore};
+use crate::settings::{Config, Options};
+
+pub(super) fn run(
+    config: &Config,
+    options: &Options,
+    from: &Path,
+    to: &Path,
+    out: &mut dyn Write,
+) -> anyhow::Result<bool> {
+    let to_url = database_url(to)?;
+    let summary = if let Some(url) = database_url(from)? {
+        let old = OpenDatabase::existing(&url)?;
+        let files = match old.runtime.block_on(old.database.attachments_url())? {
+            Some(bucket) => location::open_bucket(&bucket, options)?,
+            None => AttachmentStore::empty(),
+        };
+        let mut denylist = Denylist::default();
+        denylist.merge(&old.runtime.block_on(old.database.revocations(None))?);
+        let source = Source {
+            store: &old.store,
+            files: &files,
+            denylist,
+        };
+        match to_url {
+            Some(url) => source.to_database(&url, options, out)?,
+            None => source.to_folder(to, None, config, options, out)?,
+        }
+    } else {
+        let is_there = driftwood_store::kind_of(from)?.is_some();
+        ensure!(is_there, "there is no store in {}", from.display());
+        if to_url.is_none() {
+            prepare_folder(from, to)?;
+        }
+        let _owner = AsOwner::of(from)?;
+        let old = driftwood_store::open_existing(from)?;
+        let source = Source {
+            store: &*old.context("the source store no longer exists")?,
+            files: &location::open_recorded(from, options)?,
+            denylist: Denylist::load(Some(from)).context("cannot read revocations.json")?,
+        };
+        let summary = match to_url {
+            Some(url) => source.to_database(&url, options, out),
+            None => source.to_folder(to, Some(from), config, options, out),
+        };
+        summary?
+    };
+    print_line(out, &describe(&summary))?;
+    Ok(summary.is_complete())
+}
+
+/// The URL that an argument is or names with `env:NAME`; `None` for a folder.
+fn database_url(argument: &Path) -> anyhow::Result<Option<String>> {
+    let text = argument.to_string_lossy();
+    if let Some(name) = text.strip_prefix("env:").filter(|_| !argument.exists()) {
+        let url = std::env::var(name).with_context(|| format!("cannot read ${name}"))?;
+        return Ok(Some(url));
+    }
+    let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
+    Ok(is_url.then(|| text.into_owned()))
+}
+
+fn prepare_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let is_same =
+        fs::canonicalize(to).is_ok_and(|to| fs::canonicalize(from).is_ok_and(|it| it == to));
+    ensure!(
+        !is_same,
+        "{} is the source folder; choose a new one (--to)",
+        to.display()
+    );
+    drop_privileges::create_with_owner_of(to, from)
+        .with_context(|| format!("cannot create {}", to.display()))
+}
+
+struct Source<'a> {
+    store: &'a dyn Store,
+    files: &'a AttachmentStore,
+    denylist: Denylist,
+}
+
+impl Source<'_> {
+    fn to_folder(
+        &self,
+        to: &Path,
+        from: Option<&Path>,
+        config: &Config,
+        options: &Options,
+        out: &mut dyn Write,
+    ) -> anyhow::Result<backup::Summary> {
+        let new = driftwood_store::open(to, config.store)?;
+        ensure!(
+            new.documents()?.is_empty(),
+            "{} has documents; choose a new folder (--to)",
+            to.display()
+        );
+        let files = location::open_for_writing(to, options)?;
+        driftwood_store::populate(to, || {
+            if let Some(from) = from {
+                driftwood_store::copy_relay_id(from, to)?;
+            }
+            if !self.denylist.entries().is_empty() {
+                self.denylist.save_in(to)?;
+            }
+            self.copy(&*new, &files, out)
+        })
+    }
+
+    fn to_database(
+        &self,
+        url: &str,
+        options: &Options,
+        out: &mut dyn Write,
+    ) -> anyhow::Result<backup::Summary> {
+        let has_attachments = !block_on(self.files.document_ids())?.is_empty();
+        OpenDatabase::import(url, options, has_attachments, |new, files| {
+            let (entries, now) = (self.denylist.entries(), driftwood_net::clock::system());
+            let save = new.database.save_revocations(&entries, now);
+            new.runtime.block_on(save)?;
+            self.copy(&new.store, files, out)
+        })
+    }
+
+    fn copy(
+        &self,
+        store: &dyn Store,
+        files: &AttachmentStore,
+        out: &mut dyn Write,
+    ) -> anyhow::Result<backup::Summary> {
+        let mut summary = backup::copy(self.store, store, |name, why| {
+            print_line(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
+        })?;
+        let copied = admin::attachments::copy(self.store, self.files, files)?;
+        for message in &copied.damaged {
+            print_line(out, message)?;
+        }
+        summary.add_attachments(&copied);
+        Ok(summary)
+    }
+}

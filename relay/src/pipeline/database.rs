@@ -1,0 +1,355 @@
+//! Executes the node's requests on a PostgreSQL database that several relays share.
+//!
+//! The node hands out exchanges only when a lane is free, so whatever arrives in the meantime shares the
+//! next statement. A failure is never fatal: the node offers the same work again.
+
+mod checkpoints;
+mod health;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use driftwood_crdt::{Dot, VersionVector};
+use driftwood_net::clock;
+use driftwood_store::postgres::{Bus, BusEvent, Database, PostgresStore};
+use driftwood_store::StoreError;
+use driftwood_sync::shared::{Broadcast, Exchange, Outcome};
+use driftwood_sync::{DocumentName, LinkId, NodeId, PurgeId, Scope, Summary};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, Semaphore};
+use tokio::task::{spawn_blocking, JoinSet};
+use tokio::time::sleep;
+
+use self::checkpoints::Checkpoints;
+pub(crate) use self::health::Health;
+use super::committer::{self, Done, Trial};
+use super::purge_status::{Lift, PurgeStatus};
+use crate::telemetry::metrics::Metrics;
+
+/// The pause before a failed request is offered again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The same for a document whose rows are corrupt.
+const CORRUPT_PAUSE: Duration = Duration::from_secs(10);
+
+/// The least time between two listings.
+const LISTING_PAUSE: Duration = Duration::from_millis(20);
+
+/// Concurrent loads. They leave connections of the pool to the exchanges.
+const LOADS_MAX: usize = 3;
+
+/// The bytes read for one load. The node requests the rest when the link has room.
+const LOAD_BYTES: usize = 256 << 10;
+
+/// Deletes the attachments of purged documents. Blocks.
+pub(crate) type PurgeAttachments = Arc<dyn Fn(&[PurgeId]) -> std::io::Result<()> + Send + Sync>;
+
+/// Writes and reads have separate lanes, so that a read never waits for a flush.
+#[derive(Clone, Copy)]
+pub(crate) enum Lane {
+    Writes,
+    Reads,
+}
+
+/// A result for the event loop.
+pub(crate) enum Answer {
+    /// An outcome is `None` if its exchange failed. The lane, if given, has one batch fewer.
+    Exchanged(Option<Lane>, Vec<(DocumentName, Option<Outcome>)>),
+    /// The lane may start another batch.
+    Rested(Lane),
+    Listed(Option<Vec<(DocumentName, Summary)>>),
+    /// This relay has purged a document or lifted its purge. `existed` if content was deleted.
+    Purged {
+        document: DocumentName,
+        existed: bool,
+    },
+}
+
+/// The connections of one relay, checked and ready.
+pub(crate) struct Connections {
+    pub(crate) database: Database,
+    pub(crate) store: Arc<PostgresStore>,
+    pub(crate) bus: Arc<Bus>,
+    pub(crate) health: Health,
+}
+
+impl Connections {
+    pub(crate) async fn open(
+        url: &str,
+        bus_url: Option<&str>,
+        node: NodeId,
+    ) -> Result<Self, StoreError> {
+        let database = Database::connect(url).await?;
+        database.migrate().await?;
+        let bus = Bus::connect(&database, bus_url, node).await?;
+        if database.is_unverified() {
+            tracing::warn!("the database's certificate is not verified; add sslmode=verify-full to --database-url outside a private network");
+        }
+        if !database.has_synchronous_standby().await? {
+            tracing::info!(
+                "the database has no synchronous standby, so the level `replicated` is refused"
+            );
+        }
+        Ok(Self {
+            store: Arc::new(PostgresStore::new(database.clone(), Handle::current())),
+            database,
+            bus,
+            health: Health::default(),
+        })
+    }
+}
+
+/// Starts a task for each request. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Executor(Arc<Inner>);
+
+struct Inner {
+    connections: Connections,
+    checkpoints: Checkpoints,
+    metrics: Arc<Metrics>,
+    purge_attachments: PurgeAttachments,
+    loads: Semaphore,
+    trials: Semaphore,
+    done: mpsc::UnboundedSender<Done>,
+}
+
+impl Executor {
+    pub(crate) fn new(
+        connections: Connections,
+        metrics: Arc<Metrics>,
+        purge_attachments: PurgeAttachments,
+    ) -> (Self, mpsc::UnboundedReceiver<Done>) {
+        let (done, results) = mpsc::unbounded_channel();
+        let inner = Inner {
+            connections,
+            checkpoints: Checkpoints::default(),
+            metrics,
+            purge_attachments,
+            loads: Semaphore::new(LOADS_MAX),
+            trials: Semaphore::new(1),
+            done,
+        };
+        (Self(Arc::new(inner)), results)
+    }
+
+    pub(crate) fn connections(&self) -> &Connections {
+        &self.0.connections
+    }
+
+    /// Starts the tasks that run for the life of the relay, and returns what the other relays say.
+    pub(crate) fn start(&self, tasks: &mut JoinSet<()>) -> mpsc::Receiver<Vec<BusEvent>> {
+        let (events, heard) = mpsc::channel(64);
+        let [bus, health, checkpoints] = [(); 3].map(|()| Arc::clone(&self.0));
+        tasks.spawn(async move { bus.connections.bus.run(events).await });
+        tasks.spawn(async move {
+            let Connections {
+                database, health, ..
+            } = &health.connections;
+            health.watch(database).await;
+        });
+        tasks.spawn(async move {
+            let database = &checkpoints.connections.database;
+            checkpoints.checkpoints.run(database).await;
+        });
+        heard
+    }
+
+    /// Executes a batch, and reports after `interval` that the lane may start another.
+    pub(crate) fn exchange(&self, lane: Lane, batch: Vec<Exchange>, interval: Duration) {
+        let (this, timer) = (self.clone(), self.clone());
+        tokio::spawn(async move {
+            sleep(interval).await;
+            timer.answer(Answer::Rested(lane));
+        });
+        tokio::spawn(async move {
+            let outcomes = this.run_batch(lane, batch).await;
+            this.answer(Answer::Exchanged(Some(lane), outcomes));
+        });
+    }
+
+    async fn run_batch(
+        &self,
+        lane: Lane,
+        batch: Vec<Exchange>,
+    ) -> Vec<(DocumentName, Option<Outcome>)> {
+        let (connections, metrics) = (self.connections(), &self.0.metrics.database);
+        let started = Instant::now();
+        let results = connections.database.exchange(&batch).await;
+        if let Lane::Writes = lane {
+            connections.health.wrote(results.as_ref().err());
+            metrics.write_seconds.observe(started.elapsed());
+        } else {
+            metrics.read_seconds.observe(started.elapsed());
+        }
+        let names = batch.into_iter().map(|it| it.document);
+        let Some(results) = self.or_pause(results).await else {
+            return names.map(|name| (name, None)).collect();
+        };
+        let mut outcomes = Vec::with_capacity(results.len());
+        for (name, result) in names.zip(results) {
+            if result.is_due {
+                self.0.checkpoints.request(&name);
+            }
+            match result.outcome {
+                Ok(outcome) => {
+                    metrics.records.inc_by(outcome.appended.into());
+                    outcomes.push((name, Some(outcome)));
+                }
+                Err(error) => self.suspend(name, &error),
+            }
+        }
+        outcomes
+    }
+
+    /// Holds back a corrupt document without delaying the others.
+    fn suspend(&self, document: DocumentName, error: &StoreError) {
+        tracing::error!(document = document.as_str(), %error, "cannot serve a document; restore its rows, or purge it and lift the purge");
+        let this = self.clone();
+        tokio::spawn(async move {
+            sleep(CORRUPT_PAUSE).await;
+            this.answer(Answer::Exchanged(None, vec![(document, None)]));
+        });
+    }
+
+    pub(crate) fn list(&self, scopes: Vec<Scope>) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            sleep(LISTING_PAUSE).await;
+            let listed = this.connections().database.list(&scopes).await;
+            this.answer(Answer::Listed(this.or_pause(listed).await));
+        });
+    }
+
+    /// Reads what a subscriber lacks of the version `upto`. After a failure the node asks again.
+    pub(crate) fn load(
+        &self,
+        (link, document): (LinkId, DocumentName),
+        (since, upto): (VersionVector, VersionVector),
+        anchors: Vec<Dot>,
+    ) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            let _turn = this.0.loads.acquire().await;
+            let deltas = if anchors.is_empty() {
+                let database = &this.connections().database;
+                database
+                    .load(&document, &since, Some(&upto), LOAD_BYTES)
+                    .await
+            } else {
+                let (store, name) = (Arc::clone(&this.connections().store), document.clone());
+                blocking(move || committer::with_anchors(&*store, &name, &since, &anchors)).await
+            };
+            let deltas = this.or_pause(deltas).await.unwrap_or_default();
+            this.send(Done::Loaded {
+                link,
+                document,
+                deltas,
+            });
+        });
+    }
+
+    /// Reads whole documents for a workspace. The client opens those that are left out.
+    pub(crate) fn fetch(&self, link: LinkId, documents: Vec<DocumentName>) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            let _turn = this.0.loads.acquire().await;
+            let logs = async {
+                let logs = this.connections().database.load_many(&documents).await?;
+                blocking(|| Ok(logs.into_iter().filter_map(committer::shorten).collect())).await
+            };
+            let documents = this.or_pause(logs.await).await.unwrap_or_default();
+            this.send(Done::Fetched { link, documents });
+        });
+    }
+
+    /// Compacts the trial's document and those under `prefix`, and measures its delta.
+    pub(crate) fn measure(&self, mut trial: Box<Trial>, prefix: Option<Box<str>>) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            let _turn = this.0.trials.acquire().await;
+            if let Some(prefix) = prefix {
+                let names = this.connections().database.compactable(&prefix).await;
+                trial.compact = this.or_pause(names).await.unwrap_or_default();
+            }
+            if !trial.compact.contains(&trial.document) {
+                trial.compact.push(trial.document.clone());
+            }
+            let (store, done) = (Arc::clone(&this.connections().store), this.0.done.clone());
+            let run = move || committer::run_trial(&*store, trial, &done, &|| done.is_closed());
+            if spawn_blocking(run).await.is_err() {
+                this.send(Done::Broken(StoreError::Engine(
+                    "a trial merge panicked".into(),
+                )));
+            }
+        });
+    }
+
+    /// Applies an optional purge or lift, and answers with the status. A failure drops `answer`.
+    pub(crate) fn purge(
+        &self,
+        document: DocumentName,
+        what: Option<Lift>,
+        answer: oneshot::Sender<Option<PurgeStatus>>,
+    ) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            let record = async {
+                let database = &this.connections().database;
+                let Some(Lift(lift)) = what else {
+                    return database.purge_record(&document).await;
+                };
+                let result = database.purge(&document, lift, clock::system()).await?;
+                this.connections().bus.send(purged(&document));
+                let (id, existed) = (PurgeId::of(&document), result.existed);
+                this.answer(Answer::Purged { document, existed });
+                if !lift {
+                    let remove = Arc::clone(&this.0.purge_attachments);
+                    blocking(move || Ok(remove(&[id])?)).await?;
+                }
+                Ok(result.record)
+            };
+            if let Some(record) = this.or_pause(record.await).await {
+                let _ = answer.send(record.as_ref().map(PurgeStatus::in_database));
+            }
+        });
+    }
+
+    /// Counts and logs a failure, and then pauses, so that retries do not spin.
+    async fn or_pause<T>(&self, result: Result<T, StoreError>) -> Option<T> {
+        let error = match result {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+        self.0.metrics.database.errors.inc();
+        // An outage has been logged once already.
+        if self.connections().health.is_available() {
+            tracing::warn!(%error, "a database request failed");
+        }
+        sleep(RETRY_PAUSE).await;
+        None
+    }
+
+    fn answer(&self, answer: Answer) {
+        self.send(Done::Database(answer));
+    }
+
+    fn send(&self, done: Done) {
+        // The receiver is gone only during shutdown.
+        let _ = self.0.done.send(done);
+    }
+}
+
+/// The broadcast for a purge or a lift.
+pub(crate) fn purged(document: &DocumentName) -> Broadcast {
+    Broadcast::Changed {
+        document: document.clone(),
+        head: u64::MAX,
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, StoreError> {
+    let result = spawn_blocking(work).await;
+    result.map_err(|error| StoreError::Engine(error.to_string()))?
+}

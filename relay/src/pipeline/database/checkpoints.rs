@@ -1,0 +1,76 @@
+//! Writes the checkpoints that this relay's appends call for, and those that another relay left undone.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use driftwood_store::postgres::Database;
+use driftwood_store::StoreError;
+use driftwood_sync::DocumentName;
+use tokio::sync::Notify;
+use tokio::time::{timeout_at, Instant};
+
+use crate::pipeline::committer::rest_after;
+
+/// How often the database is searched for erased content that still awaits its checkpoint.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The wait after a log could not be merged.
+const REST_CORRUPT: Duration = Duration::from_secs(600);
+
+#[derive(Default)]
+pub(super) struct Checkpoints {
+    due: Mutex<BTreeSet<DocumentName>>,
+    wake: Notify,
+}
+
+impl Checkpoints {
+    pub(super) fn request(&self, document: &DocumentName) {
+        self.due().insert(document.clone());
+        self.wake.notify_one();
+    }
+
+    fn due(&self) -> MutexGuard<'_, BTreeSet<DocumentName>> {
+        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Never returns. A request that is skipped or fails comes again with the next append or sweep.
+    pub(super) async fn run(&self, database: &Database) {
+        let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
+        let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
+        loop {
+            let _ = timeout_at(next_sweep, self.wake.notified()).await;
+            let now = Instant::now();
+            if now >= next_sweep {
+                next_sweep = now + SWEEP_INTERVAL;
+                // The health check reports an outage.
+                let erased = database.with_erased_content().await.unwrap_or_default();
+                self.due().extend(erased);
+            }
+            rests.retain(|_, until| *until > now);
+            let due = std::mem::take(&mut *self.due());
+            for document in due {
+                if let Entry::Vacant(entry) = rests.entry(document) {
+                    let rest = write(database, entry.key()).await;
+                    entry.insert(Instant::now() + rest);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the delay before the document's next checkpoint.
+async fn write(database: &Database, name: &DocumentName) -> Duration {
+    let (begun, document) = (Instant::now(), name.as_str());
+    match database.checkpoint(name).await {
+        Ok(won) => tracing::debug!(document, won, "checkpoint written"),
+        Err(error) => {
+            tracing::warn!(document, %error, "checkpoint failed");
+            if matches!(error, StoreError::Corrupt { .. }) {
+                return REST_CORRUPT;
+            }
+        }
+    }
+    rest_after(begun.elapsed())
+}

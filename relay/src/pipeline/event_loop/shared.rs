@@ -1,0 +1,196 @@
+//! The event loop's part in sharing a database: pacing the exchanges, and requests that first need a
+//! document's current state.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use driftwood_net::clock;
+use driftwood_store::postgres::BusEvent;
+use driftwood_sync::shared::Exchange;
+use driftwood_sync::{DocumentName, Event as NodeEvent, Node};
+use tokio::sync::mpsc;
+
+use super::{EventLoop, Storage};
+use crate::pipeline::committer::Trial;
+use crate::pipeline::database::{self, Answer as DatabaseAnswer, Executor, Lane};
+use crate::pipeline::handle::Commit;
+use crate::pipeline::pending::Answer;
+use crate::telemetry::metrics::DatabaseReport;
+use crate::webhook::ChangeKind;
+
+/// The least time between two batches of a lane. A request after an idle period does not wait.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The most batches that a lane runs at once, so that one slow statement does not hold up all documents.
+const BATCHES_MAX: usize = 2;
+
+/// A relay's use of a shared database.
+pub(crate) struct Shared {
+    pub(super) executor: Executor,
+    heard: mpsc::Receiver<Vec<BusEvent>>,
+    /// Indexed by [`Lane`].
+    lanes: [LaneState; 2],
+    waiting: BTreeMap<u64, Waiting>,
+    tickets: u64,
+}
+
+#[derive(Default)]
+struct LaneState {
+    running: usize,
+    is_resting: bool,
+}
+
+/// A request that continues once the node has read its document.
+pub(super) enum Waiting {
+    Call(Box<dyn FnOnce(&mut Node) + Send>),
+    Commit(Commit, Answer),
+    /// The document's queued deltas are committed first, because the measured one may depend on them.
+    Trial(Box<Trial>),
+    /// The node needs the sizes after compaction.
+    Tried(Box<Trial>),
+}
+
+impl Shared {
+    pub(crate) fn new(executor: Executor, heard: mpsc::Receiver<Vec<BusEvent>>) -> Self {
+        Self {
+            executor,
+            heard,
+            lanes: Default::default(),
+            waiting: BTreeMap::new(),
+            tickets: 0,
+        }
+    }
+
+    pub(super) async fn next_broadcasts(&mut self) -> Option<Vec<BusEvent>> {
+        self.heard.recv().await
+    }
+
+    pub(super) fn is_available(&self) -> bool {
+        self.executor.connections().health.is_available()
+    }
+
+    pub(super) fn report(&self) -> DatabaseReport {
+        DatabaseReport {
+            is_available: self.is_available(),
+            has_bus: self.executor.connections().bus.is_connected(),
+        }
+    }
+
+    /// Starts the requests that the node has for the database, as far as the lanes allow.
+    pub(super) fn pump(&mut self, node: &mut Node) {
+        let takes: [fn(&mut Node) -> Vec<Exchange>; 2] = [Node::take_writes, Node::take_reads];
+        for (lane, take) in [Lane::Writes, Lane::Reads].into_iter().zip(takes) {
+            let state = &mut self.lanes[lane as usize];
+            if state.is_resting || state.running == BATCHES_MAX {
+                continue;
+            }
+            let batch = take(node);
+            if !batch.is_empty() {
+                (state.running, state.is_resting) = (state.running + 1, true);
+                self.executor.exchange(lane, batch, BATCH_INTERVAL);
+            }
+        }
+        if let Some(scopes) = node.take_listing() {
+            self.executor.list(scopes);
+        }
+    }
+
+    pub(super) fn refresh(&mut self, node: &mut Node, document: &DocumentName, then: Waiting) {
+        self.tickets += 1;
+        self.waiting.insert(self.tickets, then);
+        node.refresh(document, self.tickets);
+    }
+}
+
+impl EventLoop {
+    pub(super) fn on_broadcasts(&mut self, events: Vec<BusEvent>) {
+        for event in events {
+            match event {
+                BusEvent::Message(message) => {
+                    let outputs = self.node.receive_broadcast(clock::now(), message);
+                    self.outputs.extend(outputs);
+                    self.drain();
+                }
+                BusEvent::Missed => self.node.resync(clock::now()),
+            }
+        }
+    }
+
+    pub(super) fn on_database(&mut self, answer: DatabaseAnswer) {
+        let Storage::Shared(shared) = &mut self.storage else {
+            return;
+        };
+        match answer {
+            DatabaseAnswer::Exchanged(lane, outcomes) => {
+                if let Some(lane) = lane {
+                    shared.lanes[lane as usize].running -= 1;
+                }
+                for (document, outcome) in outcomes {
+                    let outputs = self.node.exchanged(clock::now(), &document, outcome);
+                    self.outputs.extend(outputs);
+                    self.drain();
+                }
+            }
+            DatabaseAnswer::Rested(lane) => shared.lanes[lane as usize].is_resting = false,
+            DatabaseAnswer::Listed(documents) => {
+                self.outputs
+                    .extend(self.node.listed(clock::now(), documents));
+                self.drain();
+            }
+            DatabaseAnswer::Purged { document, existed } => {
+                if let Some(changed) = self.changed.as_ref().filter(|_| existed) {
+                    changed.note(&document, ChangeKind::Purged);
+                }
+                self.on_broadcasts(vec![BusEvent::Message(database::purged(&document))]);
+            }
+        }
+    }
+
+    /// Handles the events that only a node on a shared store emits.
+    pub(super) fn shared_event(&mut self, event: NodeEvent) {
+        let Storage::Shared(shared) = &mut self.storage else {
+            return;
+        };
+        match event {
+            NodeEvent::Broadcast(message) => shared.executor.connections().bus.send(message),
+            NodeEvent::Committed {
+                document,
+                version,
+                accepted,
+            } => {
+                self.commits.flushed(&document, &version);
+                if let Some(changed) = &self.changed {
+                    changed.note(&document, ChangeKind::New);
+                }
+                let (now, instant) = (clock::now(), Instant::now());
+                for time in accepted {
+                    self.metrics
+                        .committed(instant.checked_sub(now - time).unwrap_or(instant));
+                }
+            }
+            NodeEvent::Rejected {
+                document,
+                version,
+                code,
+            } => self.commits.rejected(&document, &version, code),
+            NodeEvent::RecordsLost { document } => tracing::error!(
+                document = document.as_str(),
+                "the database has lost committed changes; asking clients to upload them again"
+            ),
+            NodeEvent::Refreshed { ticket } => match shared.waiting.remove(&ticket) {
+                Some(Waiting::Call(call)) => call(&mut self.node),
+                // A request that has timed out must not take effect now.
+                Some(Waiting::Commit(commit, answer)) if !answer.is_closed() => {
+                    self.commit(commit, answer, None);
+                }
+                Some(Waiting::Trial(trial)) => {
+                    let prefix = self.node.recheck_quotas(&trial.document, trial.growth);
+                    shared.executor.measure(trial, prefix);
+                }
+                Some(Waiting::Tried(trial)) => self.finish_trial(*trial),
+                Some(Waiting::Commit(..)) | None => {}
+            },
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Connects a relay to its own store or to a shared database.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use driftwood_net::clock;
+use driftwood_store::Store;
+use driftwood_sync::{Node, PurgeId};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::{setup, ServeError};
+use crate::access::Access;
+use crate::attachments::{location, Attachments};
+use crate::pipeline::committer::{Committer, Done, Task};
+use crate::pipeline::database::{Connections, Executor};
+use crate::pipeline::event_loop::{Shared, Storage};
+use crate::pipeline::startup::restore;
+use crate::settings::Options;
+use crate::telemetry::metrics::Metrics;
+
+/// Where the documents are.
+pub(super) enum Place<'a> {
+    /// With its data folder, if it has one.
+    Store(Arc<dyn Store>, Option<&'a Path>),
+    /// The URL of a shared database.
+    Database(&'a str),
+}
+
+/// A place whose state the node has loaded.
+pub(super) enum Opened {
+    /// With the tasks that the last process left unfinished.
+    Store(Arc<dyn Store>, Vec<Task>),
+    Database(Connections),
+}
+
+/// What executes the node's requests.
+pub(super) enum Writer {
+    Store(Committer),
+    Database(Executor),
+}
+
+impl<'a> Place<'a> {
+    pub(super) fn folder(&self) -> Option<&'a Path> {
+        match self {
+            Self::Store(_, folder) => *folder,
+            Self::Database(_) => None,
+        }
+    }
+
+    pub(super) async fn open(
+        self,
+        options: &Options,
+        node: &mut Node,
+        access: Option<&Access>,
+    ) -> Result<Opened, ServeError> {
+        match self {
+            Self::Store(store, _) => {
+                let unfinished = restore(node, &*store)?;
+                Ok(Opened::Store(store, unfinished))
+            }
+            Self::Database(url) => {
+                let connections = setup::database(url, options, node.config().node, access).await?;
+                node.share_store(clock::now());
+                Ok(Opened::Database(connections))
+            }
+        }
+    }
+}
+
+impl Opened {
+    pub(super) fn store(&self) -> Arc<dyn Store> {
+        match self {
+            Self::Store(store, _) => Arc::clone(store),
+            Self::Database(connections) => Arc::clone(&connections.store) as _,
+        }
+    }
+
+    pub(super) async fn start(
+        self,
+        options: &Options,
+        metrics: &Arc<Metrics>,
+        attachments: Option<Arc<Attachments>>,
+    ) -> Result<(Writer, mpsc::UnboundedReceiver<Done>), ServeError> {
+        let purge = move |ids: &[PurgeId]| attachments.as_ref().map_or(Ok(()), |it| it.purge(ids));
+        match self {
+            Self::Store(store, unfinished) => {
+                let started = Committer::start(&store, metrics, purge);
+                let (committer, done) = started.map_err(ServeError::Thread)?;
+                for task in unfinished {
+                    committer.ask(task);
+                }
+                Ok((Writer::Store(committer), done))
+            }
+            Self::Database(connections) => {
+                // The bucket has been opened by now, so a mistyped one is never recorded.
+                let checked = location::check_database(&connections.database, options, true).await;
+                checked.map_err(|error| ServeError::Attachments(format!("{error:#}")))?;
+                let (executor, done) =
+                    Executor::new(connections, Arc::clone(metrics), Arc::new(purge));
+                Ok((Writer::Database(executor), done))
+            }
+        }
+    }
+}
+
+impl Writer {
+    /// Starts a database's background tasks.
+    pub(super) fn into_storage(self, tasks: &mut JoinSet<()>) -> Storage {
+        match self {
+            Self::Store(committer) => Storage::Own(committer),
+            Self::Database(executor) => {
+                let heard = executor.start(tasks);
+                Storage::Shared(Box::new(Shared::new(executor, heard)))
+            }
+        }
+    }
+}
