@@ -137,7 +137,7 @@ export async function startRelay(t, args = [], env = {}) {
     return { status: response.status, text: await response.text() };
   };
   return {
-    url, host, port: Number(port), stop, request,
+    url, host, port: Number(port), pid: child.pid, stop, request,
     log: () => log,
     /** @param {string} name @param {string} [token] */
     read: (name, token) => request(`/api/documents/${name}`, token),

@@ -280,6 +280,14 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "postgres",
+        about: "several relays on PostgreSQL: features, races and faults",
+        needs: &["binaries", "package"],
+        run: postgres_tests,
+        suites: Some(tally::node),
+        ..STEP
+    },
+    Step {
         name: "released",
         about: "compatibility with the data and clients of released versions",
         needs: &["browser", "binaries", "package"],
@@ -426,6 +434,13 @@ fn deployment_tests(workspace: &Workspace) -> Result<()> {
     }
     let mut test = node_tests(workspace, "relay/e2e", &[])?;
     process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
+}
+
+fn postgres_tests(workspace: &Workspace) -> Result<()> {
+    prerequisites::install_seaweedfs(workspace)?;
+    let mut test = node_tests(workspace, "relay/e2e/postgres", &["--test-concurrency=2"])?;
+    test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
+    process::run(test.envs(prerequisites::databases(workspace)?))
 }
 
 /// The command for the `*.test.mjs` files of one folder. They are listed because Node would also run those of subfolders.
