@@ -6,11 +6,34 @@ use crate::tally::{Suite, Tally};
 use std::mem;
 use std::time::Duration;
 
+/// How the compilers and test runners mark a failure.
+const FAILURE_MARKS: [&str; 7] = [
+    "FAIL",
+    "✘",
+    "✖",
+    "panicked at",
+    "Error:",
+    "error:",
+    "error[",
+];
+
+/// The most marked lines of a failed step that are repeated, and the number of its last lines.
+const EXCERPT_LINES: usize = 20;
+
 /// What came of one step.
 struct Verdict {
     name: &'static str,
     end: End,
     suites: Vec<Suite>,
+    excerpt: Vec<String>,
+}
+
+/// The first lines of a step's output that mark a failure, and its last lines.
+fn excerpt(lines: &[String]) -> Vec<String> {
+    let (head, tail) = lines.split_at(lines.len().saturating_sub(EXCERPT_LINES));
+    let marked = (head.iter()).filter(|line| FAILURE_MARKS.iter().any(|mark| line.contains(mark)));
+    let lines = marked.take(EXCERPT_LINES).chain(tail);
+    lines.map(|line| line.chars().take(200).collect()).collect()
 }
 
 impl Verdict {
@@ -24,8 +47,12 @@ impl Verdict {
             }
             *ok &= !suites.is_empty() && suites.iter().all(|suite| suite.tally.failed == 0);
         }
-        let name = step.name;
-        Self { name, end, suites }
+        Self {
+            name: step.name,
+            end,
+            suites,
+            excerpt: excerpt(lines),
+        }
     }
 
     fn is_good(&self) -> bool {
@@ -112,6 +139,11 @@ impl Report {
     /// Prints the summary, whose last line is the plain count that CI reads. As steps run side by side, all of them `took` less
     /// than their sum.
     pub(super) fn print(&self, took: Duration) {
+        // A CI service may keep only the end of the output.
+        for verdict in self.verdicts.iter().filter(|verdict| verdict.has_failed()) {
+            println!("\n== From the output of {} ==", verdict.name);
+            println!("{}", verdict.excerpt.join("\n"));
+        }
         println!("\n== Summary ==");
         let mut total = Tally::default();
         for verdict in &self.verdicts {
@@ -132,6 +164,16 @@ mod tests {
     use super::*;
     use crate::tally;
     use crate::test::steps::STEP;
+
+    #[test]
+    fn an_excerpt_keeps_an_early_failure_and_the_end() {
+        let mut lines: Vec<String> = (0..100)
+            .map(|index| format!("test {index} ... ok"))
+            .collect();
+        lines[3] = "test 3 ... FAILED".to_owned();
+        let expected = [&lines[3..4], &lines[100 - EXCERPT_LINES..]].concat();
+        assert_eq!(excerpt(&lines), expected);
+    }
 
     #[test]
     fn a_runner_is_believed_only_with_tests_that_passed() {
