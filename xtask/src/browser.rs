@@ -25,13 +25,16 @@ pub(crate) const CHROMIUM: Program = Program {
         "Chromium.app/Contents/MacOS/Chromium",
         "Google/Chrome/Application/chrome.exe",
     ],
-    debian_packages: &["chromium", "chromium-headless-shell"],
+    debian_packages: &["chromium", HEADLESS_SHELL],
 };
+
+/// The name of both the program and its Debian package.
+const HEADLESS_SHELL: &str = "chromium-headless-shell";
 
 /// Prefers the headless shell. Full Chromium loads its user interface for each profile, and page tests take two thirds longer.
 pub(crate) const HEADLESS: Program = Program {
     on_path: &[
-        "chromium-headless-shell",
+        HEADLESS_SHELL,
         "chromium",
         "chromium-browser",
         "google-chrome",
@@ -57,6 +60,17 @@ pub(crate) const FIREFOX: Program = Program {
     ],
     debian_packages: &["firefox-esr"],
 };
+
+/// Installs Chromium if it is missing, and adds the headless shell to an existing installation where apt has it.
+pub(crate) fn ensure_chromium(workspace: &Workspace) -> Result<()> {
+    CHROMIUM.ensure(workspace)?;
+    if HEADLESS.configured().is_none() && process::find(HEADLESS_SHELL).is_none() {
+        if let Err(error) = system::try_install(workspace, &[HEADLESS_SHELL]) {
+            println!("Warning: browser tests are slower without {HEADLESS_SHELL}: {error}");
+        }
+    }
+    Ok(())
+}
 
 impl Program {
     /// Returns the program's path, or an error that says how to install it.

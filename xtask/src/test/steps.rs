@@ -142,7 +142,7 @@ pub(super) static STEPS: &[Step] = &[
         name: "browser",
         about: "find or install Chromium",
         ahead: true,
-        run: |workspace| browser::CHROMIUM.ensure(workspace),
+        run: browser::ensure_chromium,
         ..STEP
     },
     Step {
