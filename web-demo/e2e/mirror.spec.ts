@@ -1,5 +1,6 @@
 import { appendFile, mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import type { Cli } from "./support/cli";
 import { expect, test } from "./support/test";
 
 const FRONT_MATTER = "---\ntitle: Trip # from a file\n---\n";
@@ -9,22 +10,22 @@ async function read(path: string): Promise<string> {
 }
 
 /** Saves as many editors do: through a temporary file and a rename. */
-async function replaceText(path: string, from: string, to: string): Promise<void> {
-  const text = await read(path);
-  await writeFile(`${path}.tmp`, text.replace(from, to));
+async function save(path: string, text: string): Promise<void> {
+  await writeFile(`${path}.tmp`, text);
   await rename(`${path}.tmp`, path);
 }
 
+async function replaceText(path: string, from: string, to: string): Promise<void> {
+  await save(path, (await read(path)).replace(from, to));
+}
+
 test("two mirrored folders and a browser converge, online and offline", async ({ openNotes, relay, cli }, info) => {
-  async function startMirror(name: string): Promise<{ file: string; body: () => Promise<string> }> {
+  async function startMirror(name: string): Promise<{ terminal: Cli; file: string; body: () => Promise<string> }> {
     const terminal = await cli();
     const folder = info.outputPath(name);
     await mkdir(folder, { recursive: true });
-    // The fixture aborts the command when the test ends.
-    terminal.run("mirror", folder, "--relay", relay.url).catch((error: unknown) => {
-      if (!(error instanceof Error && error.name === "AbortError")) throw error;
-    });
-    return { file: join(folder, "trip.md"), body: () => terminal.run("show", "trip", "--body") };
+    terminal.start("mirror", folder, "--relay", relay.url);
+    return { terminal, file: join(folder, "trip.md"), body: () => terminal.run("show", "trip", "--body") };
   }
 
   const first = await startMirror("first");
@@ -37,11 +38,14 @@ test("two mirrored folders and a browser converge, online and offline", async ({
     await notes.expectText(body);
   }
 
-  await writeFile(first.file, `${FRONT_MATTER}Boots\nMap\nTent`);
+  await save(first.file, `${FRONT_MATTER}Boots\nMap\nTent`);
   await notes.openNote("Trip");
   await expectEverywhere("Boots\nMap\nTent");
 
+  // A mirror that replaced a file during its save would turn that save into a conflict copy or a deletion.
+  for (const { terminal } of [first, second]) terminal.signal("SIGSTOP");
   await Promise.all([replaceText(first.file, "Map", "Map of Skye"), appendFile(second.file, "\nStove")]);
+  for (const { terminal } of [first, second]) terminal.signal("SIGCONT");
   await notes.typeAtStart("Red ");
   await expectEverywhere("Red Boots\nMap of Skye\nTent\nStove");
 

@@ -1,5 +1,7 @@
 /** Runs the real `driftwood` command with a data folder of its own. */
 import { execFile } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +12,8 @@ const run = promisify(execFile);
 const OUTPUT_BYTES_MAX = 16 * 1024 * 1024;
 
 export class Cli {
-  private readonly ending = new AbortController();
+  private readonly running = new Set<ChildProcess>();
+  private isDisposed = false;
 
   private constructor(private readonly folder: string) {}
 
@@ -20,13 +23,31 @@ export class Cli {
 
   /** Runs one command and returns what it printed; fails when the command fails. */
   async run(...args: string[]): Promise<string> {
-    const options = { maxBuffer: OUTPUT_BYTES_MAX, signal: this.ending.signal };
-    const { stdout } = await run(cliProgram(), ["--data", this.folder, ...args], options);
-    return stdout;
+    const command = run(cliProgram(), ["--data", this.folder, ...args], { maxBuffer: OUTPUT_BYTES_MAX });
+    this.running.add(command.child);
+    command.child.once("close", () => this.running.delete(command.child));
+    return (await command).stdout;
+  }
+
+  /** Starts a command that runs until the test ends. The test fails if the command fails earlier. */
+  start(...args: string[]): void {
+    this.run(...args).catch((error: unknown) => {
+      if (!this.isDisposed) throw error;
+    });
+  }
+
+  /** Stops or continues the running commands. */
+  signal(signal: "SIGSTOP" | "SIGCONT"): void {
+    for (const child of this.running) child.kill(signal);
   }
 
   async dispose(): Promise<void> {
-    this.ending.abort();
-    await rm(this.folder, { recursive: true, force: true, maxRetries: 5 });
+    this.isDisposed = true;
+    // A command that is still running would create the folder again.
+    await Promise.all([...this.running].map((child) => {
+      child.kill("SIGKILL");
+      return once(child, "close");
+    }));
+    await rm(this.folder, { recursive: true, force: true });
   }
 }
