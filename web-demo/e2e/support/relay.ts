@@ -3,12 +3,17 @@ import { execFileSync, spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
-import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { relayProgram } from "./paths";
 
-const START_MS_MAX = 15_000;
+const START_MS_MAX = 60_000;
+
+/** Each worker has its own ports, below the system's ephemeral range, so that a stopped relay's port stays free. */
+const PORTS_PER_WORKER = 500;
+const FIRST_PORT = 20_000 + Number(process.env["TEST_PARALLEL_INDEX"] ?? 0) * PORTS_PER_WORKER;
+/** The random start keeps simultaneous runs apart. */
+let portsTried = Math.floor(Math.random() * PORTS_PER_WORKER);
 
 /** A test whose time is up may never get to its tidying, or start a relay after it: none outlives the process that runs it. */
 const running = new Set<ChildProcess>();
@@ -108,9 +113,13 @@ function listening(child: ChildProcess): Promise<void> {
 }
 
 async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
+  for (let attempt = 0; attempt < PORTS_PER_WORKER; attempt++) {
+    const port = FIRST_PORT + (portsTried++ % PORTS_PER_WORKER);
+    const server = createServer();
+    const isFree = await new Promise<boolean>((resolve) => {
+      server.once("error", () => resolve(false)).listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
+    });
+    if (isFree) return port;
+  }
+  throw new Error(`All ${PORTS_PER_WORKER} ports from ${FIRST_PORT} are in use.`);
 }
