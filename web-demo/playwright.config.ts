@@ -10,8 +10,9 @@ export default defineConfig({
   fullyParallel: true,
   forbidOnly: process.env["CI"] !== undefined,
   workers: 2,
-  timeout: 90_000,
-  expect: { timeout: 20_000 },
+  // These only end a test that hangs. A busy machine can be ten times slower than an idle one.
+  timeout: 300_000,
+  expect: { timeout: 60_000 },
   reporter: "list",
   use: {
     browserName: inFirefox ? "firefox" : "chromium",

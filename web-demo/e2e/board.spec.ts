@@ -26,6 +26,8 @@ test("concurrent moves and edits keep each card exactly once", async ({ openNote
   await card(two, "map").click();
   await two.page.keyboard.press("End");
   await two.page.keyboard.type(" case");
+  // A move that arrived after the reconnection would not count as missed.
+  await expect(one.badge).toHaveText("Saved on a relay");
   await two.goOffline(false);
   await expectCards(["rope"], ["map case"], ["tent"]);
   await expect(region(two.page, "While you were away")).toContainText("Moved the card “map case” to “Doing”");

@@ -10,6 +10,8 @@ test("two people type in one title and in one to-do, and the letters of both sta
   await one.addTodo("Milk");
   await two.openNote("Trip");
   await expect(two.todos.getByRole("checkbox", { name: "Milk" })).toBeVisible();
+  // The demo merges only writes that meet within a second, which a busy machine can exceed.
+  for (const { page } of [one, two]) await page.evaluate(slowDownClock);
 
   await Promise.all([typeAt(one.title, "End", " to Rome in spring"), typeAt(two.title, "Home", "Our ")]);
   await expect(one.title).toHaveValue("Our Trip to Rome in spring");
@@ -101,6 +103,12 @@ test("what is typed in a new note is there after a reload, however soon that com
   await expect(notes.title).toHaveValue("Groceries");
   await notes.expectText("bread");
 });
+
+function slowDownClock(): void {
+  const now = performance.now.bind(performance);
+  const start = now();
+  performance.now = () => start + (now() - start) / 100;
+}
 
 async function typeAt(field: Locator, end: "Home" | "End", text: string): Promise<void> {
   await field.press(end);

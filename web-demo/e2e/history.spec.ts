@@ -43,7 +43,7 @@ test("versions survive a second tab and a reload, and an offline restore keeps c
   await two.openNote("Essay");
   await two.expectText("good");
   await two.type(" bad");
-  await tab.expectText("good bad");
+  for (const notes of [one, tab]) await notes.expectText("good bad");
   await saveVersion(tab, "Longer");
   await tab.page.close();
 

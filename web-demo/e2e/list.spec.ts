@@ -45,7 +45,7 @@ test("a notebook has room for more notes than a relay takes at a time", async ({
   }, count);
   const two = await openNotes({ relay });
   for (const { page, list, badge } of [one, two]) {
-    await expect(list.getByRole("link", { name: /^Number \d+\./ })).toHaveCount(count, { timeout: 60_000 });
+    await expect(list.getByRole("link", { name: /^Number \d+\./ })).toHaveCount(count);
     await expect(badge).toHaveText("Saved on a relay");
     await expect(page.getByRole("alert")).toBeHidden();
   }

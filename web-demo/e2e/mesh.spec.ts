@@ -23,7 +23,7 @@ test("two relays hold every change, and one that was killed catches up", async (
   expect(await one.text()).not.toContain("south alone");
 
   await north.restart();
-  await expect.poll(() => one.text(), { timeout: 30_000 }).toContain("south alone. ");
+  await expect.poll(() => one.text()).toContain("south alone. ");
   await expect.poll(() => two.text()).toContain("north alone. ");
   await two.expectText(await one.text());
   await expect(one.badge).toHaveText("Saved on two relays");

@@ -33,8 +33,8 @@ test("two mirrored folders and a browser converge, online and offline", async ({
   const notes = await openNotes({ relay });
 
   async function expectEverywhere(body: string): Promise<void> {
-    await expect.poll(() => read(first.file), { timeout: 30_000 }).toBe(FRONT_MATTER + body);
-    await expect.poll(() => read(second.file), { timeout: 30_000 }).toBe(FRONT_MATTER + body);
+    await expect.poll(() => read(first.file)).toBe(FRONT_MATTER + body);
+    await expect.poll(() => read(second.file)).toBe(FRONT_MATTER + body);
     await notes.expectText(body);
   }
 

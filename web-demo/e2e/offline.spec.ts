@@ -9,6 +9,7 @@ test("what two people edit offline comes together", async ({ openNotes, relay })
   await one.addTag("shared");
   await one.addTodo("buy rope");
   await one.likes.click();
+  await expect(one.likes).toHaveText("1 like");
   await two.openNote("Plan");
   await expect.poll(() => two.content()).toEqual(await one.content());
 
@@ -88,13 +89,16 @@ test("a network that goes silent is noticed, and nothing is shown as saved on a 
   const one = await openNotes({ relay });
   await one.newNote("Tunnel");
   await expect(one.badge).toHaveText("Saved on a relay");
+  // The page must react to the browser's event, and not wait until the heartbeat fails.
+  const afterEvent = await one.connection.evaluateHandle((connection) => ({
+    text: new Promise((resolve) => addEventListener("offline", () => setTimeout(() => resolve(connection.textContent)))),
+  }));
   await one.page.context().setOffline(true);
-  // Long before the relay's silence is noticed.
-  await expect(one.connection).toContainText("No relay in reach", { timeout: 5_000 });
+  expect(await afterEvent.evaluate(({ text }) => text)).toContain("No relay in reach");
   await relay.kill();
   await one.type("written in the tunnel");
   await expect(one.badge).toHaveText("Saved on this device");
   await relay.restart();
   await one.page.context().setOffline(false);
-  await expect(one.badge).toHaveText("Saved on a relay", { timeout: 30_000 });
+  await expect(one.badge).toHaveText("Saved on a relay");
 });

@@ -27,7 +27,8 @@ test("names and cursors of the others show up and vanish", async ({ openNotes, r
   await expect(ben.page.getByRole("textbox", { name: "Your name" })).toHaveValue("Benjamin");
 
   await ben.page.close();
-  await expect(ana.people.getByRole("link")).toHaveCount(0);
+  // Presence that is not withdrawn expires 20 to 35 seconds later.
+  await expect(ana.people.getByRole("link")).toHaveCount(0, { timeout: 20_000 });
   await expect(ana.cursors).toHaveCount(0);
 });
 

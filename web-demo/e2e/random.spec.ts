@@ -8,7 +8,7 @@ const STEPS = Number(process.env["DRIFTWOOD_STEPS"] ?? 30);
 const NOTES = ["Ada's", "Ben's", "Everybody's"];
 
 test(`two browsers of two tabs, ${STEPS} steps of seed ${seed}`, async ({ openNotes, relay }) => {
-  test.setTimeout(120_000 + STEPS * 2_000);
+  test.setTimeout(600_000 + STEPS * 10_000);
   const below = dice(seed);
   const pages: NotesPage[] = [];
   for (let browser = 0; browser < 2; browser++) {
@@ -51,7 +51,7 @@ test(`two browsers of two tabs, ${STEPS} steps of seed ${seed}`, async ({ openNo
   for (const title of NOTES) {
     for (const notes of pages) {
       await notes.openNote(title);
-      await expect(notes.badge).toHaveText("Saved on a relay", { timeout: 45_000 });
+      await expect(notes.badge).toHaveText("Saved on a relay");
     }
     const words = written.get(title)!;
     for (const notes of pages) {

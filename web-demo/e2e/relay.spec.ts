@@ -46,7 +46,7 @@ test("what one tab writes while no relay is in reach waits in the other tab too"
   await expect(reader.badge).toHaveText("Saved on this device");
   await expect(reader.page.getByText(/changes? waiting/)).toBeVisible();
   await relay.restart();
-  await expect(reader.badge).toHaveText("Saved on a relay", { timeout: 30_000 });
+  await expect(reader.badge).toHaveText("Saved on a relay");
 });
 
 test("nothing that was shown as saved on a relay is lost when it is killed amid typing", async ({ openNotes, relay }) => {

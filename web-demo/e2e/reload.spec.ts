@@ -36,7 +36,7 @@ test("everything is there after a reload and a new start of the browser, with th
     await expect.poll(() => again.content()).toEqual(content);
 
     await relay.restart();
-    await expect(again.badge).toHaveText("Saved on a relay", { timeout: 30_000 });
+    await expect(again.badge).toHaveText("Saved on a relay");
   } finally {
     await context.close();
     await rm(profile, { recursive: true, force: true });
@@ -75,8 +75,8 @@ test("what a copied browser profile writes before it is connected reaches the ot
 
     await relay.restart();
     const both = /^before\.(?=.* On the old phone\.)(?=.* On the new one, without a network\.)/;
-    await expect.poll(async () => (await after.content()).text, { timeout: 30_000 }).toMatch(both);
-    await expect.poll(async () => (await before.content()).text, { timeout: 30_000 }).toMatch(both);
+    await expect.poll(async () => (await after.content()).text).toMatch(both);
+    await expect.poll(async () => (await before.content()).text).toMatch(both);
     expect(await before.content()).toEqual(await after.content());
   } finally {
     await Promise.all(contexts.map((context) => context.close()));

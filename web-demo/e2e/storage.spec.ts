@@ -34,7 +34,7 @@ test("a full disk is said in words, and the badge never says saved", async ({ op
 
   // With room again everything is stored, and nothing was lost on the way.
   await giveRoom();
-  await expect(notes.badge).toHaveText("Saved on this device", { timeout: 30_000 });
+  await expect(notes.badge).toHaveText("Saved on this device");
   await expect(page.getByRole("alert")).toBeHidden();
   await page.reload();
   await notes.expectText("this fits. this does not. nor does this. ");

@@ -16,7 +16,7 @@ test("pages move by dragging, keyboard and dialog, and opposite offline moves fo
   await two.goOffline(true);
   await one.link("Birch").dragTo(one.link("Cedar"));
   await two.link("Cedar").dragTo(two.link("Birch"));
-  expect([await outline(one), await outline(two)]).toEqual([["Alder", "Cedar", "-Birch"], ["Alder", "Birch", "-Cedar"]]);
+  await expect.poll(() => Promise.all([outline(one), outline(two)])).toEqual([["Alder", "Cedar", "-Birch"], ["Alder", "Birch", "-Cedar"]]);
   await two.goOffline(false);
   await expectOutline("Alder", "Birch", "-Cedar");
 
@@ -36,7 +36,7 @@ test("pages move by dragging, keyboard and dialog, and opposite offline moves fo
   await button(one.page, "Undo").click();
   await expectOutline("Birch", "-Cedar", "--Alder");
   await one.link("Birch").press("ArrowLeft");
-  expect(await outline(one)).toEqual(["Birch"]);
+  await expect.poll(() => outline(one)).toEqual(["Birch"]);
 });
 
 test("a note that was never opened can be searched and read offline, and a second tab opens on it", async ({ openNotes, relay, context }) => {

@@ -1,7 +1,10 @@
 /** Fixtures for tests of the built package on an empty page, where it is the global `dw`. */
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
-import { expect, test as base } from "../support/test";
+import { expect as patientExpect, test as base } from "../support/test";
+
+/** A longer timeout would hide faults behind the package's fallbacks: it rescans its outbox after 30 s, and presence expires after 35 s. */
+export const expect = patientExpect.configure({ timeout: 25_000 });
 
 const dist = new URL("../../../wasm/dist/", import.meta.url);
 
@@ -97,5 +100,3 @@ export const test = base.extend({
     await use({ relay, as, first: as("user-1"), second: as("user-2"), guest: { relay: relay.url } });
   },
 });
-
-export { expect };
