@@ -1,9 +1,10 @@
 import axe from "axe-core";
+import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 import { VIEWPORTS, visitEveryView } from "./support/views";
 
 /** The default run checks each theme and each width once. */
-const VARIANTS = ([["light", "wide"], ["dark", "narrow"], ["light", "narrow"], ["dark", "wide"]] as const).slice(0, process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 4 : 2);
+const VARIANTS = ([["light", "wide"], ["dark", "narrow"], ["light", "narrow"], ["dark", "wide"]] as const).slice(0, FULL_SCALE ? 4 : 2);
 
 test("every view passes axe and fits the window", async ({ openNotes, relay }) => {
   test.slow();

@@ -1,4 +1,5 @@
 import { fill } from "./support/notes-page";
+import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 
 test("the list is searched and gone through with the keyboard alone", async ({ openNotes }) => {
@@ -32,9 +33,10 @@ test("the list is searched and gone through with the keyboard alone", async ({ o
   await expect(notes.list.getByRole("link")).toHaveCount(3);
 });
 
-test("a notebook has room for more notes than a relay takes at a time", async ({ openNotes, relay }) => {
+test("a notebook has room for more notes than it keeps open", async ({ openNotes, relay }) => {
   test.slow();
-  const count = 260;
+  // The demo keeps 20 notes open. A 0.1.0 relay takes 256 documents on a connection.
+  const count = FULL_SCALE ? 260 : 30;
   const one = await openNotes({ relay });
   await one.page.evaluate(async (notes) => {
     for (let note = 1; note <= notes; note += 1) {

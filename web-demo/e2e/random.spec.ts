@@ -1,10 +1,11 @@
 /** Whatever people do, in whatever order: nothing that was written is lost, all pages come to show the same, and say so. */
 import type { NotesPage } from "./support/notes-page";
+import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 
 /** Another one each time: DRIFTWOOD_SEED=7 DRIFTWOOD_STEPS=500 npx playwright test random. */
 const seed = Number(process.env["DRIFTWOOD_SEED"] ?? 1);
-const STEPS = Number(process.env["DRIFTWOOD_STEPS"] ?? 30);
+const STEPS = Number(process.env["DRIFTWOOD_STEPS"] ?? (FULL_SCALE ? 30 : 16));
 const NOTES = ["Ada's", "Ben's", "Everybody's"];
 
 test(`two browsers of two tabs, ${STEPS} steps of seed ${seed}`, async ({ openNotes, relay }) => {

@@ -1,3 +1,4 @@
+import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 
 test("a second browser sees the typing through the relay", async ({ openNotes, relay }) => {
@@ -55,14 +56,15 @@ test("nothing that was shown as saved on a relay is lost when it is killed amid 
   await one.editor.focus();
   let saved = "";
   let killed: Promise<void> | null = null;
-  for (let word = 1; word <= 70; word += 1) {
+  const [killedAt, words] = FULL_SCALE ? [45, 70] : [16, 24];
+  for (let word = 1; word <= words; word += 1) {
     await one.page.keyboard.type(`word${word} `);
     // A fast machine may type on before any acknowledgement is there: once it is waited for.
     if (word === 10) await expect(one.badge).toHaveText("Saved on a relay");
     const { badge, text } = await one.savedText();
     if (killed === null && badge === "Saved on a relay") saved = text;
     // Not awaited: it dies while the next words are typed.
-    if (word === 45) killed = relay.kill();
+    if (word === killedAt) killed = relay.kill();
   }
   await killed;
   expect(saved, "some words were saved before").toContain("word10 ");

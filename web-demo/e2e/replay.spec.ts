@@ -1,6 +1,7 @@
 import { readFile } from "node:fs/promises";
 import { gunzipSync } from "node:zlib";
 import { largeTrace, smallTrace } from "./support/paths";
+import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 import type { Cli } from "./support/cli";
 import type { NotesPage } from "./support/notes-page";
@@ -11,6 +12,7 @@ test("a recorded session that is typed in a terminal arrives in the page", async
 });
 
 test("a paper of 260,000 edits that is typed in a terminal arrives in the page", async ({ openNotes, relay, cli }) => {
+  test.skip(!FULL_SCALE, "set DRIFTWOOD_FULL_SCALE=1 to run it");
   const trace = largeTrace("automerge-paper.json.gz");
   test.skip(trace === null, "the recorded sessions are not here: set DRIFTWOOD_TRACES to the folder with automerge-paper.json.gz");
   // Two busy pages on two cores took 144 s, where one alone takes 33.

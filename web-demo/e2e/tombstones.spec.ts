@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { BrowserContext, Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
+import { FULL_SCALE } from "./support/scale";
 import { expect, test as base } from "./support/test";
 
 /** The globals of the test page. */
@@ -206,7 +207,7 @@ for (let seed = 1; seed <= Number(process.env["DRIFTWOOD_SEEDS"] ?? 1); seed++) 
       await expect.poll(() => text(page), { intervals: [20] }).toBe(onRelay.body ?? "");
     };
 
-    for (let step = 0; step < 60; step++) {
+    for (let step = 0; step < (FULL_SCALE ? 60 : 30); step++) {
       day += pick([0, 1, 2, 8, 16]);
       const { active, frozen } = pick(devices);
       const [sleeper, action] = [pick(frozen), random()];

@@ -3,8 +3,9 @@ import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { connect, createServer, type Socket } from "node:net";
+import { FULL_SCALE } from "../support/scale";
 import { expect, test } from "./fixtures";
-import { FULL_SCALE, runScript } from "./node-script";
+import { runScript } from "./node-script";
 
 const MIB = 1 << 20;
 const SIZE = (FULL_SCALE ? 200 : 18) * MIB;

@@ -1,7 +1,8 @@
 import { once } from "node:events";
 import { dice } from "../../../wasm/test/dice";
+import { FULL_SCALE } from "../support/scale";
 import { expect, onRelay, test } from "./fixtures";
-import { FULL_SCALE, runScript, startScript } from "./node-script";
+import { runScript, startScript } from "./node-script";
 
 /** Writes without waiting for the relay, and prints each entry once it is saved. The padding causes log compactions. */
 const writer = (run: string): string => `

@@ -3,8 +3,6 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 
-export const FULL_SCALE = process.env["DRIFTWOOD_FULL_SCALE"] === "1";
-
 const PRELUDE = `import * as dw from "driftwood-sync"; import { fileStorage } from "driftwood-sync/node"; import { WebSocket } from "ws";
   globalThis.WebSocket ??= WebSocket;
   const { folder, ...options } = JSON.parse(process.argv[1]);

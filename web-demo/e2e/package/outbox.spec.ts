@@ -1,12 +1,16 @@
 import { readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { largeTrace, smallTrace } from "../support/paths";
+import { FULL_SCALE } from "../support/scale";
 import { expect, onRelay, test } from "./fixtures";
+
+const NOTES = FULL_SCALE ? 50 : 20;
 
 const names = (count) => Array.from({ length: count }, (_, i) => `note-${i}`);
 
 for (const [title, trace] of [["a short recording", smallTrace("typing-session.json.gz")], ["automerge-paper", largeTrace("automerge-paper.json.gz")]]) {
-  test(`${title} and 50 notes, edited offline and closed, reach a second profile after a reload`, async ({ tab, newTab, relay }) => {
+  test(`${title} and ${NOTES} notes, edited offline and closed, reach a second profile after a reload`, async ({ tab, newTab, relay }) => {
+    test.skip(title === "automerge-paper" && !FULL_SCALE, "set DRIFTWOOD_FULL_SCALE=1 to run it");
     test.skip(trace === null, "set DRIFTWOOD_TRACES to the folder with automerge-paper.json.gz");
     const json = gunzipSync(readFileSync(trace)).toString();
     const options = { relay: relay.url };
@@ -25,16 +29,16 @@ for (const [title, trace] of [["a short recording", smallTrace("typing-session.j
       }
       await doc.close();
     }, json);
-    for (const name of names(50)) await tab.edit(name, options, `text of ${name}`);
+    for (const name of names(NOTES)) await tab.edit(name, options, `text of ${name}`);
 
     await tab.reload();
-    expect(await tab.call("unsent")).toEqual([...names(50), "paper"].sort());
+    expect(await tab.call("unsent")).toEqual([...names(NOTES), "paper"].sort());
     await tab.open("another", options);
     await relay.restart();
     await expect.poll(() => tab.call("unsent")).toEqual([]);
 
     const reader = await newTab();
-    for (const name of [...names(50), "paper"]) {
+    for (const name of [...names(NOTES), "paper"]) {
       await reader.open(name, options);
       await reader.synced();
       expect(await reader.text()).toBe(name === "paper" ? JSON.parse(json).endContent : `text of ${name}`);
@@ -114,15 +118,17 @@ test("a refused background upload is reported, kept, and sent with a better toke
   await expect.poll(() => onRelay(team.relay, "note", reader.token)).toBe("kept");
 });
 
-test("2,000 open documents sync over one socket", async ({ tab, relay }) => {
+test("many open documents sync over one socket", async ({ tab, relay }) => {
+  // Both counts exceed the 256 documents of a 0.1.0 connection.
+  const count = FULL_SCALE ? 2_000 : 300;
   const sockets = [];
   tab.page.on("websocket", (socket) => sockets.push(socket));
   await tab.run(async ([names, relay]) => {
     const docs = await Promise.all(names.map((name) => dw.open(name, { relay })));
     for (const doc of docs) doc.text("body").insert(0, doc.name);
     await Promise.all(docs.map((doc) => doc.saved("relay")));
-  }, [names(2000), relay.url]);
+  }, [names(count), relay.url]);
   expect(sockets).toHaveLength(1);
-  expect(await onRelay(relay, "note-1999")).toBe("note-1999");
+  expect(await onRelay(relay, `note-${count - 1}`)).toBe(`note-${count - 1}`);
   expect(await tab.call("unsent")).toEqual([]);
 });

@@ -2,12 +2,13 @@
 import { createHash } from "node:crypto";
 import { open } from "driftwood-sync";
 import { WebSocket } from "ws";
+import { FULL_SCALE } from "../support/scale";
 import { expect, test } from "./fixtures";
 import { call, openWorkspace, status, synced } from "./workspace-helpers";
 
 globalThis.WebSocket ??= WebSocket;
 
-const NOTES = process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 10_000 : 1_000;
+const NOTES = FULL_SCALE ? 10_000 : 1_000;
 const NOTE_BYTES = 2_048;
 
 const nameOf = (i) => `notes/${i}`;
