@@ -18,5 +18,7 @@ export default defineConfig({
     browserName: inFirefox ? "firefox" : "chromium",
     viewport: { width: 1280, height: 800 },
     launchOptions,
+    // The demo's service worker copies the whole build into each new profile. Tests of reloading and storage allow it.
+    serviceWorkers: "block",
   },
 });

@@ -7,6 +7,8 @@ import { servePage } from "./support/serve-page";
 import { expect, pageAddress, test } from "./support/test";
 import { NotesPage } from "./support/notes-page";
 
+test.use({ serviceWorkers: "allow" });
+
 test("everything is there after a reload and a new start of the browser, with the relay down", async ({ openNotes, relay }) => {
   const profile = await mkdtemp(join(tmpdir(), "driftwood-profile-"));
   const start = (): Promise<BrowserContext> => browserType.launchPersistentContext(profile, launchOptions);

@@ -2,6 +2,8 @@ import type { BrowserContext } from "@playwright/test";
 import { inFirefox } from "./support/browser";
 import { expect, pageAddress, test } from "./support/test";
 
+test.use({ serviceWorkers: "allow" });
+
 const QUOTA_BYTES = 12 * 1024 * 1024;
 
 /** The browser remembers for a while how much room there is, so the limit must be there from the start. */

@@ -32,6 +32,15 @@ const firefoxOptions = (): LaunchOptions => ({
   // Firefox as it is delivered, spoken to by WebDriver BiDi.
   channel: "moz-firefox",
   executablePath: find("firefox-esr", "FIREFOX_PATH"),
+  firefoxUserPrefs: {
+    // Tabs share two long-lived content processes. Otherwise each test would start several.
+    "fission.webContentIsolationStrategy": 0,
+    "dom.ipc.processCount": 2,
+    "dom.ipc.keepProcessesAlive.web": 2,
+    "dom.ipc.processPrelaunch.enabled": false,
+    // Firefox draws its whole window in software, even when it is headless.
+    "layout.frame_rate": 20,
+  },
 });
 
 export const browserType: BrowserType = inFirefox ? firefox : chromium;
