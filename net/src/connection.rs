@@ -151,6 +151,12 @@ impl Links {
         WeakLinks(self.events.downgrade())
     }
 
+    /// Sends an input that takes no share of the receive budget. Returns `None` if the node has stopped.
+    pub(crate) async fn input(&self, input: Input) -> Option<()> {
+        let permit = None;
+        self.events.send(Event::Input { input, permit }).await.ok()
+    }
+
     /// Reports that a link has closed.
     pub(crate) async fn end(
         &self,
@@ -183,9 +189,7 @@ impl Links {
         };
         self.events.send(up).await.ok()?;
         if let Some(address) = address {
-            let input = Input::Address { link, address };
-            let permit = None;
-            let _ = self.events.send(Event::Input { input, permit }).await;
+            self.input(Input::Address { link, address }).await;
         }
         Some((link, outbox))
     }

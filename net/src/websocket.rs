@@ -1,5 +1,7 @@
 //! The WebSocket transport, for both accepted and outgoing connections.
 
+mod multiplex;
+
 use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -18,8 +20,12 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::WebSocketStream;
 
+use self::multiplex::Sublinks;
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
 use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
+
+/// A relay ends the `agent` of its `Hello` with this, to announce that it accepts sublinks.
+pub const MULTIPLEX_SUFFIX: &str = " multiplex/1";
 
 /// A margin above the protocol's message limit, so that the node reports a slightly oversized message.
 const SLACK_BYTES: usize = 4 << 10;
@@ -74,6 +80,7 @@ impl Links {
                 return Closed::immediately();
             };
 
+            let sublinks = Sublinks::default();
             let (mut close, mut remote_code) = (None, None);
             {
                 let closing = async {
@@ -86,13 +93,14 @@ impl Links {
                     std::future::pending::<()>().await;
                 };
                 tokio::select! {
-                    code = self.read(link, &mut stream) => remote_code = code,
-                    sent = self.write(link, &outbox, &mut sink) => close = sent,
+                    code = self.read(link, kind, address, &sublinks, &mut stream) => remote_code = code,
+                    sent = self.write(link, &outbox, &sublinks, &mut sink) => close = sent,
                     late = closing => close = Some(late),
                     () = stopped => {}
                 }
             }
             // Boxed, to keep the future of an open connection small.
+            Box::pin(sublinks.end_all(&self)).await;
             if let Some(ending) = shut_down_halves(sink, stream, close.is_some()) {
                 ending.await;
             }
@@ -109,6 +117,9 @@ impl Links {
     async fn read<S>(
         &self,
         link: LinkId,
+        kind: LinkKind,
+        address: Option<IpAddr>,
+        sublinks: &Sublinks,
         stream: &mut SplitStream<WebSocketStream<S>>,
     ) -> Option<u16>
     where
@@ -122,6 +133,13 @@ impl Links {
                     if let Some(redial) = &self.redial {
                         redial.observe(&bytes);
                     }
+                    let routed = match kind {
+                        LinkKind::Down => sublinks.route(self, link, address, bytes).await,
+                        _ => Some((link, bytes)),
+                    };
+                    let Some((link, bytes)) = routed else {
+                        continue;
+                    };
                     let weight = bytes.len().clamp(1, INCOMING_BYTES_MAX) as u32;
                     let incoming = Arc::clone(&self.incoming);
                     let acquired = incoming.acquire_many_owned(weight).await;
@@ -167,13 +185,21 @@ impl Links {
         &self,
         link: LinkId,
         outbox: &Outbox,
+        sublinks: &Sublinks,
         sink: &mut SplitSink<WebSocketStream<S>, Message>,
     ) -> Option<Close>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         loop {
-            match outbox.next().await {
+            let next = tokio::select! {
+                next = outbox.next() => next,
+                ready = sublinks.next() => {
+                    Box::pin(sublinks.write(self, sink, ready)).await?;
+                    continue;
+                }
+            };
+            match next {
                 Next::Frames(frames) => {
                     let mut bytes = 0;
                     for (_, frame) in frames {
@@ -184,14 +210,7 @@ impl Links {
                     }
                     sink.flush().await.ok()?;
                     if outbox.sent(bytes) {
-                        let input = Input::Drained { link };
-                        self.events
-                            .send(Event::Input {
-                                input,
-                                permit: None,
-                            })
-                            .await
-                            .ok()?;
+                        self.input(Input::Drained { link }).await?;
                     }
                 }
                 Next::Close(close) => {

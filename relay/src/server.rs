@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use driftwood_net::connection::{Event, Links, GOING_AWAY};
 use driftwood_net::tls::Identity;
+use driftwood_net::websocket::MULTIPLEX_SUFFIX;
 use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Node, NodeId, RelayId, Role};
@@ -190,7 +191,10 @@ impl Server {
             secret: [random(), random()],
             relay,
             limits: config.rates.limits(),
-            agent: concat!("driftwood-relay/", env!("CARGO_PKG_VERSION")).into(),
+            agent: format!(
+                "driftwood-relay/{}{MULTIPLEX_SUFFIX}",
+                env!("CARGO_PKG_VERSION")
+            ),
             ..driftwood_sync::Config::new(Role::Relay, NodeId(random()))
         };
         let (mut links, events) = Links::new(settings.limits.clone());
