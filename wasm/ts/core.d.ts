@@ -78,6 +78,7 @@ export interface Setup {
 }
 
 export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
+export function setSharedSocketOpener(open: (url: string, database: string) => EventTarget | undefined): void;
 /** `listener` is called from inside the module. */
 export function onUpload(listener: (client: RawClient) => void): void;
 

@@ -1,7 +1,8 @@
 import { attachmentHooks } from "./attachment-hooks.js";
-import init, { initSync, onPanic, onUpload, setAdapterOpener, type Source } from "./core.js";
+import init, { initSync, onPanic, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
+import { openSharedSocket } from "./shared-socket/socket.js";
 import { openAdapter } from "./storage/setup.js";
 
 /** How a host gets at `core.wasm`. */
@@ -33,6 +34,7 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   openHatch(memory);
   onPanic(poisonWith);
   setAdapterOpener(openAdapter);
+  setSharedSocketOpener(openSharedSocket);
   onUpload((client) => attachmentHooks.upload?.(client));
 }
 

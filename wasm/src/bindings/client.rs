@@ -8,6 +8,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
 
 use crate::bindings::document::RawDocument;
+use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
@@ -21,6 +22,12 @@ use crate::storage::store::Store;
 #[wasm_bindgen(js_name = setAdapterOpener)]
 pub fn set_adapter_opener(open: Function) {
     adapter::OPENER.set(Some(open));
+}
+
+/// Registers the function that opens a relay connection for all tabs.
+#[wasm_bindgen(js_name = setSharedSocketOpener)]
+pub fn set_shared_socket_opener(open: Function) {
+    socket::SHARED_OPENER.set(Some(open));
 }
 
 /// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox.

@@ -1,11 +1,13 @@
 //! A WebSocket to one relay, with jittered reconnection backoff and backpressure events.
+//!
+//! In a browser, `ts/shared-socket/` stands in for the WebSocket, so that sibling tabs share one connection.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use driftwood_sync::Backoff;
-use js_sys::{ArrayBuffer, Promise, Uint8Array};
+use js_sys::{ArrayBuffer, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{BinaryType, MessageEvent, WebSocket};
@@ -20,6 +22,11 @@ extern "C" {
     fn fetch(url: &str) -> Result<Promise, JsValue>;
     #[wasm_bindgen(method)]
     fn json(this: &Response) -> Promise;
+}
+
+thread_local! {
+    /// `openSharedSocket` of `ts/shared-socket/socket.ts`.
+    pub(crate) static SHARED_OPENER: RefCell<Option<Function>> = const { RefCell::new(None) };
 }
 
 /// The timeout of a connection attempt.
@@ -65,6 +72,8 @@ struct Connection {
 /// The link to one relay, for as long as it is wanted.
 pub(crate) struct Socket {
     url: String,
+    /// The database whose tabs share the connection, unless it is private.
+    database: Option<String>,
     connection: RefCell<Option<Connection>>,
     backoff: RefCell<Backoff>,
     /// Whether a new token was tried at once, and no connection has held since.
@@ -87,11 +96,16 @@ pub(crate) struct Socket {
 
 impl Socket {
     /// A link to `url`, not dialled yet.
-    pub(crate) fn new(url: &str, emit: impl Fn(Event) + 'static) -> Rc<Self> {
+    pub(crate) fn new(
+        url: &str,
+        database: Option<String>,
+        emit: impl Fn(Event) + 'static,
+    ) -> Rc<Self> {
         Rc::new_cyclic(|weak: &Weak<Self>| {
             let (dialler, drainer) = (weak.clone(), weak.clone());
             Self {
                 url: url.to_owned(),
+                database,
                 connection: RefCell::new(None),
                 backoff: RefCell::new(Backoff::new(host::random_u64())),
                 retried: Cell::new(false),
@@ -252,12 +266,9 @@ impl Socket {
             return;
         }
 
-        let socket = match WebSocket::new(&self.url) {
+        let socket = match self.open_socket() {
             Ok(socket) => socket,
-            Err(error) => {
-                self.dial_later();
-                return self.attempt_failed(blocked(&self.url, &error));
-            }
+            Err(error) => return self.constructor_threw(&error),
         };
         socket.set_binary_type(BinaryType::Arraybuffer);
         let listen = |event, handle: fn(&Rc<Self>, &JsValue)| {
@@ -279,7 +290,7 @@ impl Socket {
         let listeners = [
             listen("open", |link, _| link.opened()),
             listen("message", Self::message),
-            listen("close", |link, _| link.closed()),
+            listen("close", Self::on_close),
         ];
         // The `ws` package ends the Node process on an unhandled `error`, even after `close()`. This no-op listener
         // therefore stays.
@@ -293,6 +304,41 @@ impl Socket {
             _listeners: listeners,
         });
         self.dial.set(DIAL_MS);
+    }
+
+    fn open_socket(&self) -> Result<WebSocket, JsValue> {
+        let opener = SHARED_OPENER.with_borrow(Clone::clone);
+        if let (Some(open), Some(database)) = (opener, &self.database) {
+            let shared = open.call2(&JsValue::UNDEFINED, &(&self.url).into(), &database.into())?;
+            if shared.is_object() {
+                return Ok(shared.unchecked_into());
+            }
+        }
+        WebSocket::new(&self.url)
+    }
+
+    fn constructor_threw(&self, error: &JsValue) {
+        self.close_connection(None);
+        self.dial_later();
+        self.attempt_failed(blocked(&self.url, error));
+    }
+
+    /// Handles a `close` event. That of a shared socket has further properties.
+    fn on_close(self: &Rc<Self>, event: &JsValue) {
+        let thrown = host::member(event, "thrown");
+        if !thrown.is_undefined() {
+            self.constructor_threw(&thrown);
+        } else if host::member(event, "isHandover").is_truthy() {
+            if self.is_open() {
+                self.failed.set(false);
+            }
+            self.dial.cancel();
+            self.close_connection(None);
+            (self.emit)(Event::Closed);
+            self.dial_now();
+        } else {
+            self.closed();
+        }
     }
 
     fn opened(self: &Rc<Self>) {

@@ -1,6 +1,7 @@
 //! The client: the protocol node, store, replica ID lease and links that documents with the same [`Setup`] share.
 
 pub(crate) mod account;
+pub(crate) mod deferral;
 pub(crate) mod driver;
 pub(crate) mod eviction;
 pub(crate) mod inbox;
@@ -83,6 +84,9 @@ pub(crate) struct Client {
     pub(crate) loads: RefCell<Vec<Load>>,
     /// Stores relay acknowledgements in batches.
     pub(crate) acks: Timer,
+    /// Ends a period of [`deferral`], if `is_deferring`.
+    pub(crate) deferral: Timer,
+    pub(crate) is_deferring: Cell<bool>,
     pub(crate) uploader: Uploader,
     pub(crate) workspaces: Workspaces,
     /// Returns a promise of a `Login`.
@@ -182,6 +186,8 @@ impl Client {
                 ended: Cell::new(false),
                 loads: RefCell::default(),
                 acks: Timer::new(callback(|client| client.put_acks())),
+                deferral: Timer::new(callback(|client| client.end_deferral_period())),
+                is_deferring: Cell::new(false),
                 uploader: Uploader::new(Timer::new(callback(|client| client.upload_outbox()))),
                 workspaces: Workspaces::new(Timer::new(callback(|client| {
                     client.announce_written();
@@ -200,6 +206,9 @@ impl Client {
     }
 
     async fn start(self: &Rc<Self>) -> Result<(), Failure> {
+        // The relay's handshake overlaps with the storage requests.
+        self.make_sockets();
+        self.dial();
         let memory = self.setup.borrow().memory;
         if !memory {
             match self.connect_store(0.0).await {
@@ -216,9 +225,7 @@ impl Client {
         };
         *self.lease.borrow_mut() = Some(lease);
         self.watch_page();
-        self.make_sockets();
         self.join_tabs();
-        self.dial();
         Ok(())
     }
 
@@ -226,7 +233,8 @@ impl Client {
         let setup = self.setup.borrow();
         let sockets = setup.relays.iter().enumerate().map(|(index, url)| {
             let weak = self.me.clone();
-            Socket::new(url, move |event| {
+            let database = (!setup.isolated).then(|| setup.database());
+            Socket::new(url, database, move |event| {
                 if let Some(client) = weak.upgrade() {
                     client.socket_event(index, event);
                 }
@@ -366,6 +374,7 @@ impl Client {
         self.leave_tabs();
         self.timer.cancel();
         self.acks.cancel();
+        self.deferral.cancel();
         self.uploader.rescan.cancel();
         self.renewal.cancel();
         self.recovery.timer.cancel();

@@ -24,6 +24,7 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
+use crate::runtime::client::deferral::Deferred;
 use crate::runtime::client::Client;
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::gc::Collector;
@@ -81,6 +82,7 @@ pub(crate) struct Saved {
     /// The version that is durable on this device.
     pub(crate) local: VersionVector,
     pub(crate) acks: Acks,
+    pub(crate) deferred: Deferred,
 }
 
 /// An open document.
@@ -169,6 +171,7 @@ impl Document {
             handles: RefCell::default(),
             stored: RefCell::new(stored),
             saved: RefCell::new(Saved {
+                deferred: Deferred::default(),
                 queued: version,
                 local,
                 acks: acks.unwrap_or_default(),

@@ -280,16 +280,20 @@ impl Client {
         }
         if origin.and_then(|link| self.socket_of(link)).is_none() {
             document.mark_unsent(to);
+            match origin {
+                Some(_) => self.defer(&document, from, to),
+                // A local change must not wait behind a sibling's.
+                None => self.release_deferred(&document),
+            }
         }
         if self.sends_unstored(&document) {
-            let (document, version) = (name.clone(), to.clone());
-            self.input(Input::Flushed { document, version });
+            self.allow_sending(&document, to);
         }
     }
 
     /// Whether changes are sent without being stored: there is no store, or it is failing and the replica ID cannot be
     /// reused.
-    fn sends_unstored(&self, document: &Document) -> bool {
+    pub(crate) fn sends_unstored(&self, document: &Document) -> bool {
         let fails = self.store().is_none_or(|store| store.failure().is_some());
         let lease = self.lease.borrow();
         !document.persistent.get() || fails && lease.as_ref().is_some_and(Lease::is_for_session)
@@ -313,10 +317,7 @@ impl Client {
         }
         document.saved.borrow_mut().local.merge(&version);
         document.emit(Event::Status);
-        self.input(Input::Flushed {
-            document: name.clone(),
-            version,
-        });
+        self.allow_sending(&document, &version);
         self.answer_loads();
         document.schedule_compaction();
     }

@@ -139,6 +139,10 @@ impl Client {
             tabs::Event::Left(tab) => {
                 let endpoint = Endpoint::Tab(tab);
                 self.drop_links(&|other| *other == endpoint);
+                // The tab may have left before it could upload its changes.
+                for document in self.all_documents() {
+                    self.release_deferred(&document);
+                }
             }
             tabs::Event::Message(tab, bytes) => self.arrived(Endpoint::Tab(tab), Some(bytes)),
             tabs::Event::Notice(notice) => self.notice(notice),

@@ -203,6 +203,7 @@ impl Client {
     /// Stores a document's pending changes and closes it.
     pub(crate) async fn close(self: &Rc<Self>, document: &Rc<Document>) -> Result<(), Failure> {
         document.commit();
+        self.release_deferred(document);
         if document.unsaved(Level::Local) > 0 {
             // This is the last chance to store it. A `storage` event has already reported the failure.
             let _ = self.attach_storage(document).await;

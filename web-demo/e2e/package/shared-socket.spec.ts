@@ -1,0 +1,172 @@
+import type { Page, WebSocket } from "@playwright/test";
+import { inFirefox } from "../support/browser";
+import { FULL_SCALE } from "../support/scale";
+import { expect, onRelay, type Tab, test } from "./fixtures";
+
+test.skip(inFirefox, "it observes sockets and stops tabs through Chromium's DevTools protocol");
+
+const [DELTA, NEXT, CARRY] = [0x04, 0x15, 0x81];
+
+/** Tabs of one browser profile, and the WebSockets that they open. */
+class Profile {
+  readonly tabs: Tab[] = [];
+  deltasSent = 0;
+  readonly #sockets: [Tab, WebSocket][] = [];
+
+  constructor(private readonly newTab: (beside?: Tab) => Promise<Tab>) {}
+
+  /** Adds a tab that has synced the document "note". `prepare` runs in it first. */
+  async open(options: object, prepare?: () => void): Promise<Tab> {
+    const tab = await this.newTab(this.tabs[0]);
+    this.tabs.push(tab);
+    tab.page.on("websocket", (socket: WebSocket) => {
+      this.#sockets.push([tab, socket]);
+      socket.on("framesent", ({ payload }) => {
+        const tag = payload[payload[0] === CARRY ? 3 : 0];
+        if (tag === DELTA || tag === NEXT) this.deltasSent += 1;
+      });
+    });
+    if (prepare) await tab.run(prepare);
+    await tab.open("note", options);
+    await tab.synced();
+    return tab;
+  }
+
+  /** The tab of each open socket, among `tabs`. */
+  holders = (tabs: Tab[] = this.tabs): Tab[] =>
+    this.#sockets.filter(([tab, socket]) => tabs.includes(tab) && !socket.isClosed()).map(([tab]) => tab);
+
+  /** Waits until `tabs` have one socket, and returns the tab that holds it. */
+  async leader(tabs: Tab[] = this.tabs): Promise<Tab> {
+    let holders: Tab[] = [];
+    await expect.poll(() => (holders = this.holders(tabs)).length).toBe(1);
+    return holders[0];
+  }
+}
+
+async function crash(page: Page): Promise<void> {
+  const [session, crashed] = [await page.context().newCDPSession(page), page.waitForEvent("crash")];
+  // The command gets no answer.
+  session.send("Page.crash").catch(() => undefined);
+  await crashed;
+}
+
+/** Stops all tasks of a page, without an event that it could react to. Returns how to continue. */
+async function freeze(page: Page): Promise<() => Promise<unknown>> {
+  const session = await page.context().newCDPSession(page);
+  await session.send("Debugger.enable");
+  const paused = new Promise((resolve) => { session.once("Debugger.paused", resolve); });
+  await session.send("Runtime.evaluate", { expression: "setTimeout(() => { debugger; })" });
+  await paused;
+  return () => session.send("Debugger.resume");
+}
+
+const sorted = (text = ""): string => text.split("").sort().join("");
+
+/** Postpones the pings and the end of the deferral, which a busy machine could otherwise reach. */
+function postponeTimeouts(): void {
+  const [timeout, interval] = [window.setTimeout, window.setInterval];
+  window.setTimeout = (run, ms, ...args) => timeout(run, ms >= 1_000 ? ms * 1_000 : ms, ...args);
+  window.setInterval = (run, ms, ...args) => interval(run, ms * 1_000, ...args);
+}
+
+test("ten tabs use one socket, and do not upload each other's keystrokes", async ({ newTab, relay }) => {
+  const keystrokes = FULL_SCALE ? 50 : 10;
+  const profile = new Profile(newTab);
+  for (let count = 0; count < 10; count++) await profile.open({ relay: relay.url }, postponeTimeouts);
+  const typist = profile.tabs[9];
+  for (let count = 0; count < keystrokes; count++) await typist.write("x", "relay");
+  // A tab's own edit ends the deferral of the changes before it, so no upload is still to come afterwards.
+  for (const [index, tab] of profile.tabs.entries()) {
+    await expect.poll(tab.text, { intervals: [20] }).toHaveLength(keystrokes + index);
+    await tab.run(() => doc.saved("relay"));
+    await tab.write("y", "relay");
+  }
+  expect(await onRelay(relay, "note")).toBe("x".repeat(keystrokes) + "y".repeat(10));
+  await expect.poll(() => profile.deltasSent).toBe(keystrokes + 10);
+  expect(profile.holders()).toHaveLength(1);
+});
+
+const failures: Record<string, (page: Page) => Promise<(() => Promise<unknown>) | void>> = {
+  closes: (page) => page.close(),
+  freezes: freeze,
+  crashes: crash,
+};
+
+for (const [failure, stop] of Object.entries(failures)) {
+  test(`no edit is lost when the leading tab ${failure}`, async ({ newTab, relay }) => {
+    const profile = new Profile(newTab);
+    for (let count = 0; count < 3; count++) await profile.open({ relay: relay.url });
+    const remote = await new Profile(newTab).open({ relay: relay.url });
+    const leader = await profile.leader();
+    const [first, second] = profile.tabs.filter((tab) => tab !== leader);
+    // The edits of all three tabs are in flight when the leader stops.
+    await leader.run(() => {
+      const send = Object.getOwnPropertyDescriptor(WebSocket.prototype, "send");
+      WebSocket.prototype.send = () => undefined;
+      window.restoreSend = () => void Object.defineProperty(WebSocket.prototype, "send", send);
+    });
+    await Promise.all([leader.write("a"), first.write("b"), second.write("c")]);
+    await expect.poll(first.text).toContain("a");
+
+    const resume = await stop(leader.page);
+    await Promise.all([first.write("d", "relay"), second.write("e", "relay"), remote.write("f", "relay")]);
+    for (const tab of [first, second, remote]) await expect.poll(async () => sorted(await tab.text())).toBe("abcdef");
+    await profile.leader([first, second]);
+    expect([await first.codes(), await second.codes()]).toEqual([[], []]);
+
+    if (!resume) return;
+    await resume();
+    await leader.run(() => restoreSend());
+    await leader.write("g", "relay");
+    expect(sorted(await onRelay(relay, "note"))).toBe("abcdefg");
+    await profile.leader();
+  });
+}
+
+test("each tab has its own login, status and presence on the shared socket", async ({ newTab, team }) => {
+  const profile = new Profile(newTab);
+  const writer = await profile.open({ ...team.first, presence: "writer" });
+  const reader = await profile.open({ ...team.as("user-1", "note:read"), presence: "reader" });
+  const guest = await profile.open({ ...team.guest, token: "invalid" });
+  const remote = await new Profile(newTab).open(team.second);
+  const present = (): Promise<string[]> => remote.run(() => [...doc.presence.others.values()].map(String).sort());
+  await expect.poll(present).toEqual(["reader", "writer"]);
+  await expect.poll(writer.status).toMatchObject({ state: "online", access: "write" });
+  await expect.poll(reader.status).toMatchObject({ state: "online", access: "read" });
+  await expect.poll(guest.status).toMatchObject({ state: "refused", refusal: { code: "UNAUTHENTICATED" } });
+  await guest.close();
+  await profile.leader();
+
+  await crash(reader.page);
+  await expect.poll(present).toEqual(["writer"]);
+});
+
+test("a connected tab uploads the edits of a sibling that went offline", async ({ newTab, relay }) => {
+  const profile = new Profile(newTab);
+  const [offline] = [await profile.open({ relay: relay.url }), await profile.open({ relay: relay.url })];
+  await offline.run(() => doc.offline(true));
+  await offline.write("forwarded", "relay");
+  expect(await onRelay(relay, "note")).toBe("forwarded");
+});
+
+test("each tab connects by itself to a relay that does not multiplex", async ({ tab, newTab, relay }) => {
+  const tags = new Set<unknown>();
+  await tab.page.context().routeWebSocket(relay.url, (socket) => {
+    const server = socket.connectToServer();
+    server.onMessage((frame) => socket.send(Buffer.from(frame.toString("latin1").replace("multiplex/1", "multiplex/0"), "latin1")));
+    socket.onMessage((frame) => {
+      tags.add(frame[0]);
+      server.send(frame);
+    });
+  });
+  for (const text of ["a", "b"]) {
+    const sibling = await newTab(tab);
+    await sibling.open("note", { relay: relay.url });
+    await sibling.synced();
+    await sibling.write(text, "relay");
+  }
+  expect(await onRelay(relay, "note")).toBe("ab");
+  expect(tags).toContain(DELTA);
+  expect(tags).not.toContain(CARRY);
+});
