@@ -6,6 +6,7 @@ import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
 import { storageSetup } from "./storage/setup.js";
+import { warmUpStorage } from "./storage/warm-up.js";
 import type { Doc, OpenOptions } from "./types.js";
 
 /** A document that is open in this page, and how many have opened it. */
@@ -47,6 +48,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions):
   const relays = relayAddresses(options.relay);
   const namespace = checkedNamespace(options.namespace);
   const storage = storageSetup(options.storage);
+  warmUpStorage(storage);
   const { token } = options;
   let login: Login | undefined;
   let tokenError: DriftwoodError | undefined;

@@ -6,6 +6,7 @@ import { guardedAsync, load, type Locate } from "../load.js";
 import { parseToken, requestLogin } from "../login.js";
 import { afterRemovals, openAt, relayAddresses } from "../open.js";
 import { storageSetup } from "../storage/setup.js";
+import { warmUpStorage } from "../storage/warm-up.js";
 import type { Doc, OpenOptions } from "../types.js";
 import type { IndexOptions } from "./local-index.js";
 import { Synchronizer } from "./synchronizer.js";
@@ -23,6 +24,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   if (summarize !== undefined) checkedFunction(summarize, "summarize");
   const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
   const storage = storageSetup(connection.storage);
+  warmUpStorage(storage);
 
   const errors: unknown[] = [];
   if (relays.length > 0 && typeof WebSocket === "undefined") {
