@@ -49,7 +49,7 @@ function serve(folder) {
   return new Promise((resolve) => server.listen(0, "127.0.0.1", () => resolve(server)));
 }
 
-const findChromium = () => process.env.CHROMIUM_PATH || execFileSync("which", ["chromium"], { encoding: "utf8" }).trim();
+export const findChromium = () => process.env.CHROMIUM_PATH || execFileSync("which", ["chromium"], { encoding: "utf8" }).trim();
 
 /** What fails says so in its cells. */
 async function once(browser, address, bench, n, seconds) {

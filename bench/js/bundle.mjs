@@ -19,12 +19,12 @@ export function entryOf(engine) {
 }
 
 /** Builds a page whose script is `main`, with `./engine.js` being that of the engine; gives its folder. */
-export async function bundle(engine, engineSource, folder, main = `import { load } from "./engine.js"; load();`) {
+export async function bundle(engine, engineSource, folder, main = `import { load } from "./engine.js"; load();`, head = "") {
   const source = join(here("node_modules/.pages"), engine);
   mkdirSync(source, { recursive: true });
   writeFileSync(join(source, "engine.js"), engineSource);
   writeFileSync(join(source, "main.js"), main);
-  writeFileSync(join(source, "index.html"), `<!doctype html><script type="module" src="./main.js"></script>`);
+  writeFileSync(join(source, "index.html"), `<!doctype html>${head}<script type="module" src="./main.js"></script>`);
   await build({
     root: source,
     base: "./",

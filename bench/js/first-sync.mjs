@@ -2,7 +2,6 @@
  * The first sync of a workspace in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
  * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md describes the method.
  */
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -15,6 +14,7 @@ import { build } from "rolldown";
 import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
+import { startRelay, startServer, stopServers } from "./servers.mjs";
 import { table } from "./table.mjs";
 import { inTurns } from "./turns.mjs";
 
@@ -37,33 +37,10 @@ globalThis.WebSocket ??= WebSocket;
 // The system's temporary folder may be in memory.
 mkdirSync(here("../../target/bench"), { recursive: true });
 const scratch = mkdtempSync(here("../../target/bench/first-sync-"));
-/** @type {import("node:child_process").ChildProcess[]} */
-const servers = [];
-
-/** @param {string} program @param {string[]} args @returns {Promise<string>} The server's URL. */
-function startServer(program, args) {
-  const child = spawn(program, args);
-  servers.push(child);
-  return new Promise((resolve, reject) => {
-    let output = "";
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.on("data", (chunk) => {
-        const [, url] = /listening on (ws:\/\/[\d.:]+)/.exec((output += chunk)) ?? [];
-        if (url) resolve(url);
-      });
-    }
-    child.on("error", reject).on("exit", () => reject(new Error(`${program} ended:\n${output}`)));
-  });
-}
-
-function stopServers() {
-  for (const child of servers.splice(0)) child.kill("SIGKILL");
-}
 
 /** @param {number} count */
-async function startRelay(count) {
-  const program = process.env.DRIFTWOOD_RELAY_BIN ?? here("../../target/release/driftwood-relay");
-  const relay = await startServer(program, ["--listen", "127.0.0.1:0", "--data", mkdtempSync(join(scratch, "relay-"))]);
+async function startFilledRelay(count) {
+  const relay = await startRelay(scratch);
   await forEachNote(count, 64, async (index) => {
     const doc = await open(nameOf(index), { relay, storage: "memory" });
     await doc.text("body").insert(0, textOf(index)).saved("relay");
@@ -111,7 +88,7 @@ try {
   const report = ["# Results of `cargo xtask bench workspace`\n", machine, readFileSync(here("first-sync/NOTES.md"), "utf8")];
   console.log(machine);
   for (const count of options.notes.split(",").map(Number)) {
-    const urls = { driftwood: await startRelay(count), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
+    const urls = { driftwood: await startFilledRelay(count), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
     const rounds = Number(options.rounds ?? (count <= 1_000 ? 3 : 1));
     const results = await inTurns(STACKS, rounds, (stack) => measure(pageUrl, { stack, url: urls[stack], count }));
     report.push(table(`${count.toLocaleString("en")} notes, ${rounds === 1 ? "one run" : `median of ${rounds} runs`}`, STACKS, results).markdown);

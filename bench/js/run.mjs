@@ -7,6 +7,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { cpus, loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs, promisify } from "node:util";
+import { runApp } from "./app.mjs";
 import { benches } from "./benches.mjs";
 import { runInBrowser } from "./browser.mjs";
 import { bundles } from "./bundles.mjs";
@@ -77,6 +78,7 @@ try {
   }
   if (wants("bundle")) show(table("bundle for a browser", engines, await bundles(engines, folder)));
   if (wants("Chromium")) await runInBrowser({ engines, folder, trace, n, seconds, rounds, quick: args.quick, show });
+  if (wants("web-app")) await runApp({ engines, quick: args.quick, show });
 } finally {
   rmSync(folder, { recursive: true });
 }

@@ -42,7 +42,7 @@ function ratioShown(ratio) {
 
 function numberShown(number, row) {
   if (row.includes("average")) return number.toFixed(1);
-  if (row.includes("bytes")) return Math.round(number).toLocaleString("en");
+  if (row.includes("bytes") || row.includes("count")) return Math.round(number).toLocaleString("en");
   return number >= 100 ? number.toFixed(0) : number >= 10 ? number.toFixed(1) : number.toFixed(2);
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Args {
     /// Folder of editing traces [default: ../shared/traces if present, otherwise synthetic typing]
     #[arg(long, value_name = "DIR")]
     traces: Option<PathBuf>,
-    /// Filter by engine, benchmark, `bundle` or `Chromium`; repeatable
+    /// Filter by engine, benchmark, `bundle`, `Chromium` or `web-app`; repeatable
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
 }
@@ -36,15 +36,24 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     for part in &args.only {
         node.args(["--only", part]);
     }
+    let names_app = |part: &String| "web-app".contains(part.as_str());
+    if args.only.is_empty() || args.only.iter().any(names_app) {
+        build_relay(workspace, &mut node)?;
+    }
     measure(workspace, node)
 }
 
 /// Measures the first sync of a workspace from a release build of the relay.
 pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     let mut node = prepare(workspace, "bench/js/first-sync.mjs")?;
-    process::run(&mut workspace.cargo("build", &["-p", "driftwood-relay", "--release"]))?;
-    node.env_remove("DRIFTWOOD_RELAY_BIN");
+    build_relay(workspace, &mut node)?;
     measure(workspace, node)
+}
+
+/// Makes a release build of the relay, and has `node` use it.
+fn build_relay(workspace: &Workspace, node: &mut Command) -> Result<()> {
+    node.env_remove("DRIFTWOOD_RELAY_BIN");
+    process::run(&mut workspace.cargo("build", &["-p", "driftwood-relay", "--release"]))
 }
 
 /// Builds and installs what `script` needs, and returns the command that runs it.

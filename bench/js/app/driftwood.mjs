@@ -1,0 +1,16 @@
+/** A notes page on Driftwood, with IndexedDB and a relay. */
+import { open } from "driftwood-sync";
+
+/** @type {import("./page.mjs").OpenNote} */
+export async function openNote(name, relay) {
+  const doc = await open(name, { relay });
+  const [text, fields] = [doc.text("body"), doc.map("fields")];
+  return {
+    read: () => ({ title: fields.get("title"), body: text.toString() }),
+    setTitle: (title) => void fields.set("title", title),
+    append: (characters) => void text.insert(text.length, characters),
+    onChange: (listener) => void text.subscribe(listener),
+    synced: () => doc.synced(),
+    stored: () => doc.saved("local"),
+  };
+}
