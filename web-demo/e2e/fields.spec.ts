@@ -10,17 +10,30 @@ test("two people type in one title and in one to-do, and the letters of both sta
   await one.addTodo("Milk");
   await two.openNote("Trip");
   await expect(two.todos.getByRole("checkbox", { name: "Milk" })).toBeVisible();
-  // The demo merges only writes that meet within a second, which a busy machine can exceed.
   for (const { page } of [one, two]) await page.evaluate(slowDownClock);
 
-  await Promise.all([typeAt(one.title, "End", " to Rome in spring"), typeAt(two.title, "Home", "Our ")]);
+  await Promise.all([writeAt(one.title, "End", " to Rome in spring"), writeAt(two.title, "Home", "Our ")]);
   await expect(one.title).toHaveValue("Our Trip to Rome in spring");
   await expect(two.title).toHaveValue("Our Trip to Rome in spring");
 
   const [todoOfOne, todoOfTwo] = [one, two].map(({ todos }) => todos.getByRole("textbox", { name: /^Edit/ }));
-  await Promise.all([typeAt(todoOfOne!, "End", " and bread from the baker"), typeAt(todoOfTwo!, "Home", "Fresh ")]);
+  await Promise.all([writeAt(todoOfOne!, "End", " and bread from the baker"), writeAt(todoOfTwo!, "Home", "Fresh ")]);
   await expect(todoOfOne!).toHaveValue("Fresh Milk and bread from the baker");
   await expect(todoOfTwo!).toHaveValue("Fresh Milk and bread from the baker");
+});
+
+test("a title keeps the letters of several writes that another writer has not seen", async ({ openNotes, relay }) => {
+  const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];
+  await one.newNote("Trip");
+  await two.openNote("Trip");
+  await one.page.evaluate(slowDownClock);
+  await one.page.evaluate(dropDeltas);
+  for (const title of ["Trip1", "Trip12"]) {
+    await one.title.fill(title);
+    await one.title.dispatchEvent("blur");
+  }
+  await two.title.fill("My Trip");
+  await expect(one.title).toHaveValue("My Trip12");
 });
 
 test("the caret stays beside its letters when somebody else changes the title", async ({ openNotes, context }) => {
@@ -104,10 +117,27 @@ test("what is typed in a new note is there after a reload, however soon that com
   await notes.expectText("bread");
 });
 
+/** Drops the `Delta` and `Next` messages to the relay. The heartbeat continues. */
+function dropDeltas(): void {
+  const { send } = WebSocket.prototype;
+  WebSocket.prototype.send = function (frame) {
+    if (![0x04, 0x15].includes((frame as Uint8Array)[0]!)) send.call(this, frame);
+  };
+}
+
+/** A field writes after a pause of 300 ms, and merges writes that meet within a second. A busy machine must reach neither limit. */
 function slowDownClock(): void {
+  const { setTimeout } = window;
+  Object.assign(window, { setTimeout: (run: () => void, ms = 0, ...args: unknown[]) => setTimeout(run, ms >= 300 ? ms * 100 : ms, ...args) });
   const now = performance.now.bind(performance);
   const start = now();
   performance.now = () => start + (now() - start) / 100;
+}
+
+/** Types, and then has the field write its draft. */
+async function writeAt(field: Locator, end: "Home" | "End", text: string): Promise<void> {
+  await typeAt(field, end, text);
+  await field.dispatchEvent("blur");
 }
 
 async function typeAt(field: Locator, end: "Home" | "End", text: string): Promise<void> {

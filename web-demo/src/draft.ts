@@ -6,7 +6,7 @@
  */
 import { DriftwoodError } from "driftwood-sync";
 import type { Doc, DocMap, TextPatch as Patch } from "driftwood-sync";
-import { areRivals, carry, takeIn } from "./merge";
+import { areRivals, carry, closest, takeIn } from "./merge";
 
 export type Field = HTMLInputElement | HTMLTextAreaElement;
 
@@ -14,10 +14,12 @@ export type Field = HTMLInputElement | HTMLTextAreaElement;
 const PAUSE_MS = 300;
 /** Writes that met on their way are no older than this when they meet. */
 const CROSSING_MS_MAX = 1_000;
+const BASES_MAX = 64;
 
 /** What was written last, and what it was made of. */
 interface Sent {
-  readonly base: string;
+  /** The bases of this write and of the earlier ones that another writer may not have seen, oldest first. */
+  readonly bases: readonly string[];
   readonly text: string;
   readonly at: number;
 }
@@ -82,7 +84,8 @@ export class Draft {
     if (text === this.base) return;
     // What is written while offline meets the others' later, and then somebody is to choose.
     const isLinked = ["local", "online"].includes(this.doc.status.state);
-    this.sent = isLinked ? { base: this.base, text, at: performance.now() } : null;
+    const bases = [...(this.sent?.bases ?? []), this.base].slice(-BASES_MAX);
+    this.sent = isLinked ? { bases, text, at: performance.now() } : null;
     this.base = text;
     try {
       this.map.set(this.key, text);
@@ -103,6 +106,7 @@ export class Draft {
     if (mine === this.base && crossed === null && document.activeElement !== this.field) this.field.value = shared;
     for (const patch of takeIn(crossed ?? this.base, plain(this.field.value), shared)) this.change(patch);
     this.base = shared;
+    if (crossed === null) this.sent = null;
     // At once, so that nobody is asked to choose; but not in the midst of what the document tells.
     if (crossed !== null) queueMicrotask(() => this.write());
   }
@@ -115,7 +119,9 @@ export class Draft {
     const { sent } = this;
     if (sent === null || performance.now() - sent.at > CROSSING_MS_MAX) return null;
     if (!this.map.conflicts(this.key).some(({ value }) => value === sent.text)) return null;
-    return mine === sent.text && areRivals(sent.base, mine, shared) ? null : sent.base;
+    // Several writes may have been in flight. A base that the other writer never saw would make their letters look deleted.
+    const base = closest(sent.bases, shared);
+    return mine === sent.text && areRivals(base, mine, shared) ? null : base;
   }
 
   /** What was pasted may have lines. */

@@ -35,6 +35,12 @@ export function areRivals(base: string, mine: string, theirs: string): boolean {
   return base === "" || changesOf(base, mine).some((own) => others.some((other) => meet(own, other)));
 }
 
+/** The candidate that takes the fewest changed characters to become `text`. The last one wins a tie. */
+export function closest(candidates: readonly string[], text: string): string {
+  const distances = candidates.map((base) => changesOf(base, text).reduce((sum, { deleted, inserted }) => sum + deleted + inserted.length, 0));
+  return candidates[distances.lastIndexOf(Math.min(...distances))]!;
+}
+
 /** Where an offset is after a patch: beside the character that it was beside. */
 export function carry(offset: number, { at, deleted, inserted }: Patch): number {
   if (offset <= at) return offset;
