@@ -14,7 +14,7 @@ use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
 use crate::relay::admission::Arrival;
 use crate::relay::{access, exchanges, ownership};
-use crate::replication::{acks, catch_up, fork_detection, forward};
+use crate::replication::{acks, catch_up, fork_detection, forward, opens};
 use crate::state::document::Document;
 use crate::state::frame_cache::FrameCache;
 use crate::state::shared::{Queued, Waiters};
@@ -55,8 +55,12 @@ impl Node {
         } else {
             Vec::new()
         };
-        self.adopt(name, key, outcome);
+        let has_lost_records = self.adopt(name, key, outcome);
         self.forward_committed(name, key, outcome, &committed);
+        if has_lost_records {
+            // A client that was still downloading would otherwise wait forever for the lost changes.
+            opens::reopen(&mut self.cx, key);
+        }
         for queued in recheck {
             committed.extend(self.check_again(name, key, queued));
         }
@@ -129,32 +133,33 @@ impl Node {
         queue
     }
 
-    /// Takes over the store's owners and sizes, and any loss of records.
-    fn adopt(&mut self, name: &DocumentName, key: DocumentKey, outcome: &Outcome) {
+    /// Takes over the store's owners and sizes, and returns whether it has lost records.
+    fn adopt(&mut self, name: &DocumentName, key: DocumentKey, outcome: &Outcome) -> bool {
         if let Some(usage) = self.admission.usage_mut() {
             for it in &outcome.usage {
                 usage.report(&it.prefix, (it.bytes, it.documents), self.cx.now);
             }
         }
         let Some(document) = self.cx.documents.get_mut(key) else {
-            return;
+            return false;
         };
         document.open = true;
         let queue = document.tracking.iter().flat_map(|it| &it.queue);
         document.size.bytes = outcome.bytes + queue.map(|it| it.delta.len() as u64).sum::<u64>();
         if outcome.reset {
             document.authors.clear();
-            if !outcome.version.includes(&document.durable) {
-                document.version = VersionVector::new();
-                document.durable = VersionVector::new();
-                document.elsewhere = VersionVector::new();
-                self.cx.events.push(Event::RecordsLost {
-                    document: name.clone(),
-                });
-            }
+        }
+        let has_lost_records = outcome.reset && !outcome.version.includes(&document.durable);
+        if has_lost_records {
+            document.version = VersionVector::new();
+            document.durable = VersionVector::new();
+            document.elsewhere = VersionVector::new();
+            self.cx.events.push(Event::RecordsLost {
+                document: name.clone(),
+            });
         }
         if outcome.owners.is_empty() {
-            return;
+            return has_lost_records;
         }
         document.authors.extend(outcome.owners.iter().cloned());
         // The loser of a race for a replica ID must not get an acknowledgement for the winner's dots.
@@ -165,6 +170,7 @@ impl Node {
                 self.forged(link, name, channel);
             }
         }
+        has_lost_records
     }
 
     /// Forwards and acknowledges other relays' records and the appended one.

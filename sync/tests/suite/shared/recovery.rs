@@ -77,6 +77,22 @@ fn a_resync_repeats_the_requests_that_are_running() {
 }
 
 #[test]
+fn a_download_completes_although_the_store_loses_part_of_it() {
+    let mut cluster = Cluster::new(0, false);
+    let author = cluster.join(0);
+    cluster.write(author, "a");
+    cluster.write(author, "b");
+    cluster.disconnect(author);
+    let newcomer = cluster.world.client(&[1], NOTE);
+    cluster.world.connect_all();
+    run_until(&mut cluster, 1, |it| matches!(it, Task::Load(_)));
+    cluster.log().lose(1);
+    cluster.run(6);
+    assert_eq!(cluster.world.text(newcomer, NOTE), "a");
+    assert!(cluster.world.hosts[newcomer].node.is_synced(&name(NOTE)));
+}
+
+#[test]
 fn a_loss_is_noticed_although_the_record_numbers_are_reused() {
     for guarded in [false, true] {
         let mut cluster = Cluster::new(0, guarded);
