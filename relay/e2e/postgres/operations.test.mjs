@@ -177,6 +177,7 @@ await suite("operations", 4, (test) => {
     // The certificate names 127.0.0.1, but not localhost.
     const flags = (/** @type {string} */ query, host = "127.0.0.1") => storeFlags(`${server.url.replace("127.0.0.1", host)}${query}`);
     const accepted = [flags(""), flags("?sslmode=require"), flags(`?sslmode=verify-full&sslrootcert=${own.cert}`), flags(`?sslmode=verify-ca&sslrootcert=${own.cert}`, "localhost")];
+    accepted.push(flags(`?sslmode=verify-full&sslrootcert=${scratch(Buffer.from(`\ufeff${readFileSync(own.cert, "utf8")}`, "utf16le"))}`));
     for (const each of accepted) {
       const relay = await readyRelay(t, each);
       assert.equal((await relay.write("plan", 1)).status, 200);

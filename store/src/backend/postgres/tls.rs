@@ -35,9 +35,11 @@ pub(super) fn connector(verify: Verify, file: Option<&str>) -> Result<MakeRustls
         algorithms: provider.signature_verification_algorithms,
     };
     if let Some(file) = file {
-        let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-        verifier.pinned =
-            read.map_err(|error| format!("cannot read sslrootcert {file}: {error}"))?;
+        let pem = driftwood_net::text::read(file);
+        let pem = pem.map_err(|error| format!("cannot read sslrootcert {file}: {error}"))?;
+        verifier.pinned = CertificateDer::pem_slice_iter(pem.as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("sslrootcert {file} is not valid PEM: {error}"))?;
         verifier
             .roots
             .add_parsable_certificates(verifier.pinned.iter().cloned());
