@@ -359,7 +359,9 @@ async fn ten_thousand(scene: &Scene) {
                 }
             }
             // What is no message of a client's, whatever came before.
-            if Message::decode(&bytes).is_err() && bytes.first() != Some(&1) {
+            let attaches_a_sublink = matches!(bytes[..], [0x80, _, _]);
+            if Message::decode(&bytes).is_err() && bytes.first() != Some(&1) && !attaches_a_sublink
+            {
                 batch.push(bytes);
             }
         }
