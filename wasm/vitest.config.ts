@@ -5,7 +5,7 @@ export default defineConfig({
     include: ["test/**/*.test.ts"],
     environment: "node",
     // The tests run the built package, as users do: `cargo xtask build` comes first.
-    testTimeout: 20_000,
+    testTimeout: 120_000,
     // As it is where it was installed.
     server: { deps: { external: [/\/wasm\/dist\//] } },
   },

@@ -58,7 +58,7 @@ describe.skipIf(!hasHistory)("with the released binding (needs the git history: 
     const file = join(folder, "binding.mjs");
     await build({ input: join(folder, "wasm/ts/prosemirror.ts"), external: /^prosemirror-/, output: { file } });
     released = (await import(file)) as typeof current;
-  }, 60_000);
+  });
 
   test("two replicas that edit its page offline keep their intent", async () => {
     const author = await editor(released);
@@ -95,5 +95,5 @@ describe.skipIf(!hasHistory)("with the released binding (needs the git history: 
         expect(one.view.state.doc.toJSON(), context).toEqual(wanted.toJSON());
       });
     }
-  }, 60_000);
+  });
 });

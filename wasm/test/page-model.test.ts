@@ -287,4 +287,4 @@ test.each(SEEDS)("after any history of merges, an edit is stored exactly, and in
   }
   meet(...all);
   for (const one of all) expect(one.view.state.doc.eq(all[0]!.view.state.doc), `seed ${seed}`).toBe(true);
-}, 60_000);
+});

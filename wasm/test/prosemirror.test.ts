@@ -624,7 +624,7 @@ test("what somebody does stays as they did it", async () => {
       one.view.state.doc.check();
     }
   }
-}, 60_000);
+});
 
 test("others see where one is also after a plugin was added", async () => {
   const { doc, view } = await editor();
@@ -670,7 +670,7 @@ test("whatever several people do, all see the same, and it is what the text says
       expect(shown(one), `seed ${seed}`).toBe(shown(all[0]!));
     }
   }
-}, 60_000);
+});
 
 /** Two places, in order, and in no character. */
 function rangeIn(doc: Node, random: (n: number) => number): [number, number] {

@@ -35,16 +35,16 @@ describe.skipIf(!executablePath && !process.env["CI"])("in Chromium (install it,
   afterAll(async () => {
     await browser?.close();
     server.close();
-  }, 60_000);
+  });
   beforeEach(async () => {
     page = await browser.newPage();
     page.on("pageerror", (error) => errors.push(error));
     await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`);
-  }, 60_000);
+  });
   afterEach(async () => {
     await page.close();
     expect(errors.splice(0)).toEqual([]);
-  }, 60_000);
+  });
 
   const sync = (): Promise<string> => page.evaluate(() => app.sync());
   const texts = (selector: string): Promise<string[]> => page.locator(`#editor-0 ${selector}`).allTextContents();

@@ -138,7 +138,7 @@ test("what one does to tables stays as they did it", async () => {
       for (const doc of [one.view.state.doc, two.view.state.doc, nodeOf(schema, two.text)]) expect(doc.toString(), `seed ${seed}`).toBe(done);
     }
   }
-}, 60_000);
+});
 
 test("whatever several do to a table, it comes to rest square, and all see what the text says", async () => {
   seedRandomness(1);
@@ -152,7 +152,7 @@ test("whatever several do to a table, it comes to rest square, and all see what 
       expect(fixTables(all[0].view.state), `seed ${seed}`).toBeUndefined();
     }
   }
-}, 60_000);
+});
 
 test("a cell that a peer says to be a billion columns wide is one", async () => {
   const [one, two] = await editors(2, GRID);
