@@ -19,5 +19,8 @@ pub(crate) const CRATES: [&str; 7] = [
 /// that is below them once more: without tests their dependencies have other features.
 pub(crate) fn binaries(workspace: &Workspace) -> Result<()> {
     let mut cargo = workspace.cargo("test", &CRATES);
+    // xtask links `proc-macro2`, which changes how cargo builds every procedural macro. Without xtask's own tests,
+    // everything that uses one would be compiled again.
+    cargo.args(["--bin", "xtask"]);
     process::run(cargo.args(["--test", "relay", "--test", "cli", "--no-run"]))
 }
