@@ -417,7 +417,7 @@ impl DotStore for DocState {
     }
 
     fn remove(&mut self, dots: &DotSet, events: &mut EventLog) {
-        let mut parts: Vec<(ContainerId, DotRun)> = Vec::with_capacity(dots.run_count());
+        let mut parts: Vec<(ContainerId, DotRun)> = Vec::new();
         for run in dots.runs() {
             self.dot_index
                 .each_of(run, |part, id| parts.push((id, part)));
