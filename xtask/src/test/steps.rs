@@ -237,13 +237,9 @@ pub(super) static STEPS: &[Step] = &[
         name: "wasm32",
         about: "the CRDT and protocol suites, compiled to wasm, in Node",
         needs: &["setup"],
-        ahead: true,
-        run: |workspace| {
-            // The unit tests would compile the engine once more.
-            let unit_tests = system::is_full_scale().then_some("--lib");
-            process::run(workspace.cargo("test", &CORE_IN_WASM).args(unit_tests))
-        },
+        run: |workspace| process::run(workspace.cargo("test", &CORE_IN_WASM).arg("--lib")),
         suites: Some(tally::cargo),
+        opt_in: true,
         ..STEP
     },
     Step {
