@@ -158,7 +158,8 @@ export async function startServer(t, { settings = {}, files = {}, primary } = {}
     ...main, port,
     crash: () => server.stop(),
     start: async () => void (server = await launch()),
-    promote: () => main.sql("SELECT pg_promote()"),
+    // `SELECT pg_promote()` holds a snapshot, which can conflict with the WAL that the standby still has to replay.
+    promote: () => postgresTool("pg_ctl", ["promote", "-D", folder], account),
     async createDatabase() {
       const name = `test_${randomUUID().slice(0, 8)}`;
       await main.sql(`CREATE DATABASE ${name}`);
