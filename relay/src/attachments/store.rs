@@ -74,7 +74,7 @@ impl AttachmentStore {
         }
     }
 
-    /// Stands in for the attachments of a database without a bucket.
+    /// A placeholder store for a database without an attachment bucket.
     pub(crate) fn empty() -> Self {
         Self::in_bucket(object_store::memory::InMemory::new())
     }

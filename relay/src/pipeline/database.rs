@@ -201,7 +201,7 @@ impl Executor {
         outcomes
     }
 
-    /// Holds back a corrupt document without delaying the others.
+    /// Delays the retry of a corrupt document without blocking other documents.
     fn suspend(&self, document: DocumentName, error: &StoreError) {
         tracing::error!(document = document.as_str(), %error, "cannot serve a document; restore its rows, or purge it and lift the purge");
         let this = self.clone();

@@ -22,7 +22,7 @@ const DEFERRED_WRITES: Duration = Duration::from_millis(2_500);
 /// Driftwood compacts a small document after 1,024 changes. The compaction row sends each document slightly more.
 const CHANGES_PER_COMPACTION: usize = 1_100;
 
-/// What the writers send.
+/// The kind of message that the writers send.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Traffic {
     Changes,

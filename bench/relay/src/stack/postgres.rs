@@ -22,7 +22,7 @@ pub struct Postgres {
     _data: tempfile::TempDir,
 }
 
-/// What the database has written since it was created.
+/// The database's cumulative write statistics.
 #[derive(Clone, Copy)]
 pub struct Writes {
     /// Rows inserted, updated or deleted.

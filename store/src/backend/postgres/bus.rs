@@ -28,7 +28,7 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
-/// What a relay hears from the others.
+/// An event from the notification bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BusEvent {
     /// Another relay's broadcast.
@@ -37,7 +37,7 @@ pub enum BusEvent {
     Missed,
 }
 
-/// One relay's connection to the others.
+/// A relay's connection to the notification bus.
 pub struct Bus {
     endpoint: Endpoint,
     channel: String,
