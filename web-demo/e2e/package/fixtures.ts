@@ -1,6 +1,7 @@
 /** Fixtures for tests of the built package on an empty page, where it is the global `dw`. */
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
+import type { Page } from "@playwright/test";
 import { expect as patientExpect, test as base } from "../support/test";
 
 /** A longer timeout would hide faults behind the package's fallbacks: it rescans its outbox after 30 s, and presence expires after 35 s. */
@@ -57,6 +58,34 @@ export class Tab {
     database.close();
     return JSON.stringify([keys, values.map((value) => (value instanceof Uint8Array ? new TextDecoder().decode(value) : value))]);
   }, name);
+}
+
+export async function crash(page: Page): Promise<void> {
+  const [session, crashed] = [await page.context().newCDPSession(page), page.waitForEvent("crash")];
+  // The command gets no answer.
+  session.send("Page.crash").catch(() => undefined);
+  await crashed;
+}
+
+/** Stops all tasks of a page, without an event that it could react to. Returns how to continue. */
+export async function freeze(page: Page, pausingCode = "debugger"): Promise<() => Promise<unknown>> {
+  const session = await page.context().newCDPSession(page);
+  await session.send("Debugger.enable");
+  const paused = new Promise((resolve) => { session.once("Debugger.paused", resolve); });
+  await session.send("Runtime.evaluate", { expression: `setTimeout(() => { ${pausingCode}; })` });
+  await paused;
+  return () => session.send("Debugger.resume");
+}
+
+/** Holds a transaction open until `released` is set, as a frozen tab does. */
+export function blockDatabase() {
+  return new Promise((resolve) => {
+    indexedDB.open("driftwood").onsuccess = ({ target }) => {
+      const store = target.result.transaction("records", "readwrite").objectStore("records");
+      const spin = () => { store.get(0).onsuccess = () => { resolve(); if (!window.released) spin(); }; };
+      spin();
+    };
+  });
 }
 
 /** The text `body` of a document on a relay. */

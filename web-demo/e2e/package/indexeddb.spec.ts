@@ -1,16 +1,5 @@
 import { inFirefox } from "../support/browser";
-import { expect, onRelay, test } from "./fixtures";
-
-/** Holds a transaction open until `released` is set, as a frozen tab does. */
-function blockDatabase() {
-  return new Promise((resolve) => {
-    indexedDB.open("driftwood").onsuccess = ({ target }) => {
-      const store = target.result.transaction("records", "readwrite").objectStore("records");
-      const spin = () => { store.get(0).onsuccess = () => { resolve(); if (!window.released) spin(); }; };
-      spin();
-    };
-  });
-}
+import { blockDatabase, expect, onRelay, test } from "./fixtures";
 
 test("a write that hangs is reported, reaches the relay, and is stored later", async ({ tab, newTab, relay }) => {
   await tab.open("note", { relay: relay.url });
@@ -96,4 +85,33 @@ test("list, unsent, destroy and wipe load the module from the given address", as
     await expect(tab.call(...call, { wasm: "/elsewhere" })).rejects.toThrow(/loaded from \/elsewhere/);
   }
   expect(await tab.call("list", { wasm: "/core.wasm" })).toEqual([]);
+});
+
+test("a resumed page that cannot reread a document does not write under its old ID", async ({ tab, newTab }) => {
+  const heldIds = () => tab.run(async () => (await navigator.locks.query()).held.filter(({ name }) => /^dw:[\da-f]+$/.test(name)).length);
+  await tab.open("note");
+  await tab.write("a");
+  await tab.run(() => { dispatchEvent(new PageTransitionEvent("pagehide", { persisted: true })); });
+  await expect.poll(heldIds).toBe(0);
+  const other = await newTab(tab);
+  await other.edit("note", {}, "b");
+  await other.page.close();
+  await expect.poll(heldIds).toBe(0);
+
+  await tab.run(async () => {
+    const getAll = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAll");
+    await new Promise((resolve) => {
+      IDBObjectStore.prototype.getAll = function (range) {
+        if (!JSON.stringify(range.lower).includes("note")) return getAll.value.call(this, range);
+        setTimeout(resolve);
+        throw new DOMException("lost", "UnknownError");
+      };
+      dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
+    });
+    Object.defineProperty(IDBObjectStore.prototype, "getAll", getAll);
+  });
+  await tab.write("c");
+  await tab.reload();
+  await tab.open("note");
+  expect(await tab.text()).toMatch(/^a(bc|cb)$/);
 });

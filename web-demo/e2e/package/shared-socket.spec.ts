@@ -1,7 +1,7 @@
 import type { Page, WebSocket } from "@playwright/test";
 import { inFirefox } from "../support/browser";
 import { FULL_SCALE } from "../support/scale";
-import { expect, onRelay, type Tab, test } from "./fixtures";
+import { crash, expect, freeze, onRelay, type Tab, test } from "./fixtures";
 
 test.skip(inFirefox, "it observes sockets and stops tabs through Chromium's DevTools protocol");
 
@@ -42,23 +42,6 @@ class Profile {
     await expect.poll(() => (holders = this.holders(tabs)).length).toBe(1);
     return holders[0];
   }
-}
-
-async function crash(page: Page): Promise<void> {
-  const [session, crashed] = [await page.context().newCDPSession(page), page.waitForEvent("crash")];
-  // The command gets no answer.
-  session.send("Page.crash").catch(() => undefined);
-  await crashed;
-}
-
-/** Stops all tasks of a page, without an event that it could react to. Returns how to continue. */
-async function freeze(page: Page): Promise<() => Promise<unknown>> {
-  const session = await page.context().newCDPSession(page);
-  await session.send("Debugger.enable");
-  const paused = new Promise((resolve) => { session.once("Debugger.paused", resolve); });
-  await session.send("Runtime.evaluate", { expression: "setTimeout(() => { debugger; })" });
-  await paused;
-  return () => session.send("Debugger.resume");
 }
 
 const sorted = (text = ""): string => text.split("").sort().join("");

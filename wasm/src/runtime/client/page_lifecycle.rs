@@ -143,6 +143,8 @@ impl Client {
         if self.suspended.get() {
             return;
         }
+        let mut stale = self.all_documents();
+        stale.retain(|document| !document.has_private_id());
         let replica = lease.replica;
         *self.lease.borrow_mut() = Some(lease);
         for (document, salt, loaded) in loads {
@@ -150,7 +152,12 @@ impl Client {
                 document.ids.salt.set(salt);
                 document.switch_replica(document.salted(replica), false);
                 self.announce(document);
+                stale.retain(|other| !Rc::ptr_eq(other, document));
             }
+        }
+        // Another tab may have written under the previous ID of a document that could not be reread.
+        for document in stale {
+            self.switch_to_private_id(&document);
         }
     }
 }
