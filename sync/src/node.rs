@@ -109,6 +109,24 @@ impl Node {
         self.finish_call()
     }
 
+    /// Accepts a change that a sibling tab has written but not yet stored, ahead of its regular message. The delta is
+    /// ignored unless it applies without a gap and all its new changes are the sibling's own.
+    ///
+    /// The shell must keep the sibling's replica ID from being reused until it has stored the change itself.
+    pub fn receive_early(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        document: &DocumentName,
+        delta: Arc<[u8]>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(channel) = self.early_channel(link, document, &delta) {
+            self.delta_arrived(link, channel, delta, Arrival::Early);
+        }
+        self.finish_call()
+    }
+
     /// Takes the events of the last call that returned outputs. The next such call discards them.
     pub fn events(&mut self) -> impl Iterator<Item = Event> + '_ {
         self.cx.events.drain(..)

@@ -15,6 +15,7 @@ use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::event::Event;
+use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::Arrival;
@@ -115,6 +116,24 @@ impl Node {
         fork_detection::check_fork(&mut self.cx, key, to);
         fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
         self.accept_delta(key, (from, to), bytes, Some(link));
+    }
+
+    /// The sibling's channel for a document, if [`Node::receive_early`] accepts this delta.
+    pub(super) fn early_channel(
+        &self,
+        link: LinkId,
+        name: &DocumentName,
+        delta: &[u8],
+    ) -> Option<Channel> {
+        let document = self.cx.documents.by_name(name)?;
+        let peer = document.peers.get(&link)?;
+        let (from, to) = Delta::span(delta).ok()?;
+        let is_own_or_known =
+            |(replica, seq)| Some(replica) == peer.own || seq <= document.version.get(replica);
+        let applies = self.cx.links.get(&link)?.kind == LinkKind::Tab
+            && document.version.includes(&from)
+            && to.iter().all(is_own_or_known);
+        peer.their_channel.filter(|_| applies)
     }
 
     /// Whether a client's timestamp is too far ahead; if so, schedules a new request. Deltas from relays

@@ -49,6 +49,8 @@ pub(crate) enum Arrival {
     Whole,
     /// Reassembled from parts, which other messages may have overtaken.
     InParts,
+    /// From a sibling tab, outside the link's message order.
+    Early,
     /// Earlier, and was held until the shell had measured how many bytes it adds.
     Measured { growth: u64 },
 }
@@ -264,7 +266,7 @@ impl Admission {
         };
         let measured = match came {
             Arrival::Measured { growth } => Some(growth),
-            Arrival::Whole | Arrival::InParts => None,
+            Arrival::Whole | Arrival::InParts | Arrival::Early => None,
         };
         let Err(error) = self.admit(cx, &name, delta, measured.unwrap_or(bytes.len() as u64))
         else {

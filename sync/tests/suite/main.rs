@@ -5,6 +5,7 @@ mod access;
 mod convergence;
 mod delivery;
 mod devices;
+mod early_changes;
 mod flows;
 mod greed;
 mod host;

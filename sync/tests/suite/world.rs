@@ -325,6 +325,11 @@ impl World {
         }
     }
 
+    /// Breaks a wire without telling either end.
+    pub(crate) fn sever(&mut self, link: LinkId) {
+        self.wires.remove(&link);
+    }
+
     pub(crate) fn crash(&mut self, host: usize) {
         for link in self.links() {
             let route = self.wires[&link].route;
