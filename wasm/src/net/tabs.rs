@@ -8,12 +8,16 @@
 //! Every message wakes every tab, so one `DATA` carries the frames for all of them: `[tab, bytes, tab, bytes, …]`.
 //! `STORED` needs no link. A closing tab sends it for each document with changes that it has stored but not sent.
 //!
+//! `EARLY` carries a change before it is stored, as `[lease, document, delta]`. Before a tab accepts one, it sends the writer
+//! `CHALLENGE` with `[lease, nonce]`, which `CONFIRM` echoes. Version 0.1.0 ignores these three kinds.
+//!
 //! Each namespace has its own channel. The tabs of a signed-in user send `"2@user"` as the version, so that they link only
 //! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use driftwood_crdt::ReplicaId;
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::{BroadcastChannel, MessageEvent};
@@ -29,6 +33,9 @@ const WELCOME: f64 = 1.0;
 const DATA: f64 = 2.0;
 const BYE: f64 = 3.0;
 const STORED: f64 = 4.0;
+const EARLY: f64 = 5.0;
+const CHALLENGE: f64 = 6.0;
+const CONFIRM: f64 = 7.0;
 const NOTICE: &str = "notice";
 
 thread_local! {
@@ -49,6 +56,21 @@ pub(crate) enum Notice {
     Written(Vec<String>),
 }
 
+/// A change that its writer has not stored yet.
+pub(crate) struct EarlyChange {
+    /// The writer's ID in the pool.
+    pub(crate) lease: ReplicaId,
+    pub(crate) document: String,
+    pub(crate) delta: Vec<u8>,
+}
+
+/// Asks a tab whether it still holds a lease.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Challenge {
+    pub(crate) lease: ReplicaId,
+    pub(crate) nonce: u64,
+}
+
 /// What happens between tabs.
 pub(crate) enum Event {
     /// A link with this tab begins.
@@ -57,6 +79,12 @@ pub(crate) enum Event {
     Left(String),
     /// One message came.
     Message(String, Vec<u8>),
+    /// This tab sent a change before storing it.
+    Early(String, EarlyChange),
+    /// This tab asks whether the lease is still held.
+    Challenged(String, Challenge),
+    /// The challenged tab still held its lease.
+    Confirmed(Challenge),
     /// A closing tab stored changes to this document without sending them.
     Stored(String),
     /// A notice arrived.
@@ -117,6 +145,29 @@ impl Tabs {
         unsent.push(&Uint8Array::from(frame));
     }
 
+    pub(crate) fn has_links(&self) -> bool {
+        !self.linked.borrow().is_empty()
+    }
+
+    /// Sends an unstored change to all tabs.
+    pub(crate) fn send_early(&self, lease: ReplicaId, document: &str, delta: &[u8]) {
+        let (lease, delta) = (lease.get().into(), Uint8Array::from(delta));
+        self.post_with(EARLY, None, &Array::of3(&lease, &document.into(), &delta));
+    }
+
+    pub(crate) fn challenge(&self, tab: &str, challenge: Challenge) {
+        self.post_challenge(CHALLENGE, tab, challenge);
+    }
+
+    pub(crate) fn confirm(&self, tab: &str, challenge: Challenge) {
+        self.post_challenge(CONFIRM, tab, challenge);
+    }
+
+    fn post_challenge(&self, kind: f64, tab: &str, Challenge { lease, nonce }: Challenge) {
+        let content = Array::of2(&lease.get().into(), &nonce.into());
+        self.post_with(kind, Some(tab), &content);
+    }
+
     /// Posts the queued frames as one message.
     pub(crate) fn flush(&self) {
         if let Some(unsent) = self.unsent.take() {
@@ -144,15 +195,12 @@ impl Tabs {
     }
 
     fn post(&self, kind: f64, to: Option<&str>) {
+        self.post_with(kind, to, &JsValue::NULL);
+    }
+
+    fn post_with(&self, kind: f64, to: Option<&str>, content: &JsValue) {
         self.flush();
-        post(
-            &self.channel,
-            &self.version,
-            kind,
-            &self.me,
-            to,
-            &JsValue::NULL,
-        );
+        post(&self.channel, &self.version, kind, &self.me, to, content);
     }
 
     fn receive(&self, data: &JsValue) {
@@ -204,12 +252,35 @@ impl Tabs {
                 events.extend(message.get(4).as_string().map(Event::Stored));
             } else if kind == BYE && linked.remove(&from).is_some() {
                 events.push(Event::Left(from));
+            } else if kind >= EARLY {
+                events.extend(early_event(kind, from, &message.get(4)));
             }
         }
         for event in events {
             (self.emit)(event);
         }
     }
+}
+
+/// Decodes `EARLY`, `CHALLENGE` or `CONFIRM`.
+#[allow(clippy::float_cmp, reason = "kinds are small integers")]
+fn early_event(kind: f64, from: String, content: &JsValue) -> Option<Event> {
+    let content: &Array = content.dyn_ref()?;
+    let lease = ReplicaId::new(content.get(0).try_into().ok()?);
+    if kind == EARLY {
+        let change = EarlyChange {
+            lease,
+            document: content.get(1).as_string()?,
+            delta: content.get(2).dyn_ref::<Uint8Array>()?.to_vec(),
+        };
+        return Some(Event::Early(from, change));
+    }
+    let nonce = content.get(1).try_into().ok()?;
+    let challenge = Challenge { lease, nonce };
+    if kind == CHALLENGE {
+        return Some(Event::Challenged(from, challenge));
+    }
+    (kind == CONFIRM).then_some(Event::Confirmed(challenge))
 }
 
 /// Asks all tabs to reread a document from storage. Leaves no channel open.

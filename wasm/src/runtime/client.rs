@@ -3,6 +3,7 @@
 pub(crate) mod account;
 pub(crate) mod deferral;
 pub(crate) mod driver;
+pub(crate) mod early_changes;
 pub(crate) mod eviction;
 pub(crate) mod inbox;
 pub(crate) mod links;
@@ -24,6 +25,7 @@ use crate::net::tabs::Tabs;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener, Timer};
 use crate::runtime::client::driver::{Clock, Load};
+use crate::runtime::client::early_changes::Guard;
 use crate::runtime::client::inbox::Inbox;
 use crate::runtime::client::recovery::Recovery;
 use crate::runtime::client::uploader::Uploader;
@@ -72,6 +74,7 @@ pub(crate) struct Client {
     /// Why the store could not be opened.
     pub(crate) store_failure: RefCell<Option<Failure>>,
     pub(crate) lease: RefCell<Option<Lease>>,
+    pub(crate) guards: RefCell<Vec<Rc<Guard>>>,
     /// Whether the page is put away; see [`crate::runtime::client::page_lifecycle`].
     pub(crate) suspended: Cell<bool>,
     /// The connection state that the documents last reported.
@@ -180,6 +183,7 @@ impl Client {
                 store: RefCell::default(),
                 store_failure: RefCell::default(),
                 lease: RefCell::default(),
+                guards: RefCell::default(),
                 suspended: Cell::new(false),
                 reported: Cell::new(None),
                 holders: Cell::new(0),
@@ -303,6 +307,7 @@ impl Client {
 
     pub(crate) fn leave_tabs(&self) {
         self.announce_written();
+        self.close_guards(&|_| true);
         if let Some(tabs) = self.tabs.take() {
             tabs.leave();
         }

@@ -2,7 +2,7 @@
 //!
 //! Two writers with one ID would make replicas diverge silently. A tab therefore uses an ID only while it holds the
 //! ID's lock, stores the ID before its first use, and reads documents only after taking the lock. IDs are random
-//! and return to the pool when their tab closes, so the pool grows only to the peak number of tabs.
+//! and return to the pool when their tab closes, so the pool grows with the peak number of tabs.
 
 use driftwood_crdt::ReplicaId;
 use js_sys::{Array, Uint8Array};
@@ -46,6 +46,11 @@ impl Lease {
     /// Records that the ID was removed from the pool.
     pub(crate) fn retired(&mut self) {
         self.is_retired = true;
+    }
+
+    /// The ID, if this lease holds its lock.
+    pub(crate) fn locked_id(&self) -> Option<ReplicaId> {
+        self.lock.as_ref().map(|_| self.replica)
     }
 
     /// Whether no copy of the database can have written under this ID: it is new, or the backend detects copies.
@@ -181,6 +186,6 @@ fn key(database: &Database, replica: ReplicaId) -> JsValue {
     Array::of2(&section(database).into(), &replica.to_string().into()).into()
 }
 
-fn lock_name(replica: ReplicaId) -> String {
+pub(crate) fn lock_name(replica: ReplicaId) -> String {
     String::from("dw:") + &replica.to_string()
 }

@@ -405,7 +405,7 @@ fn in_firefox(workspace: &Workspace) -> Result<()> {
     let firefox = browser::FIREFOX.find()?;
     let mut test = end_to_end_tests(workspace);
     test.args(["--", "fields", "offline", "presence", "reload", "tabs"])
-        .arg("package/accounts")
+        .args(["package/accounts", "package/early-changes"])
         .env("DRIFTWOOD_BROWSER", "firefox")
         .env("FIREFOX_PATH", firefox);
     process::run(&mut test)

@@ -144,6 +144,7 @@ impl Client {
 
     /// As [`Self::submit`], for an encoded delta.
     pub(crate) fn submit_encoded(&self, document: &DocumentName, delta: Arc<[u8]>) {
+        self.send_early(document, &delta);
         self.input(Input::Local {
             document: document.clone(),
             delta,
@@ -291,12 +292,16 @@ impl Client {
         }
     }
 
-    /// Whether changes are sent without being stored: there is no store, or it is failing and the replica ID cannot be
-    /// reused.
+    /// Whether changes are sent without being stored: there is no store, or it is failing and no dot can be reused.
     pub(crate) fn sends_unstored(&self, document: &Document) -> bool {
         let fails = self.store().is_none_or(|store| store.failure().is_some());
+        !document.persistent.get() || fails && self.has_retired_all()
+    }
+
+    /// Whether no later session can use an ID under which this tab holds unstored changes.
+    fn has_retired_all(&self) -> bool {
         let lease = self.lease.borrow();
-        !document.persistent.get() || fails && lease.as_ref().is_some_and(Lease::is_for_session)
+        lease.as_ref().is_some_and(Lease::is_for_session) && self.guarded_ids().is_empty()
     }
 
     /// Handles a version that the store has made durable.
@@ -391,7 +396,10 @@ impl Client {
     pub(crate) fn retired(&self, replica: ReplicaId) {
         match &mut *self.lease.borrow_mut() {
             Some(lease) if lease.replica == replica => lease.retired(),
-            _ => return,
+            _ => self.retire_guards(replica),
+        }
+        if !self.has_retired_all() {
+            return;
         }
         for document in self.all_documents() {
             let version = document.saved.borrow().queued.clone();

@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
+use crate::net::tabs::EarlyChange;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::{Client, Endpoint};
 
@@ -12,8 +13,13 @@ const WORK_MS: u64 = 8;
 /// The longest pause between batches.
 const REST_MS: u64 = 100;
 
-/// A binary message, or `None` for a text message, which the protocol forbids.
-pub(crate) type Message = Option<Vec<u8>>;
+/// A queued message.
+pub(crate) enum Message {
+    Binary(Vec<u8>),
+    /// The protocol forbids text messages.
+    Text,
+    Early(EarlyChange),
+}
 
 /// See the [module](self).
 pub(crate) struct Inbox {

@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentName, ErrorCode, Input, LinkId, LinkKind};
 use crate::net::socket::{self, Socket};
 use crate::net::tabs;
 use crate::platform::host;
-use crate::runtime::client::inbox;
+use crate::runtime::client::inbox::Message;
 use crate::runtime::client::{Client, Endpoint};
 use crate::runtime::document::events::Event;
 
@@ -46,12 +46,16 @@ impl Client {
             }
             Some(Endpoint::Tab(tab)) => {
                 if let Some(tabs) = &*self.tabs.borrow() {
-                    self.traffic.borrow_mut().tabs.sent_bytes += frame.len() as f64;
+                    self.count_sent_to_tabs(frame);
                     tabs.send(tab, frame);
                 }
             }
             None => {}
         }
+    }
+
+    pub(crate) fn count_sent_to_tabs(&self, bytes: &[u8]) {
+        self.traffic.borrow_mut().tabs.sent_bytes += bytes.len() as f64;
     }
 
     pub(crate) fn disconnect(&self, link: LinkId, code: u16, reason: ErrorCode) {
@@ -86,7 +90,7 @@ impl Client {
     }
 
     /// The first link whose endpoint matches.
-    fn link(&self, is: &dyn Fn(&Endpoint) -> bool) -> Option<LinkId> {
+    pub(crate) fn link(&self, is: &dyn Fn(&Endpoint) -> bool) -> Option<LinkId> {
         self.links
             .borrow()
             .iter()
@@ -123,8 +127,8 @@ impl Client {
                 });
             }
             socket::Event::Redialling(socket) => socket.connect(),
-            socket::Event::Message(bytes) => self.arrived(endpoint, Some(bytes)),
-            socket::Event::Text => self.arrived(endpoint, None),
+            socket::Event::Message(bytes) => self.arrived(endpoint, Message::Binary(bytes)),
+            socket::Event::Text => self.arrived(endpoint, Message::Text),
             socket::Event::Congested => {
                 self.on_link(&endpoint, &mut |link| Input::Congested { link });
             }
@@ -144,7 +148,14 @@ impl Client {
                     self.release_deferred(&document);
                 }
             }
-            tabs::Event::Message(tab, bytes) => self.arrived(Endpoint::Tab(tab), Some(bytes)),
+            tabs::Event::Message(tab, bytes) => {
+                self.arrived(Endpoint::Tab(tab), Message::Binary(bytes));
+            }
+            tabs::Event::Early(tab, change) => {
+                self.arrived(Endpoint::Tab(tab), Message::Early(change));
+            }
+            tabs::Event::Challenged(tab, challenge) => self.answer_challenge(&tab, challenge),
+            tabs::Event::Confirmed(challenge) => self.confirm_guard(challenge),
             tabs::Event::Notice(notice) => self.notice(notice),
             tabs::Event::Stored(name) => {
                 self.workspaces.on_written(&name);
@@ -157,16 +168,30 @@ impl Client {
     }
 
     /// Passes a dequeued message to the node.
-    pub(crate) fn received(&self, from: &Endpoint, mut message: inbox::Message) {
-        let len = message.as_ref().map_or(0, Vec::len) as f64;
-        match from {
-            Endpoint::Relay(_) => self.traffic.borrow_mut().relay.received_bytes += len,
-            Endpoint::Tab(_) => self.traffic.borrow_mut().tabs.received_bytes += len,
+    pub(crate) fn received(&self, from: &Endpoint, message: Message) {
+        let count = |bytes: &[u8]| {
+            let traffic = &mut *self.traffic.borrow_mut();
+            let counts = match from {
+                Endpoint::Relay(_) => &mut traffic.relay,
+                Endpoint::Tab(_) => &mut traffic.tabs,
+            };
+            counts.received_bytes += bytes.len() as f64;
+        };
+        match (message, from) {
+            (Message::Binary(mut bytes), _) => {
+                count(&bytes);
+                self.on_link(from, &mut |link| Input::Received {
+                    link,
+                    bytes: std::mem::take(&mut bytes),
+                });
+            }
+            (Message::Text, _) => self.on_link(from, &mut |link| Input::ReceivedText { link }),
+            (Message::Early(change), Endpoint::Tab(tab)) => {
+                count(&change.delta);
+                self.receive_early(tab, &change);
+            }
+            (Message::Early(_), Endpoint::Relay(_)) => {}
         }
-        self.on_link(from, &mut |link| match message.take() {
-            Some(bytes) => Input::Received { link, bytes },
-            None => Input::ReceivedText { link },
-        });
         // Browsers delay the timers of hidden tabs by up to a minute, which would let presence expire.
         if self
             .deadline

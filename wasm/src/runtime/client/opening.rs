@@ -309,15 +309,18 @@ impl Client {
             }
             StoreEvent::Failed(failure) => {
                 self.emit_all(&|| Event::Storage(failure.clone()));
-                let replica = self.lease.borrow().as_ref().map(|lease| lease.replica);
-                // Without links there is no reason to retire the ID yet.
-                if let Some(replica) = replica.filter(|_| !self.links.borrow().is_empty()) {
-                    self.retire(replica);
-                }
+                let mut replicas = self.guarded_ids();
+                replicas.extend(self.lease.borrow().as_ref().map(|lease| lease.replica));
                 let is_blocked =
                     failure.code != "STORAGE_FULL" && !self.setup.borrow().relays.is_empty();
-                if let Some(replica) = replica.filter(|_| is_blocked) {
-                    if replica_pool::retire_without_database(&self.setup.borrow(), replica) {
+                for replica in replicas {
+                    // Without links there is no reason to retire the ID yet.
+                    if !self.links.borrow().is_empty() {
+                        self.retire(replica);
+                    }
+                    if is_blocked
+                        && replica_pool::retire_without_database(&self.setup.borrow(), replica)
+                    {
                         self.retired(replica);
                     }
                 }
