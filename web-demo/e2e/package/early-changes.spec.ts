@@ -76,6 +76,7 @@ test("a closed writer's ID returns to the pool", async ({ newTab }) => {
 test("a crashed writer's ID is not leased while a sibling holds its unstored change", async ({ newTab }) => {
   test.skip(inFirefox, "it stops tabs through Chromium's DevTools protocol");
   const [writer, reader] = await guardedPair(newTab);
+  const [lease] = await idLocks(reader, "pending", "shared");
   const resume = await block(reader);
   // The writer stops after it has sent the change, and before it starts the transaction.
   await freeze(writer.page, `IDBDatabase.prototype.transaction = () => { debugger; }; doc.text("body").insert(1, "b")`);
@@ -85,8 +86,12 @@ test("a crashed writer's ID is not leased while a sibling holds its unstored cha
   await successor.open("note");
   await successor.write("c");
   expect(await successor.text()).toBe("ac");
+  expect(await idLocks(successor, "held", "shared")).toEqual([lease]);
+  expect(await idLocks(successor, "held", "exclusive")).not.toContain(lease);
   await resume();
-  for (const tab of [reader, successor]) await expect.poll(tab.text).toMatch(/^a(bc|cb)$/);
+  // The reader drops "b" if it learns of the crash first.
+  await expect.poll(reader.text).toMatch(/^a(bc|cb|c)$/);
+  await expect.poll(successor.text).toBe(await reader.text());
   await reader.run(() => doc.saved("local"));
   await successor.reload();
   await successor.open("note");
