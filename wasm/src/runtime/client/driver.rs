@@ -307,7 +307,8 @@ impl Client {
     /// Handles a version that the store has made durable.
     pub(crate) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
         let Some(document) = self.document(name) else {
-            return;
+            // A background document can close before the changes that it received are stored.
+            return self.note_written(name);
         };
         let mut version = version.clone();
         {

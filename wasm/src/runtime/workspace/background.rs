@@ -33,6 +33,10 @@ impl Workspace {
                 result => break result.map(drop),
             }
         };
+        if action == Action::Refresh && result.is_ok() {
+            // The copy may have been current already, if a tab stored it and crashed before its notice.
+            client.note_written(name);
+        }
         client.release();
         result
     }

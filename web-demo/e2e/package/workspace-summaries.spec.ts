@@ -1,0 +1,55 @@
+import { expect, onRelay, test } from "./fixtures";
+import { expectTitles, openWorkspace, synced } from "./workspace-helpers";
+
+/** Keeps transactions that write a document's content open until `released` is set. */
+function holdContentWrites(): void {
+  IDBTransaction.prototype.commit = () => {};
+  const put = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "put").value;
+  IDBObjectStore.prototype.put = function (value, key) {
+    const spin = () => { this.get(0).onsuccess = () => window.released || spin(); };
+    if (key[0] === "rec") spin();
+    return put.call(this, value, key);
+  };
+}
+
+test("a summary follows a change that is stored after a background upload has closed the document", async ({ tab, newTab, relay }) => {
+  const [options, remote] = [{ relay: relay.url }, await newTab()];
+  await tab.open("notes/a", options);
+  await tab.write("Trip", "relay");
+  await tab.run(() => doc.offline(true));
+  await tab.write("!");
+  await tab.close();
+  await remote.open("notes/a", options);
+  await remote.synced();
+  await remote.run(() => doc.text("body").insert(0, "My ").saved("relay"));
+  // This workspace has no relay, so only the uploader opens the document.
+  await openWorkspace(tab);
+  await expectTitles(tab, { "notes/a": "Trip!" });
+  const uploader = await newTab(tab);
+  await uploader.run(holdContentWrites);
+  await uploader.open("other", options);
+  await expect.poll(remote.text).toBe("My Trip!");
+  // The relay answers in order, so the upload has been acknowledged after this round trip.
+  await remote.open("other", options);
+  await remote.write("x", "relay");
+  await expect.poll(uploader.text).toBe("x");
+  await uploader.run(() => { window.released = true; });
+  await expectTitles(tab, { "notes/a": "My Trip!" });
+});
+
+test("a summary follows the edit of a tab that ended before it announced the write", async ({ tab, newTab, relay }) => {
+  const options = { relay: relay.url };
+  await tab.edit("notes/a", options, "Trip");
+  await openWorkspace(tab, options);
+  await synced(tab);
+  const sibling = await newTab(tab);
+  await sibling.run(() => {
+    const post = Object.getOwnPropertyDescriptor(BroadcastChannel.prototype, "postMessage").value;
+    BroadcastChannel.prototype.postMessage = function (message) {
+      if (!JSON.stringify(message).includes("Written")) post.call(this, message);
+    };
+  });
+  await sibling.edit("notes/a", options, "!");
+  await expect.poll(() => onRelay(relay, "notes/a")).toBe("Trip!");
+  await expectTitles(tab, { "notes/a": "Trip!" });
+});
