@@ -4,6 +4,8 @@ export default defineConfig({
   test: {
     include: ["test/**/*.test.ts"],
     environment: "node",
+    // The default leaves one core idle, which is half of a CI machine.
+    maxWorkers: "100%",
     // The tests run the built package, as users do: `cargo xtask build` comes first.
     testTimeout: 120_000,
     // As it is where it was installed.
