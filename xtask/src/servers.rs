@@ -18,6 +18,8 @@ pub(crate) struct Server {
     folders: fn() -> Vec<PathBuf>,
     /// The package's name in both Debian and conda-forge.
     package: &'static str,
+    /// The oldest major version that will do. Debian's may be older, so only conda-forge's is installed then.
+    version_min: Option<u32>,
 }
 
 pub(crate) const POSTGRES: Server = Server {
@@ -26,6 +28,15 @@ pub(crate) const POSTGRES: Server = Server {
     programs: &["postgres", "initdb", "pg_ctl", "psql"],
     folders: postgres_folders,
     package: "postgresql",
+    version_min: None,
+};
+
+/// For the tests of direct TLS negotiation.
+pub(crate) const RECENT_POSTGRES: Server = Server {
+    name: "PostgreSQL 17 or later",
+    variable: "DRIFTWOOD_RECENT_POSTGRES_BIN",
+    version_min: Some(17),
+    ..POSTGRES
 };
 
 pub(crate) const PGBOUNCER: Server = Server {
@@ -34,6 +45,7 @@ pub(crate) const PGBOUNCER: Server = Server {
     programs: &["pgbouncer"],
     folders: || vec!["/usr/sbin".into()],
     package: "pgbouncer",
+    version_min: None,
 };
 
 pub(crate) const REDIS: Server = Server {
@@ -42,6 +54,7 @@ pub(crate) const REDIS: Server = Server {
     programs: &["redis-server"],
     folders: Vec::new,
     package: "redis-server",
+    version_min: None,
 };
 
 impl Server {
@@ -88,6 +101,10 @@ impl Server {
     }
 
     fn install(&self, workspace: &Workspace) -> Result<()> {
+        if let Some(version) = self.version_min {
+            let package = format!("{}>={version}", self.package);
+            return system::conda_install(workspace, &package, &self.conda_prefix(workspace));
+        }
         if let Err(error) = system::try_install(workspace, &[self.package]) {
             println!("Setup: apt failed ({error:#}); trying micromamba");
         }
@@ -98,7 +115,15 @@ impl Server {
     }
 
     fn conda_prefix(&self, workspace: &Workspace) -> PathBuf {
-        workspace.cache().join(self.package)
+        let name = match self.version_min {
+            Some(version) => format!("{}-{version}-or-later", self.package),
+            None => self.package.to_owned(),
+        };
+        // As root, the tests run servers as `nobody`, who cannot enter a checkout under /root.
+        if system::is_root() && !system::is_public(&workspace.cache()) {
+            return Path::new("/var/cache/driftwood-xtask").join(name);
+        }
+        workspace.cache().join(name)
     }
 
     fn configured(&self) -> Option<PathBuf> {
@@ -110,7 +135,8 @@ impl Server {
     fn locate_in(&self, folder: &Path) -> Option<PathBuf> {
         let file = |name: &str| folder.join(format!("{name}{}", env::consts::EXE_SUFFIX));
         let complete = self.programs.iter().all(|name| file(name).is_file());
-        complete.then(|| match self.programs {
+        let is_recent = |min| major_version(&file(self.programs[0])).is_some_and(|it| it >= min);
+        (complete && self.version_min.is_none_or(is_recent)).then(|| match self.programs {
             [only] => file(only),
             _ => folder.to_owned(),
         })
@@ -119,18 +145,32 @@ impl Server {
     fn expected(&self) -> String {
         match self.programs {
             [only] => format!("the path of {only}"),
-            several => format!("the folder that holds {}", several.join(", ")),
+            several => format!(
+                "the folder that holds {} of {}",
+                several.join(", "),
+                self.name
+            ),
         }
     }
 
     fn remedy(&self) -> String {
+        let debian = match self.version_min {
+            Some(_) => String::new(),
+            None => format!(" (Debian: apt-get install {})", self.package),
+        };
         format!(
-            "install it (Debian: apt-get install {}), install micromamba, or set {} to {}",
-            self.package,
+            "install it{debian}, install micromamba, or set {} to {}",
             self.variable,
             self.expected()
         )
     }
+}
+
+/// The first number that `program --version` prints.
+fn major_version(program: &Path) -> Option<u32> {
+    let text = process::read(Command::new(program).arg("--version"))?;
+    let mut numbers = text.split(|it: char| !it.is_ascii_digit());
+    numbers.find_map(|it| it.parse().ok())
 }
 
 /// The folder that `pg_config` reports, then the versioned folders of Debian and Homebrew.
@@ -191,6 +231,31 @@ mod tests {
         assert_eq!(POSTGRES.locate_in(folder), None);
         create(folder, "postgres");
         assert_eq!(POSTGRES.locate_in(folder).as_deref(), Some(folder));
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn an_old_version_is_not_a_recent_server() {
+        for (version, is_recent) in [("15.8 (Debian 15.8-0+deb12u1)", false), ("18beta1", true)] {
+            let folder = tempfile::tempdir().unwrap();
+            for program in ["initdb", "pg_ctl", "psql"] {
+                create(folder.path(), program);
+            }
+            // A child writes the script, because a file that this process has open cannot be executed.
+            let script = format!("#!/bin/sh\necho 'postgres (PostgreSQL) {version}'");
+            let mut write = Command::new("sh");
+            write.args([
+                "-c",
+                r#"echo "$0" > postgres && chmod +x postgres"#,
+                &script,
+            ]);
+            assert!(write.current_dir(&folder).status().unwrap().success());
+            assert!(POSTGRES.locate_in(folder.path()).is_some());
+            assert_eq!(
+                RECENT_POSTGRES.locate_in(folder.path()).is_some(),
+                is_recent
+            );
+        }
     }
 
     #[test]

@@ -25,6 +25,19 @@ pub(crate) fn is_root() -> bool {
     false
 }
 
+/// Whether every user may enter the existing folders of `path`.
+#[cfg(unix)]
+pub(crate) fn is_public(path: &Path) -> bool {
+    use std::os::unix::fs::PermissionsExt as _;
+    let mut folders = path.ancestors().filter_map(|it| it.metadata().ok());
+    folders.all(|it| it.permissions().mode() & 0o001 != 0)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn is_public(_: &Path) -> bool {
+    true
+}
+
 /// Installs Debian packages. Does nothing without apt or without root, so the caller must check the result.
 pub(crate) fn try_install(workspace: &Workspace, packages: &[&str]) -> Result<()> {
     if process::find("apt-get").is_none() || !is_root() {

@@ -3,7 +3,7 @@
 //! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. Such a test is marked
 //! `#[ignore]` instead, and its name ends in one of the suffixes below. It is run explicitly where its prerequisite is met.
 
-use crate::servers::{Server, PGBOUNCER, POSTGRES};
+use crate::servers::{Server, POSTGRES};
 use crate::workspace::Workspace;
 use crate::{process, system};
 use anyhow::{ensure, Result};
@@ -34,17 +34,20 @@ pub(super) fn seaweedfs(workspace: &Workspace) -> Option<PathBuf> {
         .or_else(|| installed.is_file().then_some(installed))
 }
 
-/// Installs PostgreSQL and PgBouncer if they are missing, and returns the variables that locate them.
+/// Installs the servers if they are missing, and returns the variables that locate them.
 ///
 /// Outside CI, a server that cannot be installed only skips its tests. A variable with a wrong path is always an error.
-pub(super) fn databases(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
+pub(super) fn databases(
+    workspace: &Workspace,
+    servers: &[Server],
+) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut variables = Vec::new();
-    for server in [POSTGRES, PGBOUNCER] {
+    for server in servers {
         let Server { name, variable, .. } = server;
         match server.ensure(workspace) {
-            Ok(path) => variables.push((variable, path)),
+            Ok(path) => variables.push((*variable, path)),
             Err(error) if system::is_ci() || server.is_configured() => return Err(error),
-            Err(error) => println!("The {name} tests will be skipped: {error:#}"),
+            Err(error) => println!("The tests that need {name} will be skipped: {error:#}"),
         }
     }
     Ok(variables)

@@ -5,6 +5,7 @@
 //! what one step has built serves the next.
 
 use super::prerequisites;
+use crate::servers::{PGBOUNCER, POSTGRES, RECENT_POSTGRES};
 use crate::setup::WASM_TARGET;
 use crate::tally::{self, Suite};
 use crate::workspace::Workspace;
@@ -348,7 +349,7 @@ fn documentation(workspace: &Workspace) -> Result<()> {
 /// itself tries new ones.
 fn native_tests(workspace: &Workspace) -> Result<()> {
     prerequisites::install_seaweedfs(workspace)?;
-    let databases = prerequisites::databases(workspace)?;
+    let databases = prerequisites::databases(workspace, &[POSTGRES, PGBOUNCER])?;
     let test = || {
         let mut test = workspace.cargo("test", &native::CRATES);
         if env::var_os(CASES_FROM).is_none() {
@@ -436,7 +437,8 @@ fn postgres_tests(workspace: &Workspace) -> Result<()> {
     prerequisites::install_seaweedfs(workspace)?;
     let mut test = node_tests(workspace, "relay/e2e/postgres", &["--test-concurrency=2"])?;
     test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
-    process::run(test.envs(prerequisites::databases(workspace)?))
+    let servers = [POSTGRES, RECENT_POSTGRES, PGBOUNCER];
+    process::run(test.envs(prerequisites::databases(workspace, &servers)?))
 }
 
 /// The command for the `*.test.mjs` files of one folder. They are listed because Node would also run those of subfolders.
