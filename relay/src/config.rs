@@ -294,6 +294,9 @@ struct File {
     log: Option<String>,
     database_url: Option<String>,
     bus_url: Option<String>,
+    database_connections: Option<u16>,
+    database_ignore_fsync: Option<bool>,
+    database_replicated_storage: Option<bool>,
     auth_issuer: Option<String>,
     #[serde(default)]
     auth_rule: Vec<String>,
@@ -413,6 +416,11 @@ impl Settings {
         let options = Options {
             database_url: flags.database_url.or(file.database_url),
             bus_url: flags.bus_url.or(file.bus_url),
+            database_connections: flags.database_connections.or(file.database_connections),
+            database_ignore_fsync: flags.database_ignore_fsync.or(file.database_ignore_fsync),
+            database_replicated_storage: flags
+                .database_replicated_storage
+                .or(file.database_replicated_storage),
             auth_issuer: flags.auth_issuer.or(file.auth_issuer),
             auth_rule: listed(flags.auth_rule, file.auth_rule),
             authorize_url: flags.authorize_url.or(file.authorize_url),

@@ -5,10 +5,10 @@ import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { certificate, run, scratch, signingKey, startRelay, until } from "../support.mjs";
+import { certificate, scratch, signingKey, until } from "../support.mjs";
 import {
-  client, content, databaseUrl, documentId, freePort, FULL_SCALE, metric, needsPgBouncer, readyRelay, readyRelays, send, startPgBouncer,
-  startServer, storeFlags, suite,
+  client, content, databaseUrl, documentId, freePort, FULL_SCALE, metric, needsPgBouncer, prints, readyRelay, readyRelays, refusesToStart,
+  send, startPgBouncer, startServer, storeFlags, suite,
 } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
@@ -16,22 +16,6 @@ import {
 const key = signingKey();
 const AUTHENTICATION = ["--auth-key", key.file, "--auth-rule", "*:write"];
 const POLL_MS = 5000;
-
-/** Returns the error of a relay that must not start. @param {Test} t @param {string[]} flags @param {RegExp} expected */
-async function refusesToStart(t, flags, expected) {
-  const error = await startRelay(t, flags).then(() => assert.fail(`the relay started with ${flags.join(" ")}`), String);
-  assert.match(error, expected);
-  assert.doesNotMatch(error, /panicked/);
-  return error;
-}
-
-/** Runs a command and checks its status and output. @param {string[]} args @param {RegExp} expected */
-async function prints(args, expected, ok = true) {
-  const result = await run(args);
-  assert.equal(result.ok, ok, result.output);
-  assert.match(result.output, expected);
-  return result.output;
-}
 
 /** Stores two documents and purges a third. `notes/a` belongs to ada. @param {Test} t @param {import("./support.mjs").Relay} relay */
 async function populate(t, relay) {

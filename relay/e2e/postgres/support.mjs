@@ -1,4 +1,5 @@
 // Starts PostgreSQL, PgBouncer, SeaweedFS and relays in temporary folders, on loopback.
+import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { createHash, randomInt, randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -10,7 +11,7 @@ import { after, describe, it } from "node:test";
 import { isDeepStrictEqual, promisify } from "node:util";
 import { WebSocket } from "ws";
 import { open } from "../../../wasm/dist/index.node.js";
-import { installed, missing, startRelay, until } from "../support.mjs";
+import { installed, missing, run, startRelay, until } from "../support.mjs";
 
 /** @typedef {import("../support.mjs").Test} Test */
 /** @typedef {import("../support.mjs").Relay} Relay */
@@ -25,6 +26,12 @@ const pgbouncer = installed("--version", process.env.DRIFTWOOD_PGBOUNCER ?? "pgb
 
 export const FULL_SCALE = process.env.DRIFTWOOD_FULL_SCALE === "1";
 export const needsPgBouncer = () => missing({ "PgBouncer (or set DRIFTWOOD_PGBOUNCER to its binary)": pgbouncer });
+const recentBinaries = process.env.DRIFTWOOD_RECENT_POSTGRES_BIN ?? binaries;
+export function needsRecentPostgres() {
+  const initdb = installed("--version", join(recentBinaries, "initdb"));
+  const version = initdb && Number(/\d+/.exec(execFileSync(initdb, ["--version"], { encoding: "utf8" }))?.[0]);
+  return missing({ "PostgreSQL 17 or later (or set DRIFTWOOD_RECENT_POSTGRES_BIN to the folder of its initdb)": version >= 17 });
+}
 const weed = process.env.DRIFTWOOD_WEED ?? "weed";
 export const needsSeaweed = () => missing({ "SeaweedFS (or set DRIFTWOOD_WEED to its binary)": installed("version", weed) });
 
@@ -58,8 +65,8 @@ function writeServerFile(folder, name, content) {
 }
 
 /** @param {string} name @param {string[]} args @param {object} [options] */
-async function postgresTool(name, args, options) {
-  return (await execute(join(binaries, name), args, { env: serverEnv, cwd: tmpdir(), maxBuffer: 1 << 28, ...options })).stdout.trim();
+async function postgresTool(name, args, options, folder = binaries) {
+  return (await execute(join(folder, name), args, { env: serverEnv, cwd: tmpdir(), maxBuffer: 1 << 28, ...options })).stdout.trim();
 }
 
 /** @type {Set<number>} */
@@ -138,12 +145,13 @@ function database(port, name) {
 /**
  * Starts a new PostgreSQL server, or a standby of `primary`. The user `postgres` needs no password; other users do.
  * @param {Pick<Test, "after">} t
- * @param {{ settings?: Record<string, string>, files?: Record<string, string | Buffer>, primary?: { url: string } }} options
+ * @param {{ settings?: Record<string, string>, files?: Record<string, string | Buffer>, primary?: { url: string }, recent?: boolean }} options
  */
-export async function startServer(t, { settings = {}, files = {}, primary } = {}) {
+export async function startServer(t, { settings = {}, files = {}, primary, recent = false } = {}) {
+  const programs = recent ? recentBinaries : binaries;
   const [folder, port] = [serverFolder(), await freePort()];
   if (primary) await postgresTool("pg_basebackup", ["-D", folder, "-d", primary.url, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"], account);
-  else await postgresTool("initdb", ["-D", folder, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"], account);
+  else await postgresTool("initdb", ["-D", folder, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"], account, programs);
   const access = ["all postgres 127.0.0.1/32 trust", "replication postgres 127.0.0.1/32 trust", "all all 127.0.0.1/32 scram-sha-256"];
   const contents = { "pg_hba.conf": access.map((rule) => `host ${rule}\n`).join(""), ...files };
   for (const [name, content] of Object.entries(contents)) writeServerFile(folder, name, content);
@@ -151,7 +159,7 @@ export async function startServer(t, { settings = {}, files = {}, primary } = {}
   const args = ["-D", folder, ...Object.entries(all).map(([name, value]) => `--${name}=${value}`)];
   const main = database(port, "postgres");
   // SIGQUIT ends every server process at once, without a checkpoint. The next start recovers as after a crash.
-  const launch = () => daemon(join(binaries, "postgres"), args, { cwd: folder, ...account, stopSignal: "SIGQUIT", isReady: () => succeeds(main.sql("SELECT 1")) });
+  const launch = () => daemon(join(programs, "postgres"), args, { cwd: folder, ...account, stopSignal: "SIGQUIT", isReady: () => succeeds(main.sql("SELECT 1")) });
   let server = await launch();
   t.after(() => server.stop());
   return {
@@ -270,6 +278,22 @@ export async function readyRelay(t, flags, env) {
 
 /** @param {Test} t @param {number} count @param {string[]} flags @param {object} [env] */
 export const readyRelays = (t, count, flags, env) => Promise.all(Array.from({ length: count }, () => readyRelay(t, flags, env)));
+
+/** Returns the error of a relay that must not start. @param {Test} t @param {string[]} flags @param {RegExp} expected @param {object} [env] */
+export async function refusesToStart(t, flags, expected, env) {
+  const error = await startRelay(t, flags, env).then(() => assert.fail(`the relay started with ${flags.join(" ")}`), String);
+  assert.match(error, expected);
+  assert.doesNotMatch(error, /panicked/);
+  return error;
+}
+
+/** Runs a command and checks its status and output. @param {string[]} args @param {RegExp} expected */
+export async function prints(args, expected, ok = true) {
+  const result = await run(args);
+  assert.equal(result.ok, ok, result.output);
+  assert.match(result.output, expected);
+  return result.output;
+}
 
 /** Waits for a status. @param {Relay} relay @param {string} path @param {number} status @param {string} [token] */
 export const responds = (relay, path, status, token) => until(`${path} responds with ${status}`, async () => (await relay.request(path, token)).status === status);

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{ensure, Context as _};
 use driftwood_net::{clock, random};
-use driftwood_store::postgres::{Bus, Database, PostgresStore, SchemaState};
+use driftwood_store::postgres::{Bus, Database, PostgresStore};
 use driftwood_sync::{DocumentName, NodeId, PurgeId};
 use tokio::runtime::Runtime;
 
@@ -22,10 +22,11 @@ pub(super) struct OpenDatabase {
 
 impl OpenDatabase {
     /// Connects without looking at the schema.
-    pub(super) fn connect(url: &str) -> anyhow::Result<Self> {
+    pub(super) fn connect(url: &str, options: &Options) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build()?;
-        let database = runtime.block_on(Database::connect(url))?;
+        let database =
+            runtime.block_on(Database::connect_with(url, options.database_settings()))?;
         Ok(Self {
             store: PostgresStore::new(database.clone(), runtime.handle().clone()),
             database,
@@ -33,15 +34,11 @@ impl OpenDatabase {
         })
     }
 
-    /// Opens a database that relays have used. A mistyped name must not produce an empty backup.
-    pub(super) fn existing(url: &str) -> anyhow::Result<Self> {
-        let this = Self::connect(url)?;
-        ensure!(
-            this.runtime.block_on(this.database.schema_state())? != SchemaState::Outdated,
-            "database {} has no current Driftwood schema; check the URL, or start a relay on it first",
-            this.database.address()
-        );
-        this.runtime.block_on(this.database.migrate())?;
+    /// Opens a database that relays have used, without upgrading it. A mistyped name must not produce an
+    /// empty backup.
+    pub(super) fn existing(url: &str, options: &Options) -> anyhow::Result<Self> {
+        let this = Self::connect(url, options)?;
+        this.runtime.block_on(this.database.check_schema())?;
         Ok(this)
     }
 
@@ -64,7 +61,7 @@ impl OpenDatabase {
             "the source has attachments, which a database cannot hold; pass --attachments s3://BUCKET"
         );
         let files = location::open_bucket_or_empty(options)?;
-        let this = Self::connect(url)?;
+        let this = Self::connect(url, options)?;
         let (database, runtime) = (&this.database, &this.runtime);
         runtime.block_on(database.migrate())?;
         runtime.block_on(location::check_database(database, options, true))?;

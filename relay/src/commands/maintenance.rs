@@ -150,7 +150,7 @@ pub(super) fn answer(
     out: &mut dyn Write,
 ) -> anyhow::Result<bool> {
     if let Some(url) = &options.database_url {
-        let open = OpenDatabase::existing(url)?;
+        let open = OpenDatabase::existing(url, options)?;
         let files = open.attachments(options)?;
         return admin::execute(request, &open.store, &files, out, &AtomicBool::new(false));
     }

@@ -26,7 +26,7 @@ pub(super) fn run(
 ) -> anyhow::Result<bool> {
     let to_url = database_url(to)?;
     let summary = if let Some(url) = database_url(from)? {
-        let old = OpenDatabase::existing(&url)?;
+        let old = OpenDatabase::existing(&url, options)?;
         let files = match old.runtime.block_on(old.database.attachments_url())? {
             Some(bucket) => location::open_bucket(&bucket, options)?,
             None => AttachmentStore::empty(),

@@ -40,7 +40,7 @@ pub(super) fn run(
     let name = DocumentName::new(&args.document)?;
     let lift = args.lift;
     if let Some(url) = &options.database_url {
-        let purged = OpenDatabase::existing(url)?.purge(options, &name, lift, out);
+        let purged = OpenDatabase::existing(url, options)?.purge(options, &name, lift, out);
         return purged.map(|()| true);
     }
     let request = Request::Purge {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_net::clock;
-use driftwood_store::postgres::{Bus, BusEvent, Database, PostgresStore};
+use driftwood_store::postgres::{Bus, BusEvent, Database, DatabaseSettings, PostgresStore};
 use driftwood_store::StoreError;
 use driftwood_sync::shared::{Broadcast, Exchange, Outcome};
 use driftwood_sync::{DocumentName, LinkId, NodeId, PurgeId, Scope, Summary};
@@ -40,6 +40,11 @@ const LOADS_MAX: usize = 3;
 
 /// The bytes read for one load. The node requests the rest when the link has room.
 const LOAD_BYTES: usize = 256 << 10;
+
+/// The warning for a database that is reached over a network without a certificate check.
+pub(crate) const UNVERIFIED: &str =
+    "the database's certificate is not verified; outside a private network, \
+    add sslmode=verify-full to --database-url, and sslrootcert=FILE if the provider has its own CA";
 
 /// Deletes the attachments of purged documents. Blocks.
 pub(crate) type PurgeAttachments = Arc<dyn Fn(&[PurgeId]) -> std::io::Result<()> + Send + Sync>;
@@ -76,19 +81,18 @@ pub(crate) struct Connections {
 impl Connections {
     pub(crate) async fn open(
         url: &str,
+        settings: DatabaseSettings,
         bus_url: Option<&str>,
         node: NodeId,
     ) -> Result<Self, StoreError> {
-        let database = Database::connect(url).await?;
+        let database = Database::connect_with(url, settings).await?;
         database.migrate().await?;
         let bus = Bus::connect(&database, bus_url, node).await?;
         if database.is_unverified() {
-            tracing::warn!("the database's certificate is not verified; add sslmode=verify-full to --database-url outside a private network");
+            tracing::warn!("{UNVERIFIED}");
         }
-        if !database.has_synchronous_standby().await? {
-            tracing::info!(
-                "the database has no synchronous standby, so the level `replicated` is refused"
-            );
+        if !settings.replicated_storage && !database.has_synchronous_standby().await? {
+            tracing::info!("the database has no synchronous standby, so the level `replicated` is refused; if its storage is replicated, pass --database-replicated-storage");
         }
         Ok(Self {
             store: Arc::new(PostgresStore::new(database.clone(), Handle::current())),

@@ -50,7 +50,8 @@ pub(super) async fn database(
     node: NodeId,
     access: Option<&Access>,
 ) -> Result<Connections, ServeError> {
-    let connections = Connections::open(url, options.bus_url.as_deref(), node).await?;
+    let settings = options.database_settings();
+    let connections = Connections::open(url, settings, options.bus_url.as_deref(), node).await?;
     if let Some(access) = access {
         access.use_database(&connections.database).await?;
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use driftwood_store::postgres::DatabaseSettings;
 use serde::Serialize;
 
 /// Further settings of a relay. Start from [`Options::default`] and assign fields.
@@ -36,6 +37,41 @@ pub struct Options {
     )]
     #[serde(skip_serializing)]
     pub bus_url: Option<String>,
+
+    /// Most connections that this relay opens to PostgreSQL, at least 3 [default: 12]
+    #[arg(
+        global = true,
+        long,
+        value_name = "N",
+        env = "DRIFTWOOD_DATABASE_CONNECTIONS"
+    )]
+    pub database_connections: Option<u16>,
+
+    /// Accept `fsync = off`, because the database's storage makes commits durable in another way
+    #[arg(
+        global = true,
+        long,
+        value_name = "true|false",
+        env = "DRIFTWOOD_DATABASE_IGNORE_FSYNC",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
+    pub database_ignore_fsync: Option<bool>,
+
+    /// Count each commit as `replicated`, because the database's storage replicates it synchronously
+    #[arg(
+        global = true,
+        long,
+        value_name = "true|false",
+        env = "DRIFTWOOD_DATABASE_REPLICATED_STORAGE",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
+    pub database_replicated_storage: Option<bool>,
 
     /// Accept tokens from this OIDC issuer: discovers its keys and requires `iss` and `aud`
     #[arg(global = true, long, value_name = "URL", env = "DRIFTWOOD_AUTH_ISSUER")]
@@ -145,6 +181,16 @@ impl Options {
             text.extend(["# ", key, " is not shown, because it may hold a password\n"]);
         }
         text
+    }
+
+    pub(crate) fn database_settings(&self) -> DatabaseSettings {
+        let mut settings = DatabaseSettings::default();
+        settings.connections_max = self
+            .database_connections
+            .unwrap_or(settings.connections_max);
+        settings.ignore_fsync = self.database_ignore_fsync == Some(true);
+        settings.replicated_storage = self.database_replicated_storage == Some(true);
+        settings
     }
 
     /// Applies the process's `OTEL_*` environment variables.

@@ -10,30 +10,46 @@ mod connection;
 mod exchange;
 mod listing;
 mod log;
+mod problem;
 mod purge;
 mod revocations;
 mod schema;
+mod settings;
 mod tls;
+mod url;
 
+use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use deadpool::managed::{Object, Pool, PoolError};
-use tokio::time::timeout;
+use deadpool::managed::{Object, Pool, PoolError, QueueMode, WeakPool};
+use tokio::time::{sleep, timeout};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::Row;
 
 pub use self::blocking::PostgresStore;
 pub use self::bus::{Bus, BusEvent};
-use self::connection::{describe, Endpoint};
+use self::connection::Endpoint;
 pub use self::exchange::Exchanged;
+use self::problem::describe;
 pub use self::purge::PurgeResult;
 pub use self::revocations::RevocationEntry;
 pub use self::schema::SchemaState;
+pub use self::settings::DatabaseSettings;
 use crate::base::error::StoreError;
 
-/// The most connections of one [`Database`]. A [`Bus`] has two more.
-const CONNECTIONS_MAX: usize = 10;
+/// A pooled connection is closed after it has been unused for this long.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+
+/// The pause before a request asks the pool again, after the server has refused a further connection.
+const REFUSED_PAUSE: Duration = Duration::from_millis(100);
+
+/// How every statement makes its commit durable.
+const DURABLY: &str = "driftwood.durably()";
+
+/// The same with [`DatabaseSettings::ignore_fsync`]. A pooler would not keep a setting of the session.
+const DURABLY_WITHOUT_FSYNC: &str =
+    "case set_config('driftwood.ignore_fsync', 'on', true) when 'on' then driftwood.durably() end";
 
 /// The time limit of a statement that moves little data.
 const SHORT: Duration = Duration::from_secs(10);
@@ -51,6 +67,7 @@ type Param<'a> = (&'a (dyn ToSql + Sync), Type);
 #[derive(Clone)]
 pub struct Database {
     pool: Pool<Endpoint>,
+    settings: DatabaseSettings,
 }
 
 impl Database {
@@ -60,9 +77,21 @@ impl Database {
     /// # Errors
     /// [`StoreError::Unusable`], with the cause and never the password.
     pub async fn connect(url: &str) -> Result<Self> {
-        let pool = Pool::builder(Endpoint::parse(url)?).max_size(CONNECTIONS_MAX);
+        Self::connect_with(url, DatabaseSettings::default()).await
+    }
+
+    /// Like [`connect`](Self::connect), with settings.
+    ///
+    /// # Errors
+    /// As [`connect`](Self::connect), and if a setting is invalid.
+    pub async fn connect_with(url: &str, settings: DatabaseSettings) -> Result<Self> {
+        let pool = Pool::builder(Endpoint::parse(url)?)
+            .max_size(settings.pool_size().map_err(StoreError::Unusable)?)
+            // Taking turns would keep every connection in use, even under a light load.
+            .queue_mode(QueueMode::Lifo);
         let pool = pool.build().expect("a pool without timeouts is valid");
-        let database = Self { pool };
+        tokio::spawn(close_idle_connections(pool.weak()));
+        let database = Self { pool, settings };
         database.check_server().await?;
         Ok(database)
     }
@@ -70,6 +99,11 @@ impl Database {
     /// The user, hosts and database name, for messages.
     pub fn address(&self) -> String {
         self.pool.manager().to_string()
+    }
+
+    /// The settings that it was opened with.
+    pub fn settings(&self) -> DatabaseSettings {
+        self.settings
     }
 
     /// Whether the connection crosses a network without a verified certificate.
@@ -102,8 +136,13 @@ impl Database {
 
     /// Runs one statement in its own transaction.
     async fn query(&self, sql: &str, params: &[Param<'_>], limit: Duration) -> Result<Vec<Row>> {
+        let sql = if self.settings.ignore_fsync {
+            Cow::Owned(sql.replace(DURABLY, DURABLY_WITHOUT_FSYNC))
+        } else {
+            Cow::Borrowed(sql)
+        };
         let connection = self.connection().await?;
-        let result = timeout(limit, connection.client.query_typed(sql, params)).await;
+        let result = timeout(limit, connection.client.query_typed(&sql, params)).await;
         let problem = match result {
             // A cancelled wait for the standby reports success with a warning.
             Ok(Ok(_)) if connection.was_cut_short.load(Ordering::Relaxed) => {
@@ -124,13 +163,39 @@ impl Database {
     }
 
     async fn connection(&self) -> Result<Object<Endpoint>> {
-        let problem = match timeout(2 * SHORT, self.pool.get()).await {
-            Ok(Ok(connection)) => return Ok(connection),
-            Ok(Err(PoolError::Backend(problem))) => problem,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no connection within {:?}", 2 * SHORT),
+        let mut problem = format!("no connection within {:?}", 2 * SHORT);
+        let get = async {
+            loop {
+                match self.pool.get().await {
+                    Ok(connection) => return Some(connection),
+                    Err(PoolError::Backend(failure)) => {
+                        problem = failure.problem;
+                        // A server at its connection limit still serves the connections that the pool has.
+                        if !failure.was_refused || self.pool.status().size == 0 {
+                            return None;
+                        }
+                        sleep(REFUSED_PAUSE).await;
+                    }
+                    Err(error) => {
+                        problem = error.to_string();
+                        return None;
+                    }
+                }
+            }
         };
-        Err(StoreError::Unavailable(problem))
+        let connection = timeout(2 * SHORT, get).await.ok().flatten();
+        connection.ok_or(StoreError::Unavailable(problem))
+    }
+}
+
+/// Runs until the pool is dropped.
+async fn close_idle_connections(pool: WeakPool<Endpoint>) {
+    loop {
+        sleep(IDLE_TIME / 4).await;
+        let Some(pool) = pool.upgrade() else {
+            return;
+        };
+        pool.retain(|_, metrics| metrics.last_used() < IDLE_TIME);
     }
 }
 

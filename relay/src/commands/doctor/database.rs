@@ -6,6 +6,7 @@ use driftwood_sync::NodeId;
 use super::Findings;
 use crate::attachments::location;
 use crate::commands::database::OpenDatabase;
+use crate::pipeline::database::UNVERIFIED;
 use crate::settings::{Config, Options};
 
 pub(super) fn check(
@@ -17,21 +18,28 @@ pub(super) fn check(
     if let Err(error) = crate::server::setup::check_shared(config) {
         findings.wrong(&error.to_string())?;
     }
-    let open = match OpenDatabase::connect(url) {
+    let open = match OpenDatabase::connect(url, options) {
         Ok(open) => open,
         Err(error) => return findings.wrong(&format!("{error:#}")),
     };
     let (database, runtime) = (&open.database, &open.runtime);
     let address = database.address();
-    findings.good(&format!("database {address} is writable, with fsync on"))?;
+    let settings = database.settings();
+    if settings.ignore_fsync {
+        findings.good(&format!("database {address} is writable"))?;
+        findings.warn("--database-ignore-fsync is set, so a power cut loses acknowledged changes unless the database's storage prevents it")?;
+    } else {
+        findings.good(&format!(
+            "database {address} is writable, and its commits are durable"
+        ))?;
+    }
     if database.is_unverified() {
-        findings.warn(
-            "the database's certificate is not verified; add sslmode=verify-full to --database-url",
-        )?;
+        findings.warn(UNVERIFIED)?;
     }
     match runtime.block_on(database.has_synchronous_standby()) {
         Ok(true) => findings.good("commits wait for a synchronous standby, so `replicated` is available")?,
-        Ok(false) => findings.warn("there is no synchronous standby, so `replicated` is refused and a failover can lose acknowledged changes")?,
+        Ok(false) if settings.replicated_storage => findings.good("the database's storage is declared replicated, so `replicated` is available")?,
+        Ok(false) => findings.warn("there is no synchronous standby, so `replicated` is refused and a failover can lose acknowledged changes; if the database's storage is replicated, pass --database-replicated-storage")?,
         Err(error) => findings.wrong(&error.to_string())?,
     }
     if options.attachments.is_none() {
@@ -41,17 +49,22 @@ pub(super) fn check(
         Ok(SchemaState::Outdated) => {
             return findings.good("the relay creates or upgrades the schema on first start");
         }
-        // The schema is current, so this only reports an unfinished import.
         Ok(_) => runtime.block_on(async {
-            database.migrate().await?;
-            database.probe().await
+            database.check_schema().await?;
+            database.probe().await?;
+            database.has_upgrade().await
         }),
         Err(error) => Err(error),
     };
-    if let Err(error) = ready {
-        return findings.wrong(&error.to_string());
+    match ready {
+        Ok(false) => {
+            findings.good("the schema is current, and the user has the rights that it needs")?;
+        }
+        Ok(true) => findings.warn(
+            "the schema is usable but has an upgrade; start a relay as the owner of its tables",
+        )?,
+        Err(error) => return findings.wrong(&error.to_string()),
     }
-    findings.good("the schema is current, and the user has the rights that it needs")?;
     if let Err(error) = runtime.block_on(location::check_database(database, options, false)) {
         findings.wrong(&format!("{error:#}"))?;
     }

@@ -16,7 +16,8 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
 use self::payload::Outgoing;
-use super::connection::{describe, Connection, Endpoint};
+use super::connection::{Connection, Endpoint};
+use super::problem::describe;
 use super::{Database, Param, Result, StoreError, SHORT};
 
 /// The least time between two batches.
@@ -147,7 +148,8 @@ impl Bus {
         heard: Option<mpsc::Sender<String>>,
     ) -> std::result::Result<Connection, String> {
         let opened = timeout(2 * SHORT, self.endpoint.open(heard)).await;
-        opened.map_err(|_| format!("no connection within {:?}", 2 * SHORT))?
+        let opened = opened.map_err(|_| format!("no connection within {:?}", 2 * SHORT))?;
+        opened.map_err(|failure| failure.problem)
     }
 
     async fn open(&self) -> std::result::Result<Session, String> {

@@ -1,6 +1,5 @@
-//! Parses database URLs and opens connections.
+//! Opens connections to the writable one of a database's hosts.
 
-use std::error::Error as _;
 use std::fmt;
 use std::future::{poll_fn, ready, Future};
 use std::net::IpAddr;
@@ -9,32 +8,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
-use percent_encoding::percent_decode_str;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, TargetSessionAttrs};
+use tokio_postgres::config::Host;
 use tokio_postgres::{AsyncMessage, Client, Config, Error};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::problem::describe_connecting;
 use super::tls::{self, Verify};
+use super::url::DatabaseUrl;
 use super::{Result, StoreError, SHORT};
 
-/// The time limit for reaching each host, unless the URL has `connect_timeout`.
-const CONNECT_TIME: Duration = Duration::from_secs(3);
-
-/// A connection to a machine that has vanished fails after about this long.
-const SILENCE_TIME: Duration = Duration::from_secs(15);
+/// The time limit for connecting to a URL's only host.
+const SINGLE_HOST_TIME: Duration = Duration::from_secs(15);
 
 /// A server's address and credentials.
 #[derive(Clone)]
 pub(super) struct Endpoint {
-    /// One for each host. tokio-postgres would wait forever for a host that accepts TCP and then hangs.
     hosts: Vec<Config>,
     /// The index of the host that was writable last.
     primary: Arc<AtomicUsize>,
     tls: MakeRustlsConnect,
     verify: Verify,
+}
+
+/// Why no host gave a connection.
+#[derive(Debug, thiserror::Error)]
+#[error("{problem}")]
+pub(super) struct ConnectFailure {
+    pub(super) problem: String,
+    /// Whether a server answered with an error, as it does at its connection limit.
+    pub(super) was_refused: bool,
 }
 
 pub(super) struct Connection {
@@ -53,85 +58,61 @@ impl Drop for Connection {
 
 impl Endpoint {
     pub(super) fn parse(url: &str) -> Result<Self> {
-        Self::from_url(url.trim()).map_err(|problem| {
+        let url = DatabaseUrl::parse(url.trim()).map_err(|problem| {
             StoreError::Unusable(format!(
                 "invalid database URL: {problem}; expected postgres://USER:PASSWORD@HOST:PORT/DATABASE, \
                  with special characters percent-encoded"
             ))
-        })
-    }
-
-    fn from_url(url: &str) -> std::result::Result<Self, String> {
-        if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
-            return Err("unknown scheme".into());
-        }
-        // tokio-postgres leaves certificate checks to its caller, and refuses their parameters.
-        let (base, query) = url.split_once('?').unwrap_or((url, ""));
-        let (mut verify, mut roots, mut rest) = (Verify::Nothing, None, Vec::new());
-        for pair in query.split('&').filter(|it| !it.is_empty()) {
-            match pair.split_once('=') {
-                Some(("sslmode", "verify-ca")) => verify = verify.max(Verify::Issuer),
-                Some(("sslmode", "verify-full") | ("sslrootcert", "system")) => {
-                    verify = Verify::IssuerAndName;
-                }
-                Some(("sslrootcert", file)) => {
-                    roots = Some(percent_decode_str(file).decode_utf8_lossy());
-                    verify = verify.max(Verify::Issuer);
-                }
-                _ => rest.push(pair),
-            }
-        }
-        if rest.contains(&"sslmode=disable") {
-            verify = Verify::Nothing;
-        } else if verify > Verify::Nothing {
-            rest.push("sslmode=require");
-        }
-        if verify == Verify::Issuer && roots.is_none() {
-            return Err("sslmode=verify-ca needs sslrootcert".into());
-        }
-        let hosts = (split_hosts(base).iter())
-            .map(|base| configure(&format!("{base}?{}", rest.join("&"))))
-            .collect::<std::result::Result<_, _>>()?;
-        let tls = tls::connector(verify, roots.as_deref())?;
+        })?;
+        let tls = tls::connector(&url.tls)
+            .map_err(|problem| StoreError::Unusable(format!("invalid database URL: {problem}")))?;
         Ok(Self {
-            hosts,
+            hosts: url.hosts,
             primary: Arc::default(),
             tls,
-            verify,
+            verify: url.tls.verify,
         })
     }
 
     pub(super) fn is_unverified(&self) -> bool {
-        let is_remote = |host: &Host| {
-            matches!(host, Host::Tcp(name) if name != "localhost"
-                && !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))
+        let is_remote = |config: &Config| match (config.get_hostaddrs(), config.get_hosts()) {
+            ([address], _) => !address.is_loopback(),
+            (_, [Host::Tcp(name)]) => {
+                name != "localhost" && !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+            }
+            _ => false,
         };
-        let mut hosts = self.hosts.iter().flat_map(Config::get_hosts);
-        self.verify == Verify::Nothing && hosts.any(is_remote)
+        self.verify == Verify::Nothing && self.hosts.iter().any(is_remote)
     }
 
     /// Opens a connection to the writable host. It passes the payloads of its notifications to `notifications`.
     pub(super) async fn open(
         &self,
         notifications: Option<mpsc::Sender<String>>,
-    ) -> std::result::Result<Connection, String> {
+    ) -> std::result::Result<Connection, ConnectFailure> {
         let hosts = self.hosts.iter().enumerate().cycle();
         let hosts = hosts.skip(self.primary.load(Ordering::Relaxed));
-        let mut problems = Vec::new();
+        let (mut problems, mut was_refused) = (Vec::new(), false);
         for (index, host) in hosts.take(self.hosts.len()) {
             // A single host gets more time, because a serverless database may have to wake up.
             let limit = host.get_connect_timeout().filter(|_| self.hosts.len() > 1);
-            let limit = limit.copied().unwrap_or(SILENCE_TIME);
+            let limit = limit.copied().unwrap_or(SINGLE_HOST_TIME);
             match timeout(limit, self.open_host(host, notifications.clone())).await {
                 Ok(Ok(connection)) => {
                     self.primary.store(index, Ordering::Relaxed);
                     return Ok(connection);
                 }
-                Ok(Err(error)) => problems.push(describe(&error)),
+                Ok(Err(error)) => {
+                    was_refused |= error.as_db_error().is_some();
+                    problems.push(describe_connecting(&error, host));
+                }
                 Err(_) => problems.push(format!("no answer within {limit:?}")),
             }
         }
-        Err(problems.join("; "))
+        Err(ConnectFailure {
+            problem: problems.join("; "),
+            was_refused,
+        })
     }
 
     async fn open_host(
@@ -171,47 +152,11 @@ impl Endpoint {
     }
 }
 
-/// Turns a URL without a query into one URL for each of its hosts.
-fn split_hosts(url: &str) -> Vec<String> {
-    let start = (url.find('@').map(|at| at + 1)).or_else(|| url.find("//").map(|at| at + 2));
-    let (user, rest) = url.split_at(start.unwrap_or(0));
-    let (hosts, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let urls = hosts.split(',').map(|host| format!("{user}{host}{path}"));
-    urls.collect()
-}
-
-fn configure(url: &str) -> std::result::Result<Config, String> {
-    let mut config: Config = url.parse().map_err(|error| describe(&error))?;
-    if config.get_hosts().is_empty() {
-        return Err("no host".into());
-    }
-    // An unescaped `@` in a password moves the rest of it into the host or the name, which messages show.
-    if url
-        .split('?')
-        .next()
-        .is_some_and(|it| it.matches('@').count() > 1)
-    {
-        return Err("more than one `@`".into());
-    }
-    config
-        .target_session_attrs(TargetSessionAttrs::ReadWrite)
-        .keepalives_idle(SILENCE_TIME / 3)
-        .keepalives_interval(SILENCE_TIME / 3)
-        .tcp_user_timeout(SILENCE_TIME);
-    if config.get_connect_timeout().is_none() {
-        config.connect_timeout(CONNECT_TIME);
-    }
-    if config.get_application_name().is_none() {
-        config.application_name("driftwood-relay");
-    }
-    Ok(config)
-}
-
 impl Manager for Endpoint {
     type Type = Connection;
-    type Error = String;
+    type Error = ConnectFailure;
 
-    async fn create(&self) -> std::result::Result<Connection, String> {
+    async fn create(&self) -> std::result::Result<Connection, ConnectFailure> {
         self.open(None).await
     }
 
@@ -219,7 +164,7 @@ impl Manager for Endpoint {
         &self,
         connection: &mut Connection,
         _: &Metrics,
-    ) -> impl Future<Output = RecycleResult<String>> + Send {
+    ) -> impl Future<Output = RecycleResult<ConnectFailure>> + Send {
         ready(if connection.client.is_closed() {
             Err(RecycleError::message("closed"))
         } else {
@@ -249,13 +194,4 @@ impl fmt::Display for Endpoint {
         }
         write!(f, "/{}", first.get_dbname().unwrap_or_default())
     }
-}
-
-/// An error with its causes. The server's details are left out, because they can quote row contents.
-pub(super) fn describe(error: &Error) -> String {
-    if let Some(error) = error.as_db_error() {
-        return format!("{} (SQLSTATE {})", error.message(), error.code().code());
-    }
-    let causes = std::iter::successors(error.source(), |&cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

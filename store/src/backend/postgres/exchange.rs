@@ -64,7 +64,8 @@ impl Database {
         };
         // An operator who removes the standby releases the waiting commits without a warning.
         let waited = rows.first().is_some_and(|row| row.get("replicated"));
-        let replicated = waited && self.has_synchronous_standby().await?;
+        let replicated =
+            self.settings.replicated_storage || (waited && self.has_synchronous_standby().await?);
 
         let prefixes: BTreeSet<&str> = (batch.iter())
             .flat_map(|it| it.quotas.iter().map(|prefix| &**prefix))

@@ -1,15 +1,34 @@
 //! Start-up checks, and the creation and migration of the schema.
+//!
+//! The schema has two numbers. Its *revision* counts the migrations. Its *version* rises only with a
+//! migration that older relays cannot work with, because they refuse to start on a higher one.
 
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::Client;
 
-use super::connection::describe;
+use super::problem::describe;
 use super::{Database, Result, StoreError, LONG, SHORT};
 
-/// The statements that lead to each schema version, from 1. Never edit one that has been released.
-const MIGRATIONS: [&str; 1] = [include_str!("schema.sql")];
+/// The statements that lead to each revision, from 1. Never edit one that has been released.
+const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("revision2.sql")];
+
+/// The value of `meta.version`.
+const VERSION: usize = 1;
+
+/// The oldest revision that has everything that this relay's statements use.
+const REVISION_MIN: usize = 1;
+
+/// The first revision whose `durably` can accept `fsync = off`.
+const REVISION_WITHOUT_FSYNC: usize = 2;
+
+/// The revision follows this in the comment of `meta`. A new column or table would stop logical
+/// replication until each subscriber had it too.
+const REVISION_PREFIX: &str = "Driftwood schema revision ";
+
+/// A migration that waits for a lock, as during a dump, blocks every statement that queues behind it.
+const LOCK_TIMEOUT: &str = "set local lock_timeout = '2s'";
 
 /// Serializes migrations. The value spells "driftwoo".
 const LOCK: &str = "select pg_advisory_xact_lock(x'6472696674776f6f'::bigint)";
@@ -20,11 +39,11 @@ const SERVER_VERSION_MIN: i32 = 120_000;
 /// What a database holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaState {
-    /// No schema, or an older one. [`Database::migrate`] changes that.
+    /// No schema, or one that is too old to use. [`Database::migrate`] changes that.
     Outdated,
-    /// The current schema, with the data of an interrupted or running `restore` or `migrate`.
+    /// A usable schema, with the data of an interrupted or running `restore` or `migrate`.
     Importing,
-    /// The current schema.
+    /// A usable schema. It may still [have an upgrade](Database::has_upgrade).
     Ready,
 }
 
@@ -42,16 +61,20 @@ impl Database {
     }
 
     pub(super) async fn check_server(&self) -> Result<()> {
-        let sql = "select current_setting('server_version_num')::int, current_setting('fsync'),
+        // The second column is the rule of `driftwood.durably`, which may not exist yet.
+        let sql = "select current_setting('server_version_num')::int,
+            current_setting('fsync') = 'on' or (coalesce(current_setting('neon.timeline_id', true), '') <> ''
+                and current_setting('synchronous_standby_names') = 'walproposer'),
             current_setting('default_transaction_isolation')";
         let row = self.query_one(sql, &[], SHORT).await;
         let row = row.map_err(|error| self.at_start(error))?;
         if row.get::<_, i32>(0) < SERVER_VERSION_MIN {
             return Err(self.unusable("PostgreSQL 12 or later is required"));
         }
-        if row.get::<_, &str>(1) != "on" {
+        if !row.get::<_, bool>(1) && !self.settings.ignore_fsync {
             return Err(self.unusable(
-                "the server has fsync = off, so a power cut would lose acknowledged changes; set fsync = on",
+                "the server has fsync = off, so a power cut would lose acknowledged changes; set fsync = on, \
+                 or pass --database-ignore-fsync if its storage makes commits durable in another way",
             ));
         }
         // At a stricter level, every append that meets another relay's would fail.
@@ -69,16 +92,16 @@ impl Database {
     /// # Errors
     /// [`StoreError::Unusable`] if the schema is newer than this version, or the user lacks a right to it.
     pub async fn schema_state(&self) -> Result<SchemaState> {
-        let connection = self.connection().await.map_err(|it| self.at_start(it))?;
-        let version = self.explain(version(&connection.client)).await?;
-        drop(connection);
-        if version > MIGRATIONS.len() {
+        let installed = self.installed().await?;
+        if installed.version > VERSION {
             return Err(self.unusable(format!(
-                "the schema has version {version}, but this relay supports up to {}; upgrade the relay",
-                MIGRATIONS.len()
+                "the schema has version {}, but this relay supports up to {VERSION}; upgrade the relay",
+                installed.version
             )));
         }
-        if version < MIGRATIONS.len() {
+        if installed.revision < REVISION_MIN
+            || (!installed.has_fsync && installed.revision < REVISION_WITHOUT_FSYNC)
+        {
             return Ok(SchemaState::Outdated);
         }
         let sql = "select importing, (
@@ -98,18 +121,51 @@ impl Database {
         }
     }
 
-    /// Creates or upgrades the schema. Several relays may call this at once.
+    /// Whether [`migrate`](Self::migrate) would change the schema.
     ///
     /// # Errors
-    /// As [`schema_state`](Self::schema_state), and if an import is unfinished.
+    /// As [`schema_state`](Self::schema_state).
+    pub async fn has_upgrade(&self) -> Result<bool> {
+        Ok(self.installed().await?.revision < MIGRATIONS.len())
+    }
+
+    async fn installed(&self) -> Result<Installed> {
+        let connection = self.connection().await.map_err(|it| self.at_start(it))?;
+        self.explain(installed(&connection.client)).await
+    }
+
+    /// Creates or upgrades the schema. Several relays may call this at once. If the schema is usable as it
+    /// is, a failed upgrade only logs a warning.
+    ///
+    /// # Errors
+    /// As [`check_schema`](Self::check_schema), and if a necessary upgrade fails.
     pub async fn migrate(&self) -> Result<()> {
-        let mut state = self.schema_state().await?;
-        if state == SchemaState::Outdated {
+        let state = self.schema_state().await?;
+        if self.has_upgrade().await? {
             // The connection leaves the pool, so that a failure ends its transaction.
             let connection = self.connection().await.map_err(|it| self.at_start(it))?;
             let connection = deadpool::managed::Object::take(connection);
-            self.explain(upgrade(&connection.client)).await?;
-            state = self.schema_state().await?;
+            match self.explain(upgrade(&connection.client)).await {
+                Ok(()) => {}
+                Err(error) if state == SchemaState::Outdated => return Err(error),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot upgrade the schema; continuing on its older revision");
+                }
+            }
+        }
+        self.check_schema().await
+    }
+
+    /// Checks that the schema can be used as it is, without changing it.
+    ///
+    /// # Errors
+    /// As [`schema_state`](Self::schema_state), and if the state is not [`SchemaState::Ready`].
+    pub async fn check_schema(&self) -> Result<()> {
+        let state = self.schema_state().await?;
+        if state == SchemaState::Outdated {
+            return Err(self.unusable(
+                "it has no current Driftwood schema; check the URL, or start a relay on it first",
+            ));
         }
         if state == SchemaState::Importing {
             return Err(self.unusable(
@@ -169,41 +225,75 @@ impl Database {
         let result = timeout(LONG, work).await;
         let result = result.map_err(|_| self.unusable(format!("no answer within {LONG:?}")))?;
         result.map_err(|error| {
-            let remedy = if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
-                "; GRANT the user CREATE on the database, or make it the owner of the schema `driftwood`"
-            } else {
-                ""
+            let remedy = match error.code() {
+                Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+                    "; to create the schema, GRANT the user CREATE on the database, or make it the owner of the \
+                     schema `driftwood`; to upgrade it, start a relay once as the owner of its tables"
+                }
+                Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+                    "; start a relay again when the dump or transaction that uses the schema has ended"
+                }
+                _ => "",
             };
             self.unusable(describe(&error) + remedy)
         })
     }
 }
 
-/// The schema version; 0 if there is no schema.
-async fn version(client: &Client) -> std::result::Result<usize, tokio_postgres::Error> {
-    let sql = "select 1 from pg_tables where schemaname = 'driftwood' and tablename = 'meta'";
-    if client.query_typed(sql, &[]).await?.is_empty() {
-        return Ok(0);
-    }
+/// What a database has. Both numbers are 0 without a schema.
+struct Installed {
+    version: usize,
+    revision: usize,
+    has_fsync: bool,
+}
+
+async fn installed(client: &Client) -> std::result::Result<Installed, tokio_postgres::Error> {
+    let sql = "select obj_description(c.oid, 'pg_class'), current_setting('fsync') = 'on'
+        from pg_class c join pg_namespace n on n.oid = c.relnamespace
+        where n.nspname = 'driftwood' and c.relname = 'meta'";
+    let Some(table) = client.query_typed(sql, &[]).await?.pop() else {
+        return Ok(Installed {
+            version: 0,
+            revision: 0,
+            has_fsync: true,
+        });
+    };
     let sql = "select version from driftwood.meta";
     let rows = client.query_typed(sql, &[]).await?;
     let version = rows.first().map(|row| row.try_get::<_, i32>(0));
-    Ok(version
+    let version = version
         .transpose()?
-        .map_or(0, |it| it.unsigned_abs() as usize))
+        .map_or(0, |it| it.unsigned_abs() as usize);
+    let comment: Option<&str> = table.try_get(0)?;
+    let revision = comment.and_then(|it| it.strip_prefix(REVISION_PREFIX)?.parse().ok());
+    Ok(Installed {
+        version,
+        // Revision 1 has no comment.
+        revision: revision.unwrap_or(version.min(1)),
+        has_fsync: table.try_get(1)?,
+    })
 }
 
 async fn upgrade(client: &Client) -> std::result::Result<(), tokio_postgres::Error> {
-    let begin = format!("begin isolation level read committed; {LOCK}");
+    let begin = format!("begin isolation level read committed; {LOCK}; {LOCK_TIMEOUT}");
     client.batch_execute(&begin).await?;
     // `create schema if not exists` needs the right to create one even if it exists.
     let sql = "select 1 from pg_namespace where nspname = 'driftwood'";
     if client.query_typed(sql, &[]).await?.is_empty() {
         client.batch_execute("create schema driftwood").await?;
     }
-    for (index, migration) in MIGRATIONS.iter().enumerate().skip(version(client).await?) {
+    let installed = installed(client).await?;
+    for (index, migration) in MIGRATIONS.iter().enumerate().skip(installed.revision) {
         client.batch_execute(migration).await?;
-        let done = format!("update driftwood.meta set version = {}", index + 1);
+        let done = format!(
+            "comment on table driftwood.meta is '{REVISION_PREFIX}{}'",
+            index + 1
+        );
+        client.batch_execute(&done).await?;
+    }
+    // This comes last, because a published `meta` accepts updates only from revision 2.
+    if installed.version < VERSION {
+        let done = format!("update driftwood.meta set version = {VERSION}");
         client.batch_execute(&done).await?;
     }
     client.batch_execute("commit").await

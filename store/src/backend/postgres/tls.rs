@@ -1,5 +1,6 @@
 //! Certificate checks with the meaning of libpq's `sslmode` and `sslrootcert`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -8,34 +9,54 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use tokio_rustls::rustls::crypto::{
-    ring, verify_tls12_signature, verify_tls13_signature, WebPkiSupportedAlgorithms,
+    ring, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+    WebPkiSupportedAlgorithms,
 };
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
+};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    version, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme,
 };
+use x509_cert::der::{Decode as _, Encode as _};
 
 /// How much of the server's certificate is verified.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verify {
+    #[default]
     Nothing,
     Issuer,
     IssuerAndName,
 }
 
-/// Trusts the certificates in a PEM file, or Mozilla's roots.
-pub(super) fn connector(verify: Verify, file: Option<&str>) -> Result<MakeRustlsConnect, String> {
+/// What a URL says about TLS.
+#[derive(Default)]
+pub(super) struct TlsSettings {
+    pub(super) verify: Verify,
+    /// The PEM file or `env:NAME` with the trusted certificates, instead of Mozilla's roots.
+    pub(super) roots: Option<String>,
+    pub(super) omits_sni: bool,
+    pub(super) refuses_tls12: bool,
+    pub(super) refuses_tls13: bool,
+}
+
+pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, String> {
+    client_config(settings).map(MakeRustlsConnect::new)
+}
+
+fn client_config(settings: &TlsSettings) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let mut verifier = Verifier {
-        verify,
+        verify: settings.verify,
         roots: RootCertStore::empty(),
         pinned: Vec::new(),
         algorithms: provider.signature_verification_algorithms,
     };
-    if let Some(file) = file {
-        let pem = driftwood_net::text::read(file);
+    if let Some(file) = &settings.roots {
+        let pem = driftwood_net::secret::read(Path::new(file));
         let pem = pem.map_err(|error| format!("cannot read sslrootcert {file}: {error}"))?;
         verifier.pinned = CertificateDer::pem_slice_iter(pem.as_bytes())
             .collect::<Result<_, _>>()
@@ -49,13 +70,53 @@ pub(super) fn connector(verify: Verify, file: Option<&str>) -> Result<MakeRustls
     } else {
         verifier.roots.roots = webpki_roots::TLS_SERVER_ROOTS.to_vec();
     }
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+    let versions: &[_] = match (settings.refuses_tls12, settings.refuses_tls13) {
+        (false, false) => &[&version::TLS13, &version::TLS12],
+        (true, false) => &[&version::TLS13],
+        (false, true) => &[&version::TLS12],
+        (true, true) => {
+            return Err("ssl_min_protocol_version is above ssl_max_protocol_version".into())
+        }
+    };
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(versions)
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    Ok(MakeRustlsConnect::new(config))
+    config.enable_sni = !settings.omits_sni;
+    // With `sslnegotiation=direct`, the server closes a connection that does not offer this name.
+    config.alpn_protocols = vec![b"postgresql".to_vec()];
+    Ok(config)
+}
+
+/// What the operator can do about a refused certificate.
+pub(super) fn remedy(problem: &CertificateError) -> &'static str {
+    match problem {
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            "connect to a host that the certificate lists as a subjectAltName, \
+             or use sslmode=verify-ca with sslrootcert"
+        }
+        CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
+            "renew the server's certificate, or correct this machine's clock"
+        }
+        CertificateError::Other(other)
+            if other.0.downcast_ref() == Some(&webpki::Error::UnsupportedCertVersion) =>
+        {
+            "reissue it as X.509 version 3 with a subjectAltName, \
+             or use sslmode=verify-ca with the server's own certificate as sslrootcert"
+        }
+        _ => "add sslrootcert=FILE or sslrootcert=env:NAME to the URL, with the CA certificates of the database's provider",
+    }
+}
+
+/// The key of a certificate that webpki cannot parse, such as one of X.509 version 1. Such a certificate
+/// passes [`Verifier::verify_server_cert`] only if it is pinned or nothing is verified.
+fn bare_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
+    ParsedCertificate::try_from(certificate).err()?;
+    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
+    let key = certificate.tbs_certificate.subject_public_key_info;
+    key.to_der().ok().map(Into::into)
 }
 
 #[derive(Debug)]
@@ -92,7 +153,24 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        let Some(key) = bare_key(certificate) else {
+            return verify_tls12_signature(message, certificate, signature, &self.algorithms);
+        };
+        // rustls has a function for bare keys only for TLS 1.3.
+        let key = webpki::RawPublicKeyEntity::try_from(&key)
+            .map_err(|_| CertificateError::BadEncoding)?;
+        let is_valid = (self.algorithms.mapping.iter())
+            .filter(|(scheme, _)| *scheme == signature.scheme)
+            .flat_map(|(_, algorithms)| *algorithms)
+            .any(|&it| {
+                key.verify_signature(it, message, signature.signature())
+                    .is_ok()
+            });
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(
@@ -101,10 +179,80 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        match bare_key(certificate) {
+            Some(key) => {
+                verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+            }
+            None => verify_tls13_signature(message, certificate, signature, &self.algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+    use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use tokio_rustls::rustls::ServerConfig;
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::*;
+
+    /// A certificate of X.509 version 1, and its private key.
+    fn version_1() -> (CertificateDer<'static>, PrivateKeyDer<'static>) {
+        let made = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
+        let mut certificate = x509_cert::Certificate::from_der(made.cert.der()).unwrap();
+        certificate.tbs_certificate.version = x509_cert::Version::V1;
+        certificate.tbs_certificate.extensions = None;
+        let key = made.signing_key.serialize_der().try_into().unwrap();
+        (certificate.to_der().unwrap().into(), key)
+    }
+
+    async fn handshake(
+        settings: &TlsSettings,
+        certificate: CertificateDer<'static>,
+        key: &PrivateKeyDer<'_>,
+    ) -> Result<(), Error> {
+        let key = ring::sign::any_supported_type(key).unwrap();
+        let identity = SingleCertAndKey::from(CertifiedKey::new(vec![certificate], key));
+        let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(identity));
+        let client = TlsConnector::from(Arc::new(client_config(settings).unwrap()));
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (connected, _) = tokio::join!(
+            client.connect("localhost".try_into().unwrap(), near),
+            TlsAcceptor::from(Arc::new(server)).accept(far)
+        );
+        connected
+            .map(drop)
+            .map_err(|error| error.downcast().unwrap())
+    }
+
+    /// A pinned certificate and channel binding both rely on this.
+    #[tokio::test]
+    async fn a_server_needs_the_key_of_its_version_1_certificate() {
+        let ((certificate, key), (_, other_key)) = (version_1(), version_1());
+        assert!(bare_key(&certificate).is_some());
+        for uses_tls13 in [false, true] {
+            let settings = TlsSettings {
+                refuses_tls12: uses_tls13,
+                refuses_tls13: !uses_tls13,
+                ..TlsSettings::default()
+            };
+            assert_eq!(
+                handshake(&settings, certificate.clone(), &key).await,
+                Ok(())
+            );
+            assert_eq!(
+                handshake(&settings, certificate.clone(), &other_key).await,
+                Err(CertificateError::BadSignature.into())
+            );
+        }
     }
 }

@@ -1,0 +1,216 @@
+// Servers with the settings, certificates, URLs and limits of hosted databases.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { certificate, scratch, until } from "../support.mjs";
+import {
+  client, databaseUrl, documentId, metric, needsPgBouncer, needsRecentPostgres, prints, readyRelay, refusesToStart, responds, startPgBouncer,
+  startServer, storeFlags, suite, within,
+} from "./support.mjs";
+
+/** @typedef {import("./support.mjs").Test} Test */
+
+const NEON = { fsync: "off", synchronous_standby_names: "walproposer", "neon.timeline_id": "0123456789abcdef0123456789abcdef" };
+
+/** A private CA, and a certificate from it. That of version 3 names 127.0.0.1. @param {1 | 3} version */
+function issuedCertificate(version) {
+  const cwd = scratch();
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, "config"), "[req]\ndistinguished_name=name\n[name]\n[names]\nsubjectAltName=IP:127.0.0.1\n");
+  const openssl = (/** @type {string} */ args) => execFileSync("openssl", args.split(" "), { cwd, encoding: "utf8", stdio: "pipe" });
+  const hasVersion = () => openssl("x509 -in server.crt -noout -text").includes(`Version: ${version}`);
+  openssl("req -config config -x509 -newkey rsa:2048 -nodes -subj /CN=root -addext basicConstraints=CA:TRUE -keyout ca.key -out ca.crt");
+  openssl("req -config config -newkey rsa:2048 -nodes -subj /CN=database -keyout server.key -out server.csr");
+  const signing = "-in server.csr -CA ca.crt -CAkey ca.key -set_serial 1 -out server.crt";
+  openssl(`x509 -req ${signing}${version === 3 ? " -extfile config -extensions names" : ""}`);
+  // From OpenSSL 3.2, version 1 needs a flag.
+  if (!hasVersion()) openssl(`req -config config -x509v1 ${signing}`);
+  assert.ok(hasVersion());
+  return { ca: join(cwd, "ca.crt"), cert: join(cwd, "server.crt"), key: join(cwd, "server.key") };
+}
+
+/** A server that accepts only TLS. @param {Test} t @param {{ cert: string, key: string }} identity */
+function startTlsServer(t, { cert, key }, recent = false) {
+  const access = "hostssl all postgres samehost trust\nhostssl all all samehost scram-sha-256\n";
+  const settings = { ssl: "on", listen_addresses: "localhost", password_encryption: "scram-sha-256" };
+  return startServer(t, { recent, settings, files: { "server.crt": readFileSync(cert), "server.key": readFileSync(key), "pg_hba.conf": access } });
+}
+
+/** Checks that a relay starts and stores a change. @param {Test} t @param {string} url @param {object} [env] */
+async function works(t, url, env) {
+  const relay = await readyRelay(t, storeFlags(url), env);
+  assert.equal((await relay.write("plan", 1)).status, 200, url);
+  return relay;
+}
+
+/** Creates a database whose owner may open `limit` connections. @param {import("./support.mjs").Server} server @param {number} limit */
+async function limitedDatabase(server, limit) {
+  const database = await server.createDatabase();
+  const user = `owner_${database.name}`;
+  await server.sql(`CREATE ROLE ${user} LOGIN PASSWORD 'secret' CONNECTION LIMIT ${limit}`, `ALTER DATABASE ${database.name} OWNER TO ${user}`);
+  const count = async (condition = "true") => Number(await server.sql(`SELECT count(*) FROM pg_stat_activity WHERE usename = '${user}' AND ${condition}`));
+  return {
+    flags: storeFlags(databaseUrl([server.port], database.name, `${user}:secret`)),
+    count,
+    /** Blocks every read of records until `action` ends. @param {() => Promise<unknown>} action */
+    async whileLocked(action) {
+      const lock = assert.rejects(database.sql("BEGIN", "LOCK driftwood.records", "SELECT pg_sleep(600)"));
+      const sleeper = `FROM pg_stat_activity WHERE datname = '${database.name}' AND wait_event = 'PgSleep'`;
+      await until("the table is locked", () => server.sql(`SELECT pid ${sleeper}`));
+      await action();
+      await server.sql(`SELECT pg_terminate_backend(pid) ${sleeper}`);
+      await lock;
+    },
+  };
+}
+
+/** Starts requests that each need a connection, and returns their statuses. @param {import("./support.mjs").Relay} relay */
+const burst = (relay) => Promise.all(Array.from({ length: 12 }, async () => (await relay.request("/api/documents")).status));
+const ALL_SERVED = Array.from({ length: 12 }, () => 200);
+
+await suite("providers", 4, (test) => {
+  test("`fsync = off` is accepted with Neon's settings, while commits wait for its storage", async (t) => {
+    const { synchronous_standby_names: names, ...settings } = NEON;
+    const server = await startServer(t, { settings });
+    /** @param {string} value */
+    async function setStandbys(value) {
+      await server.sql(`ALTER SYSTEM SET synchronous_standby_names = '${value}'`, "SELECT pg_reload_conf()");
+      await until("the setting applies", async () => (await server.sql("SHOW synchronous_standby_names")) === value);
+    }
+    await refusesToStart(t, server.flags, /fsync = off/);
+    await startServer(t, { primary: server, settings: { cluster_name: names } });
+    await setStandbys(names);
+    const relay = await readyRelay(t, server.flags);
+    await (await client(t, relay, "plan")).save("value", 1, "replicated");
+    assert.doesNotMatch(await prints(["doctor", ...server.flags], /commits are durable/), /WRONG/);
+    await setStandbys("");
+    await responds(relay, "/readyz", 503);
+  });
+
+  test("a standby alone does not excuse `fsync = off`", async (t) => {
+    const server = await startServer(t, { settings: { ...NEON, "neon.timeline_id": "" } });
+    await refusesToStart(t, server.flags, /fsync = off.*--database-ignore-fsync/);
+  });
+
+  test("--database-ignore-fsync covers relays and commands, also through a pooler", async (t) => {
+    const server = await startServer(t, { settings: { fsync: "off" } });
+    const [pooler, target, file] = [await startPgBouncer(t, server), await server.createDatabase(), scratch()];
+    const flags = [...storeFlags(databaseUrl([pooler.port])), "--bus-url", server.url, "--database-ignore-fsync"];
+    const ada = await client(t, await readyRelay(t, flags), "plan");
+    await ada.save("value", 1);
+    await assert.rejects(ada.save("value", 2, "replicated"), { code: "NOT_REPLICATED" });
+    await prints(["doctor", ...flags], /--database-ignore-fsync is set/);
+    await prints(["backup", file, ...flags], /1 documents/);
+    await prints(["restore", file, ...target.flags, "--database-ignore-fsync"], /1 documents/);
+    await prints(["purge", "plan", ...flags], /purged/);
+    await refusesToStart(t, [...server.flags, "--database-replicated-storage"], /fsync = off/);
+  }, needsPgBouncer());
+
+  test("--database-replicated-storage makes `replicated` available without a standby", async (t, server) => {
+    const database = await server.createDatabase();
+    const first = await readyRelay(t, [...database.flags, "--database-replicated-storage"]);
+    const second = await readyRelay(t, [...database.flags, "--config", scratch("database-replicated-storage = true\n")]);
+    const [ada, bob] = [await client(t, first, "plan"), await client(t, second, "plan")];
+    await ada.save("value", 1, "replicated");
+    await bob.sees("value", 1);
+    await within("the other relay reports the change as replicated", bob.doc.saved("replicated"));
+    assert.doesNotMatch(await prints(["doctor", ...database.flags, "--database-replicated-storage"], /declared replicated/), /can lose/);
+    await prints(["doctor", ...database.flags], /can lose.*--database-replicated-storage/);
+  });
+
+  test("a certificate of X.509 version 1 works unverified or pinned, with both TLS versions", async (t) => {
+    const identity = issuedCertificate(1);
+    const server = await startTlsServer(t, identity);
+    await server.sql("CREATE ROLE bound LOGIN SUPERUSER PASSWORD 'secret'");
+    for (const [query, version] of [["", "TLSv1.3"], ["sslmode=require&ssl_max_protocol_version=TLSv1.2", "TLSv1.2"], [`sslmode=verify-ca&sslrootcert=${identity.cert}`, "TLSv1.3"]]) {
+      const { name } = await server.createDatabase();
+      await works(t, `${databaseUrl([server.port], name, "bound:secret")}?channel_binding=require&${query}`);
+      assert.equal(await server.sql(`SELECT DISTINCT version FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE datname = '${name}' AND ssl AND usename = 'bound'`), version);
+    }
+    for (const query of ["sslmode=verify-full", `sslrootcert=${identity.ca}`, `sslrootcert=${certificate().cert}`]) {
+      await refusesToStart(t, storeFlags(`${server.url}?${query}`), /reissue it as X.509 version 3/);
+    }
+  });
+
+  test("a private CA comes from a file or a variable, and a refusal names the remedy", async (t) => {
+    const identity = issuedCertificate(3);
+    const url = `${(await startTlsServer(t, identity)).url}?sslmode=verify-full`;
+    await works(t, `${url}&sslrootcert=${identity.ca}`);
+    await works(t, `${url}&sslrootcert=env:DATABASE_CA`, { DATABASE_CA: readFileSync(identity.ca, "utf8") });
+    await Promise.all([
+      refusesToStart(t, storeFlags(url), /UnknownIssuer.*add sslrootcert=FILE/),
+      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /sslrootcert env:DATABASE_CA.*unset/, { DATABASE_CA: "" }),
+      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /certificate/, { DATABASE_CA: readFileSync(issuedCertificate(3).ca, "utf8") }),
+      refusesToStart(t, storeFlags(`${url.replace("127.0.0.1", "localhost")}&sslrootcert=${identity.ca}`), /subjectAltName.*verify-ca/),
+    ]);
+  });
+
+  test("sslnegotiation=direct works", async (t) => {
+    const identity = issuedCertificate(3);
+    const server = await startTlsServer(t, identity, true);
+    for (const query of ["sslmode=require", `sslmode=verify-full&sslrootcert=${identity.ca}`]) await works(t, `${server.url}?sslnegotiation=direct&${query}`);
+  }, needsRecentPostgres());
+
+  test("sslnegotiation=direct on a server without it names the cause", async (t, server) => {
+    await refusesToStart(t, storeFlags(`${server.url}?sslmode=require&sslnegotiation=direct`), /needs PostgreSQL 17 or later, with TLS on/);
+  });
+
+  test("the parameters of providers and of libpq are honoured, ignored or refused by name", async (t, server) => {
+    const database = await server.createDatabase();
+    const ignored = "supa=base-pooler.x&pgbouncer=true&schema=public&connection_limit=1&gssencmode=disable&client_encoding=LATIN1";
+    await works(t, `${database.url}?${ignored}&sslmode=allow&target_session_attrs=primary&keepalives_count=3&fallback_application_name=ada@example`);
+    assert.equal(await server.sql(`SELECT DISTINCT application_name FROM pg_stat_activity WHERE datname = '${database.name}' AND application_name LIKE '%@%'`), "ada@example");
+    await works(t, `postgres://localhost/absent?host=127.0.0.1&port=${server.port}&dbname=${database.name}&user=postgres`);
+    assert.equal(await database.sql(`SELECT count(*) FROM driftwood.documents WHERE id = ${documentId("plan")}`), "1");
+    await Promise.all([
+      ...["ssl=true", "sslmode=no-verify", "sslmode=disable&sslmode=verify-full"].map((query) => refusesToStart(t, storeFlags(`${database.url}?${query}`), /server does not support TLS/)),
+      refusesToStart(t, storeFlags(`${database.url}?gssencmode=require`), /`gssencmode`.*not supported/),
+      refusesToStart(t, storeFlags(`${database.url}?sslmod=require`), /`sslmod` is unknown/),
+    ]);
+  });
+
+  test("idle connections are closed, so that another relay can start", async (t, server) => {
+    const database = await limitedDatabase(server, 6);
+    const relay = await readyRelay(t, database.flags);
+    const writers = [await client(t, relay, "a"), await client(t, relay, "b")];
+    for (const writer of writers) await writer.save("value", 1);
+    const requests = [];
+    await database.whileLocked(async () => {
+      for (const writer of writers) {
+        requests.push(writer.save("value", 2));
+        await until("the write waits", async () => (await database.count("wait_event_type = 'Lock'")) >= requests.length);
+      }
+      requests.push(burst(relay));
+      await until("the relay uses every connection", async () => (await database.count()) >= 6);
+      await refusesToStart(t, database.flags, /too many connections.*--database-connections/);
+    });
+    await Promise.all(requests);
+    await until("the idle connections are closed", async () => (await database.count()) === 3);
+    // The first relay may need another connection for a moment.
+    const second = await until("another relay starts", () => readyRelay(t, database.flags).catch(() => undefined));
+    assert.equal((await second.write("plan", 2)).status, 200);
+  });
+
+  for (const [title, limit, flags] of [["--database-connections", -1, ["--database-connections", "4"]], ["the server's connection limit", 4, []]]) {
+    test(`requests queue at ${title}`, async (t, server) => {
+      const database = await limitedDatabase(server, limit);
+      const relay = await readyRelay(t, [...database.flags, ...flags]);
+      await relay.write("plan", 1);
+      let statuses;
+      await database.whileLocked(async () => {
+        statuses = burst(relay);
+        await until("the pool is busy", async () => (await database.count("wait_event_type = 'Lock'")) >= 2);
+      });
+      assert.deepEqual(await statuses, ALL_SERVED);
+      assert.equal(await metric(relay, "database_errors_total"), 0);
+      if (limit < 0) assert.equal(await database.count(), 4);
+    });
+  }
+
+  test("a relay needs three connections", async (t, server) => {
+    const database = await server.createDatabase();
+    assert.equal((await (await readyRelay(t, [...database.flags, "--database-connections", "3"])).write("plan", 1)).status, 200);
+    await refusesToStart(t, [...server.flags, "--database-connections", "2"], /--database-connections must be at least 3/);
+  });
+});
