@@ -57,6 +57,13 @@ spec:
                   name: driftwood-relay
                   key: bus-url
                   optional: true
+            # The provider's CA certificates, for sslrootcert=env:DATABASE_CA in the URLs.
+            - name: DATABASE_CA
+              valueFrom:
+                secretKeyRef:
+                  name: driftwood-relay
+                  key: database-ca
+                  optional: true
             # Clears the image's data folder setting.
             - name: DRIFTWOOD_DATA
               value: ""
