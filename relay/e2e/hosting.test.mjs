@@ -134,3 +134,26 @@ await test("webhooks carry Standard Webhooks signatures, survive a redirect and 
   assert.equal(second.id, first.id);
   assert.ok(verify(null, second.signed, key.publicKey, Buffer.from(second.signature.split("v1a,")[1], "base64")));
 });
+
+await test("a webhook endpoint with a small body limit hears of every document that fits", async (t) => {
+  const heard = new Set();
+  let limit = 280;
+  let isUp = false;
+  const hook = await service(t, ({ body }, response) => {
+    if (!isUp) response.statusCode = 503;
+    else if (body.length > limit) response.statusCode = 413;
+    else for (const { name } of JSON.parse(body).documents) heard.add(name);
+  });
+  const relay = await startRelay(t, ["--webhook", hook.url, "--webhook-key", scratch(JSON.stringify(key.privateJwk))]);
+  const [long, names] = ["a".repeat(256), Array.from({ length: 40 }, (_, index) => `${index % 2 ? "0" : "b"}/${randomBytes(20).toString("hex")}`)];
+  for (const name of [long, ...names]) assert.equal((await relay.write(name, 1)).status, 200);
+  isUp = true;
+  await until("the short names are announced", () => names.every((name) => heard.has(name)));
+  await until("the long name is reported", () => relay.log().includes("raise the endpoint's body limit"));
+  await relay.write("later", 1);
+  await until("a later change is announced", () => heard.has("later"));
+  limit = Infinity;
+  await until("the long name is announced", () => heard.has(long));
+  const bodies = new Set(hook.requests.map(({ body }) => body));
+  assert.equal(new Set(hook.requests.map(({ headers }) => headers["webhook-id"])).size, bodies.size, "an ID names one body");
+});

@@ -2,7 +2,7 @@
 //!
 //! Names are batched for a second, signed, and retried until the endpoint accepts them. Pending names form a set,
 //! so a long outage costs one entry per document. They are lost on a restart; the receiver can catch up from the
-//! document listing.
+//! document listing. A batch that the endpoint finds too large returns to the set, and is sent in smaller ones.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use driftwood_net::{clock, random};
 use driftwood_sync::{Backoff, DocumentName};
-use reqwest::{header, Method, RequestBuilder};
-use serde_json::json;
+use reqwest::{header, Method, RequestBuilder, StatusCode};
+use serde_json::{json, Value};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -27,6 +27,11 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Names in one request, at most.
 const BATCH_MAX: usize = 1_000;
+
+/// The size of a request's body, at most. Express, for example, accepts 100 KiB by default.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+type Batch = Vec<(DocumentName, ChangeKind)>;
 
 /// A document's latest event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,23 +57,61 @@ impl Changed {
     }
 
     /// Takes the next batch in round-robin order, so that busy documents cannot starve others.
-    fn take(&self, last: Option<&DocumentName>) -> Vec<(DocumentName, ChangeKind)> {
+    /// Its body has at most `bytes_max` bytes, unless it has only one name.
+    fn take(&self, last: Option<&DocumentName>, bytes_max: usize) -> Batch {
         let mut names = self.names();
         let after = names.range::<DocumentName, _>((last.map_or(Unbounded, Excluded), Unbounded));
-        let round = after.chain(names.iter()).take(BATCH_MAX.min(names.len()));
-        let batch: Vec<_> = round
-            .map(|(name, &became)| (name.clone(), became))
-            .collect();
+        let (mut batch, mut bytes) = (Batch::new(), body(&message_id(), &[]).len());
+        for (name, &became) in after.chain(names.iter()).take(BATCH_MAX.min(names.len())) {
+            bytes += entry(name, became).to_string().len() + ",".len();
+            if bytes > bytes_max && !batch.is_empty() {
+                break;
+            }
+            batch.push((name.clone(), became));
+        }
         for (name, _) in &batch {
             names.remove(name);
         }
         batch
     }
 
+    /// Returns an undelivered batch. An event that was noted meanwhile is newer, and stays.
+    fn put_back(&self, batch: Batch) {
+        let mut names = self.names();
+        for (name, became) in batch {
+            names.entry(name).or_insert(became);
+        }
+    }
+
     fn names(&self) -> MutexGuard<'_, BTreeMap<DocumentName, ChangeKind>> {
         // Nothing panics between two writes.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn message_id() -> String {
+    format!("{:016x}", random())
+}
+
+fn entry(document: &DocumentName, became: ChangeKind) -> Value {
+    match became {
+        ChangeKind::New => json!({ "name": document.as_str() }),
+        ChangeKind::Purged => json!({ "name": document.as_str(), "purged": true }),
+    }
+}
+
+fn body(id: &str, batch: &[(DocumentName, ChangeKind)]) -> String {
+    let documents: Vec<_> = batch
+        .iter()
+        .map(|(name, became)| entry(name, *became))
+        .collect();
+    json!({ "id": id, "documents": documents }).to_string()
+}
+
+/// The endpoint answered 413.
+struct TooLarge {
+    bytes: usize,
+    retry_after: Duration,
 }
 
 /// The endpoint and its signing keys.
@@ -138,29 +181,52 @@ impl Webhook {
         loop {
             changed.news.notified().await;
             sleep(WINDOW).await;
-            let mut last = None;
-            loop {
-                let mut batch = changed.take(last.as_ref());
-                if batch.is_empty() {
-                    break;
-                }
-                self.deliver(&batch, metrics).await;
-                last = batch.pop().map(|(name, _)| name);
-            }
+            self.drain(changed, metrics).await;
         }
     }
 
-    /// Sends one batch until it is taken.
-    async fn deliver(&mut self, batch: &[(DocumentName, ChangeKind)], metrics: &Metrics) {
-        let documents: Vec<_> = batch
-            .iter()
-            .map(|(document, became)| match became {
-                ChangeKind::New => json!({ "name": document.as_str() }),
-                ChangeKind::Purged => json!({ "name": document.as_str(), "purged": true }),
-            })
-            .collect();
-        let id = format!("{:016x}", random());
-        let body = json!({ "id": id, "documents": documents }).to_string();
+    /// Sends batches until no name is pending.
+    async fn drain(&mut self, changed: &Changed, metrics: &Metrics) {
+        let (mut last, mut bytes_max) = (None, BODY_BYTES_MAX);
+        let mut backoff = Backoff::new(random());
+        let mut has_warned = false;
+        loop {
+            let batch = changed.take(last.as_ref(), bytes_max);
+            let Some((name, _)) = batch.last().cloned() else {
+                return;
+            };
+            let Err(TooLarge { bytes, retry_after }) = self.deliver(&batch, metrics).await else {
+                last = Some(name);
+                continue;
+            };
+            let mut wait = retry_after;
+            if batch.len() > 1 {
+                bytes_max = bytes / 2;
+                tracing::info!(
+                    bytes,
+                    "the webhook endpoint answered 413; sending smaller batches"
+                );
+            } else {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(bytes, document = name.as_str(), "webhook delivery failed with 413 for a single name; raise the endpoint's body limit");
+                }
+                // The name is retried after all others, so that it cannot block them.
+                last = Some(name);
+                wait = wait.max(backoff.next_delay());
+            }
+            changed.put_back(batch);
+            sleep(wait).await;
+        }
+    }
+
+    /// Sends one batch until the endpoint accepts it or finds it too large.
+    async fn deliver(
+        &mut self,
+        batch: &[(DocumentName, ChangeKind)],
+        metrics: &Metrics,
+    ) -> Result<(), TooLarge> {
+        let id = message_id();
+        let body = body(&id, batch);
         let mut backoff = Backoff::new(random());
         let mut said = None;
         loop {
@@ -191,7 +257,14 @@ impl Webhook {
                     if said.is_some() {
                         tracing::info!("webhook delivery recovered");
                     }
-                    return;
+                    return Ok(());
+                }
+                Ok(answer) if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => {
+                    metrics.webhook(false);
+                    return Err(TooLarge {
+                        bytes: body.len(),
+                        retry_after: wait,
+                    });
                 }
                 Ok(answer) => answer.status().to_string(),
                 Err(error) => error.to_string(),
@@ -238,8 +311,42 @@ mod tests {
             let name = DocumentName::new(&format!("{number:04}")).expect("a name");
             changed.note(&name, ChangeKind::New);
         }
-        let batches: Vec<usize> = (0..4).map(|_| changed.take(None).len()).collect();
+        let batches: Vec<usize> = (0..4)
+            .map(|_| changed.take(None, BODY_BYTES_MAX).len())
+            .collect();
         assert_eq!(batches, [1_000, 1_000, 500, 0]);
+    }
+
+    #[test]
+    fn the_size_of_a_batch_counts_escaped_names() {
+        let changed = Changed::default();
+        for number in 0..1_000 {
+            let name =
+                DocumentName::new(&format!("{number:04}{}", "\"".repeat(100))).expect("a name");
+            changed.note(&name, ChangeKind::Purged);
+        }
+        let bytes = body(&message_id(), &changed.take(None, BODY_BYTES_MAX)).len();
+        assert!(
+            (BODY_BYTES_MAX - 250..=BODY_BYTES_MAX).contains(&bytes),
+            "{bytes}"
+        );
+        assert_eq!(changed.take(None, 0).len(), 1);
+    }
+
+    #[test]
+    fn a_returned_batch_does_not_hide_a_later_purge() {
+        let (changed, name) = (
+            Changed::default(),
+            DocumentName::new("trip").expect("a name"),
+        );
+        changed.note(&name, ChangeKind::New);
+        let batch = changed.take(None, BODY_BYTES_MAX);
+        changed.note(&name, ChangeKind::Purged);
+        changed.put_back(batch);
+        assert_eq!(
+            changed.take(None, BODY_BYTES_MAX),
+            [(name, ChangeKind::Purged)]
+        );
     }
 
     #[test]
@@ -249,9 +356,9 @@ mod tests {
         let note =
             |count| (0..count).for_each(|number| changed.note(&name(number), ChangeKind::New));
         note(1_001);
-        let first = changed.take(None);
+        let first = changed.take(None, BODY_BYTES_MAX);
         note(1_000);
-        let second = changed.take(first.last().map(|(name, _)| name));
+        let second = changed.take(first.last().map(|(name, _)| name), BODY_BYTES_MAX);
         assert_eq!([&second[0].0, &second[1].0], [&name(1_000), &name(0)]);
     }
 }
