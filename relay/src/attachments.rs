@@ -6,31 +6,35 @@
 //!
 //! Every write holds its document's lock and checks for a purge under it. A purge takes the same lock, so nothing
 //! is written after it. Relays that share a bucket do not share locks, so they check again after each write.
+//! Assembly releases the lock while it copies the parts, and takes it again to publish the file.
 
 mod catalog;
 mod error;
 mod folder;
 mod id;
 pub(crate) mod location;
+mod multipart;
 pub(crate) mod replication;
 mod s3;
+mod steps;
 mod store;
 
-use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use driftwood_net::clock;
 use driftwood_sync::{DocumentName, Node, PurgeId};
+use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{watch, Semaphore};
+use tokio::sync::{watch, OwnedMutexGuard, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use self::catalog::Catalog;
 pub(crate) use self::error::{AttachmentError, Result};
 pub(crate) use self::id::{Attachment, Sha256, Upload, PART_BYTES};
+use self::steps::Steps;
 pub(crate) use self::store::{block_on, AttachmentStore, Inventory};
 use crate::pipeline::handle::Handle;
 use crate::telemetry::metrics::Metrics;
@@ -41,10 +45,10 @@ const UPLOAD_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// The length of a long poll. It stays below common proxy timeouts.
-const POLL_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 const BUCKET_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Concurrent assemblies of multi-part files. Each buffers about 5 MiB.
+/// Concurrent assemblies of multi-part files. Each buffers about 10 MiB.
 const ASSEMBLIES_MAX: usize = 4;
 
 /// The state of an attachment on one relay.
@@ -66,7 +70,8 @@ pub(crate) struct Attachments {
     /// Wakes long polls when a file is stored, replicated or purged.
     changed: watch::Sender<()>,
     locks: KeyedLock<PurgeId>,
-    assemblies: Semaphore,
+    steps: Arc<Steps>,
+    assemblies: Arc<Semaphore>,
     handle: Handle,
     metrics: Arc<Metrics>,
 }
@@ -101,7 +106,8 @@ impl Attachments {
             catalog: Mutex::new(catalog),
             changed: watch::Sender::new(()),
             locks: KeyedLock::default(),
-            assemblies: Semaphore::new(ASSEMBLIES_MAX),
+            steps: Arc::default(),
+            assemblies: Arc::new(Semaphore::new(ASSEMBLIES_MAX)),
             handle,
             metrics,
         }))
@@ -171,7 +177,11 @@ impl Attachments {
 
     /// Returns the offset at which an upload continues, or the reason why it would be refused.
     pub(crate) async fn resume(self: &Arc<Self>, upload: &Upload) -> Result<Status> {
-        self.locked(upload, async |this, upload| {
+        let step = self.steps.next(upload, false).await?;
+        let lock = self.lock(upload).await;
+        let (this, upload) = (Arc::clone(self), upload.clone());
+        step.run(async move {
+            let _lock = lock;
             if let Some(status) = this.already_stored(&upload).await? {
                 return Ok(status);
             }
@@ -199,13 +209,22 @@ impl Attachments {
             .attachments
             .received_bytes
             .inc_by(part.len() as u64);
-        self.locked(upload, async move |this, upload| {
+        // All waiting happens before the step starts, so that a dropped request frees its part.
+        let step = self.steps.next(upload, offset == 0).await?;
+        let assembles = offset > 0 && offset == upload.file.last_part();
+        let permit = Arc::clone(&self.assemblies)
+            .acquire_many_owned(assembles.into())
+            .await;
+        let mut lock = Some(self.lock(upload).await);
+        let (this, upload) = (Arc::clone(self), upload.clone());
+        step.run(async move {
             if let Some(status) = this.already_stored(&upload).await? {
                 return Ok(status);
             }
             this.store.check_offset(&upload, offset).await?;
             this.admit(&upload, true).await?;
-            let written = this.store_part(&upload, offset, part).await;
+            let written = this.store_part(&upload, offset, part, &mut lock).await;
+            drop(permit);
             let is_over = match &written {
                 Ok(status) => status.stored,
                 Err(AttachmentError::HashMismatch | AttachmentError::Missing) => true,
@@ -229,7 +248,13 @@ impl Attachments {
         .await
     }
 
-    async fn store_part(&self, upload: &Upload, offset: u64, part: Bytes) -> Result<Status> {
+    async fn store_part(
+        &self,
+        upload: &Upload,
+        offset: u64,
+        part: Bytes,
+        lock: &mut Option<OwnedMutexGuard<()>>,
+    ) -> Result<Status> {
         let end = offset + part.len() as u64;
         if end < upload.file.size {
             self.store.stage(upload, offset, part).await?;
@@ -238,8 +263,13 @@ impl Attachments {
                 ..Status::default()
             });
         }
-        let _permit = self.assemblies.acquire_many(u32::from(offset > 0)).await;
-        self.store.assemble(upload, part).await?;
+        if offset == 0 {
+            self.store
+                .write(&upload.file, stream::iter([Ok(part)]))
+                .await?;
+        } else {
+            self.assemble(upload, part, lock).await?;
+        }
         let replicated = upload.is_from_peer() || self.store.is_bucket();
         self.catalog().add_file(&upload.file, replicated);
         self.changed.send_replace(());
@@ -248,6 +278,30 @@ impl Attachments {
             replicated,
             offset: end,
         })
+    }
+
+    /// Publishes the staged parts followed by `last`. The document's other uploads and its purge do not wait for the copy.
+    async fn assemble(
+        &self,
+        upload: &Upload,
+        last: Bytes,
+        lock: &mut Option<OwnedMutexGuard<()>>,
+    ) -> Result<()> {
+        let mut multipart = self.store.start_multipart(&upload.file).await?;
+        *lock = None;
+        let sent = multipart
+            .send(&upload.file, self.store.read_staged(upload, last))
+            .await;
+        *lock = Some(self.lock(upload).await);
+        let checked = self.check_document(&upload.file.document).await;
+        // A purge that was lifted meanwhile has deleted the upload too.
+        let is_staged = self.catalog().last_write(upload).is_some();
+        let sent = if is_staged {
+            sent
+        } else {
+            Err(AttachmentError::Missing)
+        };
+        multipart.finish(checked.and(sent)).await
     }
 
     /// Ends an upload whose file another upload has stored.
@@ -407,23 +461,9 @@ impl Attachments {
         .await;
     }
 
-    /// Runs `work` under the document's lock. It gets its own task, so that a dropped request cannot release the lock
-    /// while a write is in flight.
-    async fn locked<F>(
-        self: &Arc<Self>,
-        upload: &Upload,
-        work: impl FnOnce(Arc<Self>, Upload) -> F,
-    ) -> Result<Status>
-    where
-        F: Future<Output = Result<Status>> + Send + 'static,
-    {
-        let lock = self.locks.lock(PurgeId::of(&upload.file.document)).await;
-        let work = work(Arc::clone(self), upload.clone());
-        tokio::spawn(async move {
-            let _lock = lock;
-            work.await
-        })
-        .await?
+    /// The document's lock. A step owns it, so that a dropped request cannot release it while a write is in flight.
+    async fn lock(&self, upload: &Upload) -> OwnedMutexGuard<()> {
+        self.locks.lock(PurgeId::of(&upload.file.document)).await
     }
 
     fn catalog(&self) -> MutexGuard<'_, Catalog> {

@@ -4,8 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use driftwood_sync::DocumentName;
-use ring::digest::{digest, Digest, SHA256};
+use ring::digest::{digest, Context, Digest, SHA256};
 use serde::{Deserialize, Serialize};
+
+use super::AttachmentError;
 
 /// The unit of resumption. It equals nginx's default limit for a request body.
 pub(crate) const PART_BYTES: u64 = 1 << 20;
@@ -61,6 +63,13 @@ impl Attachment {
     /// The offset of the last part. An empty file has one empty part.
     pub(super) fn last_part(&self) -> u64 {
         self.size.saturating_sub(1) / PART_BYTES * PART_BYTES
+    }
+
+    /// Compares the hash of the file's content with its name.
+    pub(super) fn check_hash(&self, content: Context) -> Result<(), AttachmentError> {
+        (self.sha256 == content.finish().into())
+            .then_some(())
+            .ok_or(AttachmentError::HashMismatch)
     }
 
     /// The bytes that the file counts towards quotas.

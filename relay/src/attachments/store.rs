@@ -13,26 +13,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use driftwood_sync::{DocumentName, PurgeId, Time};
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayloadMut};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use ring::digest::{Context, SHA256};
 
 use super::folder::Folder;
+use super::multipart::{Multipart, MULTIPART_BYTES};
 use super::{Attachment, AttachmentError, Result, Sha256, Upload, PART_BYTES};
 
 const NAME: &str = "name";
 const READ_BYTES: u64 = 256 << 10;
 
-/// The smallest multipart chunk that every object store accepts.
-const MULTIPART_BYTES: usize = 5 << 20;
+/// Assembly reads this many staged parts at once. They fill one part of the multipart upload.
+const PARALLEL_READS: usize = MULTIPART_BYTES / PART_BYTES as usize;
 
 /// Runs a store operation from blocking code. Without a runtime or a bucket, file operations run on the calling thread.
 pub(crate) fn block_on<T>(operation: impl Future<Output = T>) -> T {
@@ -149,7 +150,7 @@ impl AttachmentStore {
         while let Some(chunk) = chunks.try_next().await? {
             hash.update(&chunk);
         }
-        check_hash(file, hash)
+        file.check_hash(hash)
     }
 
     /// Durably publishes a file if `chunks` match its hash.
@@ -158,45 +159,28 @@ impl AttachmentStore {
         file: &Attachment,
         chunks: impl Stream<Item = Result<Bytes>>,
     ) -> Result<()> {
+        if file.size > PART_BYTES {
+            let mut multipart = self.start_multipart(file).await?;
+            let sent = multipart.send(file, chunks).await;
+            return multipart.finish(sent).await;
+        }
         self.check_space(file.size)?;
         self.write_name(&file.document).await?;
-        if file.size <= PART_BYTES {
-            let content = chunks.try_collect::<Vec<_>>().await?.concat();
-            let mut hash = Context::new(&SHA256);
-            hash.update(&content);
-            check_hash(file, hash)?;
-            self.objects
-                .put(&path(&file.document, file.sha256), content.into())
-                .await?;
-            return Ok(());
-        }
-        let mut writer = self
-            .objects
-            .put_multipart(&path(&file.document, file.sha256))
+        let content = chunks.try_collect::<Vec<_>>().await?.concat();
+        let mut hash = Context::new(&SHA256);
+        hash.update(&content);
+        file.check_hash(hash)?;
+        self.objects
+            .put(&path(&file.document, file.sha256), content.into())
             .await?;
-        let written = async {
-            let (mut chunks, mut hash) = (pin!(chunks), Context::new(&SHA256));
-            let mut buffer = PutPayloadMut::new();
-            while let Some(chunk) = chunks.try_next().await? {
-                if buffer.content_length() >= MULTIPART_BYTES {
-                    writer
-                        .put_part(std::mem::take(&mut buffer).freeze())
-                        .await?;
-                }
-                hash.update(&chunk);
-                buffer.push(chunk);
-            }
-            check_hash(file, hash)?;
-            writer.put_part(buffer.freeze()).await?;
-            writer.complete().await?;
-            Ok(())
-        }
-        .await;
-        if written.is_err() {
-            // If this fails too, the next start or the bucket's lifecycle rule cleans up.
-            let _ = writer.abort().await;
-        }
-        written
+        Ok(())
+    }
+
+    pub(super) async fn start_multipart(&self, file: &Attachment) -> Result<Multipart> {
+        self.check_space(file.size)?;
+        self.write_name(&file.document).await?;
+        let path = path(&file.document, file.sha256);
+        Ok(Multipart(self.objects.put_multipart(&path).await?))
     }
 
     pub(super) async fn stage(&self, upload: &Upload, offset: u64, part: Bytes) -> Result<()> {
@@ -209,13 +193,22 @@ impl AttachmentStore {
         Ok(())
     }
 
-    /// Publishes the staged parts followed by `last`, which is never staged.
-    pub(super) async fn assemble(&self, upload: &Upload, last: Bytes) -> Result<()> {
-        let offsets = (0..upload.file.last_part()).step_by(PART_BYTES as usize);
-        let staged = stream::iter(offsets)
-            .then(|offset| async move { Ok(self.get(&part_path(upload, offset)).await?) });
-        self.write(&upload.file, staged.chain(stream::iter([Ok(last)])).boxed())
-            .await
+    /// Streams the staged parts followed by `last`, which is never staged.
+    pub(super) fn read_staged<'a>(
+        &'a self,
+        upload: &'a Upload,
+        last: Bytes,
+    ) -> BoxStream<'a, Result<Bytes>> {
+        let read = move |offset| async move {
+            Result::<_>::Ok(self.get(&part_path(upload, offset)).await?)
+        };
+        stream::iter((0..upload.file.last_part()).step_by(PART_BYTES as usize))
+            .chunks(PARALLEL_READS)
+            .then(move |offsets| try_join_all(offsets.into_iter().map(read)))
+            .map_ok(|parts| stream::iter(parts).map(Ok))
+            .try_flatten()
+            .chain(stream::iter([Ok(last)]))
+            .boxed()
     }
 
     /// The offset of the first part that is not staged.
@@ -419,12 +412,6 @@ fn upload_path(Upload { file, uploader }: &Upload) -> Path {
 
 fn part_path(upload: &Upload, offset: u64) -> Path {
     format!("{}/{offset}", upload_path(upload)).into()
-}
-
-fn check_hash(file: &Attachment, hash: Context) -> Result<()> {
-    (file.sha256 == hash.finish().into())
-        .then_some(())
-        .ok_or(AttachmentError::HashMismatch)
 }
 
 fn optional<T>(result: object_store::Result<T>) -> Result<Option<T>> {

@@ -56,6 +56,8 @@ export async function onAnyRelay<T>(connection: Connection, document: string, ta
     try {
       return await task(new RelayApi(url, document, connection));
     } catch (error) {
+      // This relay is assembling the file, so another one would only receive it a second time.
+      if (error instanceof TransientError && error.code === "NOT_STORED_YET") throw error;
       if (failure instanceof TransientError) failure = error;
     }
   }

@@ -142,7 +142,7 @@ impl Session<'_> {
                     PeerError::Local(AttachmentError::Purged)
                     | PeerError::Refused(StatusCode::GONE),
                 ) => return Ok(()),
-                Ok(false) => {}
+                Ok(false) | Err(PeerError::Refused(StatusCode::TOO_MANY_REQUESTS)) => {}
                 Err(
                     error @ (PeerError::Unreachable(_)
                     | PeerError::Restarted

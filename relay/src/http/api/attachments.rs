@@ -133,7 +133,9 @@ async fn route(
         }
         ("POST", ["exchange"]) => call.exchange(body).await?,
         ("GET" | "HEAD", [hash]) => return download::respond(&call, parse_hash(hash)?).await,
-        ("POST", [hash]) => json!(attachments.resume(&call.upload(hash).await?).await?),
+        ("POST", [hash]) => {
+            json!(upload::in_time(attachments.resume(&call.upload(hash).await?)).await?)
+        }
         ("PUT", [hash]) => json!(upload::receive(&call, &call.upload(hash).await?, body).await?),
         ("GET", [hash, "status"]) => json!(call.status(parse_hash(hash)?).await?),
         (_, [] | [_, "status"]) => return Err(Rejection::Method("GET")),

@@ -17,6 +17,8 @@ pub(super) enum Rejection {
     Method(&'static str),
     #[error("the request body was interrupted or timed out; resume the upload")]
     IncompleteBody,
+    #[error("the relay has not stored the upload yet; repeat the request")]
+    NotStoredYet,
     #[error("the range is outside the attachment's {size} bytes")]
     Range { size: u64 },
     #[error("this relay has no storage for attachments; see --attachments")]
@@ -48,6 +50,8 @@ impl Rejection {
             },
             Self::Method(_) => (405, "BAD_REQUEST"),
             Self::IncompleteBody => (408, "INCOMPLETE_BODY"),
+            // 429 is the only status that released clients retry without a limit and without reporting an error.
+            Self::NotStoredYet => (429, "NOT_STORED_YET"),
             Self::Range { .. } => (416, "BAD_RANGE"),
             Self::Unsupported => (501, "ATTACHMENTS_UNSUPPORTED"),
         }
@@ -75,6 +79,7 @@ impl Rejection {
         let (name, value) = match self {
             Self::Method(allowed) => (header::ALLOW, allowed.into()),
             Self::Range { size } => (header::CONTENT_RANGE, format!("bytes */{size}")),
+            Self::NotStoredYet => (header::RETRY_AFTER, "1".into()),
             _ if status == 401 => (header::WWW_AUTHENTICATE, "Bearer".into()),
             _ if status == 503 => (header::RETRY_AFTER, "5".into()),
             _ => return response,

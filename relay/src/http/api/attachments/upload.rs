@@ -1,5 +1,6 @@
 //! Splits an upload's body into parts, holding one in memory at a time.
 
+use std::future::Future;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Call, Problem, Rejection};
 use crate::attachments::replication::OFFSET_HEADER;
-use crate::attachments::{Status, Upload, PART_BYTES};
+use crate::attachments::{AttachmentError, Status, Upload, PART_BYTES, POLL_TIMEOUT};
 
 /// The longest pause within a body, and the longest wait for a buffer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,6 +30,7 @@ pub(super) async fn receive(
     let offset = header.map_or(Some(0), |value| value.to_str().ok()?.parse().ok());
     let mut offset =
         offset.ok_or_else(|| Problem::Bad("Upload-Offset must be a number of bytes".into()))?;
+    let first = offset;
     let mut reader = PartReader {
         call,
         body: body.into_data_stream().fuse(),
@@ -49,13 +51,28 @@ pub(super) async fn receive(
         if end >= upload.file.size && reader.has_more().await? {
             return Err(Problem::Bad("the body extends beyond `size`".into()).into());
         }
-        let status = call.attachments.write_part(upload, offset, part).await?;
+        let written = call.attachments.write_part(upload, offset, part);
+        // Scripts send a whole file in one request and do not poll, so only a body of one part gets an early answer.
+        let status = if offset == first && end >= upload.file.size {
+            in_time(written).await?
+        } else {
+            written.await?
+        };
         // The body is read to its end even if the file is already stored: an early response resets the connection.
         if !reader.has_more().await? {
             return Ok(status);
         }
         offset = end;
     }
+}
+
+/// Answers before a proxy gives up on the request. A step that has started continues.
+pub(super) async fn in_time(
+    step: impl Future<Output = Result<Status, AttachmentError>>,
+) -> Result<Status, Rejection> {
+    Ok(timeout(POLL_TIMEOUT, step)
+        .await
+        .map_err(|_| Rejection::NotStoredYet)??)
 }
 
 /// Waits until the rate limits of the user and the address allow `bytes`.

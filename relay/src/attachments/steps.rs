@@ -1,0 +1,84 @@
+//! Runs the steps of each upload in order, in tasks that outlive their requests.
+//!
+//! A request can be dropped while its step runs. The upload's next request then waits for that step, and receives
+//! its failure. Without this, a client would repeat an upload whose assembly fails, and never learn why.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{oneshot, OwnedMutexGuard};
+
+use super::{AttachmentError, Result, Status, Upload};
+use crate::util::keyed_lock::KeyedLock;
+
+const FAILURES_MAX: usize = 256;
+const FAILURE_LIFETIME: Duration = Duration::from_secs(5 * 60);
+
+#[derive(Default)]
+pub(super) struct Steps {
+    locks: KeyedLock<Upload>,
+    /// The failures that no request has received, oldest first.
+    failures: Mutex<VecDeque<(Upload, Instant, AttachmentError)>>,
+}
+
+/// The exclusive right to run an upload's next step.
+pub(super) struct Step {
+    steps: Arc<Steps>,
+    upload: Upload,
+    _lock: OwnedMutexGuard<()>,
+}
+
+impl Steps {
+    /// Waits for the upload's running step. Fails with an unreported failure, unless the upload starts over.
+    pub(super) async fn next(self: &Arc<Self>, upload: &Upload, starts_over: bool) -> Result<Step> {
+        let lock = self.locks.lock(upload.clone()).await;
+        let mut failures = self.failures();
+        failures.retain(|(_, time, _)| time.elapsed() < FAILURE_LIFETIME);
+        let index = failures.iter().position(|(failed, ..)| failed == upload);
+        match index.and_then(|index| failures.remove(index)) {
+            Some((.., error)) if !starts_over => Err(error),
+            _ => Ok(Step {
+                steps: Arc::clone(self),
+                upload: upload.clone(),
+                _lock: lock,
+            }),
+        }
+    }
+
+    fn failures(&self) -> MutexGuard<'_, VecDeque<(Upload, Instant, AttachmentError)>> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Step {
+    /// Runs `work` to its end, even if the returned future is dropped.
+    pub(super) async fn run(
+        self,
+        work: impl Future<Output = Result<Status>> + Send + 'static,
+    ) -> Result<Status> {
+        let (sender, receiver) = oneshot::channel();
+        let task = tokio::spawn(async move {
+            if let Err(Err(error)) = sender.send(work.await) {
+                self.keep(error);
+            }
+        });
+        task.await?;
+        receiver.await.unwrap_or(Err(AttachmentError::Unavailable))
+    }
+
+    /// Keeps the failures that the next request would not meet by itself.
+    fn keep(&self, error: AttachmentError) {
+        match &error {
+            AttachmentError::HashMismatch => {}
+            AttachmentError::Storage(error) => tracing::error!(%error, "attachment storage failed"),
+            _ => return,
+        }
+        let mut failures = self.steps.failures();
+        if failures.len() == FAILURES_MAX {
+            failures.pop_front();
+        }
+        failures.push_back((self.upload.clone(), Instant::now(), error));
+    }
+}
