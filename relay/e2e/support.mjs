@@ -20,7 +20,7 @@ export const EVERYTHING = [{ prefix: "", right: "admin" }];
 const folder = mkdtempSync(join(tmpdir(), "driftwood-e2e-"));
 process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
 
-const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(DRIFTWOOD_|OTEL_|PORT$)|_proxy$/i.test(name)));
+const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(AWS_|DRIFTWOOD_|OTEL_|PORT$)|_proxy$/i.test(name)));
 
 /** A new temporary path, with `content` if given. @param {string | Buffer} [content] */
 export function scratch(content) {

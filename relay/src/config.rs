@@ -303,6 +303,7 @@ struct File {
     authorize_url: Option<String>,
     authorize_cache_seconds: Option<std::num::NonZeroU32>,
     attachments: Option<String>,
+    s3_credentials: Option<String>,
     max_attachment_bytes: Option<capacity::Size>,
     max_document_bytes: Option<capacity::Size>,
     #[serde(default)]
@@ -434,6 +435,7 @@ impl Settings {
                 .max_attachment_bytes
                 .or(file.max_attachment_bytes.map(capacity::Size::into_text)),
             attachments: flags.attachments.or(file.attachments),
+            s3_credentials: flags.s3_credentials.or(file.s3_credentials),
             quota: listed(flags.quota, file.quota),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),

@@ -12,7 +12,6 @@ use object_store::ObjectStoreExt as _;
 
 use super::{block_on, s3, AttachmentStore};
 use crate::settings::Options;
-use crate::util::http_client::Outbound;
 
 const URL_FILE: &str = "attachments-url";
 
@@ -59,10 +58,7 @@ pub(crate) fn open_recorded(data: &Path, options: &Options) -> Result<Attachment
 
 /// Opens a bucket, and checks that the credentials can list, write, read and delete in it.
 pub(crate) fn open_bucket(url: &str, options: &Options) -> Result<AttachmentStore> {
-    let bucket = s3::connect(
-        normalize(url),
-        &Outbound::new(options.outbound_ca.as_deref())?,
-    )?;
+    let bucket = s3::connect(normalize(url), options)?;
     let probe = format!("probe-{:016x}", driftwood_net::random()).into();
     let probed = block_on(async {
         object_store::ObjectStore::list_with_delimiter(&bucket, Some(&probe)).await?;

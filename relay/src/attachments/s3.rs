@@ -1,31 +1,29 @@
 //! Connects to S3-compatible storage through the relay's own HTTP client, so that `--outbound-ca` and proxies apply.
-//!
-//! Credentials come only from the environment. The relay never asks an instance metadata service.
+
+mod credentials;
+mod transport;
+mod variables;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{ensure, Context as _};
-use async_trait::async_trait;
-use http_body_util::BodyExt as _;
 use object_store::aws::AmazonS3Builder;
-use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpResponseBody, HttpService,
-};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientOptions, ObjectStore, RetryConfig};
-use reqwest::{Body, Url};
+use object_store::{ObjectStore, RetryConfig};
+use reqwest::Url;
 use tokio::runtime::Runtime;
 
-use crate::util::http_client::{FetchError, Outbound};
+use self::transport::Transport;
+use crate::settings::Options;
+use crate::util::http_client::Outbound;
 
 /// Drives the requests of blocking callers. It exists once a bucket has been opened.
 pub(super) static RUNTIME: OnceLock<Runtime> = OnceLock::new();
 
 /// Opens `s3://BUCKET[/PREFIX]` with the settings in the `AWS_*` variables.
-pub(super) fn connect(url: &str, outbound: &Outbound) -> anyhow::Result<impl ObjectStore> {
+pub(super) fn connect(url: &str, options: &Options) -> anyhow::Result<impl ObjectStore> {
     let location = url.strip_prefix("s3://").unwrap_or_default();
     let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
     let is_name = !bucket.is_empty()
@@ -36,41 +34,41 @@ pub(super) fn connect(url: &str, outbound: &Outbound) -> anyhow::Result<impl Obj
         is_name && !prefix.contains(['?', '#']),
         "--attachments must be s3://BUCKET or s3://BUCKET/PREFIX"
     );
-    let required = |name| {
-        variable(&[name])
-            .with_context(|| format!("--attachments needs the environment variable {name}"))
-    };
-    let region =
-        variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or_else(|| "us-east-1".into());
-    let endpoint = variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])
-        .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-    let endpoint = Url::parse(&endpoint)
-        .ok()
-        .filter(|url| matches!(url.scheme(), "http" | "https") && url.password().is_none());
-    let endpoint =
-        endpoint.context("AWS_ENDPOINT_URL must be an http or https URL without a password")?;
+    let outbound = Outbound::new(options.outbound_ca.as_deref())?;
+    let region = variables::text(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
+    let region = region.as_deref().unwrap_or("us-east-1");
+    let mut endpoint =
+        match variables::url(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])? {
+            Some(url) => url,
+            None => amazon_endpoint("s3", region)?,
+        };
+    let is_virtual_hosted = variables::flag("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")?;
+    if is_virtual_hosted {
+        prepend_bucket(&mut endpoint, bucket)?;
+    }
+    let credentials = credentials::provider(options.s3_credentials.as_deref(), region, &outbound)?;
     let client = outbound
         .client(&endpoint)
         .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(Duration::from_secs(5))
         .read_timeout(Duration::from_secs(60))
         .build()?;
-    let mut builder = AmazonS3Builder::new()
-        .with_access_key_id(required("AWS_ACCESS_KEY_ID")?)
-        .with_secret_access_key(required("AWS_SECRET_ACCESS_KEY")?)
+    let builder = AmazonS3Builder::new()
+        .with_credentials(credentials)
         .with_bucket_name(bucket)
         .with_region(region)
-        .with_endpoint(endpoint)
+        .with_endpoint(endpoint.as_str().trim_end_matches('/'))
+        .with_virtual_hosted_style_request(is_virtual_hosted)
         // Clients retry too, so an outage should fail their requests quickly.
         .with_retry(RetryConfig {
             max_retries: 3,
             retry_timeout: Duration::from_secs(15),
             ..RetryConfig::default()
         })
-        .with_http_connector(Transport(client));
-    if let Some(token) = variable(&["AWS_SESSION_TOKEN"]) {
-        builder = builder.with_token(token);
-    }
+        .with_http_connector(Transport {
+            client,
+            agent: None,
+        });
     RUNTIME.get_or_init(|| {
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -81,38 +79,26 @@ pub(super) fn connect(url: &str, outbound: &Outbound) -> anyhow::Result<impl Obj
     Ok(PrefixStore::new(builder.build()?, Path::parse(prefix)?))
 }
 
-/// The first of these environment variables that is not empty.
-fn variable(names: &[&str]) -> Option<String> {
-    names
-        .iter()
-        .filter_map(|name| Some(std::env::var(name).ok()?.trim().to_owned()))
-        .find(|value| !value.is_empty())
+fn amazon_endpoint(service: &str, region: &str) -> anyhow::Result<Url> {
+    let is_name = region
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || it == '-');
+    ensure!(is_name, "AWS_REGION must be a region such as eu-west-1");
+    Ok(Url::parse(&format!(
+        "https://{service}.{region}.amazonaws.com"
+    ))?)
 }
 
-#[derive(Debug, Clone)]
-struct Transport(reqwest::Client);
-
-impl HttpConnector for Transport {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
-    }
-}
-
-#[async_trait]
-impl HttpService for Transport {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let request = request.map(Body::wrap).try_into().map_err(http_error)?;
-        let response = hyper::Response::from(self.0.execute(request).await.map_err(http_error)?);
-        Ok(response.map(|body| HttpResponseBody::new(body.map_err(http_error))))
-    }
-}
-
-/// `object_store` retries an interrupted request only if it is idempotent.
-fn http_error(error: reqwest::Error) -> HttpError {
-    let kind = if error.is_connect() {
-        HttpErrorKind::Connect
-    } else {
-        HttpErrorKind::Interrupted
-    };
-    HttpError::new(kind, FetchError::from(error))
+/// Turns a service's address into the virtual-hosted address of a bucket.
+fn prepend_bucket(endpoint: &mut Url, bucket: &str) -> anyhow::Result<()> {
+    let service = endpoint.domain().context(
+        "AWS_VIRTUAL_HOSTED_STYLE_REQUEST needs a host name in AWS_ENDPOINT_URL, not an IP address",
+    )?;
+    let host = format!("{bucket}.{service}");
+    // A URL lowers the case of its host, which would name another bucket.
+    ensure!(
+        endpoint.set_host(Some(&host)).is_ok() && endpoint.host_str() == Some(&host),
+        "the bucket {bucket} cannot be part of a host name; unset AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
+    );
+    Ok(())
 }

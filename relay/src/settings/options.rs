@@ -124,6 +124,15 @@ pub struct Options {
     )]
     pub attachments: Option<String>,
 
+    /// Source of the bucket's credentials: environment, web-identity, container or instance [default: environment]
+    #[arg(
+        global = true,
+        long,
+        value_name = "SOURCE",
+        env = "DRIFTWOOD_S3_CREDENTIALS"
+    )]
+    pub s3_credentials: Option<String>,
+
     /// Largest attachment that clients may upload [default: 1 GiB]
     #[arg(
         global = true,

@@ -1,0 +1,77 @@
+//! Lets `object_store` send its requests through the relay's HTTP client.
+
+use async_trait::async_trait;
+use http_body_util::BodyExt as _;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
+};
+use object_store::ClientOptions;
+use reqwest::header::{HeaderValue, AUTHORIZATION};
+use reqwest::{Body, Client, Request, Url};
+
+use crate::util::http_client::FetchError;
+
+#[derive(Debug, Clone)]
+pub(super) struct Transport {
+    pub(super) client: Client,
+    /// If set, it receives every request.
+    pub(super) agent: Option<ContainerAgent>,
+}
+
+/// The service that issues a container's credentials.
+///
+/// `object_store` sends a token only with one provider, which panics if the file ends with a newline. Its other
+/// provider knows only the host of ECS. The relay uses the latter, and supplies the URL and the token here.
+#[derive(Debug, Clone)]
+pub(super) struct ContainerAgent {
+    pub(super) url: Url,
+    pub(super) token_file: Option<String>,
+}
+
+impl ContainerAgent {
+    fn address(&self, request: &mut Request) -> Result<(), FetchError> {
+        request.url_mut().clone_from(&self.url);
+        let Some(path) = &self.token_file else {
+            return Ok(());
+        };
+        let text = driftwood_net::text::read(path)
+            .map_err(|error| FetchError(format!("cannot read the token file '{path}': {error}")))?;
+        let mut token = HeaderValue::from_str(text.trim())
+            .map_err(|_| FetchError(format!("the token file '{path}' must hold one line")))?;
+        token.set_sensitive(true);
+        request.headers_mut().insert(AUTHORIZATION, token);
+        Ok(())
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut request = Request::try_from(request.map(Body::wrap)).map_err(http_error)?;
+        if let Some(agent) = &self.agent {
+            agent
+                .address(&mut request)
+                .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        }
+        let response = self.client.execute(request).await.map_err(http_error)?;
+        Ok(hyper::Response::from(response)
+            .map(|body| HttpResponseBody::new(body.map_err(http_error))))
+    }
+}
+
+/// `object_store` retries an interrupted request only if it is idempotent.
+fn http_error(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_connect() {
+        HttpErrorKind::Connect
+    } else {
+        HttpErrorKind::Interrupted
+    };
+    HttpError::new(kind, FetchError::from(error))
+}
