@@ -3,6 +3,7 @@
 import { spawn } from "node:child_process";
 import { createRequire } from "node:module";
 import { constants } from "node:os";
+import { isatty } from "node:tty";
 
 const require = createRequire(import.meta.url);
 const windows = process.platform === "win32";
@@ -29,7 +30,11 @@ function findBinary() {
 }
 
 const binary = findBinary();
-const relay = spawn(binary, process.argv.slice(2), { stdio: "inherit" });
+// Node resets the SIGHUP that `nohup` ignores, so only the redirected output shows `nohup`. The relay must ignore the signal
+// itself, because a shell sends it to the whole process group.
+const outlivesTerminal = !isatty(1) && !isatty(2);
+const env = outlivesTerminal ? { DRIFTWOOD_IGNORE_SIGHUP: "1", ...process.env } : process.env;
+const relay = spawn(binary, process.argv.slice(2), { stdio: "inherit", env });
 for (const signal of /** @type {const} */ (["SIGINT", "SIGTERM", "SIGHUP"])) {
   process.on(signal, () => {
     // On Windows the console delivers Ctrl-C to the relay itself, and kill() would end it before it has flushed.

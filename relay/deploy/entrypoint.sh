@@ -9,6 +9,9 @@ if [ "$(id -u)" != 0 ]; then
     exec driftwood-relay "$@"
 fi
 group=$(id -g driftwood 2>/dev/null || echo 4455)
-mkdir -p "$DRIFTWOOD_DATA"
-chown -R --from=0 "4455:$group" "$DRIFTWOOD_DATA"
+# A relay on PostgreSQL has no data folder.
+if [ -n "${DRIFTWOOD_DATA:-}" ]; then
+    mkdir -p "$DRIFTWOOD_DATA"
+    chown -R --from=0 "4455:$group" "$DRIFTWOOD_DATA"
+fi
 exec setpriv --reuid 4455 --regid "$group" --clear-groups --no-new-privs driftwood-relay "$@"

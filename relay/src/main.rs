@@ -25,6 +25,10 @@ fn main() -> ExitCode {
 
 /// Runs the relay or a command. Returns `false` if the command found a problem.
 fn start() -> anyhow::Result<bool> {
+    #[cfg(unix)]
+    if launcher_outlives_terminal() {
+        ignore_hangup().context("cannot ignore SIGHUP")?;
+    }
     let args = Args::read();
     let print = args.print_config();
     let (config, options, command) = args.into_parts()?;
@@ -67,7 +71,8 @@ fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{signal, SignalKind};
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
-    let hangup = (!outlives_terminal()).then(|| signal(SignalKind::hangup()));
+    let hangup = (!outlives_terminal() && !launcher_outlives_terminal())
+        .then(|| signal(SignalKind::hangup()));
     let mut hangup = hangup.transpose().context("cannot wait for SIGHUP")?;
     let hung_up = async move {
         match &mut hangup {
@@ -92,6 +97,22 @@ fn outlives_terminal() -> bool {
     let ignored = status.lines().find_map(|it| it.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     ignored.is_none_or(|mask| mask & 1 == 1)
+}
+
+/// Node resets an ignored SIGHUP, so the npm launcher passes the effect of `nohup` on in a variable.
+#[cfg(unix)]
+fn launcher_outlives_terminal() -> bool {
+    std::env::var_os("DRIFTWOOD_IGNORE_SIGHUP").is_some_and(|value| value == "1")
+}
+
+/// Tokio never removes a signal's handler, so SIGHUP stays without effect after this runtime has ended.
+#[cfg(unix)]
+fn ignore_hangup() -> std::io::Result<()> {
+    use tokio::signal::unix::{signal, SignalKind};
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    runtime.block_on(async { signal(SignalKind::hangup()).map(drop) })
 }
 
 /// Resolves when the user interrupts.
