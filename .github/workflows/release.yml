@@ -14,17 +14,38 @@ jobs:
     strategy:
       matrix:
         include:
-          # The Linux runner's glibc (2.35) is the oldest that the binaries are sure to run on.
-          - { os: ubuntu-22.04, target: x86_64-unknown-linux-gnu }
-          - { os: ubuntu-22.04-arm, target: aarch64-unknown-linux-gnu }
+          - { os: ubuntu-24.04, target: x86_64-unknown-linux-gnu }
+          - { os: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu }
           - { os: macos-latest, target: x86_64-apple-darwin }
           - { os: macos-latest, target: aarch64-apple-darwin }
           - { os: windows-latest, target: x86_64-pc-windows-msvc }
     runs-on: ${{ matrix.os }}
+    env:
+      BUILD: cargo build --locked --release --package driftwood-relay --package driftwood-cli --target ${{ matrix.target }}
+      PROGRAMS: target/${{ matrix.target }}/release
     steps:
       - uses: actions/checkout@v5
       - run: rustup target add ${{ matrix.target }}
-      - run: cargo build --locked --release --package driftwood-relay --package driftwood-cli --target ${{ matrix.target }}
+      # A binary needs the glibc that it was linked against. AlmaLinux 8 has 2.28, the version that the manual states.
+      - name: Build in a container with an old glibc
+        if: runner.os == 'Linux'
+        run: |
+          docker run --rm --volume "$(rustc --print sysroot):/rust:ro" --volume "$PWD:/src" --workdir /src almalinux:8 \
+            sh -ec "dnf install -y gcc; export PATH=/rust/bin:\$PATH; $BUILD; $PROGRAMS/driftwood --version; $PROGRAMS/driftwood-relay --version"
+      - name: Build
+        if: runner.os != 'Linux'
+        run: ${{ env.BUILD }}
+      - name: Check that the C runtime is linked statically
+        if: runner.os == 'Windows'
+        shell: bash
+        run: |
+          for program in driftwood driftwood-relay; do
+            test -f "$PROGRAMS/$program.exe"
+            if grep -qai 'vcruntime140\.dll' "$PROGRAMS/$program.exe"; then
+              echo "::error::$program.exe needs VCRUNTIME140.dll; RUSTFLAGS must not replace the flags in .cargo/config.toml"
+              exit 1
+            fi
+          done
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
