@@ -1,5 +1,6 @@
 import fs, { cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
+import { Server } from "node:net";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { destroy, list, open, type StorageConnection, wipe } from "driftwood-sync";
@@ -150,6 +151,19 @@ test("an unusable folder or adapter is an error", async () => {
   await expect(open("note", { storage: fileStorage(file) })).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE", message: expect.stringContaining(file) });
   await expect(open("note", { storage: "./data" as never })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   expect(() => fileStorage("")).toThrow("path");
+});
+
+test.skipIf(process.platform === "win32").each(["EIO", "ENOTSUP", "EPERM"])("a folder that refuses sockets with %s is explained", async (code) => {
+  const folder = temporaryFolder();
+  const listen = vi.spyOn(Server.prototype, "listen").mockImplementation(function (this: Server) {
+    process.nextTick(() => this.emit("error", Object.assign(new Error(`listen ${code}`), { code })));
+    return this;
+  });
+  onTestFinished(() => listen.mockRestore());
+  const message = expect.stringMatching(`Unix socket that locks ${folder}.*${code}.*named volume`);
+  await expect(append(folder, "a")).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE", message });
+  listen.mockRestore();
+  expect((await append(folder, "b")).text).toBe("b");
 });
 
 test("list, destroy and wipe cover one namespace of one folder, and remove content from the disk", async () => {

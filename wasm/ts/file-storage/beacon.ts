@@ -15,6 +15,9 @@ import { hasCode } from "./files.js";
 /** Socket paths are limited to 104 bytes on macOS and 108 on Linux. */
 const SOCKET_PATH_BYTES_MAX = 100;
 
+/** File systems without sockets disagree on the error. */
+const NO_SOCKET_CODES = ["EACCES", "EINVAL", "EIO", "ENOSYS", "ENOTSUP", "EOPNOTSUPP", "EPERM"];
+
 export class Beacon {
   readonly id: string = randomBytes(8).toString("hex");
   readonly #sockets = new Set<Socket>();
@@ -25,8 +28,17 @@ export class Beacon {
   constructor(private readonly folder: string) {}
 
   async listen(): Promise<void> {
-    // Without `exclusive`, a cluster worker's socket would belong to the primary process.
-    await this.#withAddress(this.id, (path) => once(this.#server.listen({ path, exclusive: true }), "listening"));
+    await this.#withAddress(this.id, async (path) => {
+      try {
+        // Without `exclusive`, a cluster worker's socket would belong to the primary process.
+        await once(this.#server.listen({ path, exclusive: true }), "listening");
+      } catch (cause) {
+        if (process.platform === "win32" || !hasCode(cause, ...NO_SOCKET_CODES)) throw cause;
+        const problem = `cannot create the Unix socket that locks ${this.folder} (${(cause as Error).message})`;
+        const remedy = "use a writable folder on a file system with sockets; in a container, mount a named volume instead of a Windows folder";
+        throw new Error(`${problem}; ${remedy}`, { cause });
+      }
+    });
   }
 
   /** False only if the beacon has certainly ended. Its socket file is then removed. */
