@@ -32,6 +32,9 @@ pub(crate) fn broadcast(
         return;
     };
     let fits = delta.len() <= cx.config.limits.chunk_bytes;
+    // Ownership covers only new changes. A delta of several authors may repeat a stored change with forged
+    // content, so it must not overtake that change: peers read it from storage, in the stored order.
+    let needs_order = cx.config.is_guarded() && to.difference(from).nth(1).is_some();
     let step = LastWrite::of(delta, to);
     // Each form is encoded once for all recipients.
     let (mut with_header, mut headerless): (Option<Frame>, Option<Frame>) = (None, None);
@@ -49,7 +52,7 @@ pub(crate) fn broadcast(
         if theirs.includes(to) {
             continue;
         }
-        if session.is_busy_with(key) || !fits || !theirs.includes(from) {
+        if session.is_busy_with(key) || !fits || needs_order || !theirs.includes(from) {
             late.push(link);
             continue;
         }
