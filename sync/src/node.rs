@@ -32,7 +32,7 @@ use crate::relay::change_feed::Feed;
 use crate::relay::listings::{Listings, PrefixAccess};
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
-use crate::relay::{access, anti_entropy, ownership};
+use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
 use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
@@ -316,6 +316,25 @@ impl Node {
         if let Some(document) = self.cx.documents.get_mut(key) {
             document.lost = true;
         }
+    }
+
+    /// Tells a relay that its store was found at `detected` to be a restored copy, which may lack acknowledged
+    /// changes. Until [`RECOVERY_PERIOD`](crate::RECOVERY_PERIOD) after that time, writers may upload each other's
+    /// changes. Repeat the call after a restart, and give all relays on a shared store the same time.
+    pub fn store_rolled_back(
+        &mut self,
+        now: Time,
+        detected: Time,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if self.cx.rollback < Some(detected) {
+            self.cx.rollback = Some(detected);
+            for key in self.cx.documents.open().collect::<Vec<DocumentKey>>() {
+                recovery::store_notes(&mut self.cx, key);
+                ownership::request_withheld(&mut self.cx, key);
+            }
+        }
+        self.finish_call()
     }
 
     /// Corrects a document's stored size, at start-up and after compaction.

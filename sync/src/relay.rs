@@ -11,3 +11,4 @@ pub(crate) mod notice;
 pub(crate) mod ownership;
 pub(crate) mod purge;
 pub(crate) mod reconcile;
+pub(crate) mod recovery;

@@ -13,4 +13,5 @@ pub(crate) mod outbox;
 pub(crate) mod outgoing;
 pub(crate) mod peer;
 pub(crate) mod presence_table;
+pub(crate) mod recovery;
 pub(crate) mod shared;

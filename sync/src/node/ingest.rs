@@ -19,11 +19,12 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::Arrival;
-use crate::relay::{exchanges, ownership};
+use crate::relay::{exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, incoming, opens, uplink};
 use crate::state::document::Unsent;
 use crate::state::header_compression::LastWrite;
 use crate::state::peer::{Loading, Peer};
+use crate::state::recovery::NOTE_PREFIX;
 
 /// The wire code for a limit that a delta exceeds.
 fn limit_code(limit: Option<Limit>) -> ErrorCode {
@@ -339,6 +340,7 @@ impl Node {
             uplink::check_synced(&mut self.cx, key);
             self.cx.arm_document(key);
         }
+        recovery::store_notes(&mut self.cx, key);
         forward::release(&mut self.cx, key);
         acks::send_owed(&mut self.cx, key);
         let Some(document) = self.cx.documents.get(key) else {
@@ -468,16 +470,16 @@ impl Node {
                 self.forged(link, &name, channel);
                 return false;
             }
-            let is_mutual =
-                |(replica, seq)| ownership::waits_for(&self.cx, link, key, Dot::new(replica, seq));
-            if !forged.iter().all(is_mutual) {
-                ownership::withhold(&mut self.cx, link, key, forged);
-                ownership::break_deadlock(&mut self.cx, link, key);
+            let others = recovery::without_evidence(&self.cx, link, document, &forged);
+            if !others.is_empty() {
+                ownership::withhold(&mut self.cx, link, key, others);
+                recovery::testify(&mut self.cx, link, key);
+                ownership::request_withheld(&mut self.cx, key);
                 return false;
             }
         }
         let own = own.filter(|own| is_news(*own) && !document.authors.contains_key(own));
-        if let Some(replica) = own {
+        if let Some(replica) = own.filter(|_| !rights.principal.starts_with(NOTE_PREFIX)) {
             let principal = rights.principal.clone();
             ownership::bind(&mut self.cx, &name, replica, principal.clone());
             if self.cx.is_shared() {

@@ -14,7 +14,7 @@ use crate::base::rights::Right;
 use crate::node::Node;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
-use crate::relay::{access, idle, ownership};
+use crate::relay::{access, idle, ownership, recovery};
 use crate::replication::{
     acks, catch_up, fork_detection, incoming, opens, presence, transfer, uplink,
 };
@@ -414,6 +414,7 @@ impl Node {
             fork_detection::forked(&mut self.cx, key);
         }
         fork_detection::check_fork(&mut self.cx, key, &theirs);
+        recovery::store_notes(&mut self.cx, key);
         uplink::check_synced(&mut self.cx, key);
         presence::send_presences(&mut self.cx, link, key);
         catch_up::schedule(&mut self.cx, link, key);

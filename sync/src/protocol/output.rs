@@ -48,7 +48,8 @@ pub enum Output {
         token: Token,
     },
     /// Store a replica ID's owner, durably no later than the next `Store`. Restore it at start-up with
-    /// [`Input::Bound`](crate::Input::Bound). Authenticating relays only.
+    /// [`Input::Bound`](crate::Input::Bound). Authenticating relays only. A relay also stores its
+    /// evidence of lost changes this way, under unused IDs; `principal` then starts with a NUL character.
     Bind {
         /// The document.
         document: DocumentName,

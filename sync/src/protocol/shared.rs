@@ -52,11 +52,11 @@ pub struct Exchange {
 pub struct Append {
     /// A value that is unique to this record.
     pub stamp: u64,
-    /// Encoded deltas, in merge order.
+    /// Encoded deltas, in merge order. There may be none if the record binds an ID.
     pub deltas: Vec<Arc<[u8]>>,
     /// The version entries that the deltas raise.
     pub raises: VersionVector,
-    /// The replica IDs to bind to users.
+    /// The replica IDs to bind, as in [`Output::Bind`](crate::Output::Bind).
     pub owners: Vec<(ReplicaId, Arc<str>)>,
     /// Whether a delta erases content, which a checkpoint must then remove from earlier records.
     pub erases: bool,

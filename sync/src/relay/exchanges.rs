@@ -50,7 +50,7 @@ pub(crate) fn update(cx: &mut Context, key: DocumentKey, change: impl FnOnce(&mu
     if tracking.running.is_some() {
         return;
     }
-    if !tracking.queue.is_empty() {
+    if tracking.wants_write() {
         if !std::mem::replace(&mut tracking.in_writes, true) {
             store.writes.push_back(key);
         }
@@ -133,17 +133,17 @@ pub(crate) fn take_reads(cx: &mut Context, admission: &mut Admission) -> Vec<Exc
         };
         tracking.in_reads &= wanted.is_none();
         // A write reads too.
-        if tracking.queue.is_empty() && (wanted.is_none() || tracking.wants_read()) {
+        if !tracking.wants_write() && (wanted.is_none() || tracking.wants_read()) {
             batch.extend(start(cx, admission, key, None));
         }
     }
     batch
 }
 
-/// The record for the deltas at the front of the queue.
+/// The record for the notes, and for the deltas at the front of the queue.
 fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<Append> {
-    let queue = &document.tracking.as_ref()?.queue;
-    let is_conditional = queue.front()?.only_at.is_some();
+    let Tracking { queue, notes, .. } = document.tracking().filter(|it| it.wants_write())?;
+    let is_conditional = queue.front().is_some_and(|it| it.only_at.is_some());
     let (mut deltas, mut owners, mut raises) = (Vec::new(), Vec::new(), VersionVector::new());
     let mut bytes = 0;
     for queued in queue {
@@ -155,6 +155,9 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         owners.extend(queued.claim.clone());
         raises.merge(&queued.to);
     }
+    owners.extend(notes.iter().map(|it| (it.id, it.note.encode())));
+    // An unread record may hold the changes that the testimony reports as missing.
+    let has_testimony = notes.iter().any(|it| it.note.is_testimony());
     let mut version = document.durable.clone();
     version.merge(&raises);
     let takes_scarce_id =
@@ -165,7 +168,7 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         deltas,
         raises,
         owners,
-        exact: is_conditional || takes_scarce_id,
+        exact: is_conditional || takes_scarce_id || has_testimony,
         digest: version.digest(),
         deleted: deletion::is_deleted(&version),
     })
@@ -189,6 +192,8 @@ fn start(
     };
     tracking.running = Some(Running {
         deltas: append.as_ref().map_or(0, |it| it.deltas.len()),
+        // Only an append starts while there are notes.
+        notes: tracking.notes.clone(),
         waiters: std::mem::take(&mut tracking.waiters),
         hinted: std::mem::take(&mut tracking.hinted),
     });

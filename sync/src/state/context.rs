@@ -38,6 +38,8 @@ pub(crate) struct Context {
     pub(crate) defers_opens: bool,
     /// Set on a relay that shares its store with others.
     pub(crate) shared: Option<Box<SharedStore>>,
+    /// When a relay's store was last found to be rolled back.
+    pub(crate) rollback: Option<Time>,
 }
 
 impl Context {
@@ -54,6 +56,7 @@ impl Context {
             events: Vec::new(),
             defers_opens: false,
             shared: None,
+            rollback: None,
         }
     }
 

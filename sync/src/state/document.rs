@@ -15,6 +15,7 @@ use crate::state::fingerprints::Fingerprints;
 use crate::state::outgoing::ResumableUpload;
 use crate::state::peer::Peer;
 use crate::state::presence_table::Presences;
+use crate::state::recovery::Recovery;
 use crate::state::shared::Tracking;
 
 /// The most deltas that wait in memory for a flush. Beyond this they are loaded from storage.
@@ -111,6 +112,8 @@ pub(crate) struct Document {
     pub(crate) own: Option<ReplicaId>,
     /// The owner of each replica ID, if authentication is on.
     pub(crate) authors: BTreeMap<ReplicaId, Arc<str>>,
+    /// The evidence that the store has lost changes, if there is any.
+    pub(crate) recovery: Option<Box<Recovery>>,
     /// Boxed, because a B-tree node reserves eleven slots even for one entry.
     pub(crate) peers: BTreeMap<LinkId, Box<Peer>>,
     /// Deltas to forward once they are durable.
@@ -157,6 +160,7 @@ impl Document {
             listed: None,
             own: None,
             authors: BTreeMap::new(),
+            recovery: None,
             peers: BTreeMap::new(),
             unsent: VecDeque::new(),
             resumable_upload: None,

@@ -44,6 +44,8 @@ pub(crate) struct Peer {
     pub(crate) conflict: Option<ReplicaId>,
     /// The other authors' changes that the peer's withheld delta waits for.
     pub(crate) withheld: Option<Box<VersionVector>>,
+    /// Whether the relay has taken this client's testimony about its own changes.
+    pub(crate) has_testified: bool,
     /// When the last unanswered Gap was sent.
     pub(crate) gap: Option<Time>,
     /// The header compression tables of both directions.

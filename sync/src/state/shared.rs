@@ -10,6 +10,7 @@ use crate::base::ids::{DocumentKey, LinkId};
 use crate::base::time::Time;
 use crate::protocol::shared::Cursor;
 use crate::state::catalog::Catalog;
+use crate::state::recovery::Note;
 
 /// Stands for the other relays as the source of a presence.
 pub(crate) const BUS: LinkId = LinkId(u64::MAX);
@@ -40,6 +41,8 @@ pub(crate) struct Tracking {
     pub(crate) queue: VecDeque<Queued>,
     /// The owner to bind with the next delta.
     pub(crate) claim: Option<(ReplicaId, Arc<str>)>,
+    /// The notes to append with the next record.
+    pub(crate) notes: Vec<QueuedNote>,
     /// A document has at most one exchange at a time.
     pub(crate) running: Option<Running>,
     /// The requests that the next exchange will satisfy.
@@ -57,8 +60,12 @@ impl Tracking {
         !self.waiters.is_empty() || self.cursor.is_some_and(|it| self.hinted > it.seq)
     }
 
+    pub(crate) fn wants_write(&self) -> bool {
+        !self.queue.is_empty() || !self.notes.is_empty()
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.running.is_none() && self.waiters.is_empty()
+        !self.wants_write() && self.running.is_none() && self.waiters.is_empty()
     }
 }
 
@@ -67,6 +74,8 @@ impl Tracking {
 pub(crate) struct Running {
     /// How many deltas at the front of the queue it appends.
     pub(crate) deltas: usize,
+    /// The notes that it appends.
+    pub(crate) notes: Vec<QueuedNote>,
     pub(crate) waiters: Waiters,
     pub(crate) hinted: u64,
 }
@@ -86,6 +95,13 @@ impl Waiters {
     pub(crate) fn is_empty(&self) -> bool {
         self.opens.is_empty() && self.tickets.is_empty() && self.loads.is_empty()
     }
+}
+
+/// A note that waits for its commit, and the unused replica ID under which it is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct QueuedNote {
+    pub(crate) id: ReplicaId,
+    pub(crate) note: Note,
 }
 
 /// An accepted delta that waits for its commit.

@@ -14,7 +14,7 @@ use crate::devices::Device;
 use crate::random::Random;
 
 /// What one document left on disk.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Log {
     deltas: Vec<Arc<[u8]>>,
     /// How many of them would survive a power cut.
@@ -39,6 +39,13 @@ impl Log {
     pub(crate) fn durable(&self) -> VersionVector {
         Self::version_of(&self.deltas[..self.flushed])
     }
+}
+
+/// A copy of a relay's disk.
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    disk: BTreeMap<DocumentName, Log>,
+    owners: Vec<(DocumentName, ReplicaId, Arc<str>)>,
 }
 
 /// A token is the name of its principal. `guest` has no grants, and `relay…` is a relay.
@@ -265,6 +272,18 @@ impl Host {
                 "disclosed {names:?}"
             );
         }
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            disk: self.disk.clone(),
+            owners: self.owners.clone(),
+        }
+    }
+
+    /// Replaces the disk. The node reads it when it restarts.
+    pub(crate) fn restore(&mut self, snapshot: Snapshot) {
+        (self.disk, self.owners) = (snapshot.disk, snapshot.owners);
     }
 
     /// Stores a whole document durably.

@@ -339,6 +339,18 @@ fn a_replica_belongs_to_whom_it_first_wrote_for() {
     assert!(is_stored(&relay.delta(admin, forged)));
 }
 
+/// A relay stores its evidence of a rollback in the form of owners.
+#[test]
+fn a_principal_that_looks_like_a_note_is_not_stored() {
+    let mut relay = Guarded::new();
+    let principal = format!("\0note rollback 0 {}", relay.now.as_millis());
+    relay.join(ADA, rights(&principal, Right::Write));
+    relay.open(ADA, "notes/a", Some(5));
+    let outputs = relay.delta(ADA, change(5));
+    let binds = |output: &Output| matches!(output, Output::Bind { .. });
+    assert!(is_stored(&outputs) && !outputs.iter().any(binds));
+}
+
 /// They exchange changes by ways of their own as well, or one signs in where the other was.
 #[test]
 fn what_hangs_on_what_others_have_not_handed_in_waits_for_them() {

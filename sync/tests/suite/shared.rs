@@ -3,6 +3,7 @@
 mod cluster;
 mod races;
 mod recovery;
+mod rollback;
 mod service;
 mod simulation;
 mod store;

@@ -13,10 +13,11 @@ use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
 use crate::relay::admission::Arrival;
-use crate::relay::{access, exchanges, ownership};
+use crate::relay::{access, exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, opens};
 use crate::state::document::Document;
 use crate::state::frame_cache::FrameCache;
+use crate::state::recovery::Notes;
 use crate::state::shared::{Queued, Waiters};
 
 /// Only compact deltas have fingerprints, and those are short.
@@ -49,7 +50,11 @@ impl Node {
         let appended = if outcome.appended { running.deltas } else { 0 };
         let mut committed = exchanges::dequeue(&mut self.cx, key, appended);
         let was_refused = running.deltas > appended;
-        let must_recheck = was_refused || self.invalidates_queue(key, outcome);
+        let has_noted = outcome.appended && !running.notes.is_empty();
+        if has_noted {
+            recovery::notes_committed(&mut self.cx, key, &running.notes);
+        }
+        let must_recheck = was_refused || has_noted || self.invalidates_queue(key, outcome);
         let recheck = if must_recheck {
             self.roll_back(key)
         } else {
@@ -68,7 +73,13 @@ impl Node {
             // Subscribers may hold changes that were dropped, or that the store has lost.
             catch_up::request_missing(&mut self.cx, key);
         }
-        self.announce(name, outcome.cursor.seq, &committed);
+        if has_noted || !committed.is_empty() {
+            self.cx.broadcast(|| Broadcast::Changed {
+                document: name.clone(),
+                head: outcome.cursor.seq,
+            });
+        }
+        self.announce(name, &committed);
         self.resume_waiters(name, running.waiters);
         acks::report_copies(&mut self.cx, key, !outcome.replicated);
         exchanges::update(&mut self.cx, key, |_| {});
@@ -148,12 +159,16 @@ impl Node {
         document.size.bytes = outcome.bytes + queue.map(|it| it.delta.len() as u64).sum::<u64>();
         if outcome.reset {
             document.authors.clear();
+            if let Some(recovery) = &mut document.recovery {
+                recovery.notes = Notes::default();
+            }
         }
         let has_lost_records = outcome.reset && !outcome.version.includes(&document.durable);
         if has_lost_records {
             document.version = VersionVector::new();
             document.durable = VersionVector::new();
             document.elsewhere = VersionVector::new();
+            document.recovery.get_or_insert_default().has_lost_records = true;
             self.cx.events.push(Event::RecordsLost {
                 document: name.clone(),
             });
@@ -161,9 +176,16 @@ impl Node {
         if outcome.owners.is_empty() {
             return has_lost_records;
         }
-        document.authors.extend(outcome.owners.iter().cloned());
+        for (replica, principal) in &outcome.owners {
+            ownership::bind(&mut self.cx, name, *replica, Arc::clone(principal));
+        }
         // The loser of a race for a replica ID must not get an acknowledgement for the winner's dots.
-        let peers = document.peers.iter();
+        let peers = self
+            .cx
+            .documents
+            .get(key)
+            .into_iter()
+            .flat_map(|it| &it.peers);
         let peers = peers.filter_map(|(&link, it)| Some((link, it.own?, it.their_channel)));
         for (link, own, channel) in peers.collect::<Vec<_>>() {
             if ownership::is_forged(&self.cx, link, key, own) {
@@ -232,8 +254,8 @@ impl Node {
         None
     }
 
-    /// Tells the shell and the other relays about the deltas that this relay has committed.
-    fn announce(&mut self, name: &DocumentName, head: u64, committed: &[Queued]) {
+    /// Tells the shell about the deltas that this relay has committed.
+    fn announce(&mut self, name: &DocumentName, committed: &[Queued]) {
         let Some(store) = self.cx.shared.as_mut().filter(|_| !committed.is_empty()) else {
             return;
         };
@@ -246,10 +268,6 @@ impl Node {
             document: name.clone(),
             version,
             accepted: committed.iter().map(|it| it.accepted).collect(),
-        });
-        self.cx.broadcast(|| Broadcast::Changed {
-            document: name.clone(),
-            head,
         });
     }
 

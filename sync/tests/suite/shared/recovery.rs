@@ -116,18 +116,15 @@ fn a_loss_is_noticed_although_the_record_numbers_are_reused() {
     }
 }
 
-/// Each user's upload holds the other's lost changes, and only a relay that sees both waiting accepts one.
+/// Each user's upload holds the other's lost changes.
 #[test]
-fn two_users_restore_interleaved_changes_through_one_relay() {
+fn two_users_restore_interleaved_changes_through_their_own_relays() {
     let mut cluster = Cluster::new(0, true);
     let users = [cluster.join(0), cluster.join(1)];
     for user in [users, users].concat() {
         cluster.write(user, "x");
     }
     cluster.log().lose(2);
-    cluster.run(11);
-    assert_eq!(cluster.stored_text(), "xx");
-    cluster.move_to(users[1], 0);
-    cluster.settle();
+    cluster.run(5);
     assert_eq!(cluster.stored_text(), "xxxx");
 }

@@ -50,7 +50,13 @@ impl Simulation {
         let mut devices = Vec::new();
         if world.random.one_in(2) {
             devices.push((world.device(&[0], "ada", Keep::All), ""));
-            let reader = world.device(&[1], "bob read notes/a/", Keep::All);
+            // A reader could be the only client with a lost change, and could not upload it.
+            let token = if loses_records {
+                "bob write notes/a/"
+            } else {
+                "bob read notes/a/"
+            };
+            let reader = world.device(&[1], token, Keep::All);
             devices.push((reader, if guarded { "notes/a/" } else { "" }));
         }
         Self {
@@ -227,8 +233,12 @@ impl Simulation {
     fn check_errors(&self) {
         for host in &self.cluster.world.hosts {
             let codes = host.problems.iter().map(|it| it.0);
-            let errors =
-                codes.filter(|it| ![ErrorCode::Timeout, ErrorCode::Unauthenticated].contains(it));
+            let errors = codes.filter(|it| match *it {
+                ErrorCode::Timeout | ErrorCode::Unauthenticated => false,
+                // An upload can arrive before the evidence that the store has lost its changes.
+                ErrorCode::Forbidden => !(self.loses_records && self.cluster.world.guarded),
+                _ => true,
+            });
             assert_eq!(errors.collect::<Vec<_>>(), []);
             assert_eq!(host.forked, []);
         }
@@ -258,5 +268,12 @@ fn three_relays_converge_and_lose_no_acknowledged_change() {
 fn clients_heal_a_store_that_keeps_losing_records() {
     for seed in 0..scaled(15, 300) as u64 {
         Simulation::new(seed, false, true).run();
+    }
+}
+
+#[test]
+fn authenticated_clients_heal_a_store_that_keeps_losing_records() {
+    for seed in 0..scaled(15, 300) as u64 {
+        Simulation::new(seed, true, true).run();
     }
 }

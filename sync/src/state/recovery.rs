@@ -1,0 +1,138 @@
+//! A relay's evidence that its store has lost changes to a document.
+//!
+//! The evidence consists of [`Note`]s. A note is stored as the binding of an unused replica ID, with the
+//! note's text in place of a principal. Every store and backup therefore keeps it, the relays on a shared
+//! store read it in order with the deltas, and an older relay ignores it.
+
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
+use driftwood_crdt::{ReplicaId, VersionVector};
+
+use crate::base::time::Time;
+
+/// Starts the text of every note. A principal with this prefix never gets a replica ID.
+pub(crate) const NOTE_PREFIX: &str = "\0note ";
+
+/// One durable fact about a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Note {
+    /// At this time, a relay found that records which it had read were gone.
+    Rollback(Time),
+    /// After the rollback at this time, the store had every change of the client that writes under this ID.
+    Complete(ReplicaId, Time),
+    /// The ID's owner has its changes up to this sequence number, and was refused when it uploaded them.
+    Written(ReplicaId, u64),
+    /// Another user was refused because it had changes under this ID that the store lacked.
+    Awaited(ReplicaId),
+}
+
+impl Note {
+    pub(crate) fn encode(self) -> Arc<str> {
+        let (kind, replica, number) = match self {
+            Self::Rollback(time) => ("rollback", 0, time.as_millis()),
+            Self::Complete(replica, time) => ("complete", replica.get(), time.as_millis()),
+            Self::Written(replica, seq) => ("written", replica.get(), seq),
+            Self::Awaited(replica) => ("awaited", replica.get(), 0),
+        };
+        format!("{NOTE_PREFIX}{kind} {replica} {number}").into()
+    }
+
+    /// `None` for a principal, and for a kind of note that this version does not know.
+    pub(crate) fn decode(text: &str) -> Option<Self> {
+        let mut words = text.strip_prefix(NOTE_PREFIX)?.split(' ');
+        let kind = words.next()?;
+        let replica = ReplicaId::new(words.next()?.parse().ok()?);
+        let number = words.next()?.parse().ok()?;
+        match kind {
+            "rollback" => Some(Self::Rollback(Time::from_millis(number))),
+            "complete" => Some(Self::Complete(replica, Time::from_millis(number))),
+            "written" => Some(Self::Written(replica, number)),
+            "awaited" => Some(Self::Awaited(replica)),
+            _ => None,
+        }
+    }
+
+    /// Whether the note rests on a client's word, and is true only while the store lacks certain changes.
+    pub(crate) fn is_testimony(self) -> bool {
+        matches!(self, Self::Written(..) | Self::Awaited(_))
+    }
+}
+
+/// The sum of a document's stored notes.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    pub(crate) rollback: Option<Time>,
+    pub(crate) complete: BTreeMap<ReplicaId, Time>,
+    pub(crate) written: VersionVector,
+    pub(crate) awaited: BTreeSet<ReplicaId>,
+    /// How many of the notes are testimony.
+    pub(crate) testimony_count: usize,
+}
+
+impl Notes {
+    pub(crate) fn add(&mut self, note: Note) {
+        self.testimony_count += usize::from(note.is_testimony());
+        match note {
+            Note::Rollback(time) => self.rollback = self.rollback.max(Some(time)),
+            Note::Complete(replica, time) => {
+                let known = self.complete.entry(replica).or_insert(time);
+                *known = time.max(*known);
+            }
+            Note::Written(replica, seq) => {
+                self.written.advance(replica, seq);
+            }
+            Note::Awaited(replica) => {
+                self.awaited.insert(replica);
+            }
+        }
+    }
+
+    /// Whether the store has had all changes under an ID since a rollback.
+    pub(crate) fn is_complete(&self, replica: ReplicaId, rollback: Time) -> bool {
+        self.complete.get(&replica) >= Some(&rollback)
+    }
+}
+
+/// What a refused client has beyond the store's version.
+#[derive(Debug)]
+pub(crate) struct Testimony {
+    /// The entries of its user's replica IDs.
+    pub(crate) own: VersionVector,
+    /// The entries of other users' replica IDs.
+    pub(crate) others: VersionVector,
+}
+
+/// One document's evidence.
+#[derive(Debug, Default)]
+pub(crate) struct Recovery {
+    pub(crate) notes: Notes,
+    /// Whether this relay has seen records disappear, and has not stored a note of it yet.
+    pub(crate) has_lost_records: bool,
+    /// The testimony that is not stored yet, by principal.
+    pub(crate) testimony: BTreeMap<Arc<str>, Testimony>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    #[cfg(target_arch = "wasm32")]
+    use wasm_bindgen_test::wasm_bindgen_test as test;
+
+    /// Notes are stored, so their text must not change.
+    #[test]
+    fn notes_keep_their_text() {
+        let (replica, time) = (ReplicaId::new(7), Time::from_millis(1_500));
+        for (note, text) in [
+            (Note::Rollback(time), "\0note rollback 0 1500"),
+            (Note::Complete(replica, time), "\0note complete 7 1500"),
+            (Note::Written(replica, 9), "\0note written 7 9"),
+            (Note::Awaited(replica), "\0note awaited 7 0"),
+        ] {
+            assert_eq!((&*note.encode(), Note::decode(text)), (text, Some(note)));
+        }
+        for text in ["note written 7 9", "\0note written 7", "\0note other 7 9"] {
+            assert_eq!(Note::decode(text), None);
+        }
+    }
+}

@@ -1,0 +1,469 @@
+//! Authenticated users restore each other's changes after a rollback, and cannot forge them otherwise.
+//!
+//! The properties are written for any [`Deployment`]. `shared/rollback.rs` runs them on a shared store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::{Doc, ReplicaId};
+use driftwood_sync::{ErrorCode, Input, LinkKind, Message, Time, RECOVERY_PERIOD};
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+use crate::host::Snapshot;
+use crate::world::{name, scaled, World};
+
+const NOTE: &str = "notes/a/1";
+
+/// The text of every forged change.
+const FORGED: &str = "!";
+
+/// Relays and their storage. The relays are the first hosts of the world.
+pub(crate) trait Deployment {
+    fn world(&mut self) -> &mut World;
+    fn relays(&self) -> usize;
+    /// Performs one random action.
+    fn step(&mut self);
+    /// Runs until nothing is left to do, and every relay has read every stored change.
+    fn settle(&mut self);
+    fn deltas(&mut self) -> Vec<Arc<[u8]>>;
+    fn restart(&mut self, relay: usize);
+    fn back_up(&mut self);
+    /// Puts the backup in place of the store, or an empty store if there is none.
+    fn restore(&mut self);
+}
+
+/// A mesh of relays with their own disks.
+struct Mesh {
+    world: World,
+    backups: Vec<Snapshot>,
+}
+
+impl Mesh {
+    fn new(seed: u64, relays: usize) -> Self {
+        let mut world = World::new(seed);
+        world.guarded = true;
+        for relay in 0..relays {
+            world.relay();
+            if relay > 0 {
+                world.route(relay, relay - 1, (LinkKind::Mesh, LinkKind::Down));
+            }
+        }
+        let backups = vec![Snapshot::default(); relays];
+        Self { world, backups }
+    }
+}
+
+impl Deployment for Mesh {
+    fn world(&mut self) -> &mut World {
+        &mut self.world
+    }
+
+    fn relays(&self) -> usize {
+        self.backups.len()
+    }
+
+    fn step(&mut self) {
+        let host = self.world.random.below(self.world.hosts.len());
+        self.world.work(host);
+        self.world.deliver(true);
+    }
+
+    fn settle(&mut self) {
+        self.world.connect_all();
+        self.world.run(Duration::from_secs(1));
+    }
+
+    fn deltas(&mut self) -> Vec<Arc<[u8]>> {
+        let (host, note) = (&self.world.hosts[0], name(NOTE));
+        let log = host
+            .disk
+            .contains_key(&note)
+            .then(|| host.durable_log(note));
+        log.map(|it| it.1).unwrap_or_default()
+    }
+
+    fn restart(&mut self, relay: usize) {
+        self.world.crash(relay);
+    }
+
+    fn back_up(&mut self) {
+        for (backup, host) in self.backups.iter_mut().zip(&self.world.hosts) {
+            *backup = host.snapshot();
+        }
+    }
+
+    fn restore(&mut self) {
+        for (relay, backup) in self.backups.iter().enumerate() {
+            self.world.hosts[relay].restore(backup.clone());
+            self.world.crash(relay);
+        }
+    }
+}
+
+/// Users of one document, and a writer who tries to forge their changes.
+pub(crate) struct Team<D: Deployment> {
+    seed: u64,
+    pub(crate) site: D,
+    pub(crate) users: Vec<usize>,
+    forger: usize,
+    /// The time that each relay is told after a restart.
+    detected: Option<Time>,
+}
+
+impl<D: Deployment> Drop for Team<D> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("failed with seed {}", self.seed);
+        }
+    }
+}
+
+impl<D: Deployment> Team<D> {
+    /// Two to five users, whose replica IDs every relay has bound. All of them are offline.
+    pub(crate) fn new(seed: u64, mut site: D) -> Self {
+        let count = 2 + site.world().random.below(4);
+        let users = (0..count).map(|_| site.world().client(&[], NOTE)).collect();
+        let mut team = Self {
+            seed,
+            users,
+            forger: site.world().client(&[], NOTE),
+            site,
+            detected: None,
+        };
+        for relay in 0..team.site.relays() {
+            for user in [team.users.clone(), vec![team.forger]].concat() {
+                team.connect(user, relay);
+                team.write(user);
+                team.disconnect(user);
+            }
+        }
+        team
+    }
+
+    fn any_relay(&mut self) -> usize {
+        let relays = self.site.relays();
+        self.site.world().random.below(relays)
+    }
+
+    fn any_user(&mut self) -> usize {
+        *self.site.world().random.pick(&self.users)
+    }
+
+    fn dial(&mut self, user: usize, relay: usize) {
+        let world = self.site.world();
+        world.route(user, relay, (LinkKind::Up, LinkKind::Down));
+        world.connect_all();
+    }
+
+    pub(crate) fn connect(&mut self, user: usize, relay: usize) {
+        self.dial(user, relay);
+        self.site.settle();
+    }
+
+    pub(crate) fn disconnect(&mut self, user: usize) {
+        let (relays, world) = (self.site.relays(), self.site.world());
+        world.routes.retain(|route| route.from != user);
+        for relay in 0..relays {
+            if let Some(link) = world.link_between(user, relay) {
+                world.cut(link);
+            }
+        }
+    }
+
+    pub(crate) fn write(&mut self, user: usize) {
+        self.site.world().type_text(user, NOTE, "x");
+        self.site.settle();
+    }
+
+    /// The users take turns, so that each ends with a different part of the others' changes.
+    pub(crate) fn take_turns(&mut self) {
+        for _ in 0..3 * self.users.len() {
+            let (user, relay) = (self.any_user(), self.any_relay());
+            self.connect(user, relay);
+            self.write(user);
+            self.disconnect(user);
+            if self.site.world().random.one_in(4) {
+                self.write(user);
+            }
+        }
+    }
+
+    fn stored(&mut self, replica: ReplicaId) -> Doc {
+        let mut doc = Doc::new(replica);
+        for delta in self.site.deltas() {
+            doc.merge_quietly(&delta).unwrap();
+        }
+        doc
+    }
+
+    pub(crate) fn has_all_of(&mut self, user: usize) -> bool {
+        let stored = self.stored(ReplicaId::new(0));
+        let copy = &self.site.world().hosts[user].docs[&name(NOTE)];
+        stored.version().includes(copy.version())
+    }
+
+    fn has_forgery(&mut self) -> bool {
+        let stored = self.stored(ReplicaId::new(0));
+        stored.text("body").to_string().contains(FORGED)
+    }
+
+    /// Uploads the victim's next change, together with one of the forger's, as after a real rollback.
+    fn send_forgery(&mut self, victim: usize, relay: usize) {
+        let hosts = &self.site.world().hosts;
+        let replicas = [victim, self.forger].map(|host| hosts[host].replica);
+        let [mut fake, mut own] = replicas.map(|replica| self.stored(replica));
+        let (since, world) = (own.version().clone(), self.site.world());
+        for (doc, text) in [(&mut fake, FORGED), (&mut own, "f")] {
+            let mut edit = doc.edit(world.now.as_millis());
+            edit.text("body").insert(0, text).unwrap();
+            drop(edit.commit());
+        }
+        own.merge(&fake.delta_since(&since)).unwrap();
+        let delta = own.delta_since(&since).encode().into();
+        let bytes = Message::Delta { channel: 1, delta }.encode().to_vec();
+        if let Some(link) = world.link_between(self.forger, relay) {
+            world.input(relay, Input::Received { link, bytes });
+        }
+    }
+
+    pub(crate) fn assert_protected(&mut self, victim: usize) {
+        let (forger, relay) = (self.forger, self.any_relay());
+        self.connect(forger, relay);
+        self.site.world().hosts[forger].last_error = None;
+        self.send_forgery(victim, relay);
+        self.site.settle();
+        self.disconnect(forger);
+        let error = self.site.world().hosts[forger].last_error;
+        assert_eq!(error.map(|it| it.code), Some(ErrorCode::Forbidden));
+        assert!(!self.has_forgery());
+    }
+
+    fn report_rollback(&mut self, relay: usize) {
+        if let Some(detected) = self.detected {
+            self.site.world().call(relay, |node, now| {
+                node.store_rolled_back(now, detected).collect()
+            });
+        }
+    }
+
+    pub(crate) fn restart_all(&mut self) {
+        for relay in 0..self.site.relays() {
+            self.site.restart(relay);
+            self.report_rollback(relay);
+        }
+    }
+
+    fn detect_rollback(&mut self) {
+        self.detected = Some(self.site.world().now);
+        for relay in 0..self.site.relays() {
+            self.report_rollback(relay);
+        }
+    }
+
+    pub(crate) fn end_recovery_period(&mut self) {
+        self.site.world().cut_all();
+        self.site.world().pass(RECOVERY_PERIOD);
+    }
+
+    fn lose_some_turns(&mut self) {
+        self.site.back_up();
+        self.take_turns();
+        self.site.restore();
+        self.restart_all();
+    }
+
+    /// Every user can write on, and all copies become equal.
+    pub(crate) fn assert_convergence(&mut self) {
+        for user in self.users.clone() {
+            let relay = self.any_relay();
+            self.disconnect(user);
+            self.connect(user, relay);
+            self.write(user);
+        }
+        let stored = self.stored(ReplicaId::new(0));
+        for user in self.users.clone() {
+            let host = &self.site.world().hosts[user];
+            assert_eq!(host.forked, []);
+            let copy = &host.docs[&name(NOTE)];
+            assert_eq!(copy.version(), stored.version());
+            assert!(copy.canonical() == stored.canonical());
+        }
+    }
+
+    /// One visit restores all that a user has, although no other user is there or ever returns. This holds
+    /// again for a second rollback.
+    pub(crate) fn recovers_from_detected_rollbacks(mut self) {
+        for _ in 0..2 {
+            self.lose_some_turns();
+            self.detect_rollback();
+            for _ in 0..2 {
+                let (user, relay) = (self.any_user(), self.any_relay());
+                self.connect(user, relay);
+                assert!(self.has_all_of(user));
+                self.disconnect(user);
+                self.restart_all();
+                // In a mesh, ownership is per relay.
+                if self.protects_on_all_relays() {
+                    self.assert_protected(user);
+                }
+            }
+        }
+        self.end_recovery_period();
+        for user in self.users.clone() {
+            self.assert_protected(user);
+        }
+    }
+
+    fn protects_on_all_relays(&mut self) -> bool {
+        let routes = &self.site.world().routes;
+        routes.iter().all(|it| it.kinds.0 != LinkKind::Mesh)
+    }
+
+    /// A refused user is asked again when the relay learns of the rollback.
+    pub(crate) fn recovers_from_a_late_detection(mut self) {
+        self.lose_some_turns();
+        let (user, relay) = (self.any_user(), self.any_relay());
+        self.connect(user, relay);
+        self.detect_rollback();
+        self.site.settle();
+        assert!(self.has_all_of(user));
+        self.assert_convergence();
+    }
+
+    /// Users who stay connected recover without reconnecting. Others recover by visiting one at a time, even
+    /// if the relays restart in between.
+    pub(crate) fn recovers_from_an_undetected_rollback(mut self) {
+        self.lose_some_turns();
+        let stay = self.seed.is_multiple_of(2);
+        let home = (!self.protects_on_all_relays()).then(|| self.any_relay());
+        for _ in 0..if stay { 1 } else { self.users.len() + 1 } {
+            for user in self.users.clone() {
+                let relay = home.unwrap_or_else(|| self.any_relay());
+                self.connect(user, relay);
+                if !stay {
+                    self.disconnect(user);
+                    self.restart_all();
+                }
+            }
+        }
+        for user in self.users.clone() {
+            assert!(self.has_all_of(user));
+        }
+        self.assert_convergence();
+        for user in self.users.clone() {
+            self.assert_protected(user);
+        }
+    }
+
+    pub(crate) fn recovers_from_a_wiped_store(mut self) {
+        self.take_turns();
+        self.site.restore();
+        self.restart_all();
+        for user in self.users.clone() {
+            let relay = self.any_relay();
+            self.connect(user, relay);
+            assert!(self.has_all_of(user));
+            self.disconnect(user);
+        }
+        self.assert_convergence();
+    }
+
+    /// Offline edits, crashes, and clients that are ahead of one of their relays are no evidence of a loss.
+    pub(crate) fn resists_forgery(mut self) {
+        for _ in 0..1_500 {
+            let (user, relay, forger) = (self.any_user(), self.any_relay(), self.forger);
+            match self.site.world().random.below(200) {
+                0..=9 => self.site.world().type_text(user, NOTE, "x"),
+                10..=23 => self.dial(user, relay),
+                24..=27 => self.dial(forger, relay),
+                28..=31 => self.disconnect(user),
+                32 => self.site.restart(relay),
+                33..=42 => self.send_forgery(user, relay),
+                _ => self.site.step(),
+            }
+        }
+        self.site.settle();
+        assert!(!self.has_forgery());
+        self.disconnect(self.forger);
+        self.assert_convergence();
+        let forger = &self.site.world().hosts[self.forger];
+        let mut problems = forger.problems.iter();
+        assert!(problems.any(|it| it.0 == ErrorCode::Forbidden));
+    }
+}
+
+fn teams() -> impl Iterator<Item = Team<Mesh>> {
+    let seeds = 0..scaled(12, 300) as u64;
+    seeds.map(|seed| Team::new(seed, Mesh::new(seed, 1 + seed as usize % 3)))
+}
+
+#[test]
+fn any_writer_restores_what_a_detected_rollback_lost() {
+    teams().for_each(Team::recovers_from_detected_rollbacks);
+}
+
+#[test]
+fn a_refusal_ends_when_the_rollback_is_detected() {
+    teams().for_each(Team::recovers_from_a_late_detection);
+}
+
+#[test]
+fn the_authors_restore_what_an_undetected_rollback_lost() {
+    teams().for_each(Team::recovers_from_an_undetected_rollback);
+}
+
+#[test]
+fn any_writer_refills_a_wiped_store() {
+    teams().for_each(Team::recovers_from_a_wiped_store);
+}
+
+#[test]
+fn no_writer_forges_a_change_without_a_rollback() {
+    for seed in 0..scaled(12, 300) as u64 {
+        Team::new(seed, Mesh::new(seed, 1)).resists_forgery();
+    }
+}
+
+/// The forged change has the dot of a stored one, so the relay sees only the forger's own change as new.
+#[test]
+fn a_forged_copy_of_a_stored_change_does_not_overtake_a_download() {
+    let mut team = Team::new(0, Mesh::new(0, 1));
+    let (victim, forger) = (team.users[0], team.forger);
+    team.connect(forger, 0);
+    let world = &mut team.site.world;
+    let mut fake = Doc::new(world.hosts[victim].replica);
+    let mut edit = fake.edit(world.now.as_millis());
+    edit.text("body").insert(0, FORGED).unwrap();
+    drop(edit.commit());
+    let mut own = Doc::new(ReplicaId::new(999));
+    let mut edit = own.edit(world.now.as_millis());
+    edit.text("body").insert(0, "f").unwrap();
+    fake.merge(&edit.commit()).unwrap();
+
+    let newcomer = world.client(&[0], NOTE);
+    world.connect_all();
+    while world.deliver(false) {}
+    let delta = fake.encode_whole().into();
+    let bytes = Message::Delta { channel: 1, delta }.encode().to_vec();
+    let link = world.link_between(forger, 0).unwrap();
+    world.input(0, Input::Received { link, bytes });
+    let effects = world.hosts[0].flush(world.now, name(NOTE));
+    world.apply(0, effects);
+    world.settle();
+    let text = world.text(newcomer, NOTE);
+    assert!(text.contains('f') && !text.contains(FORGED), "{text}");
+}
+
+#[test]
+fn a_corrupt_document_is_no_evidence_of_a_rollback() {
+    let mut team = Team::new(0, Mesh::new(0, 1));
+    let (victim, document) = (team.users[0], name(NOTE));
+    team.site.world.hosts[0].disk.clear();
+    team.site.world.input(0, Input::Lost { document });
+    team.site.world.run(Duration::from_secs(11));
+    team.connect(team.forger, 0);
+    team.send_forgery(victim, 0);
+    team.site.settle();
+    assert!(team.site.deltas().is_empty());
+}
