@@ -7,4 +7,5 @@ pub(crate) mod event_loop;
 pub(crate) mod handle;
 pub(crate) mod pending;
 pub(crate) mod purge_status;
+pub(crate) mod rollback;
 pub(crate) mod startup;

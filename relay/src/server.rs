@@ -9,6 +9,7 @@ mod tcp;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -39,6 +40,7 @@ use crate::pipeline::committer::Done;
 use crate::pipeline::event_loop::EventLoop;
 use crate::pipeline::handle::{Handle, Request};
 use crate::pipeline::purge_status::PeerStates;
+use crate::pipeline::rollback;
 use crate::settings::{Config, Options};
 use crate::telemetry::metrics::Metrics;
 pub use crate::telemetry::otlp::OtlpError;
@@ -82,6 +84,7 @@ pub struct Server {
     admin_socket: Option<crate::admin::AdminSocket>,
     done: mpsc::UnboundedReceiver<Done>,
     node: Node,
+    folder: Option<PathBuf>,
 }
 
 /// Runs a relay on the store in `config.data` until `shutdown` resolves.
@@ -251,6 +254,7 @@ impl Server {
             admin_socket: None,
             done,
             node,
+            folder: data.map(Path::to_owned),
         })
     }
 
@@ -344,6 +348,10 @@ impl Server {
         }
         if let Some(endpoint) = goodbyes {
             let _ = timeout(GOODBYE_TIME_MAX, endpoint.wait_idle()).await;
+        }
+        if let Some(folder) = self.folder.filter(|_| served.is_ok()) {
+            // This outdates the copies that were made while the relay ran.
+            rollback::check_folder(&folder);
         }
         // Closing the store blocks, so a committer thread must hold the last reference.
         drop(store);

@@ -134,6 +134,12 @@ function database(port, name) {
     flags: storeFlags(url),
     /** The number of a document's rows in a table. @param {string} table @param {string} document */
     rows: async (table, document) => Number(await sql(`SELECT count(*) FROM driftwood.${table} WHERE id = ${documentId(document)}`)),
+    /** Dumps the database, and returns a function that restores the dump over it. */
+    async dump() {
+      const file = join(serverFolder(), "dump");
+      await postgresTool("pg_dump", ["--format=custom", "--file", file, url]);
+      return () => postgresTool("pg_restore", ["--clean", "--single-transaction", "--dbname", url, file]);
+    },
     /** Whether any row of any table contains each of these byte strings. @param {(Uint8Array | string)[]} needles */
     async holds(...needles) {
       const dump = await postgresTool("pg_dump", ["--data-only", url]);
@@ -166,6 +172,19 @@ export async function startServer(t, { settings = {}, files = {}, primary, recen
     ...main, port,
     crash: () => server.stop(),
     start: async () => void (server = await launch()),
+    /** Copies the server's files, and returns a function that puts them back. Both restart the server. */
+    async snapshot() {
+      const copy = serverFolder();
+      /** @param {string} from @param {string} to */
+      const replace = async (from, to) => {
+        await server.stop();
+        rmSync(to, { recursive: true });
+        await execute("cp", ["-Rp", from, to]);
+        server = await launch();
+      };
+      await replace(folder, copy);
+      return () => replace(copy, folder);
+    },
     // `SELECT pg_promote()` holds a snapshot, which can conflict with the WAL that the standby still has to replay.
     promote: () => postgresTool("pg_ctl", ["promote", "-D", folder], account),
     async createDatabase() {

@@ -75,6 +75,11 @@ impl OpenDatabase {
         Ok(filled)
     }
 
+    /// Tells the relays that the database may lack changes which clients have.
+    pub(super) fn mark_restored(&self) -> anyhow::Result<()> {
+        Ok(self.runtime.block_on(self.database.mark_restored())?)
+    }
+
     /// Purges a document or lifts its purge, and tells the running relays.
     pub(super) fn purge(
         &self,

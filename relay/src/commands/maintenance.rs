@@ -108,6 +108,7 @@ pub(super) fn restore(
     let input = BufReader::new(open()?);
     if let Some(url) = &options.database_url {
         let summary = OpenDatabase::import(url, options, checked.attachments > 0, |new, files| {
+            new.mark_restored()?;
             backup::restore(input, &new.store, files)
         })?;
         return print_line(out, &describe(&summary)).map(|()| true);
@@ -122,6 +123,7 @@ pub(super) fn restore(
         );
     }
     let files = location::open_for_writing(data, options)?;
+    driftwood_store::mark_restored(data)?;
     let summary = driftwood_store::populate(data, || backup::restore(input, &*store, &files))?;
     print_line(out, &describe(&summary))?;
     Ok(true)

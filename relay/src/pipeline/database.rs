@@ -14,7 +14,7 @@ use driftwood_net::clock;
 use driftwood_store::postgres::{Bus, BusEvent, Database, DatabaseSettings, PostgresStore};
 use driftwood_store::StoreError;
 use driftwood_sync::shared::{Broadcast, Exchange, Outcome};
-use driftwood_sync::{DocumentName, LinkId, NodeId, PurgeId, Scope, Summary};
+use driftwood_sync::{DocumentName, LinkId, NodeId, PurgeId, Scope, Summary, Time};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, Semaphore};
 use tokio::task::{spawn_blocking, JoinSet};
@@ -34,6 +34,9 @@ const CORRUPT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The least time between two listings.
 const LISTING_PAUSE: Duration = Duration::from_millis(20);
+
+/// How often the database is compared with its recorded identity.
+const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Concurrent loads. They leave connections of the pool to the exchanges.
 const LOADS_MAX: usize = 3;
@@ -63,6 +66,8 @@ pub(crate) enum Answer {
     /// The lane may start another batch.
     Rested(Lane),
     Listed(Option<Vec<(DocumentName, Summary)>>),
+    /// A rollback of the database was detected at this time.
+    RolledBack(Time),
     /// This relay has purged a document or lifted its purge. `existed` if content was deleted.
     Purged {
         document: DocumentName,
@@ -76,6 +81,8 @@ pub(crate) struct Connections {
     pub(crate) store: Arc<PostgresStore>,
     pub(crate) bus: Arc<Bus>,
     pub(crate) health: Health,
+    /// The last rollback that had been detected at start-up.
+    pub(crate) rollback: Option<Time>,
 }
 
 impl Connections {
@@ -94,7 +101,10 @@ impl Connections {
         if !settings.replicated_storage && !database.has_synchronous_standby().await? {
             tracing::info!("the database has no synchronous standby, so the level `replicated` is refused; if its storage is replicated, pass --database-replicated-storage");
         }
+        // The periodic check repeats these requests, and reports their failure.
+        let _ = database.track_identity().await;
         Ok(Self {
+            rollback: database.detect_rollback().await.ok().flatten(),
             store: Arc::new(PostgresStore::new(database.clone(), Handle::current())),
             database,
             bus,
@@ -155,7 +165,27 @@ impl Executor {
             let database = &checkpoints.connections.database;
             checkpoints.checkpoints.run(database).await;
         });
+        tasks.spawn(self.clone().watch_for_rollbacks());
         heard
+    }
+
+    /// Reports each rollback of the database. Never returns.
+    async fn watch_for_rollbacks(self) {
+        let database = &self.connections().database;
+        while self
+            .or_pause(database.track_identity().await)
+            .await
+            .is_none()
+        {}
+        let mut known = self.connections().rollback;
+        loop {
+            let detected = self.or_pause(database.detect_rollback().await).await;
+            if let Some(time) = detected.flatten().filter(|&it| known < Some(it)) {
+                known = Some(time);
+                self.answer(Answer::RolledBack(time));
+            }
+            sleep(ROLLBACK_CHECK_INTERVAL).await;
+        }
     }
 
     /// Executes a batch, and reports after `interval` that the lane may start another.

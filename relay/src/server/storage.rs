@@ -15,6 +15,7 @@ use crate::attachments::{location, Attachments};
 use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Shared, Storage};
+use crate::pipeline::rollback;
 use crate::pipeline::startup::restore;
 use crate::settings::Options;
 use crate::telemetry::metrics::Metrics;
@@ -55,13 +56,20 @@ impl<'a> Place<'a> {
         access: Option<&Access>,
     ) -> Result<Opened, ServeError> {
         match self {
-            Self::Store(store, _) => {
+            Self::Store(store, folder) => {
                 let unfinished = restore(node, &*store)?;
+                if let Some(detected) = folder.and_then(rollback::check_folder) {
+                    // There are no links yet, so there are no outputs.
+                    rollback::report(node, detected).for_each(drop);
+                }
                 Ok(Opened::Store(store, unfinished))
             }
             Self::Database(url) => {
                 let connections = setup::database(url, options, node.config().node, access).await?;
                 node.share_store(clock::now());
+                if let Some(detected) = connections.rollback {
+                    rollback::report(node, detected).for_each(drop);
+                }
                 Ok(Opened::Database(connections))
             }
         }

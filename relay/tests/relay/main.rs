@@ -32,6 +32,8 @@ mod quic_hostile;
 #[cfg(target_os = "linux")]
 mod read_memory;
 mod reconnect;
+#[cfg(unix)]
+mod rollback;
 mod settings;
 mod slow_reader;
 mod staged;

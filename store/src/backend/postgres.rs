@@ -13,6 +13,7 @@ mod log;
 mod problem;
 mod purge;
 mod revocations;
+mod rollback;
 mod schema;
 mod settings;
 mod tls;

@@ -64,6 +64,8 @@ pub(super) fn append(
                     replica,
                     principal,
                 } => {
+                    // A note of lost changes comes without a delta.
+                    marked = true;
                     let bound = store.bind(&document, replica, &principal);
                     (document, bound.map(|()| None))
                 }

@@ -15,6 +15,7 @@ use crate::pipeline::committer::Trial;
 use crate::pipeline::database::{self, Answer as DatabaseAnswer, Executor, Lane};
 use crate::pipeline::handle::Commit;
 use crate::pipeline::pending::Answer;
+use crate::pipeline::rollback;
 use crate::telemetry::metrics::DatabaseReport;
 use crate::webhook::ChangeKind;
 
@@ -135,6 +136,11 @@ impl EventLoop {
             DatabaseAnswer::Listed(documents) => {
                 self.outputs
                     .extend(self.node.listed(clock::now(), documents));
+                self.drain();
+            }
+            DatabaseAnswer::RolledBack(detected) => {
+                self.outputs
+                    .extend(rollback::report(&mut self.node, detected));
                 self.drain();
             }
             DatabaseAnswer::Purged { document, existed } => {

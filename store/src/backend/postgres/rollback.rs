@@ -1,0 +1,51 @@
+//! Detects that the database is a restored copy or a promoted standby, which may lack acknowledged changes.
+//!
+//! One row describes the server and the transaction that wrote it. A restore or a failover preserves the
+//! row's content, but makes that description false. The row is in `owners`, under an ID that no document
+//! can have, because a new table would stop logical replication. Its `seq` is the time of the last detection.
+
+use driftwood_sync::Time;
+
+use super::{unsigned, Database, Result, SHORT};
+
+const CREATE: &str = "insert into driftwood.owners (id, replica, seq, principal)
+    values ('identity', 0, 0, '{}') on conflict (id, replica) do nothing";
+
+const MARK_RESTORED: &str = r#"insert into driftwood.owners (id, replica, seq, principal)
+    values ('identity', 0, 0, '{"xid": "restored"}')
+    on conflict (id, replica) do update set principal = excluded.principal
+    returning driftwood.durably()"#;
+
+const COMPARE: &str = include_str!("rollback.sql");
+
+const READ: &str = "select seq from driftwood.owners where id = 'identity' and seq > 0";
+
+impl Database {
+    /// Starts to record the database's identity, unless it has a record. Call it only at start-up: during
+    /// a restore, the new row could collide with the restored one.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub async fn track_identity(&self) -> Result<()> {
+        self.query(CREATE, &[], SHORT).await.map(drop)
+    }
+
+    /// Compares the database with its recorded identity, and returns when a rollback was last detected. All
+    /// relays get the same time.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub async fn detect_rollback(&self) -> Result<Option<Time>> {
+        self.query(COMPARE, &[], SHORT).await?;
+        let row = self.query(READ, &[], SHORT).await?.pop();
+        Ok(row.map(|row| Time::from_millis(unsigned(&row, "seq"))))
+    }
+
+    /// Makes the next [`detect_rollback`](Self::detect_rollback) report a rollback.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub async fn mark_restored(&self) -> Result<()> {
+        self.query(MARK_RESTORED, &[], SHORT).await.map(drop)
+    }
+}

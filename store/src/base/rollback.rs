@@ -1,0 +1,127 @@
+//! Detects that a data folder is a copy, which may lack acknowledged changes.
+//!
+//! The file `identity` holds the time of the last detection, and then its own creation time. Copying the file
+//! preserves that content but makes it false. Each check replaces the file, so that an older copy is also
+//! noticed if it is written over the folder in place. A snapshot of the whole file system goes unnoticed.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
+
+use driftwood_sync::Time;
+
+use super::folder::sync_folder;
+
+const IDENTITY: &str = "identity";
+const IDENTITY_NEW: &str = "identity.new";
+
+/// Returns when a folder was last found to be a copy or [restored](mark_restored), which may be `now`. Call it
+/// with the store open, when a relay starts and when it stops.
+///
+/// # Errors
+/// If a file operation fails.
+pub fn detect_rollback(folder: &Path, now: Time) -> io::Result<Option<Time>> {
+    let path = folder.join(IDENTITY);
+    let text = match fs::read(&path) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(error),
+    };
+    // A crash can leave the second line missing or unfinished.
+    let mut lines = text.split_inclusive('\n').filter(|it| it.ends_with('\n'));
+    let time = lines.next().and_then(|it| it.trim().parse().ok());
+    let mut detected_ms: u64 = time.unwrap_or(0);
+    if let Some(recorded) = lines.next() {
+        if recorded.trim() != identity(&path)? {
+            detected_ms = now.as_millis().max(detected_ms.saturating_add(1));
+        }
+    }
+    let mut file = replace(folder, &format!("{detected_ms}\n"))?;
+    // On Windows, renaming a file can change its creation time.
+    file.write_all(format!("{}\n", identity(&path)?).as_bytes())?;
+    file.sync_all()?;
+    Ok((detected_ms > 0).then(|| Time::from_millis(detected_ms)))
+}
+
+/// Makes the next [`detect_rollback`] report a rollback.
+///
+/// # Errors
+/// If a file operation fails.
+pub fn mark_restored(folder: &Path) -> io::Result<()> {
+    replace(folder, "0\nrestored\n").map(drop)
+}
+
+fn replace(folder: &Path, text: &str) -> io::Result<File> {
+    let new = folder.join(IDENTITY_NEW);
+    let mut file = File::create(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&new, folder.join(IDENTITY))?;
+    sync_folder(folder)?;
+    Ok(file)
+}
+
+/// A file's creation time. The inode number is only the fallback, because file systems reuse it.
+fn identity(path: &Path) -> io::Result<String> {
+    let metadata = fs::metadata(path)?;
+    let created = metadata.created().ok();
+    if let Some(age) = created.and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok()) {
+        return Ok(format!("created {}", age.as_nanos()));
+    }
+    #[cfg(unix)]
+    let inode = std::os::unix::fs::MetadataExt::ino(&metadata);
+    #[cfg(not(unix))]
+    let inode = 0;
+    Ok(format!("inode {inode}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn detect(folder: &Path, now_ms: u64) -> Option<u64> {
+        let detected = detect_rollback(folder, Time::from_millis(now_ms));
+        detected.expect("writable").map(Time::as_millis)
+    }
+
+    /// File times advance in steps of some milliseconds.
+    fn wait_for_a_new_file_time(folder: &Path) {
+        let old = identity(&folder.join(IDENTITY)).expect("it exists");
+        let probe = || tempfile::NamedTempFile::new_in(folder).expect("writable");
+        while identity(probe().path()).expect("it exists") == old {}
+    }
+
+    #[test]
+    fn restarts_moves_and_interrupted_checks_are_no_rollback() -> io::Result<()> {
+        let root = tempfile::tempdir()?;
+        let (first, moved) = (root.path().join("first"), root.path().join("moved"));
+        fs::create_dir(&first)?;
+        assert_eq!((detect(&first, 1), detect(&first, 2)), (None, None));
+        fs::rename(&first, &moved)?;
+        assert_eq!(detect(&moved, 3), None);
+        for text in ["", "0\n", "0\ncrea"] {
+            fs::write(moved.join(IDENTITY), text)?;
+            assert_eq!(detect(&moved, 4), None);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_copy_and_a_restore_are_detected_once() -> io::Result<()> {
+        let (original, copy) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let (original, copy) = (original.path(), copy.path());
+        detect(original, 1);
+        let old = fs::read(original.join(IDENTITY))?;
+        wait_for_a_new_file_time(original);
+        fs::write(copy.join(IDENTITY), &old)?;
+        assert_eq!((detect(copy, 10), detect(copy, 11)), (Some(10), Some(10)));
+
+        assert_eq!(detect(original, 20), None);
+        fs::write(original.join(IDENTITY), &old)?;
+        assert_eq!(detect(original, 21), Some(21), "overwritten in place");
+
+        mark_restored(copy)?;
+        assert_eq!((detect(copy, 30), detect(copy, 31)), (Some(30), Some(30)));
+        Ok(())
+    }
+}
