@@ -9,5 +9,6 @@ pub(crate) mod hash;
 pub(crate) mod ids;
 pub(crate) mod limits;
 pub(crate) mod purge_record;
+pub(crate) mod revocation;
 pub(crate) mod rights;
 pub(crate) mod time;

@@ -106,6 +106,7 @@ pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
 pub use base::limits::{Limits, Rate, RateLimit};
 pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
+pub use base::revocation::RevocationEntry;
 pub use base::rights::{Grant, Right, Rights, Scope, Token};
 pub use base::time::Time;
 pub use node::{LinkInfo, Node};

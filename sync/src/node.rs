@@ -19,6 +19,7 @@ use crate::base::config::{Config, Role, RELAY};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId, NodeId};
 use crate::base::purge_record::{PurgeRecord, RelayId};
+use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::control::NOTICE_BYTES_MAX;
@@ -32,6 +33,7 @@ use crate::relay::change_feed::Feed;
 use crate::relay::listings::{Listings, PrefixAccess};
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
+use crate::relay::revocations::Revocations;
 use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
@@ -52,6 +54,7 @@ pub struct Node {
     feed: Feed,
     purges: Purges,
     notices: Notices,
+    revocations: Revocations,
     listings: Listings,
     workspaces: Workspaces,
 }
@@ -96,6 +99,7 @@ impl Node {
             feed: Feed::default(),
             purges: Purges::default(),
             notices: Notices::default(),
+            revocations: Revocations::default(),
             listings: Listings::default(),
             workspaces: Workspaces::default(),
         }
@@ -400,6 +404,23 @@ impl Node {
         } else {
             self.notices
                 .flood(&mut self.cx, None, id, Duration::MAX, payload.into());
+        }
+        self.finish_call()
+    }
+
+    /// Adds entries to the list of revocations, which reaches every relay that is linked now or later, directly or
+    /// not. Each reports the entries that it lacked as [`Event::Revocations`]. Pass the stored entries at start-up.
+    ///
+    /// A subject above 2 KiB yields an [`Output::Problem`] instead. A relay on a shared store has no links to other
+    /// relays, and ignores the call.
+    pub fn add_revocations(
+        &mut self,
+        now: Time,
+        entries: Vec<RevocationEntry>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if RELAY && !self.cx.is_shared() {
+            self.revocations.merge(&mut self.cx, None, entries);
         }
         self.finish_call()
     }

@@ -12,3 +12,4 @@ pub(crate) mod ownership;
 pub(crate) mod purge;
 pub(crate) mod reconcile;
 pub(crate) mod recovery;
+pub(crate) mod revocations;

@@ -19,6 +19,7 @@ use crate::protocol::output::Output;
 use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
 use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
 use crate::relay::admission::Arrival;
+use crate::relay::revocations::Revocations;
 use crate::relay::{access, anti_entropy, reconcile};
 use crate::replication::opens::BATCH_PING;
 use crate::replication::{acks, catch_up, fork_detection, opens, presence, transfer, uplink};
@@ -183,6 +184,9 @@ impl Node {
         }
         if session.is_mesh() {
             anti_entropy::join_mesh(&mut self.cx, &self.feed, &self.purges, &self.notices, link);
+            if RELAY {
+                self.revocations.join(&mut self.cx, link);
+            }
         } else if self.cx.config.role() == Role::Client {
             // The link may be short-lived, so documents with unsent changes go first.
             let waits = |key: &DocumentKey| {
@@ -240,6 +244,9 @@ impl Node {
                 ttl_ms,
                 payload,
             } if RELAY && self.cx.mesh.contains(&link) => {
+                if let Some(message) = Revocations::message(ttl_ms, &payload) {
+                    return self.revocations.receive(&mut self.cx, link, message);
+                }
                 self.notices.flood(
                     &mut self.cx,
                     Some(link),

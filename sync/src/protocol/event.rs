@@ -7,6 +7,7 @@ use driftwood_crdt::VersionVector;
 
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
+use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::shared::Broadcast;
@@ -72,6 +73,11 @@ pub enum Event {
     Notice {
         /// The published bytes.
         payload: Arc<[u8]>,
+    },
+    /// A linked relay knew revocations that this one lacked. Store and enforce them. Relays only.
+    Revocations {
+        /// The entries that are new here, or have a higher value.
+        entries: Vec<RevocationEntry>,
     },
     /// A delta may exceed a size limit, depending on how much it deletes or repeats. Answer with
     /// [`Node::measured`](crate::Node::measured). Relays only.

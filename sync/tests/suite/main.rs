@@ -17,6 +17,7 @@ mod presence;
 mod purge;
 mod random;
 mod refusals;
+mod revocations;
 mod rollback;
 mod saving;
 mod scale;

@@ -1,27 +1,17 @@
 //! The relays' common list of revoked users and tokens.
 
+pub use driftwood_sync::RevocationEntry;
 use driftwood_sync::Time;
 use tokio_postgres::types::Type;
 
 use super::{signed, unsigned, Database, Param, Result, SHORT};
-
-/// One entry of the list. The relay defines the meaning of its fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RevocationEntry {
-    /// The key.
-    pub subject: Vec<u8>,
-    /// The highest value of a subject wins.
-    pub value: u64,
-    /// When the entry may be deleted. Both numbers saturate at 2^63 - 1.
-    pub expires: Time,
-}
 
 fn saturating(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 impl Database {
-    /// Durably adds entries, and deletes the expired ones.
+    /// Durably adds entries, and deletes the expired ones. Values and times saturate at 2^63 - 1.
     ///
     /// # Errors
     /// If the database is unavailable.

@@ -1,0 +1,14 @@
+//! The entries of the relays' common list of revocations.
+
+use crate::base::time::Time;
+
+/// One entry of the list of revoked users and tokens. The shell defines the meaning of its fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevocationEntry {
+    /// The key.
+    pub subject: Vec<u8>,
+    /// The highest value of a subject wins.
+    pub value: u64,
+    /// When the entry may be deleted.
+    pub expires: Time,
+}
