@@ -38,7 +38,7 @@ impl Access {
         let Some(path) = &self.token_file else {
             return Ok(None);
         };
-        let token = driftwood_client::text::read(path);
+        let token = driftwood_client::text::read_small(path);
         let token = token.with_context(|| format!("--token-file {}", path.display()))?;
         Ok(Some(token.trim().into()))
     }

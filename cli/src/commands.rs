@@ -17,14 +17,13 @@ mod tui;
 mod watch;
 
 use std::future::Future;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::{Lease, Storage, Transaction};
-use driftwood_client::DocumentName;
+use driftwood_client::{text, DocumentName};
 use driftwood_crdt::Doc;
 use etcetera::BaseStrategy as _;
 
@@ -159,21 +158,32 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
 /// The file name that means standard input.
 const STDIN: &str = "-";
 
+/// No relay stores a larger document, whatever its settings.
+const INPUT_MIB_MAX: u32 = 512;
+
+/// The default of a relay's `--max-document-bytes`.
+const RELAY_DEFAULT_MIB: usize = 48;
+
 /// Reads and parses a file or standard input.
 fn read_input<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
     let (bytes, source) = if path == Path::new(STDIN) {
-        let mut bytes = Vec::new();
         (
-            std::io::stdin().read_to_end(&mut bytes).map(|_| bytes),
+            text::read_within(std::io::stdin(), INPUT_MIB_MAX),
             "standard input".into(),
         )
     } else {
-        (std::fs::read(path), path.to_string_lossy())
+        (
+            text::read_file_within(path, INPUT_MIB_MAX),
+            path.to_string_lossy(),
+        )
     };
-    bytes
-        .map_err(Into::into)
-        .and_then(|bytes| parse(&bytes))
-        .with_context(|| format!("cannot read {source}"))
+    let bytes = bytes.with_context(|| format!("cannot read {source}"))?;
+    if bytes.len() > RELAY_DEFAULT_MIB << 20 {
+        crate::output::complain(format_args!(
+            "warning: {source} exceeds {RELAY_DEFAULT_MIB} MiB, a relay's default limit for a document, so the note may not sync; split it"
+        ));
+    }
+    parse(&bytes).with_context(|| format!("cannot read {source}"))
 }
 
 fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {

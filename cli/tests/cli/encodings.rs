@@ -26,6 +26,31 @@ fn a_text_file_may_have_a_byte_order_mark_or_be_utf16() -> std::io::Result<()> {
 }
 
 #[test]
+fn a_huge_file_is_refused_with_its_name_and_the_limit() -> std::io::Result<()> {
+    let device = Device::new();
+    device.run(&["new", "trip", "--text", "kept"]);
+    let path = device.folder().join("disk.img");
+    let file = std::fs::File::create(&path)?;
+    let from = path.to_str().expect("UTF-8");
+    file.set_len((512 << 20) + 1)?;
+    for [command, name] in [["new", "other"], ["edit", "trip"]] {
+        let said = device.fails(1, &[command, name, "--from", from]);
+        assert!(
+            said.contains("disk.img: it exceeds the limit of 512 MiB"),
+            "{said}"
+        );
+    }
+    // The invalid first byte spares the test from importing the file.
+    std::fs::write(&path, b"\xe9")?;
+    file.set_len(driftwood_sync::Capacity::default().document_bytes() + 1)?;
+    let said = device.fails(1, &["edit", "trip", "--from", from]);
+    assert!(said.contains("disk.img exceeds 48 MiB"), "{said}");
+    assert_eq!(device.body("trip"), "kept");
+    assert_eq!(device.run(&["list"]).lines().count(), 2);
+    Ok(())
+}
+
+#[test]
 fn composed_and_decomposed_names_find_the_same_note() {
     for (stored, typed) in [("caf\u{e9}", "cafe\u{301}"), ("cafe\u{301}", "caf\u{e9}")] {
         let (relay, first, second) = (Relay::start(), Device::new(), Device::new());

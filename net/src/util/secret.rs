@@ -14,12 +14,20 @@ pub fn variable(path: &Path) -> Option<&str> {
 /// # Errors
 /// If the file cannot be read or decoded, or the variable is unset.
 pub fn read(path: &Path) -> io::Result<String> {
+    Ok(read_untrimmed(path)?.trim().to_owned())
+}
+
+/// Like [`read`], but keeps whitespace, so that a parser's line numbers match the file.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_untrimmed(path: &Path) -> io::Result<String> {
     let text = match variable(path) {
         Some(name) => std::env::var(name)
             .ok()
             .filter(|value| !value.is_empty())
             .ok_or_else(|| io::Error::other("environment variable is unset, empty or not UTF-8"))?,
-        None => super::text::read(path)?,
+        None => super::text::read_small(path)?,
     };
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

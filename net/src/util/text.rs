@@ -3,6 +3,7 @@
 //! Notepad can add a byte order mark, and `>` in Windows PowerShell writes UTF-16. Line endings are left unchanged.
 
 use std::borrow::Cow;
+use std::io::Read;
 use std::path::Path;
 use std::{fs, io};
 
@@ -64,6 +65,47 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&fs::read(path)?)?.into_owned())
 }
 
+/// Like [`read`], for settings, keys, tokens and certificates. It refuses a file above 16 MiB, which is the wrong file.
+///
+/// # Errors
+/// As [`read`] and [`read_file_within`].
+pub fn read_small(path: impl AsRef<Path>) -> io::Result<String> {
+    Ok(decode(&read_file_within(path.as_ref(), 16)?)?.into_owned())
+}
+
+/// Reads a file of at most `limit_mib` MiB. A larger regular file is refused without being read.
+///
+/// # Errors
+/// As [`read_within`].
+pub fn read_file_within(path: &Path, limit_mib: u32) -> io::Result<Vec<u8>> {
+    let file = fs::File::open(path)?;
+    check_size(file.metadata()?.len(), limit_mib)?;
+    read_within(file, limit_mib)
+}
+
+/// Reads a stream of at most `limit_mib` MiB to its end.
+///
+/// # Errors
+/// If it cannot be read, or with [`io::ErrorKind::FileTooLarge`] if it is longer.
+pub fn read_within(input: impl Read, limit_mib: u32) -> io::Result<Vec<u8>> {
+    let (mut input, mut bytes) = (input.take(u64::from(limit_mib) << 20), Vec::new());
+    input.read_to_end(&mut bytes)?;
+    // The excess is not buffered, because one more byte would double the buffer.
+    input.set_limit(1);
+    let excess = io::copy(&mut input, &mut io::sink())?;
+    check_size(bytes.len() as u64 + excess, limit_mib)?;
+    Ok(bytes)
+}
+
+fn check_size(bytes: u64, limit_mib: u32) -> io::Result<()> {
+    if bytes <= u64::from(limit_mib) << 20 {
+        return Ok(());
+    }
+    let message =
+        format!("it exceeds the limit of {limit_mib} MiB; check that it is the right file");
+    Err(io::Error::new(io::ErrorKind::FileTooLarge, message))
+}
+
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, EncodingError> {
     let pairs = bytes.chunks_exact(2);
     if !pairs.remainder().is_empty() {
@@ -89,6 +131,15 @@ mod tests {
             }
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn a_stream_is_read_up_to_its_limit() {
+        let whole = read_within(io::repeat(b'a').take(1 << 20), 1);
+        assert_eq!(whole.expect("at the limit").len(), 1 << 20);
+        let error = read_within(io::repeat(b'a'), 1).expect_err("endless");
+        assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
+        assert!(error.to_string().contains("limit of 1 MiB"), "{error}");
     }
 
     #[test]
