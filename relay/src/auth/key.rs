@@ -12,6 +12,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
 
 use super::Fingerprint;
+use crate::util::json_syntax;
 
 /// A shared secret may not be shorter than what it makes (RFC 7518 §3.2).
 const SECRET_BYTES_MIN: usize = 32;
@@ -141,17 +142,13 @@ pub(super) fn read_set(path: &Path) -> Result<Vec<Key>, KeyError> {
         path: path.to_owned(),
         problem,
     };
-    let text = driftwood_net::secret::read(path)
+    let text = driftwood_net::secret::read_untrimmed(path)
         .map_err(|error| wrong(format!("cannot be read: {error}")))?;
-    let jwks = match serde_json::from_str(&text) {
+    let jwks = match serde_json::from_str(text.trim()) {
         Ok(File::Set { keys }) => keys,
         Ok(File::One(jwk)) => vec![jwk],
-        // What serde says may quote the file.
-        Err(_) => {
-            let what = "not a JSON Web Key of type `oct`, `OKP`, `RSA` or `EC`; create one with \
-                        `driftwood-relay token --new-key eddsa FILE`";
-            return Err(wrong(what.into()));
-        }
+        // The parser's own message may quote the file.
+        Err(_) => return Err(wrong(format!("not a JSON Web Key: {}", diagnose(&text)))),
     };
     if jwks.iter().any(Jwk::is_secret) {
         warn_if_open(path);
@@ -160,6 +157,48 @@ pub(super) fn read_set(path: &Path) -> Result<Vec<Key>, KeyError> {
         .iter()
         .map(|jwk| jwk.key().map_err(|it| wrong(it.into())));
     keys.collect()
+}
+
+/// Says why a text is neither a key nor a key set, without quoting it.
+fn diagnose(text: &str) -> String {
+    let create = "create a key with `driftwood-relay token --new-key eddsa FILE`";
+    let Ok(json) = serde_json::from_str::<serde_json::Value>(text.trim()) else {
+        if text.contains("-----BEGIN") {
+            return format!("the file is in PEM format; convert it, or {create}");
+        }
+        let problem = json_syntax::problem(text).unwrap_or_default();
+        return if text.contains('{') {
+            problem
+        } else {
+            format!("{problem}; {create}")
+        };
+    };
+    let problem = match json.get("keys").map(serde_json::Value::as_array) {
+        _ if json.is_array() => Some("a list of keys must have the form {\"keys\": [...]}".into()),
+        Some(None) => Some("`keys` must be a list".into()),
+        Some(Some(keys)) => keys.iter().zip(1..).find_map(|(key, number)| {
+            Some(format!("key {number} of the set: {}", invalid_member(key)?))
+        }),
+        None => invalid_member(&json),
+    };
+    let problem = problem.unwrap_or_else(|| "a member occurs twice".into());
+    format!("{problem}; correct the file, or {create}")
+}
+
+fn invalid_member(key: &serde_json::Value) -> Option<String> {
+    let (required, optional): (&[&str], &[&str]) = match key["kty"].as_str() {
+        Some("oct") => (&["alg", "k"], &["kid"]),
+        Some("OKP") => (&["crv", "x"], &["kid", "d"]),
+        Some("RSA") => (&["n", "e"], &["kid", "alg"]),
+        Some("EC") => (&["crv", "x", "y"], &["kid"]),
+        _ => return Some("`kty` must be `oct`, `OKP`, `RSA` or `EC`".into()),
+    };
+    if let Some(name) = required.iter().find(|name| key[name].is_null()) {
+        return Some(format!("`{name}` is missing"));
+    }
+    let mut names = required.iter().chain(optional);
+    let name = names.find(|name| !key[name].is_null() && !key[name].is_string())?;
+    Some(format!("`{name}` must be a string"))
 }
 
 /// The supported public keys of a key set. Published secrets are ignored.

@@ -1,0 +1,95 @@
+//! Explains why a file that a person edited is not JSON, without quoting it.
+
+use serde::de::IgnoredAny;
+
+/// The first syntax error in `text` and its remedy; `None` if the text is JSON.
+pub(crate) fn problem(text: &str) -> Option<String> {
+    let error = serde_json::from_str::<serde_json::Value>(text).err()?;
+    if text.trim().is_empty() {
+        return Some("the file is empty".into());
+    }
+    if error.is_eof() {
+        return Some(
+            "the JSON ends too early; the file is truncated or lacks a closing bracket".into(),
+        );
+    }
+    let (line, column) = (error.line(), error.column());
+    let line_start: usize = text
+        .split_inclusive('\n')
+        .take(line.saturating_sub(1))
+        .map(str::len)
+        .sum();
+    let at = (0..=line_start + column.saturating_sub(1)).rfind(|&at| text.is_char_boundary(at));
+    let (before, rest) = text.split_at(at.unwrap_or_default());
+    let follows_value = serde_json::from_str::<IgnoredAny>(before).is_ok();
+    let trailing_comma =
+        |line| format!("line {line} has a trailing comma, which JSON does not allow; remove it");
+    Some(match rest.chars().next() {
+        Some('}' | ']') if before.trim_end().ends_with(',') => {
+            trailing_comma(before.trim_end().lines().count())
+        }
+        Some(',') if follows_value && rest[1..].trim().is_empty() => trailing_comma(line),
+        Some('/' | '#') => {
+            format!("line {line} has a comment, which JSON does not allow; remove it")
+        }
+        Some('`') => format!("line {line} has a Markdown code fence; remove it"),
+        Some('\'' | '‘' | '’' | '“' | '”') => {
+            format!(
+                "line {line} has single or typographic quotes; JSON needs straight double quotes"
+            )
+        }
+        Some(space)
+            if space.is_whitespace() && !space.is_ascii()
+                || space == '\u{200b}'
+                || space == '\u{feff}' =>
+        {
+            format!(
+                "line {line} has the invisible character U+{:04X} at column {column}; remove it",
+                u32::from(space)
+            )
+        }
+        _ if follows_value => format!("line {line} has more text after the end of the JSON value"),
+        // The parser's syntax errors contain only a position.
+        _ => format!("invalid JSON: {error}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_and_its_line_are_named_and_the_text_is_not_quoted() {
+        for (text, expected) in [
+            ("", "the file is empty"),
+            (" \r\n", "the file is empty"),
+            ("{\"k\": \"sesame\"", "ends too early"),
+            ("{\"k\": \"sesame\",}", "line 1 has a trailing comma"),
+            (
+                "{\r\n\"k\": [\"sesame é\",\r\n\r\n]}",
+                "line 2 has a trailing comma",
+            ),
+            ("{\"k\": \"sesame\"},\n", "line 1 has a trailing comma"),
+            ("// sesame\n{}", "line 1 has a comment"),
+            ("{\n\"é\": 1, /* sesame */ }", "line 2 has a comment"),
+            ("{}\n# sesame", "line 2 has a comment"),
+            ("```json\n{}\n```", "line 1 has a Markdown code fence"),
+            ("{'k': 'sesame'}", "single or typographic quotes"),
+            ("{“k”: “sesame”}", "single or typographic quotes"),
+            ("{\u{a0}\"k\": \"sesame\"}", "U+00A0"),
+            ("{}\n{\"k\": \"sesame\"}", "line 2 has more text"),
+            ("{\"k\": \"sesame\n\"}", "invalid JSON: control character"),
+            (
+                "{\"k\": sesame}",
+                "invalid JSON: expected value at line 1 column 7",
+            ),
+        ] {
+            let problem = problem(text).expect(text);
+            assert!(
+                problem.contains(expected) && !problem.contains("sesame"),
+                "{text}: {problem}"
+            );
+        }
+        assert_eq!(problem("{\"url\": \"https://a/#,]\"}"), None);
+    }
+}
