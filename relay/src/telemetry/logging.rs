@@ -1,7 +1,8 @@
 //! Logging to standard error: text on a terminal, JSON lines otherwise. Logs never contain document content or
 //! tokens.
 
-use std::io::{stderr, IsTerminal as _};
+use std::fmt::Write as _;
+use std::io::{self, stderr, IsTerminal as _};
 
 use tracing_subscriber::filter::{LevelFilter, ParseError};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -34,14 +35,47 @@ pub fn start(filter: &str) -> Result<(), LevelError> {
     let registry = tracing_subscriber::registry().with(filter);
     if stderr().is_terminal() {
         registry
-            .with(fmt::layer().with_writer(stderr).with_target(false))
+            .with(
+                fmt::layer()
+                    .with_writer(|| EscapingStderr)
+                    .with_target(false),
+            )
             .init();
     } else {
         registry
-            .with(fmt::layer().json().flatten_event(true).with_writer(stderr))
+            .with(
+                fmt::layer()
+                    .json()
+                    .flatten_event(true)
+                    .with_writer(|| EscapingStderr),
+            )
             .init();
     }
     Ok(())
+}
+
+/// Standard error, with DEL, the C1 controls and Unicode's line separators written as `\uXXXX`. JSON allows them
+/// unescaped, but terminals execute them and log collectors split lines at them. Users choose the names in a log.
+struct EscapingStderr;
+
+impl io::Write for EscapingStderr {
+    /// The formatter passes each line whole, so no character is split.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let mut escaped = String::with_capacity(line.len());
+        for character in String::from_utf8_lossy(line).chars() {
+            if matches!(character, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}') {
+                write!(escaped, "\\u{:04x}", u32::from(character)).map_err(io::Error::other)?;
+            } else {
+                escaped.push(character);
+            }
+        }
+        stderr().write_all(escaped.as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        stderr().flush()
+    }
 }
 
 /// Levels, and those of modules.
