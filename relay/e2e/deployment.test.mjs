@@ -103,6 +103,7 @@ await test("an app behind nginx with an OpenID provider", { skip }, async (t) =>
   const origin = await serveApp(t, () => ({ issuer, relay: `wss://${proxy}/sync` }));
   const { issuer, rotateKey } = await startProvider(t, origin);
   const backend = signingKey();
+  const admin = backend.token({ sub: "backend", aud: "notes", docs: [{ prefix: "", right: "admin" }] });
   const relay = await startRelay(t, [
     "--auth-issuer", issuer, "--auth-audience", "notes", "--auth-key", backend.file, "--allow-origin", origin,
     "--authorize-url", authorizer.url, "--authorize-cache-seconds", "3600", "--trusted-proxy", "127.0.0.1",
@@ -121,8 +122,8 @@ await test("an app behind nginx with an OpenID provider", { skip }, async (t) =>
     await page.waitForSelector("textarea:enabled");
     return page;
   };
-  const stored = async () => JSON.parse((await relay.read("plan", backend.admin)).text).body;
-  const recheck = () => relay.request("/api/revocations", backend.admin, { action: "recheck", document: "plan" });
+  const stored = async () => JSON.parse((await relay.read("plan", admin)).text).body;
+  const recheck = () => relay.request("/api/revocations", admin, { action: "recheck", document: "plan" });
   const [ada, bob] = [await signIn("ada"), await signIn("bob")];
 
   await t.test("the owner edits, and nobody else can read", async () => {

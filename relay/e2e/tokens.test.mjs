@@ -1,5 +1,6 @@
 // Tokens and key sets as identity providers issue them.
 import assert from "node:assert/strict";
+import { truncateSync } from "node:fs";
 import { test } from "node:test";
 import { EVERYTHING, run, scratch, service, signingKey, startRelay } from "./support.mjs";
 
@@ -58,6 +59,44 @@ await test("a key set without an issuer works, with a warning", async (t) => {
   assert.equal((await relay.write("plan", 1, key.admin)).status, 200);
   await relay.stop();
   assert.match(relay.log(), /WARN.*without --auth-issuer/);
+});
+
+await test("an audience makes `aud` mandatory, unless the relay opts out", async (t) => {
+  const [published, local] = [signingKey(), signingKey()];
+  const { url, flags: withIssuer, claims } = await provider(t, [published.jwk]);
+  const flags = ["--auth-keys-url", `${url}/keys`, "--auth-key", local.file, "--auth-audience", "notes"];
+  const peer = { role: "relay", docs: EVERYTHING };
+  const tokens = [published, local].flatMap((key) => [{ aud: "notes" }, { aud: "other" }, {}, peer].map((more) => key.token(more)));
+  /** @param {import("./support.mjs").Relay} relay */
+  const statuses = (relay) => Promise.all(tokens.map(async (token) => (await relay.request("/api/documents", token)).status));
+  const strict = await startRelay(t, flags);
+  assert.deepEqual(await statuses(strict), [200, 401, 401, 401, 200, 401, 401, 200]);
+  assert.match((await strict.read("plan", published.token())).text, /no audience \(aud\).*--auth-audience-optional/);
+  for (const optOut of [["--auth-audience-optional"], ["--config", scratch("auth-audience-optional = true")]]) {
+    assert.deepEqual(await statuses(await startRelay(t, [...flags, ...optOut])), [200, 401, 200, 200, 200, 401, 200, 200]);
+  }
+  const bound = await startRelay(t, [...withIssuer, "--auth-audience-optional"]);
+  assert.equal((await bound.read("plan", published.token({ iss: claims.iss }))).status, 401);
+});
+
+await test("the log escapes control characters that a user supplies", async (t) => {
+  const key = signingKey();
+  const relay = await startRelay(t, ["--auth-key", key.file]);
+  const user = "a\u001b[2J\u007f\u0080\u0085\u009b31m\u009f\u2028\u2029\u00a0é";
+  await relay.request("/api/revocations", key.admin, { action: "disconnect", user });
+  await relay.stop();
+  assert.deepEqual(relay.log().match(/(?!\n)[\p{Cc}\p{Zl}\p{Zp}]/gu), null);
+  assert.ok(relay.log().trim().split("\n").some((line) => JSON.parse(line).principal === user), relay.log());
+});
+
+await test("a wrong file in place of a key, a token, settings or a data folder is named", async () => {
+  const huge = scratch("");
+  truncateSync(huge, 17 << 20);
+  for (const flags of [["--auth-key", huge], ["--config", huge], ["--peer-token", huge]]) {
+    const { ok, output } = await run([...flags, "--listen", "127.0.0.1:0"]);
+    assert.ok(!ok && output.includes(huge) && output.includes("exceeds the limit of 16 MiB"), output);
+  }
+  assert.match((await run(["migrate", "--from", huge, "--to", scratch()])).output, /is a file, not a data folder.*restore/);
 });
 
 await test("doctor fetches the key set and verifies the peer token", async (t) => {

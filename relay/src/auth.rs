@@ -46,6 +46,8 @@ pub(crate) enum TokenError {
     Early,
     #[error("token audience (aud) is missing or does not match --auth-audience")]
     Audience,
+    #[error("token has no audience (aud); add the claim, or start the relay with --auth-audience-optional")]
+    NoAudience,
     #[error("token issuer (iss) is missing or does not match --auth-issuer")]
     Issuer,
     #[error("token was revoked by an administrator")]
@@ -86,8 +88,10 @@ pub(crate) struct Keys {
     /// Those of each file.
     from_files: RwLock<Vec<Vec<Key>>>,
     published: Option<KeySet>,
-    /// For whom tokens are that say so.
+    /// This relay's name in the claim `aud`.
     audience: Option<String>,
+    /// Whether a token may omit `aud` although there is an audience.
+    is_audience_optional: bool,
 }
 
 impl Keys {
@@ -102,12 +106,17 @@ impl Keys {
             from_files: RwLock::new(keys),
             published: set,
             audience: None,
+            is_audience_optional: false,
         }))
     }
 
     /// The same for a relay that goes by this name in the claim `aud`.
-    pub(crate) fn named(self, audience: Option<String>) -> Self {
-        Self { audience, ..self }
+    pub(crate) fn named(self, audience: Option<String>, is_audience_optional: bool) -> Self {
+        Self {
+            audience,
+            is_audience_optional,
+            ..self
+        }
     }
 
     pub(crate) fn published(&self) -> Option<&KeySet> {
@@ -182,9 +191,17 @@ impl Keys {
             return Err(TokenError::Audience);
         }
         let ours = Claims::from_json(&claims)?;
+        let (issued_s, rights) = (ours.iat.map(|time| time.0), ours.rights(now)?);
+        if claims["aud"].is_null() && self.audience.is_some() && !self.is_audience_optional {
+            // One peer token serves all of a relay's peers, whose audiences may differ.
+            let is_own_peer = rights.relay && self.local_fingerprints().contains(&key);
+            if !is_own_peer {
+                return Err(TokenError::NoAudience);
+            }
+        }
         Ok(Verified {
-            issued_s: ours.iat.map(|time| time.0),
-            rights: ours.rights(now)?,
+            issued_s,
+            rights,
             claims,
             key,
             token: jwt.fingerprint(),

@@ -26,7 +26,7 @@ pub enum Command {
     },
     /// Check settings, keys, data and connectivity, and suggest fixes
     Doctor,
-    /// Write all documents and attachments to a backup file; the relay may be running
+    /// Write documents, attachments, replica owners, purges and revocations to a file; the relay may be running
     Backup {
         /// The backup file, which must not exist yet
         file: PathBuf,
@@ -74,7 +74,7 @@ impl Command {
         out: &mut dyn Write,
     ) -> anyhow::Result<bool> {
         match self {
-            Self::Token(args) => token::run(args, out).map(|()| true),
+            Self::Token(args) => token::run(args, config, out).map(|()| true),
             Self::Inspect { document } => maintenance::inspect(config, options, document, out),
             Self::Doctor => doctor::run(config, options, out),
             Self::Backup { file } => maintenance::backup(config, options, &file, out),

@@ -147,7 +147,7 @@ struct Settings {
     )]
     auth_keys_url: Option<String>,
 
-    /// Expected `aud` claim; tokens for any other audience are refused
+    /// Required `aud` claim; tokens without it, or for another audience, are refused
     #[arg(
         global = true,
         long,
@@ -298,6 +298,7 @@ struct File {
     database_ignore_fsync: Option<bool>,
     database_replicated_storage: Option<bool>,
     auth_issuer: Option<String>,
+    auth_audience_optional: Option<bool>,
     #[serde(default)]
     auth_rule: Vec<String>,
     authorize_url: Option<String>,
@@ -315,10 +316,11 @@ struct File {
 
 impl File {
     fn read(path: &Path) -> Result<Self, ConfigError> {
-        let text = driftwood_net::text::read(path).map_err(|error| ConfigError::Unreadable {
-            path: path.to_owned(),
-            error,
-        })?;
+        let text =
+            driftwood_net::text::read_small(path).map_err(|error| ConfigError::Unreadable {
+                path: path.to_owned(),
+                error,
+            })?;
         toml::from_str(&text).map_err(|error| ConfigError::Malformed {
             path: path.to_owned(),
             error,
@@ -423,6 +425,7 @@ impl Settings {
                 .database_replicated_storage
                 .or(file.database_replicated_storage),
             auth_issuer: flags.auth_issuer.or(file.auth_issuer),
+            auth_audience_optional: flags.auth_audience_optional.or(file.auth_audience_optional),
             auth_rule: listed(flags.auth_rule, file.auth_rule),
             authorize_url: flags.authorize_url.or(file.authorize_url),
             authorize_cache_seconds: flags

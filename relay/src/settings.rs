@@ -39,7 +39,7 @@ pub struct Config {
     /// The URL of a JSON Web Key Set with further keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_keys_url: Option<String>,
-    /// The expected `aud` claim. Tokens for another audience are refused.
+    /// The required `aud` claim. Tokens without it, or for another audience, are refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_audience: Option<String>,
     /// The file with the token that authenticates this relay to its peers.

@@ -292,7 +292,7 @@ fn a_token_for_somebody_else_is_refused() {
     let outcome = |aud: Value, name: Option<&str>| {
         let value = with(|claims| claims["aud"] = aud);
         let token = jsonwebtoken::encode(&header, &value, &signer.signs).expect("signed");
-        let keys = keys(std::slice::from_ref(&path)).named(name.map(str::to_owned));
+        let keys = keys(std::slice::from_ref(&path)).named(name.map(str::to_owned), false);
         keys.verify(token.as_bytes(), NOW).map(drop)
     };
     for aud in [json!("notes"), json!(["mail", "notes"])] {
@@ -304,6 +304,10 @@ fn a_token_for_somebody_else_is_refused() {
         assert_eq!(outcome(aud, None), Err(TokenError::Audience));
     }
     assert_eq!(outcome(Value::Null, None), Ok(()));
+    assert_eq!(
+        outcome(Value::Null, Some("notes")),
+        Err(TokenError::NoAudience)
+    );
 }
 
 #[test]
@@ -367,6 +371,20 @@ fn keys_that_cannot_be_used_are_said_to_be_so_and_not_shown() {
         ("sesame", "not a JSON Web Key"),
         ("{\"kty\":\"RSA\",\"n\":\"sesame\"}", "not a JSON Web Key"),
         ("{\"keys\":[]}", "no keys"),
+        ("", "the file is empty; create a key"),
+        ("\n\n{\"k\":\"sesame\",\n}", "line 3 has a trailing comma"),
+        ("// staging\n{\"k\":\"sesame\"}", "line 1 has a comment"),
+        ("-----BEGIN PRIVATE KEY-----\nsesame", "PEM format"),
+        ("[{\"k\":\"sesame\"}]", "a list of keys must have the form"),
+        ("{\"kty\":\"sesame\"}", "`kty` must be"),
+        (
+            "{\"keys\":[{\"kty\":\"oct\",\"k\":\"sesame\"}]}",
+            "key 1 of the set: `alg` is missing",
+        ),
+        (
+            "{\"kty\":\"RSA\",\"n\":\"sesame\",\"e\":65537}",
+            "`e` must be a string",
+        ),
         (short, "32 bytes"),
         (
             "{\"kty\":\"oct\",\"alg\":\"HS512\",\"k\":\"c2VzYW1l\"}",

@@ -207,7 +207,7 @@ fn peer_token(
     // Peers may have other keys and another audience than this relay.
     match keys.map(|keys| keys.verify(&token, now)) {
         Some(Ok(_)) => findings.good(&format!("{flag} is valid")),
-        None | Some(Err(TokenError::Unknown | TokenError::Audience)) => findings.warn(&format!("{flag} does not match this relay's keys or audience; only a login at a --peer can verify it")),
+        None | Some(Err(TokenError::Unknown | TokenError::Audience | TokenError::NoAudience)) => findings.warn(&format!("{flag} does not match this relay's keys or audience; only a login at a --peer can verify it")),
         Some(Err(error)) => findings.wrong(&format!("{flag}: {error}; {remedy}")),
     }
 }

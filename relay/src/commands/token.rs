@@ -8,6 +8,7 @@ use anyhow::{ensure, Context as _};
 
 use super::print_line;
 use crate::auth::{self, Claims, DocClaim, KeyKind, Seconds};
+use crate::settings::Config;
 
 /// A token that is good for longer than this was meant otherwise.
 const EXPIRES_MAX: Duration = Duration::from_secs(3650 * 24 * 3600);
@@ -35,7 +36,7 @@ pub struct Args {
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = duration)]
     expires: Duration,
 
-    /// Set the `aud` claim, to match the relay's --auth-audience
+    /// Set the `aud` claim [default: --auth-audience, except for a peer token]
     #[arg(long, value_name = "NAME")]
     audience: Option<String>,
 
@@ -48,7 +49,7 @@ pub struct Args {
     public: Option<PathBuf>,
 }
 
-pub(super) fn run(args: Args, out: &mut dyn Write) -> anyhow::Result<()> {
+pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::Result<()> {
     if let [kind, path] = &args.new_key[..] {
         let kind = clap::ValueEnum::from_str(kind, true);
         let kind: KeyKind = kind
@@ -68,7 +69,9 @@ pub(super) fn run(args: Args, out: &mut dyn Write) -> anyhow::Result<()> {
         exp: Seconds(now.as_millis() / 1_000 + args.expires.as_secs()),
         nbf: None,
         iat: Some(Seconds(now.as_millis() / 1_000)),
-        aud: args.audience,
+        aud: args
+            .audience
+            .or(config.auth_audience.clone().filter(|_| !args.relay)),
         role: args.relay.then(|| "relay".to_owned()),
         docs: if args.relay {
             vec![DocClaim::everything()]

@@ -182,14 +182,14 @@ fn keys(
         ));
     }
     if url.is_some() && issuer.is_none() {
-        tracing::warn!("--auth-keys-url without --auth-issuer accepts any issuer and tokens without `aud`; providers may share keys between tenants");
+        tracing::warn!("--auth-keys-url without --auth-issuer accepts any issuer; providers may share keys between tenants");
     }
     let set = KeySet::new(url, issuer, outbound).map_err(|error| match url {
         Some(_) => ServeError::Key(error),
         None => invalid("--auth-issuer", error),
     })?;
     let keys = Keys::read(&config.auth_keys, set).map_err(ServeError::Key)?;
-    Ok(keys.map(|keys| keys.named(config.auth_audience.clone())))
+    Ok(keys.map(|keys| keys.named(config.auth_audience.clone(), options.is_audience_optional())))
 }
 
 /// Platforms inject `OTEL_*` variables meant for other programs, so an unusable value stops the

@@ -77,6 +77,19 @@ pub struct Options {
     #[arg(global = true, long, value_name = "URL", env = "DRIFTWOOD_AUTH_ISSUER")]
     pub auth_issuer: Option<String>,
 
+    /// Accept tokens without `aud` although --auth-audience is set, except those of --auth-issuer
+    #[arg(
+        global = true,
+        long,
+        value_name = "true|false",
+        env = "DRIFTWOOD_AUTH_AUDIENCE_OPTIONAL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
+    pub auth_audience_optional: Option<bool>,
+
     /// Grant a right to every authenticated user, such as `users/{sub}/*:write`; repeatable
     #[arg(
         global = true,
@@ -179,6 +192,10 @@ pub struct Options {
 }
 
 impl Options {
+    pub(crate) fn is_audience_optional(&self) -> bool {
+        self.auth_audience_optional == Some(true)
+    }
+
     /// These settings as lines of a `--config` file.
     pub fn to_toml(&self) -> String {
         let urls = [

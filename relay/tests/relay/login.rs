@@ -117,14 +117,16 @@ async fn a_token_for_another_relay_opens_nothing() {
         guest
     };
     let mut here = guest(1, &["--audience", "notes"]);
-    let mut anywhere = guest(2, &[]);
+    let mut configured = guest(2, &["--auth-audience", "notes"]);
+    let mut anywhere = guest(4, &[]);
     let mut there = guest(3, &["--audience", "staging"]);
-    until("let in", [&mut here, &mut anywhere], |both| {
+    until("let in", [&mut here, &mut configured], |both| {
         both.iter().all(|guest| guest.saved("trip", Level::Relay))
     })
     .await;
-    until("refused", [&mut there], |[there]| {
-        there.problems().contains(&ErrorCode::Unauthenticated)
+    until("refused", [&mut there, &mut anywhere], |both| {
+        both.iter()
+            .all(|guest| guest.problems().contains(&ErrorCode::Unauthenticated))
     })
     .await;
     relay.stop().await.expect("a clean end");

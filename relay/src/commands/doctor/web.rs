@@ -40,7 +40,13 @@ pub(super) fn key_set(
         _ => return Ok(()),
     };
     if options.auth_issuer.is_none() {
-        findings.warn("without --auth-issuer, `iss` is not checked and `aud` is optional")?;
+        findings.warn(
+            if config.auth_audience.is_none() || options.is_audience_optional() {
+                "without --auth-issuer, `iss` is not checked and `aud` is optional"
+            } else {
+                "without --auth-issuer, `iss` is not checked"
+            },
+        )?;
     }
     match wait(set.check())? {
         Ok(count) => findings.good(&format!("{flag}; usable keys: {count}")),
