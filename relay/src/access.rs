@@ -2,13 +2,15 @@
 //!
 //! A user's right to a document is the highest of three: the token's `docs` claim, the
 //! [`rules`] in the settings, and the answer of the app's endpoint ([`authorizer`]). HTTP requests
-//! use [`Access`] directly; [`Sessions`] applies it to sync connections.
+//! use [`Access`] directly; [`Sessions`] applies it to sync connections, and applies revocations to both.
 
 mod authorizer;
+mod requests;
 mod revocation;
 mod rules;
 mod sessions;
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -17,28 +19,36 @@ use std::time::{Duration, Instant};
 use driftwood_net::clock;
 use driftwood_store::postgres::Database;
 use driftwood_store::StoreError;
-use driftwood_sync::Rights;
+use driftwood_sync::{RevocationEntry, Rights};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::authorizer::{Authorizer, Target};
+use self::requests::Requests;
+pub(crate) use self::requests::{Interruption, RunningRequest};
 pub(crate) use self::revocation::{Action, Denylist, Revocation};
 pub(crate) use self::rules::Rule;
 pub(crate) use self::sessions::{Effect, Resource, Sessions, Update};
 use crate::auth::{Fingerprint, Keys, TokenError};
 
 /// How often a shared database is asked for new revocations.
-const REVOCATION_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const REVOCATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often the whole list is compared with a shared database, which a restore or a failover can roll back.
+const REVOCATION_AUDIT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Each poll reaches this much further back than the last, to cover slow commits.
 const REVOCATION_POLL_OVERLAP: Duration = Duration::from_secs(60);
 
 /// A user with an accepted token.
+#[derive(Clone)]
 pub(crate) struct Login {
     /// From the token and the rules.
     pub(crate) rights: Rights,
     token: Fingerprint,
     key: Fingerprint,
     issued_s: Option<u64>,
+    /// When the token was presented.
+    logged_in_s: u64,
     /// The token itself, kept only if there is an authorization endpoint to send it to.
     bearer: String,
 }
@@ -49,8 +59,9 @@ pub(crate) struct Access {
     pub(crate) authorizer: Option<Authorizer>,
     rules: Vec<Rule>,
     denylist: Mutex<Denylist>,
-    /// Keeps an older denylist from being written over a newer one.
-    saving: Mutex<()>,
+    requests: Requests,
+    /// The denylist's revision on disk. The lock keeps an older denylist from being written over a newer one.
+    saved: Mutex<u64>,
     /// Holds the denylist instead of the data folder.
     database: OnceLock<Database>,
     updates: mpsc::UnboundedSender<Update>,
@@ -71,10 +82,12 @@ impl Access {
             authorizer,
             rules,
             denylist,
-            saving: Mutex::default(),
+            requests: Requests::default(),
+            saved: Mutex::default(),
             database: OnceLock::new(),
             updates,
         };
+        access.send(Update::Started);
         Ok(Sessions::new(Arc::new(access), receiver))
     }
 
@@ -92,7 +105,8 @@ impl Access {
     }
 
     fn verify(&self, token: &[u8]) -> Result<Login, TokenError> {
-        let verified = self.keys.authenticate(token, clock::system())?;
+        let now = clock::system();
+        let verified = self.keys.authenticate(token, now)?;
         let mut rights = verified.rights;
         rights.grants.extend(
             self.rules
@@ -108,10 +122,22 @@ impl Access {
             token: verified.token,
             key: verified.key,
             issued_s: verified.issued_s,
+            logged_in_s: now.as_millis() / 1_000,
             bearer: bearer.unwrap_or_default().into_owned(),
         };
         self.denylist().check(&login)?;
         Ok(login)
+    }
+
+    /// Subjects an HTTP request to revocations until it is dropped.
+    pub(crate) fn watch(
+        &self,
+        request: &Arc<RunningRequest>,
+        login: &Login,
+    ) -> Result<(), TokenError> {
+        self.requests.add(request, login.clone());
+        // A revocation may have been applied since the login.
+        self.denylist().check(login)
     }
 
     /// Applies a revocation here and sends it to linked relays. Returns the number of local
@@ -124,7 +150,10 @@ impl Access {
 
     /// Writes the denylist to the data folder or the database, and logs a failure. Blocks.
     pub(crate) fn save_denylist(&self) -> Result<(), StoreError> {
-        let _turn = lock(&self.saving);
+        let mut saved_revision = lock(&self.saved);
+        if *saved_revision == self.denylist().revision() {
+            return Ok(());
+        }
         let denylist = self.denylist().clone();
         let saved = match self.database.get() {
             Some(database) => tokio::runtime::Handle::current()
@@ -133,7 +162,9 @@ impl Access {
         };
         saved.inspect_err(
             |error| tracing::error!(%error, "cannot save revocations; a restart will lose them"),
-        )
+        )?;
+        *saved_revision = denylist.revision();
+        Ok(())
     }
 
     /// Loads the denylist from a shared database, and keeps it there from now on.
@@ -144,20 +175,47 @@ impl Access {
         Ok(())
     }
 
-    /// Applies the revocations that other relays save in a shared database. Without one, it returns.
+    /// Applies the revocations that other relays save in a shared database, and saves those that it has lost.
+    /// Without a database, it returns.
     pub(crate) async fn follow_database(self: Arc<Self>) {
-        let mut polled = Instant::now();
+        let (mut polled, mut audited) = (Instant::now(), Instant::now());
         while let Some(database) = self.database.get() {
             tokio::time::sleep(REVOCATION_POLL_INTERVAL).await;
             let (now, age) = (Instant::now(), polled.elapsed() + REVOCATION_POLL_OVERLAP);
+            let is_audit = audited.elapsed() >= REVOCATION_AUDIT_INTERVAL;
             // The health check reports an outage, and the next poll covers it.
-            if let Ok(entries) = database.revocations(Some(age.as_secs())).await {
-                polled = now;
-                if !entries.is_empty() {
-                    self.send(Update::Stored(entries));
+            let Ok(entries) = database
+                .revocations((!is_audit).then_some(age.as_secs()))
+                .await
+            else {
+                continue;
+            };
+            polled = now;
+            let lost = is_audit.then(|| self.missing_from(&entries));
+            if !entries.is_empty() {
+                self.send(Update::Stored(entries));
+            }
+            if let Some(lost) = lost {
+                audited = now;
+                if !lost.is_empty() {
+                    tracing::warn!(
+                        count = lost.len(),
+                        "the database lacks revocations; saving them again"
+                    );
+                    if let Err(error) = database.save_revocations(&lost, clock::system()).await {
+                        tracing::error!(%error, "cannot save revocations; a restart will lose them");
+                    }
                 }
             }
         }
+    }
+
+    /// The unexpired revocations that this relay knows and `stored` lacks.
+    fn missing_from(&self, stored: &[RevocationEntry]) -> Vec<RevocationEntry> {
+        let stored: HashMap<_, _> = stored.iter().map(|it| (&it.subject, it.value)).collect();
+        let (mut entries, now) = (self.denylist().entries(), clock::system());
+        entries.retain(|it| it.expires >= now && stored.get(&it.subject) < Some(&it.value));
+        entries
     }
 
     /// Keeps the keys current, and ends the sessions of removed keys. Never returns.

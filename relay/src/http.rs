@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 pub(crate) mod connection_limit;
+mod interrupt;
 pub(crate) mod origin;
 pub(crate) mod proxy;
 
@@ -36,6 +37,7 @@ use tokio_tungstenite::WebSocketStream;
 use self::api::attachments::AttachmentApi;
 use self::api::Api;
 use self::connection_limit::LimitedStream;
+use self::interrupt::Interrupter;
 use self::origin::Origins;
 use self::proxy::{Remote, TrustedProxies};
 use crate::access::Access;
@@ -91,6 +93,8 @@ pub(crate) struct HttpState {
     pub(crate) acceptor: Option<Acceptor>,
     /// Becomes true when the relay ends.
     pub(crate) ending: watch::Receiver<bool>,
+    /// Each connection has its own.
+    pub(crate) interrupter: Arc<Interrupter>,
 }
 
 impl HttpState {
@@ -108,13 +112,14 @@ impl HttpState {
 
     /// Serves one accepted connection to its end.
     pub(crate) async fn serve(
-        self,
+        mut self,
         stream: TcpStream,
         place: OwnedSemaphorePermit,
         address: IpAddr,
     ) {
         prepare(&stream);
-        let stream = LimitedStream::new(stream, place);
+        self.interrupter = Arc::default();
+        let stream = LimitedStream::new(stream, place, Arc::downgrade(&self.interrupter));
         let Some(acceptor) = self.acceptor.clone() else {
             return self.serve_on(stream, address).await;
         };
@@ -149,6 +154,15 @@ impl HttpState {
             .route("/api/attachments/{*rest}", attachments)
             .fallback(api::not_found)
             .layer(from_fn_with_state((self.clone(), address), identify));
+        let interrupter = Arc::clone(&self.interrupter);
+        let router = if self.access.is_some() {
+            router.layer(from_fn_with_state(
+                Arc::clone(&interrupter),
+                interrupt::supervise,
+            ))
+        } else {
+            router
+        };
         let router = if self.metrics.traces().is_enabled() {
             router.layer(from_fn_with_state(Arc::clone(&self.metrics), trace_request))
         } else {
@@ -182,6 +196,7 @@ impl HttpState {
         };
         tokio::select! {
             () = served => {}
+            () = interrupter.reset() => {}
             _ = ending.wait_for(|ending| *ending) => {}
         }
     }

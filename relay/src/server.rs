@@ -236,6 +236,7 @@ impl Server {
             attachments: attachments.map(|it| Arc::new(AttachmentApi::new(Arc::new(it)))),
             acceptor: identity.as_ref().map(Identity::acceptor),
             ending,
+            interrupter: Arc::default(),
         };
         Ok(Self {
             listeners,

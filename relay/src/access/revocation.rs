@@ -5,12 +5,12 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use driftwood_store::postgres::RevocationEntry;
-use driftwood_sync::{DocumentName, Time};
+use driftwood_sync::{DocumentName, RevocationEntry, Time};
 use serde::{Deserialize, Serialize};
 
 use super::Login;
 use crate::auth::{Fingerprint, TokenError};
+use crate::util::json_syntax;
 
 const FILE_NAME: &str = "revocations.json";
 
@@ -56,15 +56,6 @@ impl Revocation {
         Err(problem.into())
     }
 
-    pub(super) fn of_user(user: String) -> Self {
-        Self {
-            action: Action::Revoke,
-            user: Some(user),
-            document: None,
-            prefix: None,
-        }
-    }
-
     pub(super) fn names_documents(&self) -> bool {
         self.document.is_some() || self.prefix.is_some()
     }
@@ -106,13 +97,26 @@ pub(super) enum Notice {
     KeySetChanged,
 }
 
-/// The key of a row in a shared database, as JSON.
+/// The subject of a [`RevocationEntry`], as JSON. Databases, backups and linked relays all use this form.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Subject {
     User(String),
     /// With its expiry in milliseconds.
     Token(u64, Fingerprint),
+}
+
+impl Subject {
+    fn entry(&self, value: u64) -> RevocationEntry {
+        RevocationEntry {
+            subject: serde_json::to_vec(self).expect("a subject is strings and numbers"),
+            value,
+            expires: Time::from_millis(match self {
+                Self::User(_) => u64::MAX,
+                Self::Token(expires_ms, _) => *expires_ms,
+            }),
+        }
+    }
 }
 
 /// Tokens that are refused although they verify.
@@ -127,12 +131,18 @@ pub(crate) struct Denylist {
     keys: BTreeMap<Fingerprint, (u64, bool)>,
     #[serde(skip)]
     folder: Option<PathBuf>,
+    /// Counts the changes of `users` and `tokens`.
+    #[serde(skip)]
+    revision: u64,
 }
 
 impl Denylist {
     pub(crate) fn load(folder: Option<&Path>) -> io::Result<Self> {
         let stored = match folder.map(|folder| driftwood_net::text::read(folder.join(FILE_NAME))) {
-            Some(Ok(text)) => serde_json::from_str(&text)?,
+            Some(Ok(text)) => serde_json::from_str(&text).map_err(|error| {
+                let problem = json_syntax::problem(&text).unwrap_or_else(|| error.to_string());
+                io::Error::new(io::ErrorKind::InvalidData, problem)
+            })?,
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => Self::default(),
         };
@@ -142,45 +152,44 @@ impl Denylist {
         })
     }
 
-    /// The users and tokens, as rows of a shared database.
+    /// The revoked users and tokens.
     pub(crate) fn entries(&self) -> Vec<RevocationEntry> {
         let users = self.users.iter();
-        let users = users.map(|(user, &time_s)| (Subject::User(user.clone()), time_s, u64::MAX));
+        let users = users.map(|(user, &time_s)| Subject::User(user.clone()).entry(time_s));
         let tokens = self.tokens.iter();
-        let tokens = tokens.map(|&(expires, token)| (Subject::Token(expires, token), 0, expires));
-        let entries = users
-            .chain(tokens)
-            .map(|(subject, value, expires)| RevocationEntry {
-                subject: serde_json::to_vec(&subject).expect("a subject is strings and numbers"),
-                value,
-                expires: Time::from_millis(expires),
-            });
-        entries.collect()
+        let tokens = tokens.map(|&(expires, token)| Subject::Token(expires, token).entry(0));
+        users.chain(tokens).collect()
     }
 
-    /// Adds a database's rows, and returns the users whose revocation is new, with its time.
-    pub(crate) fn merge(&mut self, entries: &[RevocationEntry]) -> Vec<(String, u64)> {
-        let mut news = Vec::new();
+    /// Adds entries, and returns the users whose revocation is new, with its time.
+    pub(crate) fn merge(&mut self, entries: &[RevocationEntry]) -> BTreeMap<String, u64> {
+        let mut news = BTreeMap::new();
         for entry in entries {
             match serde_json::from_slice(&entry.subject) {
                 Ok(Subject::User(user)) if self.users.get(&user) < Some(&entry.value) => {
                     self.users.insert(user.clone(), entry.value);
-                    news.push((user, entry.value));
+                    self.revision += 1;
+                    news.insert(user, entry.value);
                 }
                 Ok(Subject::User(_)) => {}
-                Ok(Subject::Token(expires, token)) => drop(self.tokens.insert((expires, token))),
+                Ok(Subject::Token(expires, token)) => {
+                    self.revision += u64::from(self.tokens.insert((expires, token)));
+                }
                 Err(error) => tracing::warn!(%error, "ignored an unknown kind of revocation"),
             }
         }
         news
     }
 
-    pub(super) fn save(&self) -> io::Result<()> {
-        self.folder.as_deref().map_or(Ok(()), |it| self.save_in(it))
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
     }
 
-    /// Replaces the file atomically.
-    pub(crate) fn save_in(&self, folder: &Path) -> io::Result<()> {
+    /// Atomically replaces the file that the list was loaded from, if there is one.
+    pub(crate) fn save(&self) -> io::Result<()> {
+        let Some(folder) = &self.folder else {
+            return Ok(());
+        };
         let path = folder.join(FILE_NAME);
         let partial = path.with_extension("partial");
         let _ = fs::remove_file(&partial);
@@ -207,16 +216,20 @@ impl Denylist {
         Ok(())
     }
 
-    pub(super) fn add_user(&mut self, user: &str, time_s: u64) {
+    pub(super) fn add_user(&mut self, user: &str, time_s: u64) -> RevocationEntry {
         let revoked_s = self.users.entry(user.to_owned()).or_default();
         *revoked_s = time_s.max(*revoked_s);
         self.tokens
             .retain(|(expires_ms, _)| expires_ms / 1_000 >= time_s);
+        self.revision += 1;
+        Subject::User(user.to_owned()).entry(time_s)
     }
 
     /// Covers tokens without `iat`, and those of an issuer whose clock is ahead.
-    pub(super) fn add_token(&mut self, login: &Login) {
-        self.tokens.insert(entry(login));
+    pub(super) fn add_token(&mut self, login: &Login) -> RevocationEntry {
+        let (expires_ms, token) = entry(login);
+        self.revision += u64::from(self.tokens.insert((expires_ms, token)));
+        Subject::Token(expires_ms, token).entry(0)
     }
 
     /// Notices can be replayed out of order, so the later change wins.

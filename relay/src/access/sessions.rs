@@ -1,4 +1,4 @@
-//! Applies the access policy to sync connections.
+//! Applies the access policy to sync connections, and revocations to running HTTP requests too.
 //!
 //! [`Sessions`] lives in the event loop and never waits. Each document or workspace that depends on the
 //! authorization endpoint has one background check, which reports its decision and later its expiry.
@@ -12,15 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_net::clock;
-use driftwood_store::postgres::RevocationEntry;
-use driftwood_sync::{Denial, DocumentName, LinkId, Node, Rights};
+use driftwood_sync::{Denial, DocumentName, LinkId, Node, RevocationEntry, Rights};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep_until, timeout};
 
 use super::authorizer::{Decision, Unavailable};
 use super::revocation::Notice;
-use super::{Access, Action, Login, Revocation, Target};
+use super::{Access, Action, Interruption, Login, Revocation, Target};
 use crate::auth::{Fingerprint, TokenError};
 
 /// Access is suspended when a routine check, queueing included, takes longer than this.
@@ -31,6 +30,8 @@ const RECHECK_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What background tasks report to [`Sessions`].
 pub(crate) enum Update {
+    /// The stored revocations were loaded.
+    Started,
     Decided(CheckId, Decision),
     Expired(CheckId),
     /// The keys were reloaded.
@@ -45,6 +46,8 @@ pub(crate) enum Effect {
     Access(LinkId, Resource, Decision),
     Deny(LinkId, Denial),
     Publish(Vec<u8>),
+    /// Revocations that linked relays must learn, however late they connect.
+    Replicate(Vec<RevocationEntry>),
 }
 
 /// What a connection wants access to.
@@ -85,8 +88,6 @@ impl Drop for Check {
 struct Session {
     address: Option<IpAddr>,
     login: Option<Arc<Login>>,
-    /// When the current token was presented.
-    logged_in_s: u64,
     checks: BTreeMap<Resource, Check>,
     /// Checks of closed documents are dropped when there are more checks than this.
     prune_above: usize,
@@ -140,7 +141,6 @@ impl Sessions {
             "logged in"
         );
         session.login = Some(Arc::new(login));
-        session.logged_in_s = clock::system().as_millis() / 1_000;
         // The node's clock is monotonic and may be ahead of the system clock.
         rights.expires = rights
             .expires
@@ -185,15 +185,8 @@ impl Sessions {
             }
             Update::Decided(..) | Update::Expired(_) => Vec::new(),
             Update::Keys => self.keys_reloaded(),
-            Update::Stored(entries) => {
-                let users = self.access.denylist().merge(&entries);
-                let mut effects = Vec::new();
-                for (user, time_s) in users {
-                    effects.extend(self.revoke_remote(node, &Revocation::of_user(user), time_s));
-                }
-                effects.extend(self.end_invalid_logins());
-                effects
-            }
+            Update::Started => vec![Effect::Replicate(self.access.denylist().entries())],
+            Update::Stored(entries) => self.merge(&entries),
             Update::Revoke(revocation, reply) => {
                 let time_s = clock::system().as_millis() / 1_000;
                 let (affected, mut effects) = self.revoke(node, &revocation, time_s);
@@ -231,12 +224,50 @@ impl Sessions {
         Vec::new()
     }
 
+    /// Applies revocations from a linked relay or a shared database. They keep their original times, so tokens that
+    /// were issued since then stay valid.
+    pub(crate) fn merge(&mut self, entries: &[RevocationEntry]) -> Vec<Effect> {
+        let mut denylist = self.access.denylist();
+        let revision = denylist.revision();
+        let users = denylist.merge(entries);
+        if denylist.revision() == revision {
+            return Vec::new();
+        }
+        drop(denylist);
+        if !users.is_empty() {
+            tracing::info!(
+                users = users.len(),
+                "received revocations from another relay"
+            );
+        }
+        let mut effects = vec![Effect::Replicate(self.deny_tokens_in_use(&users))];
+        effects.extend(self.end_invalid_logins());
+        self.save_in_background();
+        effects
+    }
+
+    /// Adds the tokens that were presented up to the time of their user's revocation.
+    fn deny_tokens_in_use(&self, revoked_s: &BTreeMap<String, u64>) -> Vec<RevocationEntry> {
+        let requests = self.access.requests.running();
+        let logins = self.logins().map(|(_, login)| login);
+        let logins = logins.chain(requests.iter().map(|request| request.login()));
+        // A revocation may arrive after the user has signed in again.
+        let earlier = logins
+            .filter(|login| revoked_s.get(&*login.rights.principal) >= Some(&login.logged_in_s));
+        let mut denylist = self.access.denylist();
+        earlier.map(|login| denylist.add_token(login)).collect()
+    }
+
+    fn save_in_background(&self) {
+        let access = Arc::clone(&self.access);
+        tokio::task::spawn_blocking(move || access.save_denylist());
+    }
+
     /// Applies another relay's revocation, and saves the tokens that it finds in use here.
     fn revoke_remote(&mut self, node: &Node, revocation: &Revocation, time_s: u64) -> Vec<Effect> {
         let (_, effects) = self.revoke(node, revocation, time_s);
         if revocation.action == Action::Revoke {
-            let access = Arc::clone(&self.access);
-            tokio::task::spawn_blocking(move || access.save_denylist());
+            self.save_in_background();
         }
         effects
     }
@@ -321,8 +352,13 @@ impl Sessions {
             connections = links.len(),
             "applied a revocation"
         );
+        let mut requests = self.access.requests.running();
+        requests.retain(|request| request.matches(revocation));
         let effects = match action {
             Action::Recheck => {
+                for request in requests {
+                    request.recheck(&self.access, revocation, RECHECK_GRACE);
+                }
                 for &link in &links {
                     let names = self.links[&link].checks.keys().filter(|it| match it {
                         Resource::Document(name) => covers(name),
@@ -334,23 +370,21 @@ impl Sessions {
                 }
                 Vec::new()
             }
-            Action::Disconnect => links
-                .iter()
-                .map(|&link| Effect::Deny(link, Denial::Revoked))
-                .collect(),
-            Action::Revoke => {
-                let mut denylist = self.access.denylist();
-                denylist.add_user(user.as_deref().unwrap_or_default(), time_s);
-                // A notice may be replayed after the user has signed in again.
-                let earlier = links
-                    .iter()
-                    .map(|link| &self.links[link])
-                    .filter(|it| it.logged_in_s <= time_s);
-                for login in earlier.filter_map(|session| session.login.as_ref()) {
-                    denylist.add_token(login);
+            Action::Disconnect => {
+                for request in requests {
+                    request.interrupt(Interruption::Disconnected);
                 }
-                drop(denylist);
-                self.end_invalid_logins()
+                let deny = |&link| Effect::Deny(link, Denial::Revoked);
+                links.iter().map(deny).collect()
+            }
+            Action::Revoke => {
+                let user = user.clone().unwrap_or_default();
+                let entry = self.access.denylist().add_user(&user, time_s);
+                let mut entries = self.deny_tokens_in_use(&[(user, time_s)].into());
+                entries.push(entry);
+                let mut effects = self.end_invalid_logins();
+                effects.push(Effect::Replicate(entries));
+                effects
             }
         };
         (links.len(), effects)
@@ -383,8 +417,20 @@ impl Sessions {
         let mut keys = self.access.keys.local_fingerprints();
         keys.extend(self.access.keys.published_fingerprints());
         let denylist = self.access.denylist();
+        let refusal = |login: &Login| {
+            if keys.contains(&login.key) {
+                denylist.check(login).err()
+            } else {
+                Some(TokenError::KeyRemoved)
+            }
+        };
+        for request in self.access.requests.running() {
+            if let Some(reason) = refusal(request.login()) {
+                request.interrupt(Interruption::Token(reason));
+            }
+        }
         let invalid = self.logins().filter_map(|(link, login)| {
-            let reason = if keys.contains(&login.key) { denylist.check(login).err()? } else { TokenError::KeyRemoved };
+            let reason = refusal(login)?;
             tracing::info!(link = link.0, principal = &*login.rights.principal, %reason, "ended a session");
             Some(Effect::Deny(link, denial(reason)))
         });

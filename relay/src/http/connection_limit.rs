@@ -2,12 +2,15 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::interrupt::Interrupter;
 
 /// Descriptors reserved for files, up to half of the limit.
 const RESERVE: usize = 128;
@@ -45,13 +48,28 @@ fn raise_limit() -> usize {
 pub(crate) struct LimitedStream {
     stream: TcpStream,
     _permit: OwnedSemaphorePermit,
+    interrupter: Weak<Interrupter>,
 }
 
 impl LimitedStream {
-    pub(crate) fn new(stream: TcpStream, permit: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(
+        stream: TcpStream,
+        permit: OwnedSemaphorePermit,
+        interrupter: Weak<Interrupter>,
+    ) -> Self {
         Self {
             stream,
             _permit: permit,
+            interrupter,
+        }
+    }
+}
+
+impl Drop for LimitedStream {
+    fn drop(&mut self) {
+        if self.interrupter.upgrade().is_some_and(|it| it.is_reset()) {
+            // Discards unsent bytes. If this fails, the connection still closes normally.
+            let _ = socket2::SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
         }
     }
 }

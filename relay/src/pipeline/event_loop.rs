@@ -439,6 +439,9 @@ impl EventLoop {
             NodeEvent::Notice { payload } => {
                 self.update_access(|sessions, node| sessions.notice(node, &payload));
             }
+            NodeEvent::Revocations { entries } => {
+                self.update_access(|sessions, _| sessions.merge(&entries));
+            }
             NodeEvent::NearLimit {
                 document,
                 code,

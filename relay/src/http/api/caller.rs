@@ -30,7 +30,11 @@ impl Caller {
         }
         if let Some(access) = &state.access {
             let login = access.login(bearer(headers), Some(remote.address));
-            return Ok(Self(Some(login.map_err(Problem::Login)?)));
+            let login = login.map_err(Problem::Login)?;
+            if let Some(request) = state.interrupter.request() {
+                access.watch(&request, &login).map_err(Problem::Login)?;
+            }
+            return Ok(Self(Some(login)));
         }
         // A peer may use any host name. Pages cannot set a header that starts with `Sec-`.
         if headers.contains_key(PEER_HEADER) {
@@ -59,11 +63,10 @@ impl Caller {
         document: &DocumentName,
         right: Right,
     ) -> Result<(), Problem> {
-        let allowed = self.may(document, right)
-            || self
-                .ask(state, Target::Document(document.as_str().into()))
-                .await?
-                >= Some(right);
+        let target = Target::Document(document.as_str().into());
+        // Recorded first, so that a recheck also covers an answer that is in flight.
+        rely_on(state, &target, right);
+        let allowed = self.may(document, right) || self.ask(state, target).await? >= Some(right);
         allowed.then_some(()).ok_or(Problem::Forbidden)
     }
 
@@ -85,6 +88,7 @@ impl Caller {
         }
         let right = self.ask(state, Target::Prefix(prefix.into())).await?;
         if let Some((login, right)) = self.0.as_mut().zip(right) {
+            rely_on(state, &Target::Prefix(prefix.into()), Right::Read);
             login.rights.grants.push(Grant {
                 scope: Scope::Prefix(prefix.into()),
                 right,
@@ -103,5 +107,12 @@ impl Caller {
             .ok()
             .and_then(|answer| answer.decision.ok())
             .ok_or(Problem::Authorizer)
+    }
+}
+
+/// Lets a revocation that selects `target` reach the running request.
+fn rely_on(state: &HttpState, target: &Target, right: Right) {
+    if let Some(request) = state.interrupter.request() {
+        request.needs(target.clone(), right);
     }
 }

@@ -1,6 +1,7 @@
 //! `POST /api/revocations`: rechecks, disconnects or revokes users and documents.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{to_bytes, Body};
@@ -11,7 +12,7 @@ use driftwood_net::clock;
 use tokio::time::{sleep, timeout};
 
 use super::{json_response, Answer, Caller, Problem, BODY_BYTES_MAX, BODY_TIME_MAX};
-use crate::access::{Action, Revocation};
+use crate::access::{Access, Action, Revocation};
 use crate::auth::is_global_admin;
 use crate::http::proxy::Remote;
 use crate::http::HttpState;
@@ -25,10 +26,8 @@ async fn handle(
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Answer {
-    // A task of its own, so that a caller who hangs up cannot leave a revocation unsaved.
-    let done = tokio::spawn(revoke(state, remote, request)).await;
-    done.unwrap_or(Err(Problem::Busy))
-        .unwrap_or_else(|problem| problem.answer())
+    let done = revoke(state, remote, request).await;
+    done.unwrap_or_else(|problem| problem.answer())
 }
 
 async fn revoke(
@@ -52,12 +51,18 @@ async fn revoke(
     let text =
         driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
     let revocation = Revocation::parse(&text).map_err(Problem::Bad)?;
-    let action = revocation.action;
-    if action == Action::Recheck && access.authorizer.is_none() {
+    if revocation.action == Action::Recheck && access.authorizer.is_none() {
         return Err(Problem::Bad(
             "`recheck` needs --authorize-url; use `revoke` to refuse a user's tokens".into(),
         ));
     }
+    // A task of its own, so that a caller who hangs up cannot leave a revocation unsaved.
+    let done = tokio::spawn(apply(access, revocation)).await;
+    done.unwrap_or(Err(Problem::Busy))
+}
+
+async fn apply(access: Arc<Access>, revocation: Revocation) -> Result<Answer, Problem> {
+    let action = revocation.action;
     let connections = access.revoke(revocation).await.ok_or(Problem::Busy)?;
     if action == Action::Revoke {
         let saved = tokio::task::spawn_blocking(move || access.save_denylist()).await;

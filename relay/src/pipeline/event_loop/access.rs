@@ -63,6 +63,7 @@ impl EventLoop {
                 }
                 Effect::Deny(link, denial) => outputs.extend(node.deny(now, link, denial)),
                 Effect::Publish(payload) => outputs.extend(node.publish(now, random(), &payload)),
+                Effect::Replicate(entries) => outputs.extend(node.add_revocations(now, entries)),
             }
             self.drain();
         }

@@ -1,0 +1,138 @@
+//! The authenticated HTTP requests that are running, so that a revocation can end them.
+
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+use driftwood_sync::{DocumentName, Right};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::{lock, Access, Login, Revocation, Target};
+use crate::auth::TokenError;
+
+/// Why a request must end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Interruption {
+    #[error("{0}")]
+    Token(TokenError),
+    #[error("access to the document was withdrawn")]
+    Forbidden,
+    #[error("an administrator disconnected this request; retry it")]
+    Disconnected,
+    #[error("the authorization endpoint is unavailable; retry later")]
+    Unavailable,
+}
+
+/// One HTTP request, from its head until the last byte of its response is written.
+#[derive(Default)]
+pub(crate) struct RunningRequest {
+    login: OnceLock<Login>,
+    /// The rights that the request relies on.
+    needs: Mutex<Vec<(Target, Right)>>,
+    interruption: watch::Sender<Option<Interruption>>,
+}
+
+impl RunningRequest {
+    /// Records that the request relies on a right.
+    pub(crate) fn needs(&self, target: Target, right: Right) {
+        lock(&self.needs).push((target, right));
+    }
+
+    /// Resolves when the request must end, or with `None` when it has been dropped.
+    pub(crate) fn interrupted(
+        &self,
+    ) -> impl std::future::Future<Output = Option<Interruption>> + 'static {
+        let mut receiver = self.interruption.subscribe();
+        async move { *receiver.wait_for(Option::is_some).await.ok()? }
+    }
+
+    pub(super) fn login(&self) -> &Login {
+        self.login
+            .get()
+            .expect("a request is listed together with its login")
+    }
+
+    pub(super) fn interrupt(&self, reason: Interruption) {
+        if self.interruption.send_replace(Some(reason)).is_none() {
+            let principal = &*self.login().rights.principal;
+            tracing::info!(principal, %reason, "ended an HTTP request");
+        }
+    }
+
+    /// Whether a revocation selects this request.
+    pub(super) fn matches(&self, revocation: &Revocation) -> bool {
+        let rights = &self.login().rights;
+        revocation.covers_user(&rights.principal)
+            && (!revocation.names_documents()
+                || !rights.relay && !self.covered_needs(revocation).is_empty())
+    }
+
+    fn covered_needs(&self, revocation: &Revocation) -> Vec<(Target, Right)> {
+        let mut needs = lock(&self.needs).clone();
+        needs.retain(|(target, _)| match target {
+            Target::Document(name) => revocation.covers_document(name),
+            Target::Prefix(prefix) => revocation.overlaps(prefix),
+        });
+        needs
+    }
+
+    /// Asks the authorization endpoint again, and ends the request unless the answer confirms its right within `grace`.
+    pub(super) fn recheck(
+        self: &Arc<Self>,
+        access: &Arc<Access>,
+        revocation: &Revocation,
+        grace: Duration,
+    ) {
+        for (target, right) in self.covered_needs(revocation) {
+            let granted = match &target {
+                Target::Document(name) => DocumentName::new(name).ok(),
+                Target::Prefix(_) => None,
+            };
+            // What the token and the rules grant does not depend on the endpoint.
+            if granted.and_then(|name| self.login().rights.to(&name)) >= Some(right) {
+                continue;
+            }
+            // The task must not keep a finished request alive, or it would close a connection that has moved on.
+            let (request, login, access) = (
+                Arc::downgrade(self),
+                self.login().clone(),
+                Arc::clone(access),
+            );
+            tokio::spawn(async move {
+                let Some(authorizer) = &access.authorizer else {
+                    return;
+                };
+                let answer = timeout(grace, authorizer.ask(&login, &target)).await;
+                let reason = match answer.map(|answer| answer.decision) {
+                    Ok(Ok(granted)) if granted >= Some(right) => return,
+                    Ok(Ok(_)) => Interruption::Forbidden,
+                    _ => Interruption::Unavailable,
+                };
+                if let Some(request) = request.upgrade() {
+                    request.interrupt(reason);
+                }
+            });
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Requests(Mutex<Vec<Weak<RunningRequest>>>);
+
+impl Requests {
+    pub(super) fn add(&self, request: &Arc<RunningRequest>, login: Login) {
+        request.login.get_or_init(|| login);
+        let mut all = lock(&self.0);
+        // Finished requests are dropped when the list is full, which takes amortised constant time.
+        if all.len() == all.capacity() {
+            all.retain(|request| request.strong_count() > 0);
+            let running = all.len();
+            all.reserve(running);
+        }
+        all.push(Arc::downgrade(request));
+    }
+
+    pub(super) fn running(&self) -> Vec<Arc<RunningRequest>> {
+        lock(&self.0).iter().filter_map(Weak::upgrade).collect()
+    }
+}
