@@ -5,6 +5,7 @@ pub(crate) mod attachments;
 pub(crate) mod backup;
 pub(crate) mod drop_privileges;
 pub(crate) mod inspect;
+pub(crate) mod revocations;
 #[cfg(unix)]
 mod socket;
 
@@ -14,11 +15,12 @@ use std::sync::atomic::AtomicBool;
 use driftwood_store::Store;
 use serde::{Deserialize, Serialize};
 
+use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// All documents, as a backup.
+    /// Everything that the relay stores, as a backup.
     Backup,
     /// Check all documents and attachments.
     Verify,
@@ -41,11 +43,12 @@ pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
     files: &AttachmentStore,
+    revocations: RevocationStore<'_>,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<bool> {
     match request {
-        Request::Backup => backup::write(store, files, out, stop).map(|_| true),
+        Request::Backup => backup::write(store, files, revocations, out, stop).map(|_| true),
         Request::Verify => inspect::verify(store, files, out, stop),
         Request::Inspect { document } => inspect::run(store, files, document.as_deref(), out),
         Request::NearLimits { document_bytes } => near_limits(store, document_bytes, out),

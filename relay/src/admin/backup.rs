@@ -6,13 +6,16 @@
 //! ```text
 //! 0 delta       str document ‖ delta; grouped by document, in merge order
 //! 3 attachment  str document ‖ SHA-256 (32) ‖ varint size; the content follows the frame
+//! 4 owner       str document ‖ u64 replica ID ‖ str user
 //! 2 purge       the purge record
+//! 5 revocation  bytes subject ‖ varint value ‖ varint expiry in milliseconds
 //! 1 end         varint documents ‖ varint deltas ‖ varint damaged documents
-//!               in format 2 also: varint attachments ‖ varint damaged attachments
+//!               from format 2 also: varint attachments ‖ varint damaged attachments
+//!               from format 3 also: varint owners ‖ varint purge records ‖ varint revocations
 //! ```
 //!
-//! Format 2 adds attachments. A store without any is written in format 1, which version 0.1 can restore.
-//! Replica ownership is omitted, because a restored relay must accept newer changes from any client that has them.
+//! Format 2 adds attachments, and format 3 owners and revocations. The relay ID is omitted: a backup can seed a second
+//! relay, and two relays with one ID would confirm each other's purges.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -20,20 +23,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{bail, ensure, Context as _};
 use driftwood_crdt::codec::{Reader as Fields, Writer as Body};
-use driftwood_crdt::{Delta, Doc};
-use driftwood_store::{empty_document, Store, StoreError};
-use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
+use driftwood_crdt::{Delta, Doc, ReplicaId};
+use driftwood_store::{empty_document, Owner, Store, StoreError};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RevocationEntry, Time};
 
 use super::attachments;
+use super::revocations::RevocationStore;
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
 use crate::util::merge;
 
-const MAGIC: &[u8] = b"driftwood-backup 1\n";
-const MAGIC_2: &[u8] = b"driftwood-backup 2\n";
+/// The first line of formats 1 to 3.
+const MAGICS: [&[u8; 19]; 3] = [
+    b"driftwood-backup 1\n",
+    b"driftwood-backup 2\n",
+    b"driftwood-backup 3\n",
+];
 const DELTA: u8 = 0;
 const END: u8 = 1;
 const MARK: u8 = 2;
 const ATTACHMENT: u8 = 3;
+const OWNER: u8 = 4;
+const REVOCATION: u8 = 5;
 
 /// The bytes restored between two syncs.
 const FLUSH_BYTES: usize = 16 << 20;
@@ -47,6 +57,11 @@ pub(crate) struct Summary {
     pub(crate) skipped: u64,
     pub(crate) attachments: u64,
     pub(crate) skipped_attachments: u64,
+    pub(crate) owners: u64,
+    pub(crate) purge_records: u64,
+    pub(crate) revocations: u64,
+    /// Whether the backup's format has no room for owners and revocations.
+    pub(crate) predates_revocations: bool,
 }
 
 impl Summary {
@@ -64,13 +79,12 @@ impl Summary {
 pub(crate) fn write(
     store: &dyn Store,
     files: &AttachmentStore,
+    revocations: RevocationStore<'_>,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<Summary> {
     let mut summary = Summary::default();
-    let inventory = crate::attachments::block_on(files.inventory())?;
-    let has_attachments = !(inventory.files.is_empty() && inventory.orphans.is_empty());
-    out.write_all(if has_attachments { MAGIC_2 } else { MAGIC })?;
+    out.write_all(MAGICS[2])?;
     for stored in store.documents()? {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         let deltas = match store.load(&stored.name) {
@@ -92,35 +106,57 @@ pub(crate) fn write(
             frame(out, &body.into_vec())?;
         }
     }
-    // Listed after the documents, to include the files that those refer to.
-    if has_attachments {
-        let verified = attachments::verify(store, files, stop)?;
-        summary.add_attachments(&verified);
-        for file in verified.intact {
-            ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
-            let mut body = Body::new();
-            body.byte(ATTACHMENT);
-            body.str(file.document.as_str());
-            body.raw(&file.sha256.0);
-            body.varint(file.size);
-            frame(out, &body.into_vec())?;
-            attachments::export(files, &file, out)?;
-        }
+    // Attachments and owners are listed after the documents, to include all that those refer to.
+    let verified = attachments::verify(store, files, stop)?;
+    summary.add_attachments(&verified);
+    for file in verified.intact {
+        ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
+        let mut body = Body::new();
+        body.byte(ATTACHMENT);
+        body.str(file.document.as_str());
+        body.raw(&file.sha256.0);
+        body.varint(file.size);
+        frame(out, &body.into_vec())?;
+        attachments::export(files, &file, out)?;
+    }
+    for owner in store.owners()? {
+        summary.owners += 1;
+        let mut body = Body::new();
+        body.byte(OWNER);
+        body.str(owner.document.as_str());
+        body.u64_le(owner.replica.get());
+        body.str(&owner.principal);
+        frame(out, &body.into_vec())?;
     }
     for mark in store.marks()? {
+        summary.purge_records += 1;
         let mut body = Body::new();
         body.byte(MARK);
         body.raw(&mark.encode());
         frame(out, &body.into_vec())?;
     }
+    for entry in revocations.load()? {
+        summary.revocations += 1;
+        let mut body = Body::new();
+        body.byte(REVOCATION);
+        body.bytes(&entry.subject);
+        body.varint(entry.value);
+        body.varint(entry.expires.as_millis());
+        frame(out, &body.into_vec())?;
+    }
     let mut body = Body::new();
     body.byte(END);
-    for number in [summary.documents, summary.deltas, summary.skipped] {
+    for number in [
+        summary.documents,
+        summary.deltas,
+        summary.skipped,
+        summary.attachments,
+        summary.skipped_attachments,
+        summary.owners,
+        summary.purge_records,
+        summary.revocations,
+    ] {
         body.varint(number);
-    }
-    if has_attachments {
-        body.varint(summary.attachments);
-        body.varint(summary.skipped_attachments);
     }
     frame(out, &body.into_vec())?;
     out.flush()?;
@@ -139,6 +175,8 @@ fn frame(out: &mut dyn Write, body: &[u8]) -> std::io::Result<()> {
 pub(crate) enum Part<'a> {
     Delta(&'a DocumentName, &'a [u8]),
     PurgeRecord(PurgeRecord),
+    Owner(Owner),
+    Revocation(RevocationEntry),
 }
 
 /// Reads and checks a whole backup. Passes records to `each`, and stores attachments in `files` if that is given.
@@ -147,13 +185,16 @@ pub(crate) fn read(
     files: Option<&AttachmentStore>,
     mut each: impl FnMut(Part<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Summary> {
-    let mut magic = [0; MAGIC.len()];
-    let is_backup = input.read_exact(&mut magic).is_ok() && (magic == MAGIC || magic == MAGIC_2);
-    ensure!(
-        is_backup,
-        "not a Driftwood backup, or written by a newer version"
-    );
-    let mut summary = Summary::default();
+    let mut magic = [0; MAGICS[0].len()];
+    let known = input
+        .read_exact(&mut magic)
+        .ok()
+        .and_then(|()| MAGICS.iter().position(|it| **it == magic));
+    let format = 1 + known.context("not a Driftwood backup, or written by a newer version")?;
+    let mut summary = Summary {
+        predates_revocations: format < 3,
+        ..Summary::default()
+    };
     let mut last = None;
     loop {
         let body = body(&mut input)?;
@@ -166,10 +207,28 @@ pub(crate) fn read(
                 each(Part::Delta(&name, fields.raw(fields.remaining())?))?;
                 last = Some(name);
             }
-            MARK => each(Part::PurgeRecord(PurgeRecord::decode(
-                fields.raw(fields.remaining())?,
-            )?))?,
-            ATTACHMENT if magic == MAGIC_2 => {
+            MARK => {
+                summary.purge_records += 1;
+                let record = PurgeRecord::decode(fields.raw(fields.remaining())?)?;
+                each(Part::PurgeRecord(record))?;
+            }
+            OWNER if format >= 3 => {
+                summary.owners += 1;
+                each(Part::Owner(Owner {
+                    document: DocumentName::new(fields.str()?)?,
+                    replica: ReplicaId::new(fields.u64_le()?),
+                    principal: fields.str()?.into(),
+                }))?;
+            }
+            REVOCATION if format >= 3 => {
+                summary.revocations += 1;
+                each(Part::Revocation(RevocationEntry {
+                    subject: fields.bytes()?.to_vec(),
+                    value: fields.varint()?,
+                    expires: Time::from_millis(fields.varint()?),
+                }))?;
+            }
+            ATTACHMENT if format >= 2 => {
                 let file = Attachment {
                     document: DocumentName::new(fields.str()?)?,
                     sha256: Sha256(fields.raw(32)?.try_into()?),
@@ -179,16 +238,23 @@ pub(crate) fn read(
                 summary.attachments += 1;
             }
             END => {
-                let totals = (fields.varint()?, fields.varint()?);
+                let mut recorded = summary;
+                recorded.documents = fields.varint()?;
+                recorded.deltas = fields.varint()?;
                 summary.skipped = fields.varint()?;
-                let mut attachments = 0;
-                if magic == MAGIC_2 {
-                    attachments = fields.varint()?;
+                if format >= 2 {
+                    recorded.attachments = fields.varint()?;
                     summary.skipped_attachments = fields.varint()?;
                 }
+                if format >= 3 {
+                    recorded.owners = fields.varint()?;
+                    recorded.purge_records = fields.varint()?;
+                    recorded.revocations = fields.varint()?;
+                }
+                recorded.skipped = summary.skipped;
+                recorded.skipped_attachments = summary.skipped_attachments;
                 ensure!(
-                    totals == (summary.documents, summary.deltas)
-                        && attachments == summary.attachments,
+                    recorded == summary,
                     "the backup's contents do not match its recorded totals"
                 );
                 ensure!(
@@ -240,8 +306,10 @@ pub(crate) fn restore(
     input: impl Read,
     store: &dyn Store,
     files: &AttachmentStore,
+    revocations: RevocationStore<'_>,
 ) -> anyhow::Result<Summary> {
     let mut unflushed = 0;
+    let mut revoked = Vec::new();
     let mut purged = BTreeSet::new();
     let summary = read(input, Some(files), |part| {
         let (name, bytes) = match part {
@@ -249,6 +317,13 @@ pub(crate) fn restore(
             Part::PurgeRecord(mark) => {
                 purged.extend(mark.is_purged().then_some(mark.id));
                 return Ok(store.mark(&mark)?);
+            }
+            Part::Owner(owner) => {
+                return Ok(store.bind(&owner.document, owner.replica, &owner.principal)?)
+            }
+            Part::Revocation(entry) => {
+                revoked.push(entry);
+                return Ok(());
             }
         };
         let delta = Delta::decode(bytes)?;
@@ -260,6 +335,7 @@ pub(crate) fn restore(
         }
         Ok(())
     })?;
+    revocations.add(&revoked)?;
     // It may have been purged while the backup was made.
     remove_purged(store, &purged)?;
     for id in purged {
@@ -292,6 +368,7 @@ pub(crate) fn copy(
     for mark in old.marks()? {
         purged.extend(mark.is_purged().then_some(mark.id));
         new.mark(&mark)?;
+        summary.purge_records += 1;
     }
     let all = old.documents()?.into_iter();
     for stored in all.filter(|stored| !purged.contains(&PurgeId::of(&stored.name))) {
@@ -318,6 +395,7 @@ pub(crate) fn copy(
     let owners = old.owners()?.into_iter();
     for owner in owners.filter(|owner| !purged.contains(&PurgeId::of(&owner.document))) {
         new.bind(&owner.document, owner.replica, &owner.principal)?;
+        summary.owners += 1;
     }
     new.flush()?;
     Ok(summary)
@@ -361,7 +439,6 @@ pub(crate) fn verify_store(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use driftwood_crdt::ReplicaId;
     use driftwood_store::MemoryStore;
 
     fn store() -> MemoryStore {
@@ -375,6 +452,7 @@ mod tests {
                 let name = DocumentName::new(name).expect("a name");
                 let appended = store.append(&name, &delta.encode(), delta.to());
                 appended.expect("appended");
+                store.bind(&name, doc.replica(), "ada").expect("bound");
             }
         }
         store
@@ -394,44 +472,92 @@ mod tests {
         (folder, files)
     }
 
-    #[test]
-    fn the_format_is_2_only_with_attachments() {
-        assert!(backup(&store(), &files(&[]).1).starts_with(MAGIC));
-        assert!(backup(&store(), &files(&[b""]).1).starts_with(MAGIC_2));
+    fn revoked(user: &str) -> RevocationEntry {
+        RevocationEntry {
+            subject: format!("{{\"user\":\"{user}\"}}").into(),
+            value: 1_700_000_000,
+            expires: Time::from_millis(u64::MAX),
+        }
     }
 
-    fn backup(store: &dyn Store, files: &AttachmentStore) -> Vec<u8> {
+    /// A backup of a store whose folder has one revoked user.
+    fn backup(
+        store: &dyn Store,
+        (folder, files): &(tempfile::TempDir, AttachmentStore),
+    ) -> Vec<u8> {
+        let revocations = RevocationStore::Folder(folder.path());
+        revocations.add(&[revoked("eve")]).expect("saved");
         let mut bytes = Vec::new();
-        write(store, files, &mut bytes, &AtomicBool::new(false)).expect("written");
+        write(
+            store,
+            files,
+            revocations,
+            &mut bytes,
+            &AtomicBool::new(false),
+        )
+        .expect("written");
         bytes
     }
 
     #[test]
     fn what_was_backed_up_comes_back_byte_for_byte() {
         let (store, other) = (store(), MemoryStore::new());
-        let bytes = backup(&store, &files(&[b"", b"photo"]).1);
-        let (_folder, restored) = files(&[]);
+        let bytes = backup(&store, &files(&[b"", b"photo"]));
+        assert!(bytes.starts_with(b"driftwood-backup 3\n"));
+        let target = files(&[]);
+        let revocations = RevocationStore::Folder(target.0.path());
         let whole = Summary {
             documents: 2,
             deltas: 6,
             attachments: 2,
+            owners: 2,
+            revocations: 1,
             ..Summary::default()
         };
         assert_eq!(verify(&bytes[..]).expect("whole"), whole);
         assert_eq!(
-            restore(&bytes[..], &other, &restored).expect("restored"),
+            restore(&bytes[..], &other, &target.1, revocations).expect("restored"),
             whole
         );
         assert_eq!(
             other.documents().expect("read"),
             store.documents().expect("read")
         );
-        assert_eq!(backup(&other, &restored), bytes);
+        assert_eq!(other.owners().expect("read"), store.owners().expect("read"));
+        assert_eq!(revocations.load().expect("read"), [revoked("eve")]);
+        assert_eq!(backup(&other, &target), bytes);
+    }
+
+    #[test]
+    fn a_restore_keeps_the_revocations_of_its_target() {
+        let bytes = backup(&store(), &files(&[]));
+        let (folder, files) = files(&[]);
+        let revocations = RevocationStore::Folder(folder.path());
+        revocations.add(&[revoked("kim")]).expect("saved");
+        restore(&bytes[..], &MemoryStore::new(), &files, revocations).expect("restored");
+        assert_eq!(
+            revocations.load().expect("read"),
+            [revoked("eve"), revoked("kim")]
+        );
+    }
+
+    #[test]
+    fn a_missing_frame_is_noticed() {
+        let bytes = backup(&store(), &files(&[]));
+        let mut rest = &bytes[MAGICS[2].len()..];
+        while !rest.is_empty() {
+            let start = bytes.len() - rest.len();
+            body(&mut rest).expect("a frame");
+            assert!(
+                verify(&[&bytes[..start], rest].concat()[..]).is_err(),
+                "frame at {start}"
+            );
+        }
     }
 
     #[test]
     fn every_cut_and_every_flipped_byte_is_noticed() {
-        let bytes = backup(&store(), &files(&[b"photo"]).1);
+        let bytes = backup(&store(), &files(&[b"photo"]));
         for end in 0..bytes.len() {
             assert!(verify(&bytes[..end]).is_err(), "cut at {end}");
         }

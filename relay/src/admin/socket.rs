@@ -15,6 +15,7 @@ use driftwood_store::Store;
 use driftwood_sync::DocumentName;
 use tokio::net::UnixListener;
 
+use super::revocations::RevocationStore;
 use super::{execute, Request};
 use crate::attachments::AttachmentStore;
 use crate::pipeline::handle::Handle;
@@ -48,7 +49,7 @@ fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T>
 /// The socket of a relay that runs.
 pub(crate) struct AdminSocket {
     listener: UnixListener,
-    path: PathBuf,
+    data: PathBuf,
     files: AttachmentStore,
     store: Arc<dyn Store>,
     handle: Handle,
@@ -72,7 +73,7 @@ impl AdminSocket {
         match bound {
             Ok(listener) => Some(Self {
                 listener,
-                path,
+                data: data.to_owned(),
                 files,
                 store,
                 handle,
@@ -95,12 +96,13 @@ impl AdminSocket {
             };
             let (store, stop) = (Arc::clone(&self.store), Arc::clone(&self.stop));
             let (handle, files) = (self.handle.clone(), self.files.clone());
+            let data = self.data.clone();
             tokio::task::spawn_blocking(move || {
                 let answered = stream.into_std().map_err(anyhow::Error::from);
-                let answered =
-                    answered.and_then(|stream| answer(&stream, (&*store, &handle), &files, &stop));
+                let answered = answered
+                    .and_then(|stream| answer(&stream, (&*store, &handle), &files, &data, &stop));
                 if let Err(error) = answered {
-                    tracing::info!(%error, "admin command failed");
+                    tracing::warn!(error = format!("{error:#}"), "admin command failed");
                 }
             });
         }
@@ -110,7 +112,7 @@ impl AdminSocket {
 impl Drop for AdminSocket {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        let _ = fs::remove_file(&self.path);
+        let _ = fs::remove_file(self.data.join(NAME));
     }
 }
 
@@ -142,6 +144,7 @@ fn answer(
     stream: &UnixStream,
     (store, handle): (&dyn Store, &Handle),
     files: &AttachmentStore,
+    data: &Path,
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
     stream.set_nonblocking(false)?;
@@ -168,7 +171,14 @@ fn answer(
                 &mut out,
             )
         }
-        request => execute(request, store, files, &mut out, stop),
+        request => execute(
+            request,
+            store,
+            files,
+            RevocationStore::Folder(data),
+            &mut out,
+            stop,
+        ),
     };
     if !binary {
         out.write_all(&[MARK])?;

@@ -9,6 +9,7 @@ use driftwood_sync::{DocumentName, NodeId, PurgeId};
 use tokio::runtime::Runtime;
 
 use super::print_line;
+use crate::admin::revocations::RevocationStore;
 use crate::attachments::{location, AttachmentStore};
 use crate::pipeline::database::purged;
 use crate::settings::Options;
@@ -40,6 +41,10 @@ impl OpenDatabase {
         let this = Self::connect(url, options)?;
         this.runtime.block_on(this.database.check_schema())?;
         Ok(this)
+    }
+
+    pub(super) fn revocations(&self) -> RevocationStore<'_> {
+        RevocationStore::Database(&self.database, &self.runtime)
     }
 
     /// The attachments that belong to the database; an empty store if it has none.

@@ -11,6 +11,7 @@ use driftwood_store::files::create_private;
 use super::database::OpenDatabase;
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
+use crate::admin::revocations::RevocationStore;
 use crate::admin::{self, backup, Request};
 use crate::attachments::location;
 use crate::settings::{Config, Options};
@@ -92,7 +93,7 @@ fn write_backup(
     made.sync_all()?;
     let written = File::open(path)?;
     let summary = backup::read(BufReader::new(written), None, |_| Ok(()));
-    summary.context("the backup is incomplete; try again")
+    summary.context("the backup is incomplete; if a relay is running, its log has the cause")
 }
 
 pub(super) fn restore(
@@ -109,7 +110,7 @@ pub(super) fn restore(
     if let Some(url) = &options.database_url {
         let summary = OpenDatabase::import(url, options, checked.attachments > 0, |new, files| {
             new.mark_restored()?;
-            backup::restore(input, &new.store, files)
+            backup::restore(input, &new.store, files, new.revocations())
         })?;
         return print_line(out, &describe(&summary)).map(|()| true);
     }
@@ -124,7 +125,9 @@ pub(super) fn restore(
     }
     let files = location::open_for_writing(data, options)?;
     driftwood_store::mark_restored(data)?;
-    let summary = driftwood_store::populate(data, || backup::restore(input, &*store, &files))?;
+    let summary = driftwood_store::populate(data, || {
+        backup::restore(input, &*store, &files, RevocationStore::Folder(data))
+    })?;
     print_line(out, &describe(&summary))?;
     Ok(true)
 }
@@ -136,12 +139,19 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
     )];
     for (count, label) in [
         (summary.attachments, "attachments"),
+        (summary.owners, "ownership records"),
+        (summary.purge_records, "purge records"),
+        (summary.revocations, "revocations"),
         (summary.skipped, "damaged documents skipped"),
         (summary.skipped_attachments, "damaged attachments skipped"),
     ] {
         parts.extend((count > 0).then(|| format!("{count} {label}")));
     }
-    parts.join(", ")
+    let mut text = parts.join(", ");
+    if summary.predates_revocations {
+        text.push_str("\nwarning: an older relay wrote this backup, without revocations and replica owners; after a restore, revoke those users again");
+    }
+    text
 }
 
 /// Executes the request on the database, in the running relay, or on the folder if no relay is running.
@@ -154,7 +164,14 @@ pub(super) fn answer(
     if let Some(url) = &options.database_url {
         let open = OpenDatabase::existing(url, options)?;
         let files = open.attachments(options)?;
-        return admin::execute(request, &open.store, &files, out, &AtomicBool::new(false));
+        return admin::execute(
+            request,
+            &open.store,
+            &files,
+            open.revocations(),
+            out,
+            &AtomicBool::new(false),
+        );
     }
     let data = &config.data;
     if let Some(answer) = admin::ask(data, &request, out)? {
@@ -177,6 +194,7 @@ pub(super) fn answer(
         request,
         &*store,
         &location::open(data, options)?,
+        RevocationStore::Folder(data),
         out,
         &AtomicBool::new(false),
     )

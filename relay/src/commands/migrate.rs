@@ -1,5 +1,5 @@
-//! `driftwood-relay migrate`: copies documents, attachments and replica ownership between data folders
-//! and databases.
+//! `driftwood-relay migrate`: copies documents, attachments, replica owners, purge records and revocations between
+//! data folders and databases.
 
 use std::fs;
 use std::io::Write;
@@ -7,12 +7,13 @@ use std::path::Path;
 
 use anyhow::{ensure, Context as _};
 use driftwood_store::Store;
+use driftwood_sync::RevocationEntry;
 
 use super::database::OpenDatabase;
 use super::maintenance::describe;
 use super::print_line;
-use crate::access::Denylist;
 use crate::admin::drop_privileges::{self, AsOwner};
+use crate::admin::revocations::RevocationStore;
 use crate::admin::{self, backup};
 use crate::attachments::{block_on, location, AttachmentStore};
 use crate::settings::{Config, Options};
@@ -31,18 +32,21 @@ pub(super) fn run(
             Some(bucket) => location::open_bucket(&bucket, options)?,
             None => AttachmentStore::empty(),
         };
-        let mut denylist = Denylist::default();
-        denylist.merge(&old.runtime.block_on(old.database.revocations(None))?);
         let source = Source {
             store: &old.store,
             files: &files,
-            denylist,
+            revocations: old.revocations().load()?,
         };
         match to_url {
             Some(url) => source.to_database(&url, options, out)?,
             None => source.to_folder(to, None, config, options, out)?,
         }
     } else {
+        ensure!(
+            !from.is_file(),
+            "--from {} is a file, not a data folder; to load a backup, run `driftwood-relay restore`",
+            from.display()
+        );
         let is_there = driftwood_store::kind_of(from)?.is_some();
         ensure!(is_there, "there is no store in {}", from.display());
         if to_url.is_none() {
@@ -53,7 +57,7 @@ pub(super) fn run(
         let source = Source {
             store: &*old.context("the source store no longer exists")?,
             files: &location::open_recorded(from, options)?,
-            denylist: Denylist::load(Some(from)).context("cannot read revocations.json")?,
+            revocations: RevocationStore::Folder(from).load()?,
         };
         let summary = match to_url {
             Some(url) => source.to_database(&url, options, out),
@@ -91,7 +95,7 @@ fn prepare_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
 struct Source<'a> {
     store: &'a dyn Store,
     files: &'a AttachmentStore,
-    denylist: Denylist,
+    revocations: Vec<RevocationEntry>,
 }
 
 impl Source<'_> {
@@ -114,10 +118,7 @@ impl Source<'_> {
             if let Some(from) = from {
                 driftwood_store::copy_relay_id(from, to)?;
             }
-            if !self.denylist.entries().is_empty() {
-                self.denylist.save_in(to)?;
-            }
-            self.copy(&*new, &files, out)
+            self.copy(&*new, &files, RevocationStore::Folder(to), out)
         })
     }
 
@@ -129,10 +130,7 @@ impl Source<'_> {
     ) -> anyhow::Result<backup::Summary> {
         let has_attachments = !block_on(self.files.document_ids())?.is_empty();
         OpenDatabase::import(url, options, has_attachments, |new, files| {
-            let (entries, now) = (self.denylist.entries(), driftwood_net::clock::system());
-            let save = new.database.save_revocations(&entries, now);
-            new.runtime.block_on(save)?;
-            self.copy(&new.store, files, out)
+            self.copy(&new.store, files, new.revocations(), out)
         })
     }
 
@@ -140,11 +138,14 @@ impl Source<'_> {
         &self,
         store: &dyn Store,
         files: &AttachmentStore,
+        revocations: RevocationStore<'_>,
         out: &mut dyn Write,
     ) -> anyhow::Result<backup::Summary> {
         let mut summary = backup::copy(self.store, store, |name, why| {
             print_line(out, &format!("`{}`: {why}", name.as_str().escape_debug()))
         })?;
+        revocations.add(&self.revocations)?;
+        summary.revocations = self.revocations.len() as u64;
         let copied = admin::attachments::copy(self.store, self.files, files)?;
         for message in &copied.damaged {
             print_line(out, message)?;
