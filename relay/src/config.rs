@@ -323,7 +323,8 @@ impl File {
             })?;
         toml::from_str(&text).map_err(|error| ConfigError::Malformed {
             path: path.to_owned(),
-            error,
+            error: crate::util::syntax::toml_problem(&text, &error)
+                .map_or(error, serde::de::Error::custom),
         })
     }
 }
@@ -557,6 +558,32 @@ mod tests {
         std::fs::write(&path, said.to_toml()).expect("file");
         let read = config(&["--config", path.to_str().expect("utf-8")]);
         assert_eq!(read.expect("config"), said);
+    }
+
+    #[test]
+    fn a_character_that_came_with_pasted_settings_is_named() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let path = folder.path().join("relay.toml");
+        for (text, expected) in [
+            (
+                "\nlog =\u{a0}'info'",
+                "line 2 has the invisible character U+00A0",
+            ),
+            (
+                "log\u{a0}= 'info'",
+                "line 1 has the invisible character U+00A0",
+            ),
+            ("log = “info”", "line 1 has typographic quotes"),
+            (
+                "```toml\nlog = 'info'\n```",
+                "line 1 has a Markdown code fence",
+            ),
+            ("address-bytes = '1\u{a0}000'", "expected u64"),
+        ] {
+            std::fs::write(&path, text).expect("file");
+            let error = config(&["--config", path.to_str().expect("utf-8")]).expect_err(text);
+            assert!(error.to_string().contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -3,9 +3,9 @@
 pub(crate) mod file_watch;
 pub(crate) mod http_client;
 pub mod json;
-pub(crate) mod json_syntax;
 pub(crate) mod keyed_lock;
 pub(crate) mod limit_warnings;
+pub(crate) mod syntax;
 
 use driftwood_crdt::Doc;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Login;
 use crate::auth::{Fingerprint, TokenError};
-use crate::util::json_syntax;
+use crate::util::syntax;
 
 const FILE_NAME: &str = "revocations.json";
 
@@ -140,7 +140,7 @@ impl Denylist {
     pub(crate) fn load(folder: Option<&Path>) -> io::Result<Self> {
         let stored = match folder.map(|folder| driftwood_net::text::read(folder.join(FILE_NAME))) {
             Some(Ok(text)) => serde_json::from_str(&text).map_err(|error| {
-                let problem = json_syntax::problem(&text).unwrap_or_else(|| error.to_string());
+                let problem = syntax::json_problem(&text).unwrap_or_else(|| error.to_string());
                 io::Error::new(io::ErrorKind::InvalidData, problem)
             })?,
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -12,7 +12,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
 
 use super::Fingerprint;
-use crate::util::json_syntax;
+use crate::util::syntax;
 
 /// A shared secret may not be shorter than what it makes (RFC 7518 §3.2).
 const SECRET_BYTES_MIN: usize = 32;
@@ -166,7 +166,7 @@ fn diagnose(text: &str) -> String {
         if text.contains("-----BEGIN") {
             return format!("the file is in PEM format; convert it, or {create}");
         }
-        let problem = json_syntax::problem(text).unwrap_or_default();
+        let problem = syntax::json_problem(text).unwrap_or_default();
         return if text.contains('{') {
             problem
         } else {

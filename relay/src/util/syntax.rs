@@ -1,9 +1,9 @@
-//! Explains why a file that a person edited is not JSON, without quoting it.
+//! Explains why a file that a person edited is not JSON or TOML, without quoting it.
 
 use serde::de::IgnoredAny;
 
 /// The first syntax error in `text` and its remedy; `None` if the text is JSON.
-pub(crate) fn problem(text: &str) -> Option<String> {
+pub(crate) fn json_problem(text: &str) -> Option<String> {
     let error = serde_json::from_str::<serde_json::Value>(text).err()?;
     if text.trim().is_empty() {
         return Some("the file is empty".into());
@@ -21,6 +21,9 @@ pub(crate) fn problem(text: &str) -> Option<String> {
         .sum();
     let at = (0..=line_start + column.saturating_sub(1)).rfind(|&at| text.is_char_boundary(at));
     let (before, rest) = text.split_at(at.unwrap_or_default());
+    if let Some(problem) = rest.chars().next().and_then(|it| pasted(it, line)) {
+        return Some(problem);
+    }
     let follows_value = serde_json::from_str::<IgnoredAny>(before).is_ok();
     let trailing_comma =
         |line| format!("line {line} has a trailing comma, which JSON does not allow; remove it");
@@ -32,26 +35,46 @@ pub(crate) fn problem(text: &str) -> Option<String> {
         Some('/' | '#') => {
             format!("line {line} has a comment, which JSON does not allow; remove it")
         }
-        Some('`') => format!("line {line} has a Markdown code fence; remove it"),
-        Some('\'' | '‘' | '’' | '“' | '”') => {
-            format!(
-                "line {line} has single or typographic quotes; JSON needs straight double quotes"
-            )
-        }
-        Some(space)
-            if space.is_whitespace() && !space.is_ascii()
-                || space == '\u{200b}'
-                || space == '\u{feff}' =>
-        {
-            format!(
-                "line {line} has the invisible character U+{:04X} at column {column}; remove it",
-                u32::from(space)
-            )
-        }
+        Some('\'') => format!("line {line} has single quotes; JSON needs double quotes"),
         _ if follows_value => format!("line {line} has more text after the end of the JSON value"),
         // The parser's syntax errors contain only a position.
         _ => format!("invalid JSON: {error}"),
     })
+}
+
+/// Names a character that came with pasted text, if one precedes the end of a TOML error on its line.
+pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> Option<String> {
+    let span = error.span()?;
+    let before = text.get(..span.start)?;
+    let (line, start) = (
+        before.split('\n').count(),
+        before.rfind('\n').map_or(0, |at| at + 1),
+    );
+    let characters = text[start..]
+        .char_indices()
+        .take_while(|&(at, it)| start + at <= span.end && it != '\n');
+    // Inside a string, any character is allowed.
+    characters
+        .take_while(|(_, it)| !matches!(it, '"' | '\''))
+        .find_map(|(_, it)| pasted(it, line))
+}
+
+/// Describes a character that web pages and word processors add.
+fn pasted(character: char, line: usize) -> Option<String> {
+    let is_space = character.is_whitespace() && !character.is_ascii();
+    match character {
+        '`' => Some(format!("line {line} has a Markdown code fence; remove it")),
+        '‘' | '’' | '“' | '”' => Some(format!(
+            "line {line} has typographic quotes; use straight double quotes"
+        )),
+        _ if is_space || matches!(character, '\u{200b}' | '\u{feff}') => {
+            let code = u32::from(character);
+            Some(format!(
+                "line {line} has the invisible character U+{code:04X}; remove it"
+            ))
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -74,8 +97,8 @@ mod tests {
             ("{\n\"é\": 1, /* sesame */ }", "line 2 has a comment"),
             ("{}\n# sesame", "line 2 has a comment"),
             ("```json\n{}\n```", "line 1 has a Markdown code fence"),
-            ("{'k': 'sesame'}", "single or typographic quotes"),
-            ("{“k”: “sesame”}", "single or typographic quotes"),
+            ("{'k': 'sesame'}", "quotes"),
+            ("{“k”: “sesame”}", "quotes"),
             ("{\u{a0}\"k\": \"sesame\"}", "U+00A0"),
             ("{}\n{\"k\": \"sesame\"}", "line 2 has more text"),
             ("{\"k\": \"sesame\n\"}", "invalid JSON: control character"),
@@ -84,12 +107,12 @@ mod tests {
                 "invalid JSON: expected value at line 1 column 7",
             ),
         ] {
-            let problem = problem(text).expect(text);
+            let problem = json_problem(text).expect(text);
             assert!(
                 problem.contains(expected) && !problem.contains("sesame"),
                 "{text}: {problem}"
             );
         }
-        assert_eq!(problem("{\"url\": \"https://a/#,]\"}"), None);
+        assert_eq!(json_problem("{\"url\": \"https://a/#,]\"}"), None);
     }
 }
