@@ -28,7 +28,7 @@ fn by_nibbles(parts: &[&[u8]]) -> u32 {
     !sum
 }
 
-/// What four bits come to.
+/// The CRC remainder of each four-bit value.
 #[cfg(any(test, target_arch = "wasm32"))]
 const TABLE: [u32; 16] = {
     let mut table = [0; 16];
@@ -54,7 +54,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn is_the_checksum_that_everyone_has() {
+    fn crc32_matches_standard_check_value() {
         assert_eq!(by_nibbles(&[b"123456789"]), 0xcbf4_3926);
         assert_eq!(crc32(&[b"1234", b"56789"]), 0xcbf4_3926);
     }
@@ -63,7 +63,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn is_the_same_everywhere(a: Vec<u8>, b: Vec<u8>) {
+        fn wasm_and_native_crc32_agree(a: Vec<u8>, b: Vec<u8>) {
             prop_assert_eq!(by_nibbles(&[&a, &b]), crc32(&[&a, &b]));
         }
     }

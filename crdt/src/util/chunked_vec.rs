@@ -6,7 +6,7 @@ use super::plain;
 /// chunk and the chunk list.
 #[derive(Clone, Debug)]
 pub(crate) struct ChunkedVec<T, const CHUNK_BYTES: usize = 4_096> {
-    /// None is empty.
+    /// No chunk is empty.
     chunks: Vec<Vec<T>>,
     len: usize,
 }
@@ -20,23 +20,23 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// That of an entry before which so many come, where there is one chunk.
+    /// Returns the position at `index` in the first chunk.
     pub(crate) fn of(index: usize) -> Self {
         Self { chunk: 0, index }
     }
 
-    /// How many come before it in its chunk.
+    /// Returns the index within the chunk.
     pub(crate) fn index(self) -> usize {
         self.index
     }
 
-    /// The place of the entry before one that [`ChunkedVec::seek`] gave.
+    /// Returns the position of the previous entry. `self` must come from [`ChunkedVec::seek`].
     pub(crate) fn before(self) -> Option<Self> {
         let index = self.index.checked_sub(1)?;
         Some(Self { index, ..self })
     }
 
-    /// The place right after the entry at this one.
+    /// Returns the position directly after this entry.
     pub(crate) fn after(self) -> Self {
         let index = self.index + 1;
         Self { index, ..self }
@@ -53,10 +53,10 @@ impl<T, const CHUNK_BYTES: usize> Default for ChunkedVec<T, CHUNK_BYTES> {
 }
 
 impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
-    /// Entries of a chunk: as many as are soon moved.
+    /// The maximum number of entries per chunk, which bounds the cost of an update.
     const CHUNK_MAX: usize = CHUNK_BYTES / size_of::<T>();
 
-    /// Of entries that are in order: in no more room than they take.
+    /// Copies sorted entries, without spare capacity.
     pub(crate) fn copied(entries: &[T]) -> Self
     where
         T: Copy,
@@ -68,7 +68,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         }
     }
 
-    /// Adds entries that are in order after all others, in no more room than they take.
+    /// Appends sorted entries, without spare capacity.
     pub(crate) fn append(&mut self, entries: &[T])
     where
         T: Copy,
@@ -92,7 +92,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         self.len == 0
     }
 
-    /// The place of the first entry that is not before what is looked for; O(log n).
+    /// Returns the position of the first entry for which `is_before` is false. O(log n).
     pub(crate) fn seek(&self, mut is_before: impl FnMut(&T) -> bool) -> Position {
         let Some(last) = self.chunks.last() else {
             return Position { chunk: 0, index: 0 };
@@ -110,7 +110,9 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         Position { chunk, index }
     }
 
-    /// What [`Self::seek`] gives, if that is soon after the entry at any place: O(log of how far).
+    /// Like [`Self::seek`], but gallops forward from the entry at `near`, which may be any
+    /// position. Returns `None` unless the result follows that entry within its chunk.
+    /// O(log distance).
     pub(crate) fn seek_after(
         &self,
         near: Position,
@@ -121,7 +123,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         if !is_before(entries.get(index)?) {
             return None;
         }
-        // Further on it may be anywhere.
+        // The result is in a later chunk, and could be far away.
         let is_last = chunk + 1 == self.chunks.len();
         if !is_last && is_before(&self.chunks[chunk + 1][0]) {
             return None;
@@ -148,7 +150,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         self.chunks.last()?.last()
     }
 
-    /// Where the entry at a place really is.
+    /// Normalizes a position past the end of its chunk to the start of the next chunk.
     pub(crate) fn at(&self, place: Position) -> Position {
         match self.chunks.get(place.chunk) {
             Some(chunk) if place.index >= chunk.len() => Position {
@@ -167,19 +169,19 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
     #[inline]
     pub(crate) fn get_mut(&mut self, place: Position) -> Option<&mut T> {
         let Position { chunk, index } = place;
-        // Mostly it is not at the end of a chunk.
+        // The position is usually not at the end of a chunk.
         if self.chunks.get(chunk)?.len() > index {
             return self.chunks[chunk].get_mut(index);
         }
         self.chunks.get_mut(chunk + 1)?.first_mut()
     }
 
-    /// The last entries, as far as they lie together.
+    /// Returns the entries of the last chunk.
     pub(crate) fn tail(&self) -> &[T] {
         self.chunks.last().map_or(&[], |last| last)
     }
 
-    /// Where the last entry is; there is one.
+    /// Returns the position of the last entry, which must exist.
     pub(crate) fn last_place(&self) -> Position {
         Position {
             chunk: self.chunks.len() - 1,
@@ -192,7 +194,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         self.chunks.last_mut()?.last_mut()
     }
 
-    /// Adds an entry after all others; gives where it is.
+    /// Appends an entry and returns its position.
     #[inline]
     pub(crate) fn push(&mut self, entry: T) -> Position {
         let chunk = self.chunks.len().saturating_sub(1);
@@ -207,12 +209,12 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         }
     }
 
-    /// Inserts an entry before the one at a place; gives where it is then.
+    /// Inserts an entry before `place` and returns its position.
     pub(crate) fn insert(&mut self, place: Position, entry: T) -> Position {
         let Position { chunk, index } = place;
         self.len += 1;
         let Some(entries) = self.chunks.get_mut(chunk) else {
-            // Many have one entry and never another.
+            // Many vectors never get a second entry.
             self.chunks.reserve_exact(1);
             self.chunks.push(vec![entry]);
             return place;
@@ -252,7 +254,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         put
     }
 
-    /// Removes the entry at a place.
+    /// Removes and returns the entry at `place`.
     pub(crate) fn remove(&mut self, place: Position) -> Option<T> {
         let Position { chunk, index } = self.at(place);
         let entries = self.chunks.get_mut(chunk)?;
@@ -274,7 +276,8 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         Some(entry)
     }
 
-    /// Removes entries from a place on, as far as they lie together and `goes` says so; gives how many.
+    /// Removes entries from `place` on while `goes` holds, up to the end of the chunk. Returns
+    /// their number.
     pub(crate) fn remove_while(
         &mut self,
         place: Position,
@@ -294,28 +297,27 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         count
     }
 
-    /// All entries, in order.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + '_ {
         plain(self.chunks.iter().flatten())
     }
 
-    /// All entries, in order; their memory goes with them.
+    /// Consumes the vector, freeing each chunk once it is exhausted.
     pub(crate) fn into_entries(self) -> std::iter::Flatten<std::vec::IntoIter<Vec<T>>> {
         self.chunks.into_iter().flatten()
     }
 
-    /// As [`Self::iter`], with a name for its type.
+    /// Like [`Self::iter`], but returns a nameable type.
     pub(crate) fn entries(&self) -> std::iter::Flatten<std::slice::Iter<'_, Vec<T>>> {
         self.chunks.iter().flatten()
     }
 
-    /// How many entries come before a place.
+    /// Counts the entries before `place`.
     pub(crate) fn count_before(&self, Position { chunk, index }: Position) -> usize {
         let before = self.chunks.iter().take(chunk);
         before.map(Vec::len).sum::<usize>() + index
     }
 
-    /// The place before which so many entries come.
+    /// Returns the position after the first `index` entries.
     pub(crate) fn place_after(&self, mut index: usize) -> Position {
         let mut chunk = 0;
         while let Some(entries) = self.chunks.get(chunk).filter(|all| all.len() < index) {
@@ -325,7 +327,7 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         Position { chunk, index }
     }
 
-    /// The entries from a place on.
+    /// Iterates over the entries from `place` on.
     pub(crate) fn iter_from(
         &self,
         Position { chunk, index }: Position,
@@ -352,8 +354,8 @@ impl<T, const CHUNK_BYTES: usize> FromIterator<T> for ChunkedVec<T, CHUNK_BYTES>
     }
 }
 
-/// How many of `len` items are before what is looked for; all of those come first. Looks first where `guess` says: O(log of how far
-/// that is off), and right whatever it says.
+/// Returns the partition point of `0..len` by galloping from `guess`. The guess affects only the
+/// cost, which is logarithmic in its distance from the result.
 pub(crate) fn count_before(len: usize, guess: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let (mut from, mut to) = (guess.min(len), guess.min(len));
     let mut step = 1;
@@ -363,7 +365,7 @@ pub(crate) fn count_before(len: usize, guess: usize, is_before: impl Fn(usize) -
         to = len.min(to + step);
         step *= 2;
     }
-    // Unless it went up.
+    // Gallop downwards only if the search did not move upwards.
     if step == 1 {
         while from > 0 && !is_before(from - 1) {
             to = from - 1;
@@ -442,7 +444,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn what_is_appended_leaves_full_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
+        fn append_fills_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
             let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
             for count in counts {
                 let more = (0..count).map(|at| model.len() as u32 + at).collect::<Vec<_>>();
@@ -455,11 +457,11 @@ mod tests {
         }
 
         #[test]
-        fn is_an_ordered_set(steps in prop::collection::vec((any::<bool>(), 0u32..3_000, 1u32..300), 0..40)) {
+        fn chunked_vec_matches_btree_set(steps in prop::collection::vec((any::<bool>(), 0u32..3_000, 1u32..300), 0..40)) {
             let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
             for (puts, first, count) in steps {
                 for i in 0..count {
-                    // Upwards, downwards and across.
+                    // Ascending, descending and scattered.
                     let entry = match first % 3 {
                         0 => first + i,
                         1 => first + count - i,
@@ -497,7 +499,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn a_guess_changes_no_result(
+        fn galloping_search_accepts_any_guess(
             mut all in prop::collection::vec(0..300_u64, 0..60),
             number in 0..300_u64,
             guess in 0..99_usize,

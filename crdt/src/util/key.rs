@@ -26,7 +26,7 @@ impl KeyPrefix for [u8] {
         if let Some(&first) = self.first_chunk() {
             return u64::from_be_bytes(first);
         }
-        // To copy so few takes longer.
+        // For so few bytes, a fold is faster than a copy.
         let bytes = self.iter().rev();
         bytes.fold(0, |rank, &byte| rank >> 8 | u64::from(byte) << 56)
     }
@@ -82,7 +82,8 @@ pub(crate) type KeyString = ecow::EcoString;
 #[cfg(target_arch = "wasm32")]
 pub(crate) type KeyString = String;
 
-/// The first so many bytes of a key, and others after them; `None` unless that is quickly made, and UTF-8 for sure.
+/// Returns the first `kept` bytes of `name` followed by `rest`. This fast path returns `None`
+/// unless both keys fit inline, `kept` is a character boundary and `rest` is ASCII.
 #[cfg(not(target_arch = "wasm32"))]
 #[inline]
 pub(crate) fn with_suffix(name: &KeyString, kept: usize, rest: &[u8]) -> Option<KeyString> {
@@ -132,12 +133,12 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn a_smaller_value_never_has_a_greater_rank(a in values(), b in values()) {
+        fn value_prefix_preserves_order(a in values(), b in values()) {
             prop_assert!(a > b || a.rank() <= b.rank());
         }
 
         #[test]
-        fn a_smaller_key_never_has_a_greater_rank(a in "[a-c\u{0}é]{0,12}", b in "[a-c\u{0}é]{0,12}") {
+        fn key_prefix_preserves_order(a in "[a-c\u{0}é]{0,12}", b in "[a-c\u{0}é]{0,12}") {
             if a <= b {
                 prop_assert!(a.rank() <= b.rank());
                 prop_assert!((a.as_str(), 1).rank() <= (b.as_str(), 0).rank());

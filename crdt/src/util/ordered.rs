@@ -51,14 +51,14 @@ pub fn sort_bits<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
             return sort_many(items, key);
         }
     }
-    // So the sort itself is there once.
+    // Sort (key, index) pairs, so that all item types share one instantiation of the sort.
     let mut order: Vec<(u64, u32)> = items.iter().map(key).zip(0..).collect();
     sort_numbered(&mut order);
     let sorted = order.iter().map(|&(_, at)| items[at as usize]);
     *items = sorted.collect();
 }
 
-/// Sorts numbers, each with its place before.
+/// Sorts pairs of a key and its original index.
 fn sort_numbered(order: &mut Vec<(u64, u32)>) {
     if order.len() < RADIX_MIN {
         sort(order);
@@ -67,7 +67,7 @@ fn sort_numbered(order: &mut Vec<(u64, u32)>) {
     }
 }
 
-/// From so many numbers on it pays to count them.
+/// The minimum length at which radix sort beats comparison sort.
 pub(crate) const RADIX_MIN: usize = 512;
 
 fn sort_many<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
@@ -120,7 +120,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn is_sorted_by_numbers(seeds in prop::collection::vec((any::<u64>(), 0u32..50), 0..9), many in 1u32..200) {
+        fn sort_bits_matches_std_sort(seeds in prop::collection::vec((any::<u64>(), 0u32..50), 0..9), many in 1u32..200) {
             let numbers = seeds.iter().flat_map(|&(seed, shift)| {
                 (0..many).map(move |i| seed.rotate_left(i) >> shift)
             });
@@ -132,7 +132,7 @@ mod tests {
         }
 
         #[test]
-        fn is_sorted_by_dots(seeds in prop::collection::vec(any::<u64>(), 1..9), many in 1u64..900) {
+        fn sort_dots_matches_std_sort(seeds in prop::collection::vec(any::<u64>(), 1..9), many in 1u64..900) {
             let of = |i: u64| ReplicaId::new(seeds[i as usize * 31 % seeds.len()]);
             let mut dots: Vec<Dot> = (0..many).map(|i| Dot::new(of(i), i * 7_919 % 1_009)).collect();
             let mut expected = dots.clone();

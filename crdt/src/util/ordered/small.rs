@@ -9,7 +9,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Bound, Index, RangeBounds};
 
-/// Entries of a chunk at most: as many as are soon moved, and few in debug builds, so that small tests split them.
+/// The maximum number of entries per chunk, which bounds the cost of an update. Small in debug
+/// builds, so that small tests split chunks.
 const CHUNK: usize = if cfg!(debug_assertions) { 6 } else { 128 };
 
 /// An ordered map stored in non-empty chunks. Lookup is O(log n). An update shifts one chunk, and
@@ -27,7 +28,8 @@ struct EntryPos {
     index: usize,
 }
 
-/// How many of `len` things, of which the first ones are `before` something, are. One copy for all that is looked for.
+/// Returns the partition point of `0..len`. The predicate is `dyn`, so that all key types share one
+/// instantiation.
 fn count(len: usize, before: &mut dyn FnMut(usize) -> bool) -> usize {
     let (mut from, mut to) = (0, len);
     // Most insertions and lookups are at the end.
@@ -184,7 +186,7 @@ impl<K, V> Map<K, V> {
 }
 
 impl<K: Ord, V> Map<K, V> {
-    /// Where the entry of a key is, or would have to be put.
+    /// Returns the position of a key, or else its insertion point.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<EntryPos, EntryPos>
     where
         K: Borrow<Q>,
@@ -203,7 +205,8 @@ impl<K: Ord, V> Map<K, V> {
         }
     }
 
-    /// The place of the first entry that is not before a key or, where `past` is set, not at it either.
+    /// Returns the position of the first entry at or after `key`, or strictly after it if `past` is
+    /// set.
     fn seek<Q: Ord + ?Sized>(&self, key: &Q, past: bool) -> EntryPos
     where
         K: Borrow<Q>,

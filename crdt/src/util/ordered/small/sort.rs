@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::mem;
 
-/// Sorts items; equal ones keep their order. O(n log n), O(n) of what is sorted already.
+/// Sorts stably in O(n log n), or O(n) for sorted input.
 pub(crate) fn sort<T>(items: &mut [T], compare: &mut dyn FnMut(&T, &T) -> Ordering) {
     let mut order = order(items.len(), &mut |a, b| {
         compare(&items[a as usize], &items[b as usize]).is_gt()
@@ -22,8 +22,8 @@ pub(crate) fn sort<T>(items: &mut [T], compare: &mut dyn FnMut(&T, &T) -> Orderi
     }
 }
 
-/// Where an item belongs that comes after others, which are in order from `start` on: there, or among the last few of them. `None`
-/// if it is farther: then another part begins with it.
+/// Returns the insertion point of item `at` in the sorted run `start..at`, searching the last
+/// [`NEAR`] items. Returns `None` if it is further back, in which case the item starts a new run.
 fn near(start: usize, at: usize, mut is_before: impl FnMut(usize) -> bool) -> Option<usize> {
     let first = start.max(at.saturating_sub(NEAR));
     let last = (first..at).rev().find(|&other| !is_before(other));
@@ -31,7 +31,7 @@ fn near(start: usize, at: usize, mut is_before: impl FnMut(usize) -> bool) -> Op
     (last.is_some() || first == start).then_some(to)
 }
 
-/// So many others before it are looked at.
+/// The number of preceding items that an insertion searches.
 const NEAR: usize = 8;
 
 /// Returns the sorting permutation, using a natural merge sort.

@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(testing::cases(256))]
 
     #[test]
-    fn is_a_map_of_the_standard_library(
+    fn map_matches_btree_map(
         steps in prop::collection::vec((0..18_u8, 0..120_u16, any::<u32>()), 0..400),
         ranges in prop::collection::vec((0..125_u16, 0..125_u16), 8),
     ) {
@@ -86,7 +86,7 @@ proptest! {
     }
 
     #[test]
-    fn is_a_set_of_the_standard_library(a: BTreeSet<u8>, b: BTreeSet<u8>) {
+    fn set_matches_btree_set(a: BTreeSet<u8>, b: BTreeSet<u8>) {
         let (mine, other): (Set<_>, Set<_>) = (a.iter().copied().collect(), b.iter().copied().collect());
         prop_assert!(mine.difference(&other).eq(a.difference(&b)));
         prop_assert!(mine.intersection(&other).eq(a.intersection(&b)));
@@ -96,7 +96,7 @@ proptest! {
     }
 
     #[test]
-    fn parts_are_sorted(
+    fn sorts_nearly_sorted_runs(
         parts in prop::collection::vec((0u32..90, prop::collection::vec(0u32..9, 0..40)), 0..5),
         most in 0u32..12,
     ) {
@@ -111,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn sorts_as_the_standard_library_does(mut items in prop::collection::vec((0..20_u8, any::<u16>()), 0..100)) {
+    fn sort_matches_std_stable_sort(mut items in prop::collection::vec((0..20_u8, any::<u16>()), 0..100)) {
         let mut sorted = items.clone();
         sorted.sort_by_key(|&(key, _)| key);
         sort(&mut items, &mut |a, b| a.0.cmp(&b.0));
