@@ -21,7 +21,7 @@ impl Dot {
         Self { replica, seq }
     }
 
-    /// The dot `by` places later in the same replica's count.
+    /// Returns the same replica's dot `by` sequence numbers later.
     pub(crate) const fn plus(self, by: u64) -> Self {
         Self {
             replica: self.replica,
@@ -51,12 +51,13 @@ impl DotRun {
         plain((0..self.len).map(move |i| self.start.plus(i)))
     }
 
-    /// One past the seq of the last.
+    /// Returns the exclusive end of the sequence numbers.
     pub(crate) const fn end(self) -> u64 {
         self.start.seq + self.len
     }
 
-    /// How many of these runs, which are in order of dot, are of the replica of the first; O(log that).
+    /// Counts the leading runs that have the same replica as the first. `runs` must be in dot
+    /// order. O(log result).
     pub(crate) fn count_of_first(runs: &[Self]) -> usize {
         let is_its = |at: usize| runs[at].start.replica == runs[0].start.replica;
         chunked_vec::count_before(runs.len(), 0, is_its)
@@ -73,9 +74,9 @@ impl DotRun {
 /// A run-length-encoded set of dots.
 #[derive(Clone, Default)]
 pub struct DotSet {
-    /// The only run: as long as there is no other, it takes no memory of its own.
+    /// Holds a single run inline, which avoids an allocation.
     one: Option<DotRun>,
-    /// First dot -> how many; runs neither touch nor overlap.
+    /// Maps each run's first dot to its length. Runs neither touch nor overlap.
     runs: BTreeMap<Dot, u64>,
 }
 
@@ -136,7 +137,7 @@ impl DotSet {
         self.runs.insert(start, end - start.seq);
     }
 
-    /// The last run that starts no later than at a dot, of those in the map.
+    /// Returns the last run in the map that starts at or before `dot`.
     fn last_until(&self, dot: Dot) -> Option<DotRun> {
         let (&start, &len) = self.runs.range(..=dot).next_back()?;
         Some(DotRun { start, len })
@@ -177,7 +178,7 @@ impl DotSet {
         rest
     }
 
-    /// What of a run is in the set, in order.
+    /// Iterates in order over the parts of `run` that are in the set.
     pub(crate) fn parts_in(&self, run: DotRun) -> impl DoubleEndedIterator<Item = DotRun> + '_ {
         let (replica, first) = (run.start.replica, run.start.seq);
         let end = first + run.len;
@@ -206,7 +207,7 @@ impl DotSet {
         run.is_some_and(|run| run.contains(dot))
     }
 
-    /// Whether any dot is in both; O(runs of `self` · log runs).
+    /// Whether the sets intersect. O(runs of `self` · log runs).
     pub(crate) fn meets(&self, other: &DotSet) -> bool {
         self.runs()
             .any(|run| other.parts_in(run).next_back().is_some())
@@ -331,7 +332,7 @@ pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
         return sort_by_key(items, dot);
     }
     sort_bits(items, |item| dot(item).seq);
-    // Their names differ in all bits, but there are few of them.
+    // Replica IDs differ in all 64 bits but are few, so sort by their ranks to save radix passes.
     let mut all = std::collections::BTreeSet::new();
     let mut recent = [None; 2];
     for replica in items.iter().map(|item| Some(dot(item).replica)) {
@@ -357,7 +358,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn is_a_set(runs in prop::collection::vec((0u64..3, 1u64..40, 1u64..6), 0..30)) {
+        fn dot_set_matches_model(runs in prop::collection::vec((0u64..3, 1u64..40, 1u64..6), 0..30)) {
             let mut set = DotSet::new();
             let mut model = BTreeSet::new();
             for (replica, seq, len) in runs {

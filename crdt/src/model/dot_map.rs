@@ -14,11 +14,11 @@ use crate::util::{ordered, plain, ChunkedVec, Position};
 pub(crate) struct DotMap {
     agents: Agents,
     runs: ChunkedVec<PackedRun>,
-    /// Where the last entry was written: the next dots mostly follow.
+    /// The position of the last written entry, which the next insertion usually extends.
     last: Position,
-    /// The dots by which that entry can be made longer, and its number; if that is known.
+    /// The dots that can still extend that entry, and its number, if known.
     room: Option<(DotRun, u32)>,
-    /// Where dots were sought last.
+    /// The position of the last lookup.
     near: Position,
 }
 
@@ -50,14 +50,15 @@ const LEN_MAX: u64 = if cfg!(debug_assertions) {
     COUNT_MAX
 };
 
-/// So many parts that are in order are merged; more are sorted by counting.
+/// Input with up to this many sorted parts is merge-sorted. Other input is radix-sorted.
 const PARTS_MAX: usize = 4;
 
-/// So many entries are each put among others that are in order; more are sorted with them.
-const FEW: usize = 8;
+/// A bulk insertion reinserts up to this many existing entries one by one. With more, it sorts them
+/// together with the new entries.
+const REINSERT_MAX: usize = 8;
 
 impl PackedRun {
-    /// So many dots, or as many of them as one entry can have.
+    /// Creates an entry for `len` dots, or for the longest prefix that one entry can represent.
     fn new(start: PackedDot, number: u32, len: u64) -> Self {
         let (mut steps, mut count) = (0, len);
         while count > if steps == 0 { LEN_MAX } else { COUNT_MAX } && steps < 3 {
@@ -68,7 +69,7 @@ impl PackedRun {
         Self::short(start, number, len)
     }
 
-    /// With a length that is written as it is.
+    /// Creates an entry whose length field is `len`, without any conversion.
     fn short(start: PackedDot, number: u32, len: u64) -> Self {
         Self(Self::before(start) | PackedDot::from(number) << LEN_BITS | PackedDot::from(len))
     }
@@ -113,7 +114,7 @@ fn seq(dot: PackedDot) -> u64 {
 }
 
 impl DotMap {
-    /// Of dots in any order, each with its number.
+    /// Builds a map from dots in any order, each with its number.
     pub(crate) fn of(mut dots: Vec<(Dot, u32)>) -> Self {
         dot::sort_dots(&mut dots, |&(dot, _)| dot);
         let mut map = Self::default();
@@ -125,7 +126,6 @@ impl DotMap {
         map
     }
 
-    /// Whether no dot has a number.
     pub(crate) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -134,7 +134,7 @@ impl DotMap {
         PackedDot::from(agent) << SEQ_BITS | PackedDot::from(seq)
     }
 
-    /// These dots by their names; none of a replica that has none here.
+    /// Returns the packed dots of `run`. The range is empty if its replica is unknown.
     fn keys(&self, run: DotRun) -> Range<PackedDot> {
         let Some(agent) = self.agents.find(run.start.replica) else {
             return 0..0;
@@ -155,7 +155,7 @@ impl DotMap {
         })
     }
 
-    /// Gives dots a number; those of one call are new, or were an entry before.
+    /// Maps the dots of `run` to `number`. They must be unmapped, or match one existing entry.
     #[inline]
     pub(crate) fn insert(&mut self, run: DotRun, number: u32) {
         match &mut self.room {
@@ -201,10 +201,12 @@ impl DotMap {
         });
     }
 
-    /// Gives many dots numbers at once, as `more` calls back with them; a dot that had one already, if any had.
+    /// Inserts in bulk all runs that `more` passes to its callback. Returns a dot that was mapped
+    /// twice, if there is one.
     pub(crate) fn insert_all(&mut self, more: &mut dyn FnMut(Insert<'_>)) -> Option<Dot> {
-        // Few are put in afterwards, so that replicas have their numbers in the order in which the many come.
-        let is_few = self.runs.len() <= FEW;
+        // Set a few existing entries aside, so that replicas are numbered in the order of the new
+        // runs. Input in dot order then needs no sort.
+        let is_few = self.runs.len() <= REINSERT_MAX;
         let few = is_few.then(|| std::mem::take(self));
         let mut entries = Vec::new();
         let (mut end, mut is_in_order) = (0, true);
@@ -213,7 +215,7 @@ impl DotMap {
                 let agent = self.agents.add(first.start.replica);
                 let key = |run: &DotRun| Self::key(agent, run.start.seq);
                 is_in_order &= end <= key(first);
-                // Most are one entry, and do not go on from the one before.
+                // Most runs fit in one entry and do not continue the previous run.
                 let plain = if end == key(first) {
                     0
                 } else {
@@ -252,7 +254,7 @@ impl DotMap {
         twice.map(|dot| self.dot(dot))
     }
 
-    /// How many of the first runs are short, of one replica, and each some way after the one before it.
+    /// Counts the leading runs that are short, belong to one replica and ascend without touching.
     fn count_plain(runs: &[DotRun]) -> usize {
         let mut free = 0;
         let is_plain = |run: &&DotRun| {
@@ -268,7 +270,7 @@ impl DotMap {
         Dot::new(self.agents.replica((key >> SEQ_BITS) as Agent), seq(key))
     }
 
-    /// Puts an entry among others, which are in order; gives a dot that one of these has too, if any has.
+    /// Inserts `entry` into sorted entries. Returns a dot that it shares with one of them, if any.
     fn add_to(entries: &mut Vec<PackedRun>, entry: PackedRun) -> Option<PackedDot> {
         let at = entries.partition_point(|other| other.end() <= entry.start());
         let next = entries.get(at).map(|next| next.start().max(entry.start()));
@@ -276,7 +278,7 @@ impl DotMap {
         next.filter(|&dot| entry.has(dot))
     }
 
-    /// Puts entries in order and joins neighbours; gives a dot that is in two, if any is.
+    /// Sorts entries and merges adjacent ones. Returns a dot that is in two entries, if any.
     fn sort(entries: &mut Vec<PackedRun>) -> Option<PackedDot> {
         let parts = entries.chunk_by(|a, b| a.start() <= b.start());
         if !cfg!(target_arch = "wasm32") && parts.take(PARTS_MAX + 1).count() > PARTS_MAX {
@@ -314,7 +316,7 @@ impl DotMap {
         };
     }
 
-    /// Makes an entry longer by the next one, if that is what comes after it.
+    /// Appends `next` to `entry` if it continues it, and returns whether it did.
     #[inline]
     fn extend(entry: &mut PackedRun, next: PackedRun) -> bool {
         let is_continuation = entry.end() == next.start()
@@ -326,10 +328,11 @@ impl DotMap {
         is_continuation
     }
 
-    /// Forgets a run that lies in one entry.
+    /// Removes a run that lies within one entry.
     pub(crate) fn remove(&mut self, run: DotRun) {
         let gone = self.keys(run);
-        // A remembered place may be past the end of a chunk that was longer: nothing can be put there.
+        // A cached position may be past the end of a chunk that has shrunk. Normalize it, because
+        // inserting there would panic.
         let place = self.runs.at(self.first_from(gone.start));
         let Some(entry) = self.runs.get_mut(place) else {
             return;
@@ -340,7 +343,7 @@ impl DotMap {
         }
         let skip = (gone.start - whole.start()) as u64;
         let rest = whole.end().saturating_sub(gone.end) as u64;
-        // Where only the start of an entry goes, all end where they did.
+        // `room` stays valid only if the entry just loses a prefix, which leaves its end unchanged.
         if skip > 0 || rest == 0 || whole.len() > LEN_MAX {
             self.room = None;
         }
@@ -366,13 +369,12 @@ impl DotMap {
         }
     }
 
-    /// The place of the first entry that starts after this dot.
+    /// Returns the position of the first entry that starts after `dot`.
     fn seek_after(&self, dot: PackedDot) -> Position {
         let next = PackedRun::before(dot + 1);
         self.runs.seek(|entry| entry.is_below(next))
     }
 
-    /// The number of a dot.
     pub(crate) fn get(&self, dot: Dot) -> Option<u32> {
         let run = DotRun { start: dot, len: 1 };
         let dots = self.keys(run);
@@ -380,7 +382,7 @@ impl DotMap {
         Some(Self::part_of(*entry, &dots, run)?.1)
     }
 
-    /// The parts of a run that have numbers, in order, each with that number.
+    /// Iterates in order over the mapped parts of `run`, each with its number.
     pub(crate) fn parts_in(&self, run: DotRun) -> impl Iterator<Item = (DotRun, u32)> + '_ {
         let dots = self.keys(run);
         let place = self.seek_after(dots.start);
@@ -390,7 +392,7 @@ impl DotMap {
         plain(entries.filter_map(move |&entry| Self::part_of(entry, &dots, run)))
     }
 
-    /// The first of these parts.
+    /// Returns the first item of [`Self::parts_in`].
     pub(crate) fn first_in(&self, run: DotRun) -> Option<(DotRun, u32)> {
         let dots = self.keys(run);
         let entry = self.runs.get(self.first_from(dots.start))?;
@@ -405,7 +407,7 @@ impl DotMap {
         Self::part_of(*entry, &dots, run)
     }
 
-    /// The place of the entry that has a dot, or of the next one.
+    /// Returns the position of the entry that contains `dot`, or else of the next entry.
     fn first_from(&self, dot: PackedDot) -> Position {
         // Try the last lookup and the last write first.
         if self.has(self.near, dot) {
@@ -424,7 +426,7 @@ impl DotMap {
         entry.is_some_and(|entry| entry.has(dot))
     }
 
-    /// What of a run, which are these dots, lies in an entry.
+    /// Intersects `run` with `entry`. `dots` is the packed form of `run`.
     fn part_of(entry: PackedRun, dots: &Range<PackedDot>, run: DotRun) -> Option<(DotRun, u32)> {
         let first = entry.start().max(dots.start);
         let len = entry.end().min(dots.end).checked_sub(first)? as u64;
@@ -432,7 +434,7 @@ impl DotMap {
         (len > 0).then_some((DotRun { start, len }, entry.number()))
     }
 
-    /// The runs with their numbers, in order.
+    /// Iterates in dot order over the runs and their numbers.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (DotRun, u32)> + '_ {
         let of_replica = |agent| {
             let start = Dot::new(self.agents.replica(agent), 1);
@@ -508,14 +510,15 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn knows_a_number_for_each_dot(steps in runs()) {
+        fn dot_map_matches_model(steps in runs()) {
             is_a_map(steps);
         }
 
-        /// Each run is (replica, the dots left out before it, its length); those that are there already are few, or not.
+        /// Each run is a replica, the gap before the run and its length. The number of old runs
+        /// falls on either side of `REINSERT_MAX`.
         #[test]
-        fn many_come_at_once(
-            old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * FEW),
+        fn bulk_insert_keeps_existing_entries(
+            old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * REINSERT_MAX),
             new in prop::collection::vec((0..2u64, 0..200u64, 1..40u64), 0..9),
             is_reversed: bool,
         ) {
@@ -551,9 +554,9 @@ mod tests {
         }
     }
 
-    /// Those beside it were looked for last, and since then their chunk got shorter.
+    /// The cached position is at the end of a chunk that shrinks before the removal.
     #[test]
-    fn a_dot_is_taken_out_of_the_first_run_of_a_chunk() {
+    fn remove_handles_stale_cached_position() {
         let run = |number: u64| DotRun {
             start: Dot::new(ReplicaId::new(1), 4 * number + 1),
             len: 3,

@@ -22,11 +22,11 @@ impl LocalId {
     }
 }
 
-/// Replicas in order of arrival.
+/// Assigns an [`Agent`] to each replica, in order of arrival.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct Agents {
     replicas: Vec<ReplicaId>,
-    /// The numbers, in order of replica.
+    /// The agents, sorted by replica ID.
     sorted: Vec<Agent>,
 }
 
@@ -40,7 +40,7 @@ impl Agents {
     }
 
     fn search(&self, replica: ReplicaId) -> Result<usize, usize> {
-        // Those of what is loaded come in order.
+        // Loading adds replicas in ascending order.
         if self
             .sorted
             .last()
@@ -54,7 +54,7 @@ impl Agents {
 
     #[inline]
     pub(crate) fn find(&self, replica: ReplicaId) -> Option<Agent> {
-        // Documents of one or two authors are most.
+        // Most documents have one or two authors.
         match self.replicas[..] {
             [first, ..] if first == replica => Some(0),
             [_, second, ..] if second == replica => Some(1),
@@ -78,8 +78,8 @@ impl Agents {
         })
     }
 
-    /// The number of a replica, a new one if it has none. A document has fewer replicas than there are
-    /// numbers.
+    /// Returns the agent of a replica, assigning one if needed. The replica limit ensures that it
+    /// fits.
     #[inline]
     pub(crate) fn add(&mut self, replica: ReplicaId) -> Agent {
         self.find(replica).unwrap_or_else(|| self.add_new(replica))
@@ -90,7 +90,7 @@ impl Agents {
         let (Ok(at) | Err(at)) = self.search(replica);
         let agent = Agent::try_from(self.replicas.len());
         let agent = agent.expect("a document has at most 32,768 replicas");
-        // Most sequences are of one.
+        // Most sequences have one author.
         if self.replicas.is_empty() {
             self.replicas.reserve_exact(1);
             self.sorted.reserve_exact(1);
@@ -100,7 +100,7 @@ impl Agents {
         agent
     }
 
-    /// For each number the place of its replica in their order.
+    /// Returns each agent's rank in replica ID order, indexed by agent.
     pub(crate) fn ranks(&self) -> Vec<u16> {
         let mut ranks = vec![0; self.sorted.len()];
         for (rank, &agent) in (0..).zip(&self.sorted) {
@@ -109,7 +109,7 @@ impl Agents {
         ranks
     }
 
-    /// The numbers, in order of replica.
+    /// Iterates over the agents in replica ID order.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = Agent> + '_ {
         plain(self.sorted.iter().copied())
     }

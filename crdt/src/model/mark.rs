@@ -17,7 +17,7 @@ pub enum Side {
 /// A mark boundary or cursor position, directly before or after a character.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub(crate) struct Anchor {
-    /// The character; `None` is the start of the text or, on the right, its end.
+    /// The character, or `None` for the start of the text (left side) or its end (right side).
     pub(crate) at: Option<Dot>,
     pub(crate) side: Side,
 }

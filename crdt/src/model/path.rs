@@ -72,7 +72,6 @@ impl From<Dot> for KeyRef<'_> {
 }
 
 impl Key {
-    /// What it is, to be looked for.
     #[inline]
     pub(crate) fn borrowed(&self) -> KeyRef<'_> {
         match self {
@@ -81,7 +80,6 @@ impl Key {
         }
     }
 
-    /// Whether it is this name.
     #[inline]
     pub(crate) fn is_name(&self, name: &str) -> bool {
         matches!(self, Self::Name(own) if **own == *name)

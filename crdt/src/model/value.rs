@@ -46,7 +46,7 @@ impl ValueMap {
         Self::default()
     }
 
-    /// From entries whose names ascend.
+    /// Creates a map from entries that are sorted by key.
     pub(crate) fn from_sorted(entries: Vec<(String, Value)>) -> Self {
         Self { entries }
     }
@@ -106,7 +106,7 @@ impl From<collections::BTreeMap<String, Value>> for ValueMap {
 }
 
 impl FromIterator<(String, Value)> for ValueMap {
-    /// Of entries with one name the last stays.
+    /// If a key occurs more than once, its last value wins.
     fn from_iter<I: IntoIterator<Item = (String, Value)>>(entries: I) -> Self {
         let entries = BTreeMap::from_iter(entries);
         Self::from_sorted(entries.into_iter().collect())

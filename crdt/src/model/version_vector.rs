@@ -11,8 +11,7 @@ use crate::util::plain;
 ///
 /// Every change has a dot, including a deletion, so equal version vectors imply equal state. This
 /// is the vector clock of Fidge (1988) and Mattern (1989), used as the causal context of Almeida,
-/// Shoker and Baquero, "Delta State Replicated Data Types", 2018,
-/// 7.
+/// Shoker and Baquero, "Delta State Replicated Data Types", 2018, section 7.
 ///
 /// ```
 /// use driftwood_crdt::{ReplicaId, VersionVector};
@@ -28,8 +27,8 @@ use crate::util::plain;
 #[doc(alias = "vector clock")]
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct VersionVector {
-    /// The entry of the lowest replica; that of most deltas is their only one, and takes no memory of
-    /// its own so.
+    /// The entry with the lowest replica ID. Most deltas have only one entry, so storing it inline
+    /// avoids an allocation.
     first: Option<(ReplicaId, u64)>,
     /// The remaining entries, sorted and non-zero. The replica limit keeps insertion cheap.
     rest: Vec<(ReplicaId, u64)>,
@@ -105,7 +104,7 @@ impl VersionVector {
         entries.filter_map(|(replica, seq, seen)| (seq > seen).then_some((replica, seq)))
     }
 
-    /// The entries, with what `other` has seen of each replica.
+    /// Iterates over the entries, each with `other`'s sequence number for the same replica.
     fn beside<'a>(
         &'a self,
         other: &'a VersionVector,
@@ -141,13 +140,13 @@ impl VersionVector {
         }
     }
 
-    /// As [`Self::advance`], of any but the first.
+    /// The slow path of [`Self::advance`], for any replica but the first.
     fn advance_other(&mut self, replica: ReplicaId, seq: u64) {
         if seq == 0 {
             return;
         }
         match &mut self.first {
-            // They mostly come in order.
+            // Replicas usually arrive in ascending order.
             Some(first) if self.rest.last().unwrap_or(first).0 < replica => {
                 self.rest.push((replica, seq));
             }
@@ -170,7 +169,7 @@ impl VersionVector {
         }
     }
 
-    /// As [`Self::merge`], of what is not needed any more.
+    /// Like [`Self::merge`], but consumes `other`.
     pub(crate) fn absorb(&mut self, other: VersionVector) {
         if self.is_empty() {
             *self = other;
@@ -251,7 +250,8 @@ impl VersionVector {
     }
 }
 
-/// The entries from `replica` on. Where two vectors are gone through side by side it is the next one, or near.
+/// Returns the entries from `replica` on. It uses galloping search, because the entry is usually
+/// near the start when two vectors are scanned together.
 fn from(entries: &[(ReplicaId, u64)], replica: ReplicaId) -> &[(ReplicaId, u64)] {
     let mut end = 1;
     while entries.get(end - 1).is_some_and(|&(id, _)| id < replica) {
@@ -262,7 +262,7 @@ fn from(entries: &[(ReplicaId, u64)], replica: ReplicaId) -> &[(ReplicaId, u64)]
 }
 
 impl FromIterator<(ReplicaId, u64)> for VersionVector {
-    /// Each entry as [`VersionVector::advance`] takes it.
+    /// Adds each entry with [`VersionVector::advance`].
     fn from_iter<I: IntoIterator<Item = (ReplicaId, u64)>>(entries: I) -> Self {
         let mut version = Self::new();
         for (replica, seq) in entries {
@@ -295,9 +295,9 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
-    /// What followed the highest seq was counted past the end of the numbers.
+    /// Without clamping, computing the next sequence number would overflow.
     #[test]
-    fn nobody_has_seen_more_than_there_can_be() {
+    fn sequence_numbers_are_clamped() {
         let all = (0..3_000).map(|id| (ReplicaId::new(id), u64::MAX));
         let version: VersionVector = all.collect();
         assert_eq!(version.get(ReplicaId::new(1)), limits::SEQ_MAX);
@@ -315,7 +315,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn is_a_map_that_only_grows(raised in prop::collection::vec((0u64..12, 0u64..9), 0..60)) {
+        fn advance_matches_model(raised in prop::collection::vec((0u64..12, 0u64..9), 0..60)) {
             let mut version = VersionVector::new();
             let mut model = BTreeMap::new();
             for (replica, seq) in raised {
@@ -335,7 +335,7 @@ mod tests {
         }
 
         #[test]
-        fn is_compared_entry_by_entry(
+        fn comparisons_match_model(
             mine in prop::collection::btree_map(0u64..90, 1u64..4, 0..70),
             theirs in prop::collection::btree_map(0u64..90, 1u64..4, 0..70),
         ) {
