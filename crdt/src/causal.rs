@@ -1,8 +1,8 @@
 //! Causal bookkeeping shared by all CRDTs: dot stores, local changes and the removal log.
 //!
-//! Joining stores s₁ and s₂ with causal contexts c₁ and c₂ keeps `(s₁ ∩ s₂) ∪ (s₁ ∖ c₂) ∪ (s₂ ∖
-//! c₁)` (Almeida, Shoker, Baquero 2018,
-//! 7.2). [`Replicated`](crate::primitives::Replicated) implements this rule once, so a store only
+//! Joining stores s₁ and s₂ with causal contexts c₁ and c₂ keeps
+//! `(s₁ ∩ s₂) ∪ (s₁ ∖ c₂) ∪ (s₂ ∖ c₁)` (Almeida, Shoker, Baquero 2018, section 7.2).
+//! [`Replicated`](crate::primitives::Replicated) implements this rule once, so a store only
 //! exports, inserts and removes live dots.
 
 mod change;
@@ -76,7 +76,7 @@ pub struct Sibling<V> {
 }
 
 impl<V> Sibling<V> {
-    /// What decides which sibling a read shows: the greatest wins.
+    /// Returns the sort key of the sibling. A read returns the sibling with the greatest key.
     pub(crate) fn rank(&self) -> (Timestamp, Dot) {
         (self.stamp, self.dot)
     }

@@ -21,36 +21,38 @@ pub type Removals = BTreeMap<Dot, Removal>;
 /// A run that a local change removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RemovedRun {
-    /// The seq of the change.
+    /// The sequence number of the removing change.
     pub(crate) by: u64,
     pub(crate) run: DotRun,
 }
 
-/// For so many of these the room is kept from one edit to the next.
-const ROOM_MAX: usize = 64;
+/// The largest capacity of the removal list that is kept for the next edit.
+const KEPT_CAPACITY_MAX: usize = 64;
 
 /// An edit in progress. Every write, including a deletion, allocates its dots from it and records
 /// its removals in it.
 #[derive(Clone, Debug)]
 pub struct Change {
     replica: ReplicaId,
-    /// The seq of the last dot that was taken.
+    /// The sequence number of the last allocated dot.
     last: u64,
     stamp: Timestamp,
     /// The removals, in recording order.
     removals: Vec<RemovedRun>,
-    /// The limit that leaves no room for more changes, and its value.
+    /// The limit that prevents further changes, if one is reached.
     pub(crate) full: Option<Limit>,
     /// The text marks that the current write removed, if the edit is recorded for undo.
     pub(crate) dropped_marks: Option<Vec<(MarkSpan, Sibling<Value>)>>,
-    /// All that the write in the making makes alive, where it knows; else it is looked up.
+    /// The live dots that the current write created, if the write reports them. Otherwise they are
+    /// looked up in the container.
     pub(crate) made: Option<DotRun>,
-    /// Whether writes in a container are refused where they would take a plain value away.
+    /// Whether to refuse a write whose container, or an ancestor of it, would replace a plain
+    /// value.
     pub(crate) keeps_values: bool,
 }
 
 impl Change {
-    /// An edit of `replica`, whose last change had seq `last`.
+    /// Starts an edit by `replica`, whose last change had sequence number `last`.
     pub(crate) fn new(replica: ReplicaId, last: u64, stamp: Timestamp) -> Self {
         Self {
             replica,
@@ -64,7 +66,7 @@ impl Change {
         }
     }
 
-    /// Makes the next edit of one that has ended: its room is used again.
+    /// Resets a finished edit for the next one, keeping its allocations.
     #[inline]
     pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Timestamp) {
         (self.replica, self.last, self.stamp) = (replica, last, stamp);
@@ -81,11 +83,11 @@ impl Change {
         self.stamp
     }
 
-    /// Makes sure that another change can be named.
+    /// Checks that another dot can be allocated.
     ///
     /// # Errors
-    /// [`EditError::Limit`] when the document has as many replicas as it may, or this one as many
-    /// changes.
+    /// [`EditError::Limit`] if the document has reached the replica limit, or this replica has
+    /// reached the change limit.
     pub(crate) fn check_room(&self) -> Result<(), EditError> {
         self.full
             .map_or(Ok(()), |limit| Err(Limit::edit_error(limit)))
@@ -112,7 +114,7 @@ impl Change {
         }
     }
 
-    /// How many runs were said to be removed until now.
+    /// Returns the number of removed runs recorded so far.
     pub(crate) fn removed_len(&self) -> usize {
         self.removals.len()
     }
@@ -128,7 +130,7 @@ impl Change {
         self.last
     }
 
-    /// Hands over what was removed, in the order of the changes, and forgets it.
+    /// Passes the removals to `take`, sorted by removing change, and clears them.
     #[inline]
     pub(crate) fn take_removals(&mut self, take: impl FnOnce(&[RemovedRun])) {
         let by = |gone: &RemovedRun| gone.by;
@@ -137,7 +139,7 @@ impl Change {
         }
         take(&self.removals);
         self.removals.clear();
-        if self.removals.capacity() > ROOM_MAX {
+        if self.removals.capacity() > KEPT_CAPACITY_MAX {
             self.removals = Vec::new();
         }
     }

@@ -23,14 +23,15 @@ enum Direction {
 /// next dot.
 #[derive(Clone, Copy, Debug)]
 struct LogEntry {
-    /// The seq of the first change.
+    /// The sequence number of the first change.
     by: u64,
-    /// The seq of the first dot that it removed.
+    /// The sequence number of the first removed dot.
     start: u64,
-    /// How many dots it removed, or how many changes there are, above two bits of way.
+    /// The number of removed dots, with the [`Direction`] in the low two bits.
     many: u64,
     minute: Minute,
-    /// Whose dots they are: an [`Agent`], in as many bits as leave no gap, which would be copied by itself.
+    /// The [`Agent`] of the removed dots. It is widened to `u32` so that the entry has no padding
+    /// and is cheaper to copy.
     whose: u32,
 }
 
@@ -53,7 +54,7 @@ impl LogEntry {
         }
     }
 
-    /// How many changes there are.
+    /// Returns the number of changes.
     fn count(&self) -> u64 {
         match self.direction() {
             Direction::Run => 1,
@@ -61,12 +62,12 @@ impl LogEntry {
         }
     }
 
-    /// The seq of the last change.
+    /// Returns the sequence number of the last change.
     fn last(&self) -> u64 {
         self.by + self.count() - 1
     }
 
-    /// The seqs that the change after `i` others removed, the first and how many.
+    /// Returns the first sequence number and the length of the run that the `i`th change removed.
     fn nth(&self, i: u64) -> (u64, u64) {
         match self.direction() {
             Direction::Run => (self.start, self.many >> 2),
@@ -75,7 +76,7 @@ impl LogEntry {
         }
     }
 
-    /// Takes in that of the next change, if it goes on as this one.
+    /// Absorbs `next` if it continues this entry, and returns whether it did.
     #[inline(always)]
     fn extend(&mut self, next: &Self) -> bool {
         const ONE: u64 = 1 << 2 | Direction::Run as u64;
@@ -102,37 +103,37 @@ impl LogEntry {
 /// A cache of recent removals. A peer that is behind its oldest entry receives the whole state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemovalLog {
-    /// Who changed something, or is the author of what was removed.
+    /// The replicas that made a removal or authored a removed dot.
     names: Agents,
-    /// Of each the entries of its changes, in their order.
+    /// The entries of each agent, sorted by removing change.
     entries: Vec<ChunkedVec<LogEntry>>,
-    /// How many entries there are.
+    /// The total number of entries.
     len: usize,
-    /// The order in which they came, oldest first: of whom, and how many in a row. Those of one replica come in
-    /// their order.
+    /// The eviction queue, oldest first: an agent and its number of consecutively added entries.
     order: VecDeque<(Agent, usize)>,
-    /// Up to here, records may be missing.
+    /// Removals by changes up to this version may be missing.
     floor: VersionVector,
     /// The intervals whose transient removals are unknown.
     gaps: Gaps,
-    /// The change whose record was to be dropped next, and had to be kept.
+    /// The change at which the last eviction stopped because its entry had to be kept.
     kept: Option<Dot>,
 }
 
-/// Records that are kept at most.
+/// The number of entries above which the oldest are evicted.
 const RECORDS_MAX: usize = 4_096;
 
-/// How many fewer are kept when there were too many.
-const DROPPED: usize = 64;
+/// Eviction trims the log to this many entries below [`RECORDS_MAX`].
+const EVICTION_BATCH: usize = 64;
 
 /// The maximum number of changes per entry, since entries are evicted whole.
 const COUNT_MAX: u64 = 256;
 
-/// Former dots that an erasure names at most: it stays in the state.
-const FORMER_MAX: usize = 1_024;
+/// [`RemovalLog::with_aliases`] stops after finding this many runs, because an erasure stores the
+/// result permanently.
+const ALIASES_MAX: usize = 1_024;
 
 impl RemovalLog {
-    /// One that knows nothing of the changes up to a version.
+    /// Creates a log that lacks the removals up to `floor`.
     pub(crate) fn after(floor: VersionVector) -> Self {
         Self {
             floor,
@@ -140,12 +141,11 @@ impl RemovalLog {
         }
     }
 
-    /// Whether nothing that was removed is remembered.
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Adds the records of changes of a replica, which as a rule come after all its others.
+    /// Logs removals by the replica `of`. They usually follow its existing entries.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn push(
         &mut self,
@@ -180,7 +180,7 @@ impl RemovalLog {
         }
     }
 
-    /// The same of one change.
+    /// Logs the runs that one change removed.
     #[inline(never)]
     pub(crate) fn push_of(&mut self, by: Dot, minute: Minute, runs: &[DotRun]) {
         let gone = runs.iter().map(|&run| RemovedRun { by: by.seq, run });
@@ -191,7 +191,7 @@ impl RemovalLog {
     fn make_room(&mut self, agent: Agent) {
         let count = usize::from(agent) + 1;
         if self.entries.is_empty() {
-            // Most documents are of one.
+            // Most documents have one author.
             self.entries.reserve_exact(count);
         }
         self.entries.resize_with(count, ChunkedVec::default);
@@ -204,7 +204,8 @@ impl RemovalLog {
         }
     }
 
-    /// Drops the oldest records where there are too many, but none after `kept` of its replica.
+    /// Evicts the oldest entries if the log is over its limit. Entries by `kept`'s replica that end
+    /// after `kept` are never evicted.
     #[inline]
     pub(crate) fn trim(&mut self, kept: Dot) {
         let is_kept = |last: Dot| last.replica == kept.replica && last.seq > kept.seq;
@@ -213,14 +214,17 @@ impl RemovalLog {
         }
     }
 
-    /// Drops some at once: those that lie together cost no more than one.
+    /// Evicts a batch of entries, since removing adjacent entries costs no more than removing one.
     #[inline(never)]
     fn drop_oldest(&mut self, is_kept: impl Fn(Dot) -> bool) {
         self.kept = None;
         while let Some((agent, count)) = self.order.front_mut() {
             let (floor, kept) = (&mut self.floor, &mut self.kept);
             let replica = self.names.replica(*agent);
-            let mut left = self.len.saturating_sub(RECORDS_MAX - DROPPED).min(*count);
+            let mut left = self
+                .len
+                .saturating_sub(RECORDS_MAX - EVICTION_BATCH)
+                .min(*count);
             let entries = &mut self.entries[usize::from(*agent)];
             let dropped = entries.remove_while(Position::default(), |entry| {
                 let last = Dot::new(replica, entry.last());
@@ -253,19 +257,18 @@ impl RemovalLog {
         }
     }
 
-    /// Whether all is remembered that was removed by the changes after `since`.
+    /// Whether no gap ends after `since`, so that the logged removals include all transient ones.
     pub(crate) fn has_all_since(&self, since: &VersionVector) -> bool {
         !self.gaps.are_after(since)
     }
 
-    /// The entries of a replica.
     #[inline(always)]
     fn entries_of(&self, replica: ReplicaId) -> Option<&ChunkedVec<LogEntry>> {
         self.entries.get(usize::from(self.names.find(replica)?))
     }
 
-    /// Calls back with what the changes of a run removed, as far as is remembered, and with the minute of each, until that
-    /// says no.
+    /// Calls `each` with the change, minute and removed run of every logged removal by `changes`.
+    /// Stops when `each` returns `false`.
     pub(crate) fn each_of(
         &self,
         changes: DotRun,
@@ -276,7 +279,8 @@ impl RemovalLog {
         };
         let from = entries.seek(|entry| entry.last() < changes.start.seq);
         for entry in entries.iter_from(from) {
-            // What one change removed may be in several.
+            // One change may have several entries, so stop only at an entry that starts past the
+            // range.
             if entry.by >= changes.end() {
                 return;
             }
@@ -290,7 +294,7 @@ impl RemovalLog {
         }
     }
 
-    /// What one change of an entry removed.
+    /// Returns the run that the change `by` of this entry removed.
     fn removed_by(&self, entry: &LogEntry, by: u64) -> DotRun {
         let (seq, len) = entry.nth(by - entry.by);
         let agent = entry.whose as Agent;
@@ -341,13 +345,16 @@ impl RemovalLog {
         });
     }
 
-    /// The dots and those that they replaced, and so on: former values of a key say, as far as is
-    /// remembered. An element replaces nothing but what it was before it came again, and a run of them does so one for one.
+    /// Returns `runs` and, transitively, the dots that they replaced, such as earlier values of a
+    /// map key. Replacements that the log has evicted are missing.
+    ///
+    /// A sequence element replaces only the ID that it had before it was restored. A restored run
+    /// maps to the removed run element by element.
     pub(crate) fn with_aliases(&self, runs: &[DotRun], is_element: impl Fn(Dot) -> bool) -> DotSet {
         let mut all: DotSet = runs.iter().copied().collect();
         let mut open = runs.to_vec();
         let mut found = 0;
-        while let Some(run) = open.pop().filter(|_| found < FORMER_MAX) {
+        while let Some(run) = open.pop().filter(|_| found < ALIASES_MAX) {
             self.each_of(self.with_before(run), &mut |by, _, mut former| {
                 let before = run.start.seq.saturating_sub(by.seq);
                 if former.len > 1 && is_element(by) {
@@ -368,7 +375,7 @@ impl RemovalLog {
         all
     }
 
-    /// The changes of a run, from the last one before them on that removed something.
+    /// Extends `run` backwards to the last earlier change that removed something.
     fn with_before(&self, run: DotRun) -> DotRun {
         let DotRun { start, len } = run;
         let before = self.entries_of(start.replica).and_then(|entries| {
@@ -382,7 +389,7 @@ impl RemovalLog {
         }
     }
 
-    /// Whether [`Self::since`] has an answer.
+    /// Whether the log reaches back far enough for [`Self::since`].
     pub(crate) fn reaches(&self, since: &VersionVector) -> bool {
         since.includes(&self.floor) && !self.gaps.have(since)
     }
@@ -401,7 +408,7 @@ impl RemovalLog {
     }
 }
 
-/// Gaps that are kept at most. Few in debug builds, so that tests come to the end of them.
+/// The maximum number of gaps. Small in debug builds, so that tests reach it.
 const GAPS_MAX: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 
 /// Intervals whose transient removals are unknown. They matter only to a peer whose version is
@@ -410,7 +417,7 @@ const GAPS_MAX: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 pub(super) struct Gaps(Vec<(VersionVector, VersionVector)>);
 
 impl Gaps {
-    /// Adds one; gives the end of the oldest if there are too many.
+    /// Adds a gap. If that exceeds the limit, evicts the oldest gap and returns its end.
     pub(super) fn add(&mut self, interval: Interval<'_>) -> Option<VersionVector> {
         let Interval { from, to } = interval;
         let replicas = to.iter().map(|(replica, _)| (replica, from.get(replica)));
@@ -422,7 +429,7 @@ impl Gaps {
         (self.0.len() > GAPS_MAX).then(|| self.0.remove(0).1)
     }
 
-    /// Whether a version lies in one.
+    /// Whether `version` covers some but not all changes of a gap.
     pub(super) fn have(&self, version: &VersionVector) -> bool {
         self.0.iter().any(|(from, to)| {
             let mut replicas = to.iter();
@@ -431,7 +438,7 @@ impl Gaps {
         })
     }
 
-    /// Whether one lies after a version, or around it.
+    /// Whether a gap has changes that `version` lacks.
     fn are_after(&self, version: &VersionVector) -> bool {
         self.0.iter().any(|(_, to)| !version.includes(to))
     }
@@ -451,9 +458,10 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Each step is (replica, changes that remove nothing first, what it removes and whether on and on).
+        /// Each step is a replica, a number of changes to skip, the start and length of the removed
+        /// run, a direction, a repeat count and a minute.
         #[test]
-        fn says_what_it_was_told(
+        fn removal_log_matches_model(
             steps in prop::collection::vec((0..2u64, 0..3u64, 1..40u64, 1..3u64, 0..3u64, 1..9u64, 0..2u32), 0..40),
             looks in prop::collection::vec((0..200u64, 0..200u64), 8),
         ) {
@@ -489,11 +497,11 @@ mod tests {
     }
 
     #[test]
-    fn forgets_the_oldest_but_what_is_kept() {
+    fn trim_spares_protected_entries() {
         let mut log = RemovalLog::default();
         let all = 2 * RECORDS_MAX as u64;
         for seq in 1..=all {
-            // Every other dot, so that each is a record of its own.
+            // Remove every other dot, so that entries cannot merge.
             let run = DotRun {
                 start: dot(2, 2 * seq),
                 len: 1,
@@ -509,21 +517,20 @@ mod tests {
             Some(all - 10)
         );
         log.trim(dot(1, all));
-        let kept = (RECORDS_MAX - DROPPED) as u64;
+        let kept = (RECORDS_MAX - EVICTION_BATCH) as u64;
         let since = |seq| log.since(&VersionVector::from_iter([(ReplicaId::new(1), seq)]), &now);
         assert_eq!(since(all - kept - 1), None);
         let left = since(all - kept).map(|removals| removals.len() as u64);
         assert_eq!(left, Some(kept));
     }
 
-    /// The oldest go first, whoever they are of.
     #[test]
-    fn forgets_in_the_order_in_which_it_heard() {
+    fn evicts_in_arrival_order_across_replicas() {
         let mut log = RemovalLog::default();
         let mut heard = Vec::new();
         let mut now = VersionVector::new();
         for i in 0..2 * RECORDS_MAX as u64 {
-            // A few of one, then a few of another.
+            // Switch replicas every five changes.
             let replica = 1 + i / 5 % 3;
             let by = dot(replica, now.get(ReplicaId::new(replica)) + 1);
             now.advance(by.replica, by.seq);
@@ -536,7 +543,7 @@ mod tests {
             heard.push((by, run));
         }
         let kept = log.len;
-        assert!((RECORDS_MAX - DROPPED..=RECORDS_MAX).contains(&kept));
+        assert!((RECORDS_MAX - EVICTION_BATCH..=RECORDS_MAX).contains(&kept));
         let (forgotten, left) = heard.split_at(heard.len() - kept);
         let floor: VersionVector = forgotten
             .iter()
