@@ -2,10 +2,10 @@
 //!
 //! Elements form a tree that is read in order, with siblings sorted by dot. This is Fugue (Weidner
 //! and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text Editing",
-//! 2023,
-//! 4), so runs typed concurrently at one position never interleave. Unlike in the paper, a local
-//! insertion picks its parent only among live elements and their ancestors. Other tombstones can
-//! therefore be collected.
+//! 2023, section 4), so runs typed concurrently at one position never interleave. Unlike in the
+//! paper, a local insertion picks its parent only among *needed* elements and their ancestors. Live
+//! elements, mark boundaries and elements with surviving content are needed. Other tombstones can
+//! be collected.
 //!
 //! A [`Sequence`] has three parts:
 //!
@@ -75,8 +75,8 @@ type Chunks<T> = ChunkedVec<
     },
 >;
 
-/// Elements with content in one span, at most: they are added to it and cut out of it as one. Few in
-/// debug builds, as with the index.
+/// The maximum length of a span that has content. Small in debug builds, so that small tests split
+/// spans.
 const SPAN_MAX: u64 = if cfg!(debug_assertions) { 24 } else { 1_024 };
 
 /// A splice of a sequence: a deletion followed by an insertion. Apply patches in order.
@@ -97,16 +97,18 @@ pub struct Sequence<C> {
     index: SpanTree<C>,
     /// Built on lookups by ID, and dropped when it goes unused.
     id_index: LazyIdIndex,
-    /// The offset of what was inserted here last, less its seq: a guess by which it is found for its delta without `id_index`.
+    /// The offset of the last local insertion minus its sequence number. This hint lets the delta
+    /// encoder find the insertion without `id_index`.
     shift: usize,
-    /// How many runs were typed since elements were looked for by their names.
+    /// The number of runs inserted locally since an insertion or deletion last looked up elements
+    /// by ID. Long tombstone scans reduce it.
     idle: usize,
     /// The number of runs inserted since the child index was last used.
     unused_for: usize,
     /// The left neighbour and first element of a series of insertions at one position. It lets
     /// repeated prepending find its parent without climbing the tree.
     last_insert: Option<Box<(Option<LocalId>, LocalId)>>,
-    /// The deleted elements that the last join brought back.
+    /// The collected tombstones that the last join restored.
     restored: Vec<DotRun>,
 }
 
@@ -148,7 +150,7 @@ impl<C: Content> Sequence<C> {
         plain(pieces.filter_map(|piece| Some((self.dot_of(piece.span.start()), piece.shown()?))))
     }
 
-    /// Whether there are so many runs at least; O(that).
+    /// Whether the sequence has at least `count` runs. O(count).
     pub(crate) fn has_runs(&self, count: usize) -> bool {
         self.runs.all().take(count).count() == count
     }
@@ -168,7 +170,8 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// The elements shown from `offset` on that lie together, at most `len`; O(log n).
+    /// Returns up to `len` visible elements from `offset` on, stopping at the end of the span.
+    /// O(log n).
     pub(crate) fn part_at(&self, offset: usize, len: usize) -> Option<(DotRun, C::View<'_>)> {
         let (place, before) = self.index.find(Unit::Chars, offset)?;
         let piece = self.index.piece(place);
@@ -189,8 +192,8 @@ impl<C: Content> Sequence<C> {
         shown.then(|| self.index.before(place) + piece.extent_to(within as usize))
     }
 
-    /// Where a known element begins, and where it ends: for one that is not shown both are the gap
-    /// in which it stood; O(log n).
+    /// Returns the start and end offsets of a known element. For an invisible element, both are the
+    /// offset at which it would appear. O(log n).
     pub(crate) fn span_of(&self, dot: Dot) -> Option<(Extent, Extent)> {
         let (place, within) = self.locate(self.id(dot)?)?;
         let before = self.index.before(place);
@@ -206,7 +209,7 @@ impl<C: Content> Sequence<C> {
         })
     }
 
-    /// Which of two known elements comes first in reading order; O(log n).
+    /// Compares two known elements in document order. O(log n).
     pub(crate) fn compare(&self, a: Dot, b: Dot) -> Option<Ordering> {
         let (a_place, a_within) = self.locate(self.id(a)?)?;
         let (b_place, b_within) = self.locate(self.id(b)?)?;
@@ -214,8 +217,8 @@ impl<C: Content> Sequence<C> {
         Some(places.then(a_within.cmp(&b_within)))
     }
 
-    /// The content of an element that has some, shown or not, and of those after it that lie with it, at
-    /// most `len`; O(log n).
+    /// Returns the content of up to `len` elements from `dot` on, stopping at the end of the span.
+    /// Hidden elements have content, and tombstones do not. O(log n).
     pub(crate) fn content_of(&self, dot: Dot, len: usize) -> Option<C::View<'_>> {
         let (place, within) = self.locate_near(self.id(dot)?)?;
         let piece = self.index.piece(place);
@@ -224,13 +227,13 @@ impl<C: Content> Sequence<C> {
         (within < end).then(|| piece.view(within..end))
     }
 
-    /// What became of an element; `None` for an unknown one.
+    /// Returns the state of an element, or `None` if it is unknown.
     pub(crate) fn visibility_of(&self, dot: Dot) -> Option<Visibility> {
         let (place, _) = self.locate_near(self.id(dot)?)?;
         Some(self.index.span(place).visibility())
     }
 
-    /// Whether an element is there and was not deleted.
+    /// Whether the element is known and not deleted.
     pub(crate) fn is_alive(&self, dot: Dot) -> bool {
         self.visibility_of(dot).is_some_and(Visibility::is_alive)
     }
@@ -240,16 +243,16 @@ impl<C: Content> Sequence<C> {
         self.runs.minute_of(dot)
     }
 
-    /// Whether the element has a place here, deleted or not.
+    /// Whether the sequence has the element or its tombstone.
     pub(crate) fn knows(&self, dot: Dot) -> bool {
         self.runs.run_of(dot).is_some()
     }
 
-    /// The runs of elements that are not shown between two neighbours in reading order: after
-    /// `left`, or from the start, up to the next that is.
+    /// Iterates over the invisible runs between `left` and the next visible element. `None` means
+    /// the start of the sequence.
     pub(crate) fn gap_after(&self, left: Option<Dot>) -> impl Iterator<Item = DotRun> + '_ {
         let place = left.and_then(|left| self.locate(self.id(left)?));
-        // The rest of the left neighbour's own span is shown, if it has any.
+        // If `left` is not the last element of its visible span, the gap is empty.
         let inside = place.is_some_and(|(place, within)| {
             let span = self.index.span(place);
             within + 1 < span.len() && span.visibility().is_shown()
@@ -292,14 +295,14 @@ impl<C: Content> Sequence<C> {
         Ok(before + piece.extent_to(within))
     }
 
-    /// The element at an offset.
+    /// Returns the dot of the visible element at `offset`.
     pub(crate) fn dot_at(&self, offset: usize) -> Option<Dot> {
         let (place, before) = self.index.find(Unit::Chars, offset)?;
         let within = (offset - before.chars) as u64;
         Some(self.dot_of(self.index.span(place).start().plus(within)))
     }
 
-    /// The span that has the element, deleted or not, and the element's number in it; O(log n).
+    /// Returns the span of an element or tombstone, and its offset within the span. O(log n).
     fn locate(&self, id: LocalId) -> Option<(SpanPos, u64)> {
         // Most texts have a single leaf and never need the index.
         let leaf = match self.index.leaf_count() {
@@ -312,7 +315,7 @@ impl<C: Content> Sequence<C> {
         Some((SpanPos { leaf, slot }, within))
     }
 
-    /// The leaf in which an element is, if it is anywhere.
+    /// Returns the leaf of an element. The result is unspecified if the element is unknown.
     fn leaf_of(&self, id: LocalId) -> Option<u32> {
         if self.id_index.dot_index.get().is_none() {
             let likely = self
@@ -327,21 +330,20 @@ impl<C: Content> Sequence<C> {
         self.id_index.leaf_of(&self.index, id)
     }
 
-    /// As [`Self::locate`], of what is likely to be beside the last edit.
+    /// Like [`Self::locate`], but first checks the spans around the last lookup.
     #[inline]
     fn locate_near(&self, id: LocalId) -> Option<(SpanPos, u64)> {
         self.index.finger(id).or_else(|| self.locate(id))
     }
 
-    /// As [`Self::locate`], but only after a place in the same leaf.
+    /// Like [`Self::locate`], but searches only the spans after `place` in its leaf.
     fn locate_after(&self, place: SpanPos, id: LocalId) -> Option<(SpanPos, u64)> {
         let leaf = place.leaf;
         let mut spans = (0..).zip(self.index.leaf(leaf)).skip(place.slot + 1);
         spans.find_map(|(slot, span)| Some((SpanPos { leaf, slot }, span.find(id)?)))
     }
 
-    /// The parts of spans with dots from `first` to `last`, in order of dot, and the number in the span
-    /// of the first element of each.
+    /// Like [`Self::spans_of`], for the known elements of `replica` in `first..=last`.
     fn spans_between(
         &self,
         replica: ReplicaId,
@@ -352,7 +354,8 @@ impl<C: Content> Sequence<C> {
         plain(runs.flat_map(move |run| self.spans_of(run.dots)))
     }
 
-    /// The parts of spans of elements that are all known.
+    /// Splits `dots`, which must all be known, at span boundaries. Yields each part in dot order
+    /// with its span and its offset within the span.
     fn spans_of(&self, dots: DotRun) -> impl Iterator<Item = (DotRun, SpanRef<'_, C>, usize)> + '_ {
         let id = self.id(dots.start).expect("the elements are known");
         let end = id.seq + dots.len;
@@ -362,7 +365,7 @@ impl<C: Content> Sequence<C> {
             if next.seq == end {
                 return None;
             }
-            // The rest of a run is mostly further on in the same leaf.
+            // The rest of a run is usually later in the same leaf.
             let found = last.and_then(|last| self.locate_after(last, next));
             let found = found.or_else(|| self.locate(next));
             let (place, within) = found.expect("the elements are known");
@@ -377,7 +380,8 @@ impl<C: Content> Sequence<C> {
         })
     }
 
-    /// The parts between two places that [`Self::resolve`] gave, in order; O(spans between).
+    /// Returns the authorship of the range between two offsets from [`Self::resolve`].
+    /// O(spans in the range).
     pub(crate) fn blame(&self, start: Extent, end: Extent) -> Vec<Blame> {
         let mut parts: Vec<Blame> = Vec::new();
         let Some((place, before)) = self.index.find(Unit::Chars, start.chars) else {
@@ -402,7 +406,7 @@ impl<C: Content> Sequence<C> {
         parts
     }
 
-    /// Adds a part, or makes the last one longer.
+    /// Appends a part, or extends the last part if it has the same author and minute.
     fn blame_part(&self, parts: &mut Vec<Blame>, dot: Dot, start: Extent, end: Extent) {
         let replica = dot.replica;
         let minute = self.minute_of(dot).expect("what is shown is in a run");
@@ -459,7 +463,7 @@ impl<C: Content> Sequence<C> {
         self.assert_order();
     }
 
-    /// Checks that the elements are in the order that the tree says.
+    /// Checks that the span order matches a fresh traversal of the Fugue tree.
     fn assert_order(&self) {
         let ends = self
             .runs

@@ -17,16 +17,18 @@ use super::span::Span;
 use crate::util::plain;
 use cursor::{Finger, InsertCursors, LeafPrefix};
 
-/// Spans a leaf and children a node may have; few in debug builds, so that small tests split them.
+/// The maximum number of spans per leaf and of children per node. Small in debug builds, so that
+/// small tests split nodes.
 pub(super) const FANOUT: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
-/// Elements with content in one leaf, at most: a keystroke moves half of them in memory.
+/// The maximum number of content elements per leaf. A keystroke shifts half of them on average.
 const CONTENT_MAX: usize = if cfg!(debug_assertions) { 48 } else { 2_048 };
 
-/// Spans that a leaf makes room for, at most: one that is put into the midst of another makes two more before it is cut in two.
-const ROOM: usize = FANOUT + 2;
+/// The maximum span capacity of a leaf. Inserting within a span adds two spans before the leaf is
+/// split.
+const LEAF_CAPACITY: usize = FANOUT + 2;
 
-/// No node.
+/// The null index for nodes and leaves.
 const NONE: u32 = u32::MAX;
 
 /// The position of a span, valid until the next insertion or removal.
@@ -45,12 +47,12 @@ impl SpanPos {
     }
 }
 
-/// A span with the leaf that has its content.
+/// A span and a reference to its leaf's content.
 #[derive(Debug)]
 pub(crate) struct SpanRef<'a, C> {
     pub(super) span: Span,
     content: &'a C,
-    /// How many elements of the leaf's content come before its own.
+    /// The offset of the span's first element in `content`.
     at: usize,
 }
 
@@ -63,7 +65,7 @@ impl<C> Clone for SpanRef<'_, C> {
 impl<C> Copy for SpanRef<'_, C> {}
 
 impl<'a, C: Content> SpanRef<'a, C> {
-    /// The content of these of its elements; it has some.
+    /// Borrows a range of the span's content. The span must not be a tombstone.
     pub(super) fn view(self, within: Range<usize>) -> C::View<'a> {
         self.content
             .view(self.at + within.start..self.at + within.end)
@@ -82,17 +84,18 @@ impl<'a, C: Content> SpanRef<'a, C> {
         self.content().filter(|_| self.span.visibility().is_alive())
     }
 
-    /// How much of it is shown.
+    /// Returns the visible length.
     pub(super) fn extent(self) -> Extent {
         self.extent_to(self.span.shown_len())
     }
 
-    /// How much its first elements are, which are shown.
+    /// Returns the length of the first `within` elements, which must have content.
     pub(super) fn extent_to(self, within: usize) -> Extent {
         self.content.extent_of(self.at..self.at + within)
     }
 
-    /// How many of its elements the first `offset` units are.
+    /// Converts an offset within the span to an element count. Returns `None` if it splits an
+    /// element.
     pub(super) fn elements_in(self, unit: Unit, offset: usize) -> Option<usize> {
         self.content.elements_in(self.at, unit, offset)
     }
@@ -103,10 +106,10 @@ struct Leaf<C> {
     spans: Vec<Span>,
     /// The content of all spans except tombstones.
     content: C,
-    /// How much of that is shown.
+    /// The visible length.
     extent: Extent,
     parent: u32,
-    /// Which child of its parent it is.
+    /// The index of this leaf among its parent's children.
     rank: u32,
     next: u32,
 }
@@ -129,7 +132,7 @@ pub(crate) struct SpanTree<C> {
     leaves: Vec<Leaf<C>>,
     nodes: Vec<Node>,
     root: u32,
-    /// How many layers of nodes lie above the leaves; with none the root is a leaf.
+    /// The number of node levels above the leaves. At 0, the root is a leaf.
     height: u32,
     extent: Extent,
     finger: Finger,
@@ -152,7 +155,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// The length of everything that is shown.
+    /// Returns the visible length.
     pub(super) fn extent(&self) -> Extent {
         self.extent
     }
@@ -171,17 +174,17 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// The spans of one leaf.
+    /// Returns the spans of a leaf.
     pub(super) fn leaf(&self, leaf: u32) -> &[Span] {
         &self.leaves[leaf as usize].spans
     }
 
-    /// All spans, in order, with their content.
+    /// Iterates over all spans in document order, with their content.
     pub(super) fn pieces(&self) -> impl Iterator<Item = SpanRef<'_, C>> {
         self.pieces_from(self.first())
     }
 
-    /// The spans from this place on, in order.
+    /// Like [`Self::pieces`], starting at `place`.
     pub(super) fn pieces_from(&self, place: SpanPos) -> impl Iterator<Item = SpanRef<'_, C>> {
         let mut next = place;
         let mut at = self.leaves[place.leaf as usize].content_before(place.slot);
@@ -205,7 +208,7 @@ impl<C: Content> SpanTree<C> {
         })
     }
 
-    /// The spans from one place on and before another, in order, but for those leaves in which all is dead.
+    /// Iterates over the spans in `from..to`, skipping leaves that hold only tombstones.
     pub(super) fn spans_between(
         &self,
         from: SpanPos,
@@ -234,18 +237,17 @@ impl<C: Content> SpanTree<C> {
         }))
     }
 
-    /// How many leaves there are.
     pub(super) fn leaf_count(&self) -> usize {
         self.leaves.len()
     }
 
-    /// The spans that are alive, in any order.
+    /// Returns the live spans in any order.
     pub(super) fn living(&self) -> Vec<Span> {
         let mut living = Vec::with_capacity(self.span_count());
         for leaf in &self.leaves {
             let mut len = living.len();
             living.extend_from_slice(&leaf.spans);
-            // Without a branch: the living and the dead follow each other in no order that a processor could learn.
+            // Filter without a branch, because live and deleted spans alternate unpredictably.
             for &span in &leaf.spans {
                 living[len] = span;
                 len += usize::from(span.visibility().is_alive());
@@ -259,7 +261,8 @@ impl<C: Content> SpanTree<C> {
         self.leaves.iter().map(|leaf| leaf.spans.len()).sum()
     }
 
-    /// Where all spans are, leaf by leaf, with their content in that of `all` leaves, or in that of their own.
+    /// Returns every span with its leaf and raw content offset. If `all` is set, offsets index the
+    /// result of [`Self::copied`], and otherwise the span's own leaf.
     pub(super) fn spots(&self, all: bool) -> Vec<LocatedSpan> {
         let mut spots = Vec::with_capacity(self.span_count());
         let mut start = 0;
@@ -278,7 +281,7 @@ impl<C: Content> SpanTree<C> {
         spots
     }
 
-    /// What all leaves hold, one after the other, if a copy of it costs little.
+    /// Concatenates the content of all leaves in storage order, if it is cheap to copy.
     pub(super) fn copied(&self) -> Option<C> {
         let leaves = self.all_contents();
         let views = leaves.map(|content| content.view(0..content.extent().chars));
@@ -304,7 +307,7 @@ impl<C: Content> SpanTree<C> {
         plain(leaves.flat_map(|id| {
             let leaf = &self.leaves[id as usize];
             let all = leaf.content.extent().chars;
-            // Where nothing is hidden the leaf is one part.
+            // A leaf without hidden content is a single slice.
             let whole = (leaf.extent.chars == all).then(|| leaf.content.view(0..all));
             let parts = whole.is_none().then(|| {
                 let pieces = self.pieces_from(SpanPos { leaf: id, slot: 0 });
@@ -314,7 +317,7 @@ impl<C: Content> SpanTree<C> {
         }))
     }
 
-    /// Which of two places comes first in reading order; O(log n).
+    /// Compares two positions in document order. O(log n).
     pub(super) fn compare(&self, a: SpanPos, b: SpanPos) -> Ordering {
         if a.leaf == b.leaf {
             return a.slot.cmp(&b.slot);
@@ -324,7 +327,7 @@ impl<C: Content> SpanTree<C> {
             (leaf.parent, leaf.rank)
         };
         let (mut a, mut b) = (way(a.leaf), way(b.leaf));
-        // All leaves are equally deep, so both ways up meet in one step.
+        // All leaves have the same depth, so both paths reach the common ancestor in the same step.
         while a.0 != b.0 {
             let up = |(parent, _): (u32, u32)| {
                 let node = &self.nodes[parent as usize];
@@ -335,7 +338,7 @@ impl<C: Content> SpanTree<C> {
         a.1.cmp(&b.1)
     }
 
-    /// Where a span would be inserted to come first.
+    /// Returns the position before the first span.
     pub(super) fn first(&self) -> SpanPos {
         let mut leaf = self.root;
         for _ in 0..self.height {
@@ -344,14 +347,14 @@ impl<C: Content> SpanTree<C> {
         SpanPos { leaf, slot: 0 }
     }
 
-    /// Where a span would be inserted to come last; O(log n).
+    /// Returns the position after the last span. O(log n).
     pub(super) fn last(&self) -> SpanPos {
         let leaf = self.last_under(self.root, self.height);
         let slot = self.leaf(leaf).len();
         SpanPos { leaf, slot }
     }
 
-    /// The last leaf under a node of this height.
+    /// Returns the last leaf under a node of the given height.
     fn last_under(&self, node: u32, height: u32) -> u32 {
         (0..height).fold(node, |node, _| {
             let children = &self.nodes[node as usize].children;
@@ -359,12 +362,12 @@ impl<C: Content> SpanTree<C> {
         })
     }
 
-    /// The span at a place or, where that is the end of a leaf, the next one.
+    /// Returns the span at `place`. At the end of a leaf, returns the first span of the next leaf.
     pub(super) fn span_from(&self, place: SpanPos) -> Option<Span> {
         Some(self.span_at(place)?.1)
     }
 
-    /// The same, and where it is.
+    /// Like [`Self::span_from`], but also returns the span's position.
     pub(super) fn span_at(&self, place: SpanPos) -> Option<(SpanPos, Span)> {
         let leaf = &self.leaves[place.leaf as usize];
         if let Some(&span) = leaf.spans.get(place.slot) {
@@ -378,7 +381,7 @@ impl<C: Content> SpanTree<C> {
         Some((next, *span))
     }
 
-    /// The span before a place; O(log n).
+    /// Returns the span before `place`. O(log n).
     pub(super) fn span_before(&self, place: SpanPos) -> Option<Span> {
         let leaf = &self.leaves[place.leaf as usize];
         if let Some(slot) = place.slot.checked_sub(1) {
@@ -395,7 +398,7 @@ impl<C: Content> SpanTree<C> {
             .copied()
     }
 
-    /// The next span that is shown; O(log n), however many are not.
+    /// Returns the position of the next visible span. O(log n), regardless of how many are skipped.
     pub(super) fn shown_after(&self, place: SpanPos) -> Option<SpanPos> {
         let spans = self.leaf(place.leaf);
         match (place.slot + 1..spans.len()).find(|&slot| spans[slot].visibility().is_shown()) {
@@ -404,7 +407,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// How much the first elements of the span at a place show.
+    /// Returns the visible length of the first `within` elements of the span at `place`.
     pub(super) fn shown_in(&self, place: SpanPos, within: u64) -> Extent {
         if within == 0 || !self.span(place).visibility().is_shown() {
             return Extent::default();
@@ -412,7 +415,7 @@ impl<C: Content> SpanTree<C> {
         self.piece(place).extent_to(within as usize)
     }
 
-    /// How much is shown before this place; O(log n).
+    /// Returns the visible length before `place`. O(log n).
     pub(super) fn before(&self, place: SpanPos) -> Extent {
         self.before_leaf(place.leaf) + self.lead(place).shown
     }
@@ -430,7 +433,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// How much is shown before a leaf, as far as the nodes were told.
+    /// Returns the visible length before a leaf according to the nodes, without the pending update.
     fn cached_before(&self, leaf: u32) -> Extent {
         let leaf = &self.leaves[leaf as usize];
         let mut sum = Extent::default();
@@ -462,18 +465,23 @@ impl<C: Content> Leaf<C> {
     pub(super) fn insert_span(&mut self, slot: usize, span: Span) {
         let spans = &mut self.spans;
         if spans.len() == spans.capacity() {
-            // Many have one and never another.
-            spans.reserve_exact(spans.len().min(ROOM.saturating_sub(spans.len())).max(1));
+            // Grow from a capacity of one, since many leaves never get a second span.
+            spans.reserve_exact(
+                spans
+                    .len()
+                    .min(LEAF_CAPACITY.saturating_sub(spans.len()))
+                    .max(1),
+            );
         }
         spans.insert(slot, span);
     }
 
-    /// How many elements of content the spans before this one have.
+    /// Returns the number of content elements before the span at `slot`.
     pub(super) fn content_before(&self, slot: usize) -> usize {
         self.lead(LeafPrefix::default(), slot).at
     }
 
-    /// How much the spans before this one show.
+    /// Returns the visible length before the span at `slot`.
     pub(super) fn extent_before(&self, slot: usize) -> Extent {
         self.lead(LeafPrefix::default(), slot).shown
     }
@@ -498,7 +506,7 @@ impl<C: Content> Leaf<C> {
         LeafPrefix { slot, at, shown }
     }
 
-    /// Whether each element is one unit long.
+    /// Whether every element is one UTF-16 code unit long.
     pub(super) fn is_even(&self) -> bool {
         let extent = self.content.extent();
         extent.chars == extent.utf16
@@ -519,7 +527,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// The same of nodes that were told of everything.
+    /// Checks a tree that has no pending length update.
     fn assert_nodes(&self) {
         let mut layer = vec![self.root];
         assert!(self.height == 0 || self.nodes[self.root as usize].parent == NONE);

@@ -30,7 +30,8 @@ pub(super) fn build<C: Content>(items: &RunTableView<'_, C>) -> Option<Sequence<
 }
 
 impl<C: Content> RunItems<C> {
-    /// What their sequence shows, without making it; `None` as with [`build`].
+    /// Returns the visible content without building a sequence. Fails in the same cases as
+    /// [`build`].
     pub(crate) fn shown(&self) -> Option<C> {
         let items = self.columns();
         let plan = BuildPlan::new(&items)?;
@@ -40,7 +41,7 @@ impl<C: Content> RunItems<C> {
 }
 
 impl<C: Content> Sequence<C> {
-    /// That of runs in order of dot, whose content lies in reading order; `None` as with [`build`].
+    /// Like [`build`], for runs in dot order whose content is in document order.
     pub(crate) fn in_reading_order(
         heads: &[RunHeader],
         pieces: &[Piece],
@@ -58,7 +59,7 @@ impl<C: Content> Sequence<C> {
 /// The runs and their child lists, before traversal.
 struct BuildPlan<'a> {
     agents: Agents,
-    /// In order of dot. None is the rest of the one before.
+    /// The runs in dot order. No run continues the previous one.
     heads: Cow<'a, [RunHeader]>,
     /// The traversal data of each run, plus a sentinel that ends the last child range.
     runs: Vec<PlannedRun>,
@@ -74,7 +75,7 @@ struct PlannedRun {
     len: u32,
     /// The first child in each slot. The range ends at the next run's first child.
     child_runs: [u32; 3],
-    /// Where the content begins of what is all alive.
+    /// The raw offset of the run's live content.
     at: u32,
     agent: Agent,
     shape: RunShape,
@@ -133,7 +134,7 @@ impl ChildRange {
     }
 }
 
-/// Whether a run is the rest of the one before.
+/// Whether `run` continues `before`, so that both form one run.
 fn is_continuation(before: &RunHeader, run: &RunHeader) -> bool {
     let last = before.start.plus(before.len - 1);
     run.parent() == Some(last)
@@ -222,7 +223,7 @@ impl<'a> BuildPlan<'a> {
         Some(())
     }
 
-    /// The same of one slot.
+    /// Groups the children of one slot by parent. Returns `None` if a parent is missing.
     fn attach_in(&mut self, slot: ChildSlot, mut edges: Vec<ParentEdge>) -> Option<()> {
         // The sort is stable, so siblings stay in dot order.
         ordered::sort_bits(&mut edges, |edges| edges.parent_seq);
@@ -273,20 +274,20 @@ impl<'a> BuildPlan<'a> {
             runs.collect()
         });
         let mut of: Vec<_> = of.collect();
-        // Mostly there is one, and room for four was made.
+        // Most sequences have one author, but `collect` allocates capacity for four.
         of.shrink_to_fit();
         RunStore::new(self.agents, of)
     }
 }
 
-/// Whether runs are as long as they can be.
+/// Whether no run continues the previous one.
 pub(super) fn are_joined(heads: &[RunHeader]) -> bool {
     !heads
         .windows(2)
         .any(|pair| is_continuation(&pair[0], &pair[1]))
 }
 
-/// Runs that are as long as they can be.
+/// Merges each run that continues the previous one into it.
 fn joined(heads: &[RunHeader]) -> Cow<'_, [RunHeader]> {
     if are_joined(heads) {
         return Cow::Borrowed(heads);
@@ -301,8 +302,8 @@ fn joined(heads: &[RunHeader]) -> Cow<'_, [RunHeader]> {
     Cow::Owned(joined)
 }
 
-/// Goes through the elements in reading order, to fill leaves or, if there is a list for it, to see what is shown; `None` when
-/// some are not reached.
+/// Traverses the elements in document order. Collects the visible content if `shown` is `Some`, and
+/// otherwise fills leaves. Returns `None` if a run is unreachable.
 fn walk<'a, C: Content>(
     items: &'a RunTableView<'_, C>,
     plan: &'a BuildPlan<'_>,
@@ -323,9 +324,9 @@ fn walk<'a, C: Content>(
 
 /// The traversal state of one run.
 struct Visit {
-    /// Its number.
+    /// The index of the run.
     run: u32,
-    /// The next of its elements.
+    /// The offset of the next element in the run.
     next: u32,
     /// Left children, and right children that precede the run's next element.
     left: ChildRange,
@@ -342,9 +343,9 @@ struct Visit {
 #[derive(Clone, Copy)]
 struct PayloadPos {
     piece: u32,
-    /// How many elements of the piece come before it.
+    /// The offset of the element within the piece.
     skip: u32,
-    /// Where its content is.
+    /// The raw offset of its content.
     at: usize,
 }
 
@@ -355,13 +356,13 @@ struct VisitStack {
     chunks: Vec<Vec<Visit>>,
 }
 
-/// Runs of a chunk.
+/// The number of visits per chunk of the stack.
 const CHUNK: usize = 256;
 
 impl VisitStack {
     fn push(&mut self, visit: Visit) {
         if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
-            // Of a short text it is hardly ever longer.
+            // A short text rarely needs a deeper stack.
             self.chunks.push(Vec::with_capacity(4));
         }
         let last = self.chunks.last_mut();
@@ -389,9 +390,9 @@ pub(super) struct Traversal<'a, C: Content> {
     pub(super) leaves: SpanTreeBuilder<'a, C>,
     /// The visible content, if only that is requested.
     pub(super) shown: Option<Vec<C::View<'a>>>,
-    /// How many runs were reached.
+    /// The number of runs visited.
     visited: usize,
-    /// Where the next content is, if that lies in reading order.
+    /// The raw offset of the next content, if the content is in document order.
     read: usize,
 }
 
@@ -407,7 +408,7 @@ enum NextVisit {
 }
 
 impl<C: Content> Traversal<'_, C> {
-    /// Puts all elements into leaves, in reading order.
+    /// Outputs all elements in document order.
     fn walk(&mut self) {
         let plan = self.plan;
         let mut way = VisitStack::default();
@@ -461,7 +462,7 @@ impl<C: Content> Traversal<'_, C> {
         }
     }
 
-    /// Puts elements of a run up to one, span by span.
+    /// Outputs the run's remaining elements before offset `upto`, one span at a time.
     fn put(&mut self, visit: &mut Visit, upto: u32) {
         let run = self.plan.runs[visit.run as usize];
         while visit.next < upto {
@@ -478,7 +479,7 @@ impl<C: Content> Traversal<'_, C> {
             };
             let start = run.start().plus(visit.next.into());
             let (len, visibility, max, view) = if is_alive {
-                // No further than a span goes, or all would be looked at for each.
+                // Scan at most one span's length, or each span would rescan the rest of the piece.
                 let content = &*self.items.content;
                 let at = if self.items.is_in_order {
                     &mut self.read
@@ -500,7 +501,7 @@ impl<C: Content> Traversal<'_, C> {
             if let Some(shown) = &mut self.shown {
                 shown.extend(view.filter(|_| visibility == Visibility::Shown));
             } else {
-                // A span is of one run.
+                // A span must not cross a run boundary.
                 let max = if visit.next == 0 { 0 } else { max };
                 self.leaves
                     .push(Span::new(start, len.into(), visibility), view, max);
@@ -538,7 +539,7 @@ impl Visit {
         if self.next < upto {
             return NextVisit::Elements { upto };
         }
-        // The run is at its end.
+        // All elements of the run are done. Visit the remaining right children.
         let ChildRange { start, end } = self.after;
         let Some(last) = end.checked_sub(1).filter(|&last| last >= start) else {
             return NextVisit::Done;

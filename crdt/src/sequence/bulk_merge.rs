@@ -10,11 +10,11 @@ use super::{Patch, Sequence};
 use crate::model::{ReplicaId, VersionVector};
 use crate::util::ordered;
 
-/// So few runs are put in their places, each by itself. Fewer in debug builds, as with the index.
-const FEW: usize = if cfg!(debug_assertions) { 3 } else { 64 };
+/// The minimum number of incoming runs for a rebuild. Small in debug builds, for test coverage.
+const REBUILD_MIN: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 
 /// The number of runs that can be rebuilt in the time it takes to integrate one.
-const BESIDE: usize = 4;
+const REBUILD_RATIO: usize = 4;
 
 impl<C: Content> Sequence<C> {
     /// Rebuilds the sequence with the new runs. Returns `None` if integrating them is faster, a
@@ -29,7 +29,7 @@ impl<C: Content> Sequence<C> {
             return None;
         }
         let count = items.frame().heads().len();
-        let is_quicker = count >= FEW && !self.has_runs(count * BESIDE);
+        let is_quicker = count >= REBUILD_MIN && !self.has_runs(count * REBUILD_RATIO);
         if !is_quicker || !self.is_rebuildable() {
             return None;
         }
@@ -78,7 +78,8 @@ impl<C: Content> Sequence<C> {
         pieces.all(|piece| is_plain(piece.span.visibility())) && self.all_contents().all(is_shown)
     }
 
-    /// Tells of all that is shown and not `seen`, in reading order.
+    /// Appends insertion patches, in document order, for the visible elements that are not in
+    /// `seen`.
     pub(super) fn patches_after(&self, seen: &VersionVector, patches: &mut Vec<Patch<C>>) {
         let mut builder = PatchBuilder::new(patches);
         let mut at = Extent::default();
@@ -95,7 +96,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Puts what has a span each in order of dot; O(n) for a document of any likely size.
+    /// Radix-sorts items by the first dot of their span. O(n) for any realistic document.
     fn sort<T: Copy>(&self, all: &mut Vec<T>, span: impl Fn(&T) -> Span) {
         ordered::sort_bits(all, |one| span(one).seq());
         let ranks = self.runs.agents.ranks();
@@ -104,10 +105,10 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Tells of every run, in order of dot, and what of it is alive. O(n).
+    /// Calls `each` with every run and its pieces, in dot order. O(n).
     #[inline]
     pub(crate) fn each_run(&self, mut each: impl FnMut(&RunLink, &[Piece])) {
-        // What lies between these is deleted, and in a text that was worked on that is most.
+        // Sort only the live spans and infer the tombstones, which dominate a heavily edited text.
         let mut living = self.index.living();
         self.sort(&mut living, |&span| span);
         let (mut living, mut pieces) = (&living[..], Vec::new());
@@ -159,15 +160,16 @@ pub(crate) struct LocatedSpan {
 /// A cursor over all spans in dot order.
 pub(crate) struct SpansByDot<'a, C> {
     sequence: &'a Sequence<C>,
-    /// What all leaves hold, if that was copied into one piece: it is looked at here and there.
+    /// The concatenated content of all leaves, if it was copied to speed up random access.
     copied: Option<&'a C>,
     spots: std::vec::IntoIter<LocatedSpan>,
-    /// The one that was reached.
+    /// The current span.
     spot: Option<LocatedSpan>,
 }
 
 impl<'a, C: Content> SpansByDot<'a, C> {
-    /// Tells what became of a run, part by part, with what is alive. Runs come in order.
+    /// Calls `part` with the length, liveness and live content of each part of `run`. Runs must be
+    /// passed in dot order.
     pub(super) fn each_part(
         &mut self,
         run: &RunLink,

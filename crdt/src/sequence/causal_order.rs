@@ -11,9 +11,9 @@ use crate::util::ordered::BTreeMap;
 
 /// The runs to integrate, parents first.
 pub(crate) struct Incoming<C> {
-    /// Deleted elements that were dropped here and that something needs again.
+    /// The collected tombstones that are needed again.
     pub(super) restored: Vec<RunItem<C>>,
-    /// The numbers of those of the items that bring something new.
+    /// The indexes of the payload's runs that have unseen elements.
     pub(super) new: Vec<u32>,
 }
 
@@ -93,7 +93,8 @@ impl<C: Content> Sequence<C> {
         Ok(order.collect())
     }
 
-    /// The elements of a run up to seq `seen` that are not here, as deleted ones.
+    /// Returns, as tombstones, the elements of `item` up to sequence number `seen` that the
+    /// sequence lacks.
     fn dropped_of(&self, item: &RunLink, seen: u64) -> Vec<RunItem<C>> {
         let DotRun { start, len } = item.dots;
         let end = (start.seq + len).min(seen.saturating_add(1));
@@ -156,8 +157,9 @@ impl RunStore {
     }
 }
 
-/// Those of the items of which something is `new`, parents before children; else the parents that
-/// neither are `known` nor come with the items.
+/// Returns the indexes of the runs for which `new` returns a link, parents first. Fails with the
+/// parents that are neither `known` nor among those runs, or else with the parents in or below a
+/// cycle.
 fn in_order(
     count: u32,
     new: &dyn Fn(u32) -> Option<RunLink>,
@@ -174,7 +176,7 @@ fn in_order(
             None => ready.push(item),
         }
     }
-    // Stable: siblings stay in order.
+    // The sort is stable, so siblings stay in dot order.
     ordered::sort_by_key(&mut waiting, |&(parent, _)| parent);
     let mut taken = vec![false; waiting.len()];
     let (mut next, all) = (0, ready.len() + waiting.len());
@@ -198,7 +200,7 @@ fn in_order(
     if left.is_empty() {
         return Ok(ready);
     }
-    // Of an item that is known in part only the rest comes with it.
+    // A partly seen run supplies only its unseen elements.
     let brought = left.iter().filter_map(|&&(_, item)| new(item));
     let brought: DotSet = brought.map(|run| run.dots).collect();
     let mut missing: Vec<Dot> = left.iter().map(|(parent, _)| *parent).collect();

@@ -136,7 +136,7 @@ fn shrink_capacity(len: usize, room: usize) -> Option<usize> {
     (room > LITTLE && len < room / 4).then_some(len * 2)
 }
 
-/// The length of so many elements that all are one unit long.
+/// Returns the length of `len` elements that are each one UTF-16 code unit long.
 pub(crate) const fn even(len: usize) -> Extent {
     Extent {
         chars: len,
@@ -221,7 +221,7 @@ impl<V: Clone + PartialEq + Debug> Content for Vec<V> {
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Chars {
     text: String,
-    // Short: there is no text of four billion.
+    // No text reaches four billion characters, so `u32` suffices.
     len: u32,
     utf16: u32,
 }
@@ -236,7 +236,7 @@ impl Chars {
         self.text
     }
 
-    /// Inserts text of which it is known how much it is.
+    /// Inserts text whose length is already known.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn insert_text(&mut self, at: usize, text: &str, extent: Extent) {
         let all = &mut self.text;
@@ -260,7 +260,7 @@ impl Chars {
         lengths(self.view(elements)).1
     }
 
-    /// Where the element `at` starts, in bytes.
+    /// Returns the byte offset of character `at`.
     #[inline]
     fn byte_of(&self, at: usize) -> usize {
         if self.is_ascii() {
@@ -291,26 +291,26 @@ pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &st
     text.get(bytes).expect("no character is cut in two")
 }
 
-/// How much a text is.
+/// Returns the length of a text in both units.
 #[inline(always)]
 pub(crate) fn extent(text: &str) -> Extent {
     let (chars, utf16) = lengths(text);
     Extent { chars, utf16 }
 }
 
-/// How many bytes the first characters of a text take.
+/// Returns the byte length of the first `chars` characters.
 #[inline(never)]
 fn bytes_in(text: &str, chars: usize) -> usize {
     let Some(before) = chars.checked_sub(1) else {
         return 0;
     };
-    // Going on by many is faster than looking at each.
+    // `nth` skips characters in bulk, which is faster than decoding each.
     let mut rest = text.chars();
     rest.nth(before);
     text.len() - rest.as_str().len()
 }
 
-/// In characters and in UTF-16 units.
+/// Returns the length in characters and in UTF-16 code units.
 #[inline(always)]
 fn lengths(text: &str) -> (usize, usize) {
     // Most insertions are one character.
@@ -325,8 +325,8 @@ fn many_lengths(text: &str) -> (usize, usize) {
         return (text.len(), text.len());
     }
     let chars = text.chars().count();
-    // Characters of four bytes take two units.
-    // They are counted in bytes, of which many are added at once.
+    // A four-byte character takes two code units. Summing in `u8` lets the compiler vectorize the
+    // count.
     let count = |part: &[u8]| part.iter().map(|&byte| u8::from(byte >= 0xf0)).sum::<u8>();
     let long: usize = text
         .as_bytes()

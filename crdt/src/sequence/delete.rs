@@ -9,8 +9,8 @@ use crate::causal::Change;
 use crate::model::{Agents, Dot, DotRun, LocalId};
 
 impl<C: Content> Sequence<C> {
-    /// Deletes the elements from `offset` on, which [`Self::resolve`] has bounded, by the change `by`.
-    /// O(log n) for each leaf, and O(spans).
+    /// Deletes `len` elements from `offset` on, and records them as removed by `by`. The range must
+    /// be in bounds. O(spans), plus O(log n) per leaf.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn delete_at(&mut self, offset: usize, len: usize, by: Dot, change: &mut Change) {
         let mut left = len as u64;
@@ -62,7 +62,8 @@ impl<C: Content> Sequence<C> {
         Some(first)
     }
 
-    /// Deletes so many shown elements from one on; gives where they were, and how much. O(log n) for each leaf, and O(spans).
+    /// Deletes `left` visible elements from a position on. Returns their offset and length.
+    /// O(spans), plus O(log n) per leaf.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn take_out(
         &mut self,
@@ -111,14 +112,15 @@ impl<C: Content> Sequence<C> {
                         patches.push(self.remove_around((place, within), &mut delete_set));
                     }
                     Visibility::Hidden => drop(self.tombstone(place, within, part.len)),
-                    // It went with an earlier part.
+                    // It was already deleted together with an earlier part.
                     Visibility::Kept | Visibility::Dead => {}
                 }
             }
         }
     }
 
-    /// Removes an element that is shown, and what of the runs is shown right before and after it.
+    /// Deletes the visible element `first`, and the contiguous visible range around it that is in
+    /// `delete_set`.
     fn remove_around(&mut self, first: (SpanPos, u64), delete_set: &mut DeleteSet<'_>) -> Patch<C> {
         let (mut next, mut gone) = (Some(first), Extent::default());
         let mut at = gone;
@@ -128,7 +130,7 @@ impl<C: Content> Sequence<C> {
                 delete_set.take_around(leaf, (place.slot, within), agents);
             let (start, deleted) = self.take_out((SpanPos { slot, ..place }, within), len);
             (at, gone) = (start, gone + deleted);
-            // It may go on in the leaves beside.
+            // The range may continue in the adjacent leaves.
             let beside = [Some(at.chars), at.chars.checked_sub(1)];
             let mut beside = beside.into_iter().flatten();
             next = beside.find_map(|offset| self.target_at(offset, delete_set));
@@ -151,8 +153,8 @@ impl<C: Content> Sequence<C> {
         Some((place, start.seq.saturating_sub(span.seq())))
     }
 
-    /// Deletes `len` shown elements from one on, up to the end of its leaf at most, or some of one span: their content
-    /// goes, their dots stay. Gives how much less is shown.
+    /// Turns `len` elements into tombstones. They must be visible elements of one leaf, or part of
+    /// one span. Returns the visible length removed.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn tombstone(&mut self, place: SpanPos, within: u64, len: u64) -> Extent {
         let (gone, put) = self.index.tombstone(place, within, len, &mut self.runs);
@@ -182,7 +184,7 @@ fn shown_from(leaf: &[Span], slot: usize, within: u64) -> impl Iterator<Item = S
 #[derive(Debug)]
 pub(crate) struct DeleteSet<'a> {
     runs: &'a [DotRun],
-    /// How much of each is gone.
+    /// The number of elements of each run that are already deleted.
     gone: Vec<u64>,
 }
 
@@ -192,12 +194,12 @@ impl<'a> DeleteSet<'a> {
         Self { runs, gone }
     }
 
-    /// Whether nothing is left of a run.
+    /// Whether the run at index `at` is fully deleted.
     pub(super) fn is_gone(&self, at: usize) -> bool {
         self.gone[at] == self.runs[at].len
     }
 
-    /// Which of the runs has an element.
+    /// Returns the index of the run that contains `id`.
     pub(super) fn find(&self, id: LocalId, agents: &Agents) -> Option<usize> {
         let dot = agents.dot(id);
         let after = self.runs.partition_point(|run| run.start <= dot);
@@ -205,7 +207,8 @@ impl<'a> DeleteSet<'a> {
         self.runs[at].contains(dot).then_some(at)
     }
 
-    /// What of the runs is shown in a leaf right before and after an element of theirs, which is gone then.
+    /// Returns the contiguous visible range of the set's elements around one of them, within its
+    /// leaf. Counts the range as deleted.
     fn take_around(
         &mut self,
         leaf: &[Span],
@@ -241,7 +244,8 @@ impl<'a> DeleteSet<'a> {
 }
 
 impl RunStore {
-    /// Whether one span could be the rest of the other, and both together are not too long.
+    /// Whether `span` can merge into `before`: it continues the same run with the same visibility,
+    /// and the result is not too long.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn continues(&mut self, before: Span, span: Span) -> bool {
         let max = if span.visibility() == Visibility::Dead {
@@ -255,7 +259,7 @@ impl RunStore {
             && (span.is_inner() || !self.begins(span.start()))
     }
 
-    /// Whether a run begins with an element.
+    /// Whether `id` is the first element of a run.
     #[inline(never)]
     fn begins(&mut self, id: LocalId) -> bool {
         self.seek(id).is_some_and(|run| run.seq == id.seq)

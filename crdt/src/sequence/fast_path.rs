@@ -13,16 +13,16 @@ use crate::model::{Dot, DotRun, Side};
 pub(crate) struct NewRun<'a, C: Content + 'a> {
     pub(crate) link: RunLink,
     pub(crate) content: C::View<'a>,
-    /// How much it is.
+    /// The length of `content`.
     pub(crate) extent: Extent,
 }
 
 /// The offsets that a keystroke changed.
 #[derive(Debug)]
 pub(crate) struct Splice {
-    /// Where something went, and how much.
+    /// The offset and length of the deletion.
     pub(crate) gone: Option<(Extent, Extent)>,
-    /// Where something came, after that.
+    /// The offset of the insertion, which applies after the deletion.
     pub(crate) came: Option<Extent>,
 }
 
@@ -39,7 +39,7 @@ impl<C: Content> Sequence<C> {
         sequence
     }
 
-    /// Where a run is, if all of it is shown and lies in one span; O(log n).
+    /// Returns the position of `run` if it is live, visible and within one span. O(log n).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn whole(&self, run: DotRun) -> Option<(SpanPos, u64)> {
         let id = self.id(run.start)?;
@@ -49,7 +49,8 @@ impl<C: Content> Sequence<C> {
         is_whole.then_some((place, within))
     }
 
-    /// The elements of these dots, if they are one run in one span, and all that is new of it; O(log n).
+    /// Returns the link and content of `dots` if they belong to one run and one visible span.
+    /// O(log n).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
         let Some((content, minute)) = self.index.last_appended(dots) else {
@@ -113,7 +114,8 @@ impl<C: Content> Sequence<C> {
             runs => Some((self.selection(runs)?, runs.iter().map(|run| run.len).sum())),
         };
         if let Some(parent) = new.and_then(|typed| typed.link.parent) {
-            // Each is mostly beside the other, and is asked for again.
+            // The selection and the parent are usually adjacent, and both are looked up again
+            // below. Move the finger there.
             if let Some(((place, _), _)) = gone {
                 self.index.seek_before(place);
             }
@@ -125,7 +127,7 @@ impl<C: Content> Sequence<C> {
         Some(Splice { gone, came })
     }
 
-    /// Puts a run that is new and alive where it belongs; gives where that is.
+    /// Integrates a new, visible run and returns its offset.
     fn put_new(&mut self, typed: &NewRun<'_, C>) -> Extent {
         let &NewRun {
             link,
@@ -145,7 +147,7 @@ impl<C: Content> Sequence<C> {
         at
     }
 
-    /// The span after which the run goes on that its replica typed last.
+    /// Returns the span that `run` extends, if it continues its replica's latest run.
     fn typed_after(&self, run: &RunLink) -> Option<SpanPos> {
         let parent = run.parent.filter(|_| is_continuation(run))?;
         let (place, within) = self.locate_near(self.id(parent)?)?;

@@ -34,7 +34,8 @@ enum Walk {
 }
 
 impl RunStore {
-    /// Whether an element has a right child, alive or not, or the sequence has any; O(log runs), mostly O(1).
+    /// Whether `left` has a right child, live or deleted. For `None`, whether the sequence has any
+    /// element. O(log runs), usually O(1).
     pub(super) fn has_right(&self, left: Option<LocalId>) -> bool {
         let Some(left) = left else {
             return !self.is_empty();
@@ -65,7 +66,7 @@ impl RunStore {
         }
     }
 
-    /// As [`Self::turn`] to the right, from the first element of a span.
+    /// Like [`Self::turn`] with [`Side::Right`], starting at the first element of a span.
     pub(super) fn turn_right(
         &self,
         span: Span,
@@ -119,7 +120,8 @@ impl RunStore {
         }
     }
 
-    /// Along the run to its end, unless one of its elements has a right child after the next in it.
+    /// Takes one step towards the last element of `id`'s subtree. It skips to the end of the run,
+    /// unless an element on the way has a right child that sorts after the run's next element.
     fn step_to_last(&self, id: LocalId) -> Walk {
         let run = self.run(id);
         let end = LocalId {
@@ -142,8 +144,9 @@ impl RunStore {
         turn.map_or(Walk::Done(Neighbour::After(end)), Walk::Last)
     }
 
-    /// Back along the run to the first element that has a right child after the next in it, or out
-    /// of the run.
+    /// Takes one step towards the successor of `id`'s subtree. It searches the run backwards for an
+    /// element with a right child that sorts after the run's next element, and otherwise leaves the
+    /// run.
     fn step_after(&self, id: LocalId) -> Walk {
         let run = self.run(id);
         let start = LocalId { seq: run.seq, ..id };
@@ -175,7 +178,7 @@ impl RunStore {
         }
     }
 
-    /// To what comes after it.
+    /// Starts a walk to the successor of an element's subtree.
     fn walk_after(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Walk {
         match (self.sibling_after(id, parent, side), side, parent) {
             (Some(sibling), ..) => Walk::First(sibling),
@@ -198,7 +201,8 @@ impl RunStore {
         (Some(before), Side::Right)
     }
 
-    /// The greatest of the siblings that an element has or would have on this side with a lesser dot.
+    /// Returns the greatest child on this side of `parent` whose dot is less than `id`. `id` need
+    /// not be in the tree yet.
     fn sibling_before(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Option<LocalId> {
         let slot = self.slot_of(side, parent, id);
         let new = ChildEntry::new(slot, parent, id);
@@ -219,7 +223,7 @@ impl RunStore {
             .or_else(|| self.last_child(ChildSlot::Before, parent))
     }
 
-    /// The least of those with a greater dot.
+    /// Returns the least child on this side of `parent` whose dot is greater than `id`.
     fn sibling_after(&self, id: LocalId, parent: Option<LocalId>, side: Side) -> Option<LocalId> {
         let slot = self.slot_of(side, parent, id);
         let new = ChildEntry::new(slot, parent, id);
@@ -264,7 +268,7 @@ impl RunStore {
         let climb = |next, steps| self.climb(left, next, right, steps);
         debug_assert_eq!(climb(next, usize::MAX), climb(None, usize::MAX));
         // A few steps up from the right neighbour usually suffice and need no allocation.
-        let found = climb(None, NEAR).or_else(|| climb(next, usize::MAX));
+        let found = climb(None, FIRST_CLIMB_MAX).or_else(|| climb(next, usize::MAX));
         found.expect("every way up ends")
     }
 
@@ -280,7 +284,8 @@ impl RunStore {
             under: None,
             passed: Vec::new(),
         };
-        // Each with the first element in reading order up to there.
+        // The runs on the path from `right`, each with the path's first element in document order
+        // so far.
         let mut passed: Vec<(VisitedRun, LocalId)> = Vec::new();
         // If this path reaches the left neighbour, the right one is its right descendant. The
         // topmost element with a right edge on the path comes first in document order.
@@ -329,9 +334,10 @@ impl RunStore {
         None
     }
 
-    /// Goes through one more run; gives which, if it went on.
+    /// Advances the ascent through one run and returns that run's first element, or `None` if the
+    /// ascent has ended.
     fn ascend(&self, next: &mut Ascent, left: Option<LocalId>) -> Option<LocalId> {
-        let at = next.at.take().filter(|_| next.passed.len() < REACH)?;
+        let at = next.at.take().filter(|_| next.passed.len() < ASCENT_MAX)?;
         let run = self.run(at);
         let is_in =
             |left: LocalId| left.agent == at.agent && run.seq <= left.seq && left.seq <= at.seq;
@@ -348,25 +354,26 @@ impl RunStore {
     }
 }
 
-/// How many runs are looked at on the way up from the very next element, at most: each is compared with those on the other way.
-const REACH: usize = if cfg!(debug_assertions) { 4 } else { 256 };
+/// The maximum number of runs in an [`Ascent`]. It is bounded because each run is compared with
+/// every run on the other path.
+const ASCENT_MAX: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
-/// How many runs are looked at on the way up from the right neighbour alone, at first.
-const NEAR: usize = if cfg!(debug_assertions) { 1 } else { 6 };
+/// The number of runs that the first attempt climbs, from the right neighbour alone.
+const FIRST_CLIMB_MAX: usize = if cfg!(debug_assertions) { 1 } else { 6 };
 
 /// A run that an ascent has passed through.
 #[derive(Clone, Copy)]
 struct VisitedRun {
     /// The first element of the run.
     run: LocalId,
-    /// Where the way came into it.
+    /// The sequence number at which the ascent entered the run.
     at: u64,
 }
 
 /// The ascent from the element that directly follows the left neighbour.
 struct Ascent {
     at: Option<LocalId>,
-    /// How many of those that it came through are under the left neighbour, once it came to that.
+    /// The number of passed runs below the left neighbour, once the ascent has reached it.
     under: Option<usize>,
     passed: Vec<VisitedRun>,
 }

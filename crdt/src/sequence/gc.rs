@@ -9,20 +9,20 @@ use crate::model::{Dot, DotRun, DotSet};
 use crate::util::plain;
 
 impl<C: Content> Sequence<C> {
-    /// The dots of all living elements.
+    /// Iterates over the dots of the live elements in document order.
     pub(crate) fn live_runs(&self) -> impl Iterator<Item = DotRun> + '_ {
         let spans = self.index.pieces().map(|piece| piece.span);
         let alive = spans.filter(|span| span.visibility().is_alive());
         plain(alive.map(|span| self.run_of_span(span)))
     }
 
-    /// How many elements are alive; O(pieces).
+    /// Counts the live elements. O(spans).
     #[cfg(any(test, debug_assertions))]
     pub(crate) fn live_len(&self) -> usize {
         self.live_runs().map(|run| run.len as usize).sum()
     }
 
-    /// Drops deleted elements that nothing needs. O(pieces).
+    /// Drops tombstones that nothing references, by rebuilding the span tree. O(spans).
     pub(crate) fn drop_elements(&mut self, dots: &DotSet) {
         for run in dots.runs() {
             self.runs.drop_run(run);
@@ -48,12 +48,12 @@ impl<C: Content> Sequence<C> {
         std::mem::take(&mut self.restored)
     }
 
-    /// All runs, alive or not.
+    /// Iterates over all runs, including tombstones.
     pub(crate) fn known_runs(&self) -> impl Iterator<Item = DotRun> + '_ {
         plain(self.runs.all().map(|run| run.dots))
     }
 
-    /// The parts of a run that name no element here.
+    /// Returns the parts of `run` that are neither elements nor tombstones of this sequence.
     pub(crate) fn unknown_in(&self, run: DotRun) -> Vec<DotRun> {
         let (replica, end) = (run.start.replica, run.start.seq + run.len);
         let mut unknown = Vec::new();
@@ -72,12 +72,12 @@ impl<C: Content> Sequence<C> {
         unknown
     }
 
-    /// The living parts of a run.
+    /// Returns the live parts of `run`.
     pub(crate) fn alive_in(&self, run: DotRun) -> Vec<DotRun> {
         self.parts_in(run, Visibility::is_alive)
     }
 
-    /// The deleted parts of a run that have a place here.
+    /// Returns the parts of `run` that are deleted but not yet collected.
     pub(crate) fn dead_in(&self, run: DotRun) -> Vec<DotRun> {
         self.parts_in(run, |visibility| !visibility.is_alive())
     }
@@ -89,7 +89,7 @@ impl<C: Content> Sequence<C> {
         wanted.map(|(part, _, _)| part).collect()
     }
 
-    /// Returns the live parts of a run.
+    /// Returns the first dot and the content of each live part of `run`.
     pub(crate) fn shown_in(&self, run: DotRun) -> Vec<(Dot, C::View<'_>)> {
         let (replica, first) = (run.start.replica, run.start.seq);
         let spans = self.spans_between(replica, first, first + run.len - 1);
@@ -99,7 +99,8 @@ impl<C: Content> Sequence<C> {
             .collect()
     }
 
-    /// The first living element after this one, or of all; O(log n) and a 32nd of the deleted runs between.
+    /// Returns the first live element after `left`, or from the start for `None`.
+    /// O(log n + skipped leaves).
     pub(crate) fn alive_after(&self, left: Option<Dot>) -> Option<Dot> {
         let mut from = self.index.first();
         if let Some((place, within)) = left.and_then(|left| self.locate(self.id(left)?)) {
@@ -114,7 +115,7 @@ impl<C: Content> Sequence<C> {
         Some(self.dot_of(next.start()))
     }
 
-    /// Everything alive with its dot, in reading order.
+    /// Iterates over the live content in document order, each slice with its first dot.
     pub(crate) fn living(&self) -> impl Iterator<Item = (Dot, C::View<'_>)> {
         let pieces = self.index.pieces();
         plain(pieces.filter_map(|piece| Some((self.dot_of(piece.span.start()), piece.alive()?))))

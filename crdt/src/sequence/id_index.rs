@@ -20,27 +20,28 @@ struct LeafRange {
 #[derive(Clone, Default, Debug)]
 struct ReplicaLeaves {
     dot_index: Chunks<LeafRange>,
-    /// One past the greatest seq.
+    /// One past the greatest sequence number.
     end: u64,
 }
 
-/// So often an element is looked for in one leaf after the other before [`IdIndex`] are made, which takes about twice as long as all
-/// of that. Fewer in debug builds, so that small tests have both.
-const SEARCHES: u8 = if cfg!(debug_assertions) { 2 } else { 16 };
+/// The number of linear scans before the [`IdIndex`] is built. Building it takes about twice as
+/// long as all those scans. Small in debug builds, so that small tests use both methods.
+const SCANS_MAX: u8 = if cfg!(debug_assertions) { 2 } else { 16 };
 
 /// An [`IdIndex`] that is built only after several lookups.
 #[derive(Default, Debug)]
 pub(crate) struct LazyIdIndex {
     pub(super) dot_index: OnceLock<IdIndex>,
-    /// How often it was done without.
+    /// The number of lookups done by linear scan.
     searches: AtomicU8,
 }
 
 impl LazyIdIndex {
-    /// The leaf in which the element is, if it is anywhere; O(log n), but for the first few times, which are O(n).
+    /// Like [`IdIndex::leaf_of`]. The first [`SCANS_MAX`] lookups are O(n), and later ones
+    /// O(log n).
     pub(super) fn leaf_of<C: Content>(&self, index: &SpanTree<C>, id: LocalId) -> Option<u32> {
         let searches = self.searches.load(Ordering::Relaxed);
-        if searches == SEARCHES {
+        if searches == SCANS_MAX {
             return self
                 .dot_index
                 .get_or_init(|| IdIndex::of(index))
@@ -61,14 +62,16 @@ impl Clone for LazyIdIndex {
     }
 }
 
-/// The leaf of each element, by replica and seq. Runs of elements in one leaf are one entry.
+/// The leaf of each element, by replica and sequence number. Consecutive elements in one leaf share
+/// an entry.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct IdIndex {
     replicas: Vec<ReplicaLeaves>,
 }
 
 impl IdIndex {
-    /// Of all spans; O(n), and 32 bytes on the way for each that does not go on from the one before it.
+    /// Indexes all spans in O(n). Temporarily uses 32 bytes per span that does not continue the
+    /// previous one.
     pub(super) fn of<C: Content>(index: &SpanTree<C>) -> Self {
         let mut dot_index = Self::default();
         let mut firsts = Vec::new();
@@ -94,7 +97,8 @@ impl IdIndex {
         dot_index
     }
 
-    /// The leaf in which the element is, if it is anywhere; O(log n).
+    /// Returns the leaf of an element. The result is unspecified if the element is unknown.
+    /// O(log n).
     pub(super) fn leaf_of(&self, id: LocalId) -> Option<u32> {
         let replica_leaves = self.replicas.get(usize::from(id.agent))?;
         let (_, home) = replica_leaves
@@ -124,7 +128,7 @@ impl IdIndex {
     fn replica_leaves(&mut self, agent: Agent) -> &mut ReplicaLeaves {
         let agent = usize::from(agent);
         if self.replicas.len() <= agent {
-            // Most sequences have one.
+            // Most sequences have one author.
             if self.replicas.is_empty() {
                 self.replicas.reserve_exact(agent + 1);
             }
@@ -153,7 +157,7 @@ impl ReplicaLeaves {
         let mut at = dot_index.seek(|home| home.seq < start);
         let before = at.before().and_then(|at| dot_index.get(at));
         let before = before.map(|home| home.leaf);
-        // Where what comes after these is, and stays.
+        // The leaf of the elements from `end` on, which must not change.
         let mut rest = before;
         while let Some(home) = dot_index.get(at).filter(|home| home.seq < end) {
             rest = Some(home.leaf);
@@ -180,7 +184,7 @@ mod tests {
     use crate::{ReplicaId, Replicated, Text, Unit};
 
     #[test]
-    fn the_first_few_are_found_without_homes_and_in_the_same_leaves() {
+    fn linear_scans_agree_with_index() {
         let mut copy = Replicated::<Text>::new(ReplicaId::new(1));
         for number in 0..200 {
             let at = number * 7 % (number + 1);
@@ -194,9 +198,9 @@ mod tests {
         let dot_index = IdIndex::of(index);
         for seq in 1..=201 {
             let (id, id_index) = (LocalId { agent: 0, seq }, LazyIdIndex::default());
-            for turn in 0..SEARCHES + 2 {
+            for turn in 0..SCANS_MAX + 2 {
                 assert_eq!(id_index.leaf_of(index, id), dot_index.leaf_of(id));
-                assert_eq!(id_index.dot_index.get().is_some(), turn >= SEARCHES);
+                assert_eq!(id_index.dot_index.get().is_some(), turn >= SCANS_MAX);
             }
         }
     }

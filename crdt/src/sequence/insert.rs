@@ -34,7 +34,7 @@ impl<C: Content> NewContent<'_, C> {
         }
     }
 
-    /// Puts it into that of others.
+    /// Inserts this content into `all` before element `at`.
     #[inline]
     fn put(self, all: &mut C, at: usize) {
         match self {
@@ -53,11 +53,11 @@ impl<C: Content> NewContent<'_, C> {
 
 /// The number of insertions per leaf after which an unused child index is dropped. Maintaining it
 /// that long costs as much as rebuilding it.
-const LISTED: usize = 8;
+const CHILD_INDEX_IDLE_MAX: usize = 8;
 
 impl<C: Content> Sequence<C> {
-    /// Inserts content before the element at `offset`, which [`Self::resolve`] has bounded; gives
-    /// the dot of its first element. O(log n).
+    /// Inserts content before the element at `offset`, which must be in bounds. Returns the first
+    /// new dot. O(log n).
     pub(crate) fn insert_at(&mut self, offset: usize, content: C, change: &mut Change) -> Dot {
         self.insert_new(offset, NewContent::Own(content), change)
     }
@@ -120,14 +120,14 @@ impl<C: Content> Sequence<C> {
     /// Like [`Self::idle`], for the child index.
     pub(super) fn age_child_index(&mut self) {
         self.unused_for += 1;
-        if self.unused_for > LISTED * self.index.leaf_count() {
+        if self.unused_for > CHILD_INDEX_IDLE_MAX * self.index.leaf_count() {
             self.runs.drop_child_index();
             self.unused_for = 0;
         }
     }
 
-    /// Puts the elements of a run that is new after so many elements of the span at a place, and remembers that they were
-    /// typed last.
+    /// Inserts the elements of a new run at offset `within` of the span at `place`, and sets an
+    /// insertion cursor after them.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn put_run(
         &mut self,
@@ -188,7 +188,8 @@ impl<C: Content> Sequence<C> {
         Some(())
     }
 
-    /// Remembers that the elements before this place were typed last.
+    /// Sets an insertion cursor at the end of the span before `place`, if it is in the same leaf,
+    /// live and visible.
     fn set_cursor(&mut self, place: SpanPos, next: Dot, minute: Minute) {
         if let Some(slot) = place.slot.checked_sub(1) {
             let place = SpanPos { slot, ..place };
@@ -198,7 +199,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Remembers that the last element of a change, which was just inserted, was typed last.
+    /// Sets an insertion cursor after the element that `change` inserted last.
     pub(crate) fn set_cursor_after(&mut self, change: &Change) {
         let last = Dot::new(change.replica(), change.last());
         if let Some((place, _)) = self.id(last).and_then(|id| self.locate(id)) {
@@ -206,7 +207,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Whether elements from `start` on, right after those of `span`, are the rest of its run.
+    /// Whether elements from `start` on, inserted directly after `span`, continue its run.
     pub(super) fn extends_run(&self, span: Span, start: Dot, minute: Minute) -> bool {
         let end = span.end();
         end.seq == start.seq
@@ -221,7 +222,7 @@ impl<C: Content> Sequence<C> {
             }))
     }
 
-    /// Adds to the run that ends with the span at this place.
+    /// Appends to the run that ends with the span at `place`.
     pub(super) fn extend_run(
         &mut self,
         place: SpanPos,
@@ -244,8 +245,8 @@ impl<C: Content> Sequence<C> {
         self.set_cursor(place, start.plus(len), minute);
     }
 
-    /// Inserts content between two elements that are needed and between which none is; gives the
-    /// dot of its first element. O(log n).
+    /// Inserts content between two needed elements that have no other needed element between them.
+    /// Returns the first new dot. O(log n).
     pub(crate) fn insert_between(
         &mut self,
         left: Option<Dot>,
@@ -283,7 +284,7 @@ impl<C: Content> Sequence<C> {
         start
     }
 
-    /// The very last element before one, needed or not; O(log n).
+    /// Returns the element or tombstone directly before `id`. O(log n).
     fn previous_to(&self, id: LocalId) -> Option<LocalId> {
         let (place, within) = self.locate(id)?;
         if within > 0 {
@@ -314,20 +315,21 @@ impl<C: Content> Sequence<C> {
         found
     }
 
-    /// Forgets what was put last, unless that was after the same element.
+    /// Clears `last_insert` unless the new insertion has the same left neighbour and author.
     fn age_last_insert(&mut self, left: Option<LocalId>, new: LocalId) {
         let is_same =
             |put: &mut Box<(Option<LocalId>, LocalId)>| put.0 == left && put.1.agent == new.agent;
         self.last_insert = self.last_insert.take_if(is_same);
     }
 
-    /// Whether an element begins a run, and is the first of these or was made after it.
+    /// Whether `element` starts a run, and is `first` or a later element of the same replica.
     fn is_run_from(&self, first: LocalId, element: LocalId) -> bool {
         let is_later = element.agent == first.agent && element.seq >= first.seq;
         is_later && self.runs.run(element).seq == element.seq
     }
 
-    /// The very next element after one, or the first, needed or not; O(log n).
+    /// Returns the element or tombstone directly after `left`, or the first one for `None`.
+    /// O(log n).
     pub(super) fn next_to(&self, left: Option<LocalId>) -> Option<LocalId> {
         let Some(left) = left else {
             return self.index.span_from(self.index.first()).map(Span::start);
@@ -368,10 +370,10 @@ mod tests {
     use crate::testing::test;
     use crate::{Dot, ReplicaId, Replicated, Text, Unit};
 
-    /// As a child of the previous sibling, it could be separated from the element by a later
-    /// arrival.
+    /// If the insertion were a child of the previous sibling, a later merge could separate it from
+    /// the element that it precedes.
     #[test]
-    fn what_is_put_before_an_element_stays_with_it() {
+    fn insert_before_stays_adjacent_after_merge() {
         let typed = [(1, "a"), (2, "b"), (3, "d")].map(|(id, letter)| {
             let mut copy = Replicated::<Text>::new(ReplicaId::new(id));
             copy.edit(0, |text, change| {

@@ -9,7 +9,7 @@ use super::{event, Patch, Sequence, SPAN_MAX};
 use crate::model::{Dot, LocalId};
 
 impl<C: Content> Sequence<C> {
-    /// Notes that these elements are in this leaf.
+    /// Records the leaf of these elements in the ID index, if that is built.
     #[inline]
     pub(super) fn assign(&mut self, start: LocalId, len: u64, leaf: u32) {
         if let Some(dot_index) = self.id_index.dot_index.get_mut() {
@@ -17,7 +17,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Puts elements where the tree says they belong. Their parent is here.
+    /// Inserts a run at its Fugue position. Its parent must be known.
     pub(super) fn integrate(&mut self, run: RunItem<C>, on_insert: &mut dyn FnMut(Extent, &C)) {
         let (place, within) = self.attach(&run.link());
         // Each of the following steps counts from the finger.
@@ -126,7 +126,7 @@ impl<C: Content> Sequence<C> {
         place
     }
 
-    /// Inserts deleted elements before this place; gives the place after them.
+    /// Inserts tombstones before `place` and returns the position after them.
     fn put_dead(&mut self, mut place: SpanPos, start: Dot, len: u64) -> SpanPos {
         let mut id = LocalId {
             agent: self.runs.agents.add(start.replica),
@@ -141,8 +141,8 @@ impl<C: Content> Sequence<C> {
         place
     }
 
-    /// Inserts a span before this place, or adds it to the one before if it goes on there; gives the
-    /// place after it.
+    /// Inserts a span before `place`, merging it into the previous span if possible. Returns the
+    /// position after it.
     pub(super) fn put(&mut self, place: SpanPos, span: Span, content: Option<C>) -> SpanPos {
         if let Some(slot) = place.slot.checked_sub(1) {
             let before = SpanPos { slot, ..place };
@@ -163,7 +163,8 @@ impl<C: Content> Sequence<C> {
         self.settle(put).next()
     }
 
-    /// Notes what moved to a new leaf; gives where the span is that was put.
+    /// Updates the ID index if the insertion split a leaf. Returns the position of the inserted
+    /// span.
     #[inline]
     pub(super) fn settle(&mut self, (place, new): Insertion) -> SpanPos {
         if let Some(new) = new {
@@ -181,7 +182,8 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Cuts a span in two; gives the place of the second part.
+    /// Splits a span at offset `within`, unless that is one of its ends. Returns the position after
+    /// the split.
     pub(super) fn cut_at(&mut self, place: SpanPos, within: u64) -> SpanPos {
         if within == 0 {
             return place;
@@ -194,7 +196,7 @@ impl<C: Content> Sequence<C> {
         let (first, new) = self.index.replace(place, 1, &parts);
         self.settle((first, new));
         match new {
-            // The leaf was cut between both.
+            // The leaf was split between the two parts.
             Some(leaf) if first.slot + 1 == self.index.leaf(first.leaf).len() => {
                 SpanPos { leaf, slot: 0 }
             }
@@ -202,13 +204,13 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// The place of the span that starts with this element, cutting one in two if need be.
+    /// Returns the position of the span that starts with `id`, splitting a span if needed.
     pub(super) fn cut(&mut self, id: LocalId) -> SpanPos {
         let (place, within) = self.locate(id).expect("the element is in the sequence");
         self.cut_at(place, within)
     }
 
-    /// The place right after this element, cutting its span in two if need be.
+    /// Returns the position directly after `id`, splitting its span if needed.
     fn cut_after(&mut self, id: LocalId) -> SpanPos {
         let (place, within) = self.locate(id).expect("the element is in the sequence");
         self.cut_at(place, within + 1)
@@ -259,7 +261,7 @@ impl<C: Content> Sequence<C> {
 /// Builds insertion patches, merging adjacent ones.
 pub(crate) struct PatchBuilder<'a, C: Content> {
     patches: &'a mut Vec<Patch<C>>,
-    /// Where the last one that came here ends.
+    /// The end offset of the last insertion.
     end: Option<Extent>,
 }
 
@@ -268,7 +270,7 @@ impl<'a, C: Content> PatchBuilder<'a, C> {
         Self { patches, end: None }
     }
 
-    /// Tells of a part that is so long and was put there.
+    /// Records the insertion of `view`, whose length is `len`, at offset `at`.
     pub(super) fn came(&mut self, at: Extent, len: Extent, view: C::View<'_>) {
         let last = self
             .patches

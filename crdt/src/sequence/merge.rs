@@ -11,9 +11,8 @@ use crate::causal::DotStore;
 use crate::model::VersionVector;
 use crate::model::{Dot, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
 
-/// Where there are more runs than so many for each leaf, it is quicker to sort all spans than to find those
-/// of each run.
-const RUNS_A_LEAF: usize = 4;
+/// From this many exported runs per leaf, sorting all spans is faster than looking up each run.
+const SORT_RUNS_PER_LEAF: usize = 4;
 
 impl<C: Content> DotStore for Sequence<C> {
     type Items = RunItems<C>;
@@ -71,7 +70,7 @@ impl<C: Content> DotStore for Sequence<C> {
 }
 
 impl<C: Content> Sequence<C> {
-    /// How many runs have dots in an interval.
+    /// Counts the runs that have dots in `interval`.
     fn count_in(&self, interval: Interval<'_>) -> usize {
         let spans = interval.spans();
         let runs =
@@ -82,8 +81,8 @@ impl<C: Content> Sequence<C> {
     /// Sends the runs in an interval and their live content to a sink.
     pub(crate) fn give(&self, interval: Interval<'_>, sink: &mut dyn RunSink<C>) {
         let count = self.count_in(interval);
-        // Of many runs the spans are found all at once, of few for each by itself.
-        let many = count / RUNS_A_LEAF >= self.index.leaf_count();
+        // For many runs, sort all spans once. For few, look up the spans of each run.
+        let many = count / SORT_RUNS_PER_LEAF >= self.index.leaf_count();
         let copied = if many { self.index.copied() } else { None };
         let mut all = many.then(|| self.in_order(copied.as_ref()));
         let mut parts = RunCollector::with_capacity(count);
@@ -108,23 +107,24 @@ impl<C: Content> Sequence<C> {
         parts.finish(sink);
     }
 
-    /// When the first of its runs were inserted.
+    /// Returns the earliest minute of insertion.
     pub(crate) fn first_minute(&self) -> Option<Minute> {
         self.runs.first_minute()
     }
 
-    /// Whose elements it has.
+    /// Iterates over the authors in replica ID order.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         let agents = &self.runs.agents;
         agents.in_order().map(|agent| agents.replica(agent))
     }
 
-    /// What it holds, shown or not, in any order.
+    /// Iterates over the content, including hidden content, in any order.
     pub(crate) fn all_contents(&self) -> impl Iterator<Item = &C> {
         self.index.all_contents()
     }
 
-    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones. `seen` covers all items.
+    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones.
+    /// `seen` covers all items.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &RunItems<C>,
@@ -136,7 +136,7 @@ impl<C: Content> Sequence<C> {
         Ok(())
     }
 
-    /// As [`DotStore::check`]; the elements `wanted` must be here too.
+    /// Like [`DotStore::check`], but the elements in `wanted` must also be known or restorable.
     pub(crate) fn check_with(
         &self,
         items: &RunItems<C>,
@@ -151,7 +151,8 @@ impl<C: Content> Sequence<C> {
         Ok(built)
     }
 
-    /// The sequence of the items, if nothing is here yet, and they are all of it.
+    /// Builds a sequence from `items` alone. Returns `None` unless this sequence is empty, and the
+    /// items are all new, form a tree and include `wanted`.
     pub(crate) fn built(
         &self,
         items: &RunItems<C>,
@@ -167,8 +168,8 @@ impl<C: Content> Sequence<C> {
         is_whole.then(|| Box::new(built))
     }
 
-    /// As [`DotStore::join`]; of the elements `wanted` those that were dropped here come back as
-    /// deleted ones. Patches are made if there is who takes them.
+    /// Like [`DotStore::join`], but also restores the collected elements in `wanted` as tombstones.
+    /// Records patches if `patches` is `Some`.
     pub(crate) fn join_with(
         &mut self,
         items: &RunItems<C>,
@@ -217,7 +218,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Takes in a run of which all is new.
+    /// Integrates a run of which the sequence has no element.
     fn absorb(&mut self, run: RunItem<C>, patches: Option<&mut Vec<Patch<C>>>) {
         let mut builder = patches.map(PatchBuilder::new);
         self.integrate(run, &mut |at, content| {

@@ -14,15 +14,16 @@ const fn reach(steps: usize) -> usize {
     steps
 }
 
-/// For what is typed here.
-const OWN: usize = reach(256);
+/// The base step budget for a local insertion.
+const LOCAL_STEPS: usize = reach(256);
 
-/// How many more for each run that was typed here since names were looked up. What that takes is made for the whole
-/// sequence and then kept up to date, so now and then it pays to look over thousands of deleted spans; but not each time.
-const SAVED: usize = reach(8);
+/// The extra steps earned per run counted in `Sequence::idle`. The fallback builds indexes for the
+/// whole sequence and must then maintain them. Scanning thousands of tombstone spans is cheaper
+/// than that, but only if it is rare.
+const STEPS_PER_IDLE_RUN: usize = reach(8);
 
-/// For what others typed, who choose how deep that lies.
-const OTHERS: usize = reach(64);
+/// The step budget for a remote insertion. It is small because the sender controls the depth.
+const REMOTE_STEPS: usize = reach(64);
 
 impl<C: Content> Sequence<C> {
     /// Returns the parent for an insertion after `left`, and its position if the nearby spans
@@ -62,14 +63,14 @@ impl<C: Content> Sequence<C> {
         let right = self.index.find(Unit::Chars, offset);
         let right = right.map(|(place, _)| self.index.span(place).start());
         let (parent, side) = self.anchor(left, next_id, right, start);
-        let saved = self.idle * SAVED;
-        let mut steps = OWN + saved;
+        let saved = self.idle * STEPS_PER_IDLE_RUN;
+        let mut steps = LOCAL_STEPS + saved;
         let place = match (parent, side) {
             (_, Side::Left) if parent == next_id => here,
             (Some(parent), Side::Left) => self.before_tree(next, parent, start, &mut steps),
             _ => self.after_tree(parent, (next, None), start, &mut steps),
         };
-        self.idle = steps.min(saved) / SAVED;
+        self.idle = steps.min(saved) / STEPS_PER_IDLE_RUN;
         (parent, side, place)
     }
 
@@ -84,7 +85,9 @@ impl<C: Content> Sequence<C> {
         if side == Side::Left {
             let is_here = within > 0
                 || match self.index.span_before(place) {
-                    Some(before) => self.comes_after(before, parent, start, &mut { OTHERS })?,
+                    Some(before) => {
+                        self.comes_after(before, parent, start, &mut { REMOTE_STEPS })?
+                    }
                     None => true,
                 };
             return is_here.then_some((place, within));
@@ -96,7 +99,9 @@ impl<C: Content> Sequence<C> {
             return Some((place, within + 1));
         }
         let rest = is_in_span.then(|| self.index.span(place).from(within + 1));
-        self.after_tree(Some(parent), (place.next(), rest), start, &mut { OTHERS })
+        self.after_tree(Some(parent), (place.next(), rest), start, &mut {
+            REMOTE_STEPS
+        })
     }
 
     fn is_before(&self, a: LocalId, b: LocalId) -> bool {
@@ -155,13 +160,14 @@ impl<C: Content> Sequence<C> {
     ) -> Option<(SpanPos, u64)> {
         let mut place = from;
         while let Some((at, _)) = self.index.span_at(place) {
-            // As a rule it ends before the next that is shown.
+            // The scan usually ends before the next visible span.
             let spans = &self.index.leaf(at.leaf)[at.slot..];
             let unseen = spans
                 .iter()
                 .take_while(|span| !span.visibility().is_shown());
             let all = unseen.count().max(1);
-            // It may pass so many; of the last of them holds what holds of the one that is asked.
+            // The run may pass up to `count` spans. The last of them has the same outcome as span
+            // number `asked`, counted from 1.
             let (mut count, mut asked) = (all, all);
             while count > 0 {
                 let (span, before) = (spans[asked - 1], &spans[..asked - 1]);

@@ -12,10 +12,11 @@ use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 #[derive(Clone, Debug)]
 pub(crate) struct PackedRuns(Box<[u8]>);
 
-/// In the first number of a run, below that of its pieces: whether the first of these is alive,
+/// A run starts with a varint that holds its piece count above four flag bits. This flag says that
+/// the first piece is live.
 const ALIVE: u64 = 1;
 
-/// whether it is of the replica of the run before,
+/// The run has the same replica as the previous run.
 const SAME: u64 = 2;
 
 /// The parent code: the end of the previous run, the root, or either side of an explicit element.
@@ -29,9 +30,10 @@ const LEFT: u64 = 0x08;
 
 const RIGHT: u64 = 0x0c;
 
+/// The shift of the piece count.
 const PIECES: u32 = 4;
 
-/// Mostly the first run takes no more than the sum of these bytes, and another no more than the second.
+/// The capacity estimate in bytes: `FIRST` once, plus `EACH` per run.
 const FIRST: usize = 16;
 
 const EACH: usize = 6;
@@ -39,7 +41,7 @@ const EACH: usize = 6;
 /// The base against which a run is encoded.
 #[derive(Clone, Copy)]
 struct PreviousRun {
-    /// The last element of the run before.
+    /// The last element of the previous run.
     last: Dot,
     minute: Minute,
 }
@@ -100,7 +102,7 @@ fn write(
     let later = run.minute.get().wrapping_sub(minute.get());
     out.signed(later.cast_signed().into());
     if let Some(parent) = run.parent.filter(|_| place != NEXT) {
-        // Mostly it is an older one of the same replica.
+        // The parent is usually an older element of the same replica.
         if parent.replica == start.replica && parent.seq < start.seq {
             out.varint(start.seq - parent.seq);
         } else {
@@ -114,7 +116,7 @@ fn write(
     }
 }
 
-/// The next run; its pieces are added to a list, if there is one.
+/// Reads the next run. Appends its pieces to `pieces` if that is `Some`.
 fn read(
     input: &mut Reader<'_>,
     mut pieces: Option<&mut Vec<Piece>>,
@@ -159,12 +161,12 @@ fn read(
 }
 
 impl PackedRuns {
-    /// Calls back with each run, in order of dot.
+    /// Calls `each` with every run in dot order.
     pub(crate) fn each(&self, mut each: impl FnMut(&RunLink)) {
         self.each_with(None, &mut |run, _| each(run));
     }
 
-    /// The same, and with what is alive and deleted of it if there is room for that.
+    /// Like [`Self::each`], but also passes each run's pieces if `room` supplies a buffer for them.
     fn each_with(&self, mut room: Option<Vec<Piece>>, each: &mut dyn FnMut(&RunLink, &[Piece])) {
         let (mut input, mut before) = (Reader::new(&self.0), PreviousRun::NOTHING);
         while input.remaining() > 0 {
@@ -175,14 +177,14 @@ impl PackedRuns {
         }
     }
 
-    /// How many there are.
+    /// Counts the runs. O(n).
     pub(crate) fn len(&self) -> usize {
         let mut len = 0;
         self.each(|_| len += 1);
         len
     }
 
-    /// Whether there are so many at least; O(1) of one.
+    /// Whether there are at least `count` runs. O(1) if `count` is at most 1.
     pub(crate) fn has(&self, count: usize) -> bool {
         count <= usize::from(!self.0.is_empty()) || self.len() >= count
     }
@@ -202,7 +204,7 @@ impl PackedRuns {
 }
 
 impl<C: Content> Sequence<C> {
-    /// That of runs which are known to be one, and of what is alive of them.
+    /// Builds a sequence from runs and their live content. The runs must form a valid Fugue tree.
     pub(crate) fn from_packed(runs: &PackedRuns, content: &C) -> Self {
         let mut table = TableBuilder::with_capacity(runs.len());
         runs.give(content, &mut table);
@@ -225,12 +227,12 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn dense_runs_are_as_they_were(of in made(), minutes in prop::collection::vec(any::<u32>(), 12)) {
+        fn packed_runs_round_trip(of in made(), minutes in prop::collection::vec(any::<u32>(), 12)) {
             let mut items = runs(&of);
             for (item, minute) in items.iter_mut().zip(minutes) {
                 item.minute = Minute::new(minute);
                 let piece = |len, text: Option<&str>| PieceItem { len, content: text.map(Chars::from) };
-                // Some are dead, all of them or the first.
+                // Make some runs fully deleted, and delete the first element of others.
                 let len = item.len();
                 if len < 3 {
                     item.pieces = piece(1, None).into();

@@ -40,12 +40,12 @@ pub(crate) struct RunStructure {
 pub(crate) struct RunHeader {
     pub(crate) start: Dot,
     pub(crate) len: u64,
-    /// Its seq is 0 where there is none.
+    /// The Fugue parent. Sequence number 0 means the root.
     parent: Dot,
     pub(crate) minute: Minute,
-    /// The first of its pieces.
+    /// The index of the run's first piece.
     pub(crate) piece: u32,
-    /// Where what is alive of it begins, as [`Content::view_from`] counts.
+    /// The raw offset of the run's live content.
     pub(crate) at: u32,
     pub(crate) side: Side,
 }
@@ -131,7 +131,7 @@ impl RunStructure {
         &self.pieces[self.heads[run].piece as usize..end]
     }
 
-    /// It with what is alive of it, without a copy.
+    /// Combines the runs with their live content, without copying.
     pub(super) fn columns<'a, C: Content>(&'a self, content: &'a C) -> RunTableView<'a, C> {
         RunTableView {
             heads: Cow::Borrowed(&self.heads),
@@ -154,8 +154,8 @@ impl RunStructure {
 }
 
 impl<C: Content> RunTable<C> {
-    /// Of runs with their pieces, and the content of those that are alive. There are fewer than four billion of
-    /// each, as of the bytes that they were written in.
+    /// Creates a table from runs, their pieces and the live content. Each count must fit in a
+    /// `u32`, like the length of the encoded input.
     pub(crate) fn new(heads: Vec<RunHeader>, pieces: Vec<Piece>, content: C) -> Self {
         let frame = RunStructure { heads, pieces };
         Self { frame, content }
@@ -165,12 +165,13 @@ impl<C: Content> RunTable<C> {
         &self.frame
     }
 
-    /// All that is alive.
+    /// Returns the live content of all runs.
     pub(crate) fn content(&self) -> &C {
         &self.content
     }
 
-    /// Tells what became of the last `len` elements of a run, part by part: how many, and what they hold if they are alive.
+    /// Calls `part` with the length of each piece in the last `len` elements of a run, and with its
+    /// content if it is live.
     pub(super) fn each_part<'a>(
         &'a self,
         run: usize,
@@ -218,31 +219,30 @@ impl<C: Content> RunTable<C> {
 /// A borrowed [`RunTable`].
 pub(crate) struct RunTableView<'a, C: Clone> {
     pub(super) heads: Cow<'a, [RunHeader]>,
-    /// The pieces of all runs, one after the other.
+    /// The pieces of all runs, concatenated.
     pub(super) pieces: Cow<'a, [Piece]>,
-    /// All that is alive.
+    /// The live content of all runs.
     pub(super) content: Cow<'a, C>,
-    /// Whether that lies in reading order, not in that of the runs.
+    /// Whether `content` is in document order instead of dot order.
     pub(super) is_in_order: bool,
 }
 
 /// Receives the runs of a sequence in dot order.
 pub(crate) trait RunSink<C: Content> {
-    /// The next run, and how much of it is alive, as [`Content::view_from`] counts.
+    /// Receives the next run. `living` is the raw length of its live content.
     fn run(&mut self, run: &RunLink, pieces: &[Piece], living: usize);
     /// Receives the live content, after the last run.
     fn content(&mut self, views: &[C::View<'_>]);
 }
 
-/// Puts runs into a table.
+/// A sink that builds a [`RunTable`].
 pub(crate) struct TableBuilder<C> {
     table: RunTable<C>,
-    /// How much is alive of the runs so far.
+    /// The raw length of the live content so far.
     at: usize,
 }
 
 impl<C: Content> TableBuilder<C> {
-    /// For so many runs.
     pub(crate) fn with_capacity(runs: usize) -> Self {
         let (heads, pieces) = (Vec::with_capacity(runs), Vec::with_capacity(runs));
         Self {
@@ -288,7 +288,7 @@ impl<C: Content> From<RunTable<C>> for RunItems<C> {
         match (&table.frame.heads[..], &table.frame.pieces[..]) {
             ([], _) => Self::default(),
             ([head], [piece]) => {
-                // There is nothing else in it.
+                // The table's content is exactly this piece's.
                 let content = std::mem::take(&mut table.content);
                 let content = piece.is_alive().then_some(content);
                 let len = piece.len();
@@ -352,7 +352,7 @@ impl<C: Content> RunItems<C> {
         self.len() == 0
     }
 
-    /// The run, if it is the only one, and of one piece.
+    /// Returns the run if there is only one and it has one piece. Otherwise the slice is empty.
     pub(crate) fn lone(&self) -> &[RunItem<C>] {
         match &self.0 {
             RunLayout::Lone(runs) => runs,
@@ -360,7 +360,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// Its table, if it is one.
+    /// Returns the table if the runs are stored in columns.
     pub(crate) fn many(&self) -> Option<&RunTable<C>> {
         match &self.0 {
             RunLayout::Lone(_) => None,
@@ -368,7 +368,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// All of them in columns, without a copy of what they hold.
+    /// Returns all runs in columns, without copying their content.
     pub(super) fn columns(&self) -> RunTableView<'_, C> {
         let runs = match &self.0 {
             RunLayout::Many(table) => return table.frame.columns(&table.content),
@@ -388,7 +388,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// A run with a copy of what it holds.
+    /// Returns a run with a copy of its content.
     pub(crate) fn item(&self, run: usize) -> RunItem<C> {
         match &self.0 {
             RunLayout::Lone(runs) => runs[run].clone(),
@@ -401,14 +401,14 @@ impl<C: Content> RunItems<C> {
         plain((0..self.len()).map(|run| self.item(run)))
     }
 
-    /// Changes them as if each were by itself.
+    /// Unpacks the runs into a vector, applies `change` and packs them again.
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut Vec<RunItem<C>>)) {
         let mut runs: Vec<RunItem<C>> = self.iter().collect();
         change(&mut runs);
         *self = Self::from(runs);
     }
 
-    /// A run without its pieces.
+    /// Returns a run without its pieces.
     pub(crate) fn link(&self, run: usize) -> RunLink {
         match &self.0 {
             RunLayout::Lone(runs) => runs[run].link(),
@@ -416,14 +416,14 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// All of them without their pieces.
+    /// Iterates over the runs without their pieces.
     pub(crate) fn links(&self) -> impl Iterator<Item = RunLink> + '_ {
         let lone = self.lone().iter().map(RunItem::link);
         let many = self.many().map_or(&[][..], |table| &table.frame.heads);
         plain(lone.chain(many.iter().map(RunHeader::link)))
     }
 
-    /// Calls back with the dots of each.
+    /// Calls `each` with the dots of every run.
     pub(crate) fn for_each_dots(&self, mut each: impl FnMut(DotRun)) {
         match &self.0 {
             RunLayout::Lone(runs) => runs.iter().for_each(|run| each(run.dots())),
@@ -445,12 +445,12 @@ impl<C: Content> RunItems<C> {
         lone.chain(many.iter().copied())
     }
 
-    /// The dots of the living elements.
+    /// Iterates over the dots of the live elements.
     pub(crate) fn live(&self) -> impl Iterator<Item = DotRun> + '_ {
         plain(self.inserted().map(|(_, run)| run))
     }
 
-    /// The same, and when they were inserted.
+    /// Like [`Self::live`], with the minute of insertion.
     pub(crate) fn inserted(&self) -> impl Iterator<Item = (Minute, DotRun)> + '_ {
         plain((0..self.len()).flat_map(|run| {
             let link = self.link(run);
@@ -464,7 +464,7 @@ impl<C: Content> RunItems<C> {
         }))
     }
 
-    /// Whether any element is alive.
+    /// Whether any element is live.
     pub(crate) fn has_live(&self) -> bool {
         match &self.0 {
             RunLayout::Lone(runs) => runs.iter().any(RunItem::has_live),
@@ -486,13 +486,13 @@ impl<C: Content> RunItems<C> {
 /// Accumulates the pieces of the current run and the content of all runs.
 pub(crate) struct RunCollector<'a, C: Content + 'a> {
     pieces: Vec<Piece>,
-    /// How much of the run is alive, as [`Content::view_from`] counts.
+    /// The raw length of the current run's live content.
     living: usize,
     views: Vec<C::View<'a>>,
 }
 
 impl<'a, C: Content + 'a> RunCollector<'a, C> {
-    /// For so many parts with content.
+    /// Reserves capacity for `parts` slices of content.
     pub(super) fn with_capacity(parts: usize) -> Self {
         Self {
             pieces: Vec::new(),
@@ -501,21 +501,21 @@ impl<'a, C: Content + 'a> RunCollector<'a, C> {
         }
     }
 
-    /// The next part of the run.
+    /// Adds the next part of the current run.
     pub(super) fn push(&mut self, len: u64, is_alive: bool, view: Option<C::View<'a>>) {
         Piece::new(len, is_alive).add_to(&mut self.pieces);
         self.living += view.map_or(0, C::raw_len);
         self.views.extend(view);
     }
 
-    /// Gives out the run, of which all parts came.
+    /// Sends the completed run to `sink`.
     pub(super) fn close(&mut self, run: &RunLink, sink: &mut dyn RunSink<C>) {
         sink.run(run, &self.pieces, self.living);
         self.pieces.clear();
         self.living = 0;
     }
 
-    /// Gives out what the runs hold.
+    /// Sends the content of all runs to `sink`.
     pub(super) fn finish(self, sink: &mut dyn RunSink<C>) {
         sink.content(&self.views);
     }

@@ -34,7 +34,7 @@ impl<C: Content> Sequence<C> {
         Some(self.dot_of(span.start().plus(span.len() - 1)))
     }
 
-    /// The first needed element after this one, or of all.
+    /// Returns the first needed element after `left`, or from the start for `None`.
     pub(crate) fn needed_after(&self, left: Option<Dot>) -> Option<Dot> {
         let mut from = self.index.first();
         if let Some((place, within)) = left.and_then(|left| self.locate(self.id(left)?)) {
@@ -49,7 +49,8 @@ impl<C: Content> Sequence<C> {
         Some(self.dot_of(span.start()))
     }
 
-    /// How many elements of a run lie side by side, from the first on; all where they are not known.
+    /// Counts the leading elements of `run` that are adjacent in document order, including
+    /// tombstones. Returns the full length if the first element is unknown.
     pub(crate) fn side_by_side(&self, run: DotRun) -> u64 {
         let found = self.id(run.start).and_then(|id| self.locate(id));
         let Some((mut place, within)) = found else {

@@ -46,7 +46,7 @@ impl<C: Content> RunItem<C> {
         self.pieces.is_empty()
     }
 
-    /// Its content, if that is one piece, all alive.
+    /// Returns the content if the run is a single live piece.
     pub(crate) fn lone(&self) -> Option<&C> {
         match &self.pieces[..] {
             [piece] => piece.content.as_ref(),
@@ -54,12 +54,11 @@ impl<C: Content> RunItem<C> {
         }
     }
 
-    /// Whether any element is alive.
+    /// Whether any element is live.
     pub(crate) fn has_live(&self) -> bool {
         self.pieces.iter().any(|piece| piece.content.is_some())
     }
 
-    /// All its dots.
     pub(crate) fn dots(&self) -> DotRun {
         DotRun {
             start: self.start,
@@ -67,7 +66,7 @@ impl<C: Content> RunItem<C> {
         }
     }
 
-    /// It without its pieces.
+    /// Returns the run without its pieces.
     pub(crate) fn link(&self) -> RunLink {
         RunLink {
             dots: self.dots(),
@@ -77,7 +76,7 @@ impl<C: Content> RunItem<C> {
         }
     }
 
-    /// The dots of its living elements.
+    /// Iterates over the dots of the live elements.
     pub(crate) fn live(&self) -> impl Iterator<Item = DotRun> + '_ {
         let mut start = self.start;
         plain(self.pieces.iter().filter_map(move |piece| {
@@ -90,7 +89,7 @@ impl<C: Content> RunItem<C> {
         }))
     }
 
-    /// With those of the elements deleted for which `goes` says so.
+    /// Returns a copy in which the elements that match `goes` are tombstones.
     pub(crate) fn without(&self, goes: impl Fn(Dot) -> bool) -> Self {
         let mut pieces = Pieces::default();
         let mut start = self.start;
@@ -119,7 +118,7 @@ impl<C: Content> RunItem<C> {
         }
     }
 
-    /// Without the elements up to and including seq `seen`; `None` when that is all.
+    /// Returns the part after sequence number `seen`, or `None` if it is empty.
     pub(crate) fn after(self, seen: u64) -> Option<Self> {
         match seen.checked_sub(self.start.seq) {
             Some(last) => self.cut(last + 1).1,
@@ -127,7 +126,7 @@ impl<C: Content> RunItem<C> {
         }
     }
 
-    /// Its first `at` elements, at least one, and the rest.
+    /// Splits the run after `at` elements. `at` must be at least 1.
     pub(crate) fn cut(mut self, at: u64) -> (Self, Option<Self>) {
         let mut left = at;
         let mut rest = Pieces::default();
@@ -174,8 +173,8 @@ impl<C: Content> RunItem<C> {
     }
 }
 
-/// Adds a piece, or joins it to the last one if both are alive or both deleted: how pieces are cut
-/// is no part of the state.
+/// Appends a piece, merging it with a previous one of the same liveness. Piece boundaries are not
+/// part of the state, so equal runs must be split equally.
 fn push_piece<C: Content>(pieces: &mut Pieces<C>, piece: PieceItem<C>) {
     match pieces
         .last_mut()
@@ -207,7 +206,7 @@ pub(crate) struct RunLink {
 }
 
 impl RunLink {
-    /// The part of it after seq `seen`; `None` when there is none.
+    /// Returns the part after sequence number `seen`, or `None` if it is empty.
     pub(super) fn after(self, seen: u64) -> Option<Self> {
         let start = self.dots.start;
         if seen < start.seq {
@@ -226,17 +225,17 @@ impl RunLink {
 }
 
 /// The replica index that represents the root as a parent.
-const NOBODY: Agent = Agent::MAX;
+const ROOT_AGENT: Agent = Agent::MAX;
 
 pub(super) fn packed(parent: Option<LocalId>) -> LocalId {
     parent.unwrap_or(LocalId {
-        agent: NOBODY,
+        agent: ROOT_AGENT,
         seq: 0,
     })
 }
 
 pub(super) fn unpacked(parent: LocalId) -> Option<LocalId> {
-    (parent.agent != NOBODY).then_some(parent)
+    (parent.agent != ROOT_AGENT).then_some(parent)
 }
 
 /// A run of one replica's elements.
@@ -267,7 +266,7 @@ impl ChildFlags {
         self.set_at_end(self.at_end() || is_at_end);
     }
 
-    /// Whether none was ever noted.
+    /// Whether no child was ever recorded.
     #[inline]
     pub(super) fn is_nothing(self) -> bool {
         self.0 == 0
@@ -279,7 +278,7 @@ impl ChildFlags {
         self.0 & Self::AT_END != 0
     }
 
-    /// Says whether one does.
+    /// Sets whether the last element has a right child.
     #[inline]
     pub(super) fn set_at_end(&mut self, is_present: bool) {
         self.0 &= !Self::AT_END;
@@ -383,7 +382,7 @@ pub(crate) enum ChildSlot {
 }
 
 impl Agents {
-    /// The order of dots.
+    /// Compares two IDs in dot order.
     pub(super) fn compare(&self, a: LocalId, b: LocalId) -> Ordering {
         if a.agent == b.agent {
             return a.seq.cmp(&b.seq);

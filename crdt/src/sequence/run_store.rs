@@ -12,12 +12,12 @@ use crate::util::{ordered, plain, Position};
 #[derive(Clone, Default, Debug)]
 pub(crate) struct RunStore {
     pub(super) agents: Agents,
-    /// By number of replica, in order of seq.
+    /// The runs of each agent, sorted by sequence number.
     of: Vec<Chunks<Run>>,
     /// The child index, sorted by parent and child. It is built on demand, as most insertions do
     /// not need it.
     children: OnceLock<Chunks<ChildEntry>>,
-    /// Where a run was sought last: a guess, as an edit asks for the same one several times.
+    /// The position of the last lookup, as a hint. An edit looks up the same run several times.
     near: Position,
 }
 
@@ -38,7 +38,7 @@ impl RunStore {
         self.of.iter().all(|runs| runs.last().is_none())
     }
 
-    /// All runs as children.
+    /// Returns the child index, building it if needed.
     pub(super) fn listed(&self) -> &Chunks<ChildEntry> {
         self.children.get_or_init(|| {
             let runs = self.agents.in_order().flat_map(|agent| {
@@ -53,12 +53,12 @@ impl RunStore {
         })
     }
 
-    /// Forgets what can be made again.
+    /// Frees the child index until it is needed again.
     pub(super) fn drop_child_index(&mut self) {
         self.children = OnceLock::new();
     }
 
-    /// A run as a child.
+    /// Returns a run's entry in the child index.
     fn listing(&self, agent: Agent, run: &Run) -> ChildEntry {
         let (start, parent) = (
             LocalId {
@@ -70,12 +70,11 @@ impl RunStore {
         ChildEntry::new(self.slot_of(run.side, parent, start), parent, start)
     }
 
-    /// When the element was inserted.
     pub(super) fn minute_of(&self, dot: Dot) -> Option<Minute> {
         Some(self.find(self.agents.id(dot)?)?.1.minute)
     }
 
-    /// As [`Self::find`], and remembers where that was.
+    /// Like [`Self::find`], but caches the position for the next lookup.
     #[inline]
     pub(super) fn seek(&mut self, id: LocalId) -> Option<Run> {
         let (at, &run) = self.find(id)?;
@@ -83,7 +82,7 @@ impl RunStore {
         Some(run)
     }
 
-    /// The run that has this element; O(log runs).
+    /// Returns the run that contains `id`. O(log runs).
     pub(super) fn find(&self, id: LocalId) -> Option<(Position, &Run)> {
         let runs = self.runs(id.agent)?;
         let has_it = |run: &&Run| id.seq.wrapping_sub(run.seq) < run.len;
@@ -98,7 +97,7 @@ impl RunStore {
         self.find(id).expect("the element is in the sequence").1
     }
 
-    /// The dots of the run that has this element; O(log runs).
+    /// Returns the dots of the run that contains `dot`. O(log runs).
     pub(super) fn run_of(&self, dot: Dot) -> Option<DotRun> {
         let (_, run) = self.find(self.agents.id(dot)?)?;
         Some(DotRun {
@@ -107,7 +106,7 @@ impl RunStore {
         })
     }
 
-    /// Every run, in order of dot.
+    /// Iterates over all runs in dot order.
     pub(super) fn all(&self) -> impl Iterator<Item = RunLink> + '_ {
         plain(self.agents.in_order().flat_map(move |agent| {
             let replica = self.agents.replica(agent);
@@ -116,7 +115,7 @@ impl RunStore {
         }))
     }
 
-    /// Tells of each of these with the number of its replica, in less time.
+    /// Like [`Self::all`], but faster, and also passes each run's agent.
     #[inline]
     pub(super) fn each(&self, mut each: impl FnMut(Agent, &RunLink)) {
         for agent in self.agents.in_order() {
@@ -138,30 +137,30 @@ impl RunStore {
         })
     }
 
-    /// When the first was inserted.
+    /// Returns the earliest minute of insertion.
     pub(super) fn first_minute(&self) -> Option<Minute> {
         let runs = self.of.iter().flat_map(Chunks::entries);
         runs.map(|run| run.minute).min()
     }
 
-    /// The last run of a replica.
+    /// Returns an agent's latest run.
     #[inline]
     pub(super) fn last_of(&self, agent: Agent) -> Option<&Run> {
         self.runs(agent)?.last()
     }
 
-    /// Makes the last run of a replica longer.
+    /// Extends an agent's latest run by `by` elements.
     #[inline(always)]
     pub(super) fn lengthen_last(&mut self, agent: Agent, by: u64) {
         let runs = &mut self.of[usize::from(agent)];
         runs.last_mut().expect("the replica has a run").len += by;
     }
 
-    /// Adds a run of a replica that has a number, or makes the one longer that it goes on from.
+    /// Adds a run, or extends the run that it continues. `agent` must already be in `self.agents`.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn insert(&mut self, agent: Agent, new: Run) {
         if self.of.len() <= usize::from(agent) {
-            // Most sequences are of one.
+            // Most sequences have one author.
             if self.of.is_empty() {
                 self.of.reserve_exact(1);
             }
@@ -195,7 +194,7 @@ impl RunStore {
         }
     }
 
-    /// Of each replica, by number, its runs.
+    /// Creates a store from the runs of each agent.
     pub(super) fn new(agents: Agents, of: Vec<Chunks<Run>>) -> Self {
         Self {
             agents,
@@ -204,7 +203,7 @@ impl RunStore {
         }
     }
 
-    /// Where a child is listed, or would be.
+    /// Returns the position of `new` in the child index, or its insertion point.
     pub(super) fn listed_at(&self, children: &Chunks<ChildEntry>, new: &ChildEntry) -> Position {
         let place = new.place();
         children.seek(|listed| {
@@ -267,7 +266,7 @@ impl RunStore {
             .any(|&slot| self.first_child(slot, Some(id)).is_some())
     }
 
-    /// The runs with dots from `first` to `last`, cut to that range, in order of dot.
+    /// Iterates in dot order over the runs of `replica`, clipped to `first..=last`.
     pub(super) fn between(
         &self,
         replica: ReplicaId,
@@ -292,14 +291,14 @@ impl RunStore {
         }))
     }
 
-    /// These elements, if they are all of one run; O(log runs).
+    /// Returns the link of `dots` if they lie within one run. O(log runs).
     pub(super) fn part_of(&self, dots: DotRun) -> Option<RunLink> {
         let (_, run) = self.find(self.agents.id(dots.start)?)?;
         let Dot { replica, seq } = dots.start;
         (dots.end() <= run.end()).then(|| self.link(replica, run, seq, dots.len))
     }
 
-    /// A part of a run of this replica.
+    /// Returns the link of `len` elements of `run`, from sequence number `from` on.
     fn link(&self, replica: ReplicaId, run: &Run, from: u64, len: u64) -> RunLink {
         let start = Dot::new(replica, from);
         let (parent, side) = if from == run.seq {
@@ -351,7 +350,7 @@ impl RunStore {
         (listed.place() == parent_key).then(|| listed.child())
     }
 
-    /// Checks that runs and children say the same.
+    /// Checks the runs, their child flags and the child index against each other.
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_invariants(&self) {
         let mut fresh = self.clone();

@@ -32,22 +32,23 @@ impl Visibility {
 /// Adjacent elements with consecutive dots and equal visibility. The leaf holds their content.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
-    /// The first seq, above the bit [`INNER`] and two bits of life.
+    /// The first sequence number, above the [`INNER`] bit and two bits of [`Visibility`].
     head: u64,
-    /// How many, above sixteen bits of agent.
+    /// The length, above 16 bits for the agent.
     tail: u64,
 }
 
-/// Says that a span was cut off another, so that no run begins with it. Of a span without this nothing is known.
+/// Set on a span that was split off another, and therefore does not start a run. A span without
+/// this bit may or may not start one.
 const INNER: u64 = 4;
 
-const LIFE: u64 = 3;
+const VISIBILITY_MASK: u64 = 3;
 
 impl Span {
-    /// The longest span.
+    /// The maximum length of a span.
     pub(super) const LEN_MAX: u64 = (1 << 48) - 1;
 
-    /// Of `len` elements, at most [`Self::LEN_MAX`].
+    /// Creates a span. `len` must be in `1..=LEN_MAX`.
     pub(super) fn new(start: LocalId, len: u64, visibility: Visibility) -> Self {
         debug_assert!(len > 0 && len <= Self::LEN_MAX);
         Self {
@@ -85,7 +86,7 @@ impl Span {
     }
 
     pub(super) fn visibility(self) -> Visibility {
-        match self.head & LIFE {
+        match self.head & VISIBILITY_MASK {
             0 => Visibility::Shown,
             1 => Visibility::Hidden,
             2 => Visibility::Kept,
@@ -98,30 +99,31 @@ impl Span {
         self.head & INNER != 0
     }
 
-    /// The same elements, deleted.
+    /// Returns the same elements as tombstones.
     pub(super) fn dead(self) -> Self {
         let head = self.head | Visibility::Dead as u64;
         Self { head, ..self }
     }
 
-    /// The number of the element in the span.
+    /// Returns the offset of `id` within the span.
     pub(super) fn find(self, id: LocalId) -> Option<u64> {
         let within = id.seq.wrapping_sub(self.seq());
-        // Most spans are of one replica, so the seq is what tells.
+        // Most spans have the same agent, so test the sequence number first.
         (within < self.len() && self.agent() == id.agent).then_some(within)
     }
 
-    /// How many elements of content it has.
+    /// Returns the length, or 0 for tombstones.
     pub(super) fn content_len(self) -> usize {
-        self.len_if(self.head & LIFE < Visibility::Dead as u64)
+        self.len_if(self.head & VISIBILITY_MASK < Visibility::Dead as u64)
     }
 
-    /// How many elements of it are shown.
+    /// Returns the length, or 0 if the span is invisible.
     pub(super) fn shown_len(self) -> usize {
         self.len_if(self.is_shown())
     }
 
-    /// Without a branch: the living and the dead follow each other in no order that a processor could learn.
+    /// Returns the length or 0 without a branch, because live and deleted spans alternate
+    /// unpredictably.
     fn len_if(self, is_so: bool) -> usize {
         std::hint::select_unpredictable(is_so, self.len() as usize, 0)
     }
@@ -130,21 +132,21 @@ impl Span {
         self.head & 1 == 0
     }
 
-    /// With more elements at its end, or fewer.
+    /// Returns a span with the same start and the length `len`.
     pub(super) fn with_len(self, len: u64) -> Self {
         debug_assert!(len > 0 && len <= Self::LEN_MAX);
         let tail = len << 16 | u64::from(self.agent());
         Self { tail, ..self }
     }
 
-    /// With so many more elements at its end.
+    /// Returns the span extended by `by` elements.
     pub(super) fn longer(self, by: u64) -> Self {
         debug_assert!(self.len() + by <= Self::LEN_MAX);
         let tail = self.tail + (by << 16);
         Self { tail, ..self }
     }
 
-    /// Its elements from the one numbered `at` on.
+    /// Returns the suffix that starts at offset `at`.
     pub(super) fn from(self, at: u64) -> Self {
         debug_assert!(at < self.len());
         Self {

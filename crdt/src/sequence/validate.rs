@@ -8,14 +8,14 @@ use crate::model::{Dot, DotRun, ReplicaId, Side};
 
 /// The set of elements of runs that are added in dot order.
 pub(crate) struct KnownElements {
-    /// The last ones, as far as they are neighbours; none before the first run.
+    /// The latest range of consecutive dots. It is empty before the first run.
     open: DotRun,
-    /// All before these, neighbours as one run.
+    /// The earlier ranges, with adjacent runs merged.
     closed: Vec<DotRun>,
 }
 
 impl KnownElements {
-    /// With room for so many runs.
+    /// Creates an empty set with capacity for `runs` runs.
     pub(crate) fn of(runs: usize) -> Self {
         let start = Dot::new(ReplicaId::new(0), 0);
         Self {
@@ -48,13 +48,14 @@ impl KnownElements {
 /// An honest run's parent precedes it causally. The links are therefore acyclic if the replicas'
 /// runs can be interleaved so that each follows its parent.
 pub(crate) struct ParentGraph {
-    /// All elements, neighbours as one run.
+    /// All elements, with adjacent runs merged.
     known: Vec<DotRun>,
-    /// The same as a bit for each seq; none where that takes much more than the runs.
+    /// The same elements as a bitmap. It is empty if the runs are few or the bitmap would be too
+    /// large.
     bits: Vec<u64>,
-    /// Whose they are, in order.
+    /// The replicas of the elements, sorted by ID.
     owners: Vec<Owner>,
-    /// That of the run which was added last.
+    /// The replica of the most recently added link.
     own: Owner,
     /// The links to other replicas' elements.
     across: Vec<CrossEdge>,
@@ -69,7 +70,8 @@ struct Owner {
     words: u64,
 }
 
-/// Words of bits for each run, and for nothing; beyond that runs are searched.
+/// The bitmap may use `WORDS_FREE` words, plus `WORDS` per run. Beyond that, lookups use binary
+/// search.
 const WORDS: u64 = 8;
 
 const WORDS_FREE: u64 = 1_024;
@@ -77,11 +79,12 @@ const WORDS_FREE: u64 = 1_024;
 /// The budget of waits per cross-replica link.
 const WAITS: usize = 8;
 
-/// So few runs are searched in any case; fewer in debug builds, so that small tests have both.
-const FEW: usize = if cfg!(debug_assertions) { 3 } else { 32 };
+/// Up to this many ranges, lookups always use binary search. Small in debug builds, so that small
+/// tests also use the bitmap.
+const SEARCH_MAX: usize = if cfg!(debug_assertions) { 3 } else { 32 };
 
 impl ParentGraph {
-    /// Among these elements. O(runs).
+    /// Creates a graph of these elements without any links. O(runs).
     pub(crate) fn of(mut known: KnownElements) -> Self {
         let most = WORDS_FREE + WORDS * known.closed.capacity() as u64;
         known.close();
@@ -101,7 +104,7 @@ impl ParentGraph {
             all_words = all_words.saturating_add(words);
             rest = &rest[count..];
         }
-        let is_dense = known.len() > FEW && all_words <= most;
+        let is_dense = known.len() > SEARCH_MAX && all_words <= most;
         let bits = if is_dense {
             bits_of(&known, &owners, all_words as usize)
         } else {
@@ -195,11 +198,11 @@ impl ParentGraph {
     }
 }
 
-/// A bit for each seq of each owner, set for those of these runs.
+/// Builds a bitmap with one bit per sequence number of each owner, set for the dots in `known`.
 fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
     let mut all = vec![0u64; words];
     let (bits, mut rest) = (&mut all[..], known);
-    // First all from a run's start up to the end of that word are turned, and all from its end.
+    // First flip the bits from each run's start, and from its end, to the end of that word.
     for owner in owners {
         let runs;
         (runs, rest) = rest.split_at(DotRun::count_of_first(rest));
@@ -209,7 +212,7 @@ fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
             own[(run.end() / 64) as usize] ^= u64::MAX << (run.end() % 64);
         }
     }
-    // Where a word ends inside of a run, all of the next are turned too.
+    // Then flip every word that follows a word which ends inside a run.
     let mut inside = 0;
     for word in bits {
         *word ^= inside;
@@ -238,7 +241,7 @@ fn is_acyclic(parent_graph: &[CrossEdge], replicas: usize) -> bool {
         next[of_one[0].replica] = (from, from + of_one.len());
         from += of_one.len();
     }
-    // Who waits for whom, and who may go on.
+    // `waiting[r]` lists the replicas blocked on `r`, and `open` those that may advance.
     let mut waiting: Vec<Vec<usize>> = vec![Vec::new(); replicas];
     let mut open: Vec<usize> = (0..replicas).collect();
     let mut left = parent_graph.len();
@@ -270,14 +273,14 @@ fn is_acyclic(parent_graph: &[CrossEdge], replicas: usize) -> bool {
 }
 
 impl RunStructure {
-    /// Whether each is as long as it can be, as those of a sequence are.
+    /// Whether no run continues the previous one, which holds for the runs of a sequence.
     pub(crate) fn is_joined(&self) -> bool {
         are_joined(self.heads())
     }
 
-    /// Whether its elements are read in the order of their dots, as is what was typed from the start to the end. O(n).
+    /// Whether document order equals dot order, as in a text typed from start to end. O(n).
     pub(crate) fn is_linear(&self) -> bool {
-        // Mostly each goes on where the one before ended.
+        // Usually each run is the right child of the previous run's last element.
         let mut end = None;
         let mut is_continuation = |head: &RunHeader| {
             let DotRun { start, len } = head.dots();
@@ -321,7 +324,7 @@ mod tests {
     /// A run's gap, length and parent (replica and offset).
     type Made = (u64, u64, Option<(usize, u64)>, bool);
 
-    /// Mostly little: where there is much, bits are too many.
+    /// Usually small. A rare large gap forces binary search instead of the bitmap.
     fn gap() -> impl Strategy<Value = u64> {
         prop_oneof![40 => 0..3u64, 1 => Just(1u64 << 40)]
     }
@@ -362,7 +365,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn what_hangs_together_is_a_sequence(
+        fn accepted_runs_build_a_sequence(
             of in prop::collection::vec(
                 prop::collection::vec(
                     (gap(), 1..4u64, prop::option::weighted(0.9, (0..3usize, 0..9u64)), any::<bool>()),
@@ -406,7 +409,7 @@ pub(super) mod linear_tests {
     /// A run's gap, length and parent, counted back from the last element.
     type Made = (u64, u64, prop::sample::Index, bool);
 
-    /// The runs of some replicas.
+    /// Generates the runs of up to three replicas.
     pub(crate) fn made() -> impl Strategy<Value = Vec<Vec<Made>>> {
         let on = any::<prop::sample::Index>();
         let run = (0..3u64, 1..4u64, on, prop::bool::weighted(0.1));
@@ -420,7 +423,7 @@ pub(super) mod linear_tests {
             let mut free = 1;
             for &(gap, len, on, is_left) in made {
                 let start = Dot::new(ReplicaId::new(number), free + gap);
-                // Mostly on one of the last: else hardly any would be read in order.
+                // Pick a recent parent, or almost no case would be linear.
                 let far = on.index(before.len().min(4));
                 let parent = before[before.len() - 1 - far];
                 let is_left = is_left && parent.is_some();
@@ -443,10 +446,10 @@ pub(super) mod linear_tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn linear_is_what_is_read_in_order_of_dot(of in made()) {
+        fn is_linear_matches_document_order(of in made()) {
             let mut items = runs(&of);
             if let [one] = &items[..] {
-                // Of one there is no table.
+                // A single run is not stored as a table, so add another.
                 let start = one.start.plus(one.len());
                 items.push(RunItem { start, parent: Some(one.start), ..one.clone() });
             }

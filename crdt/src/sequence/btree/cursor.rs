@@ -22,13 +22,12 @@ pub(super) struct Finger {
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 pub(super) struct LeafPrefix {
     pub(super) slot: usize,
-    /// Elements of content.
+    /// The number of content elements, including hidden ones.
     pub(super) at: usize,
     pub(super) shown: Extent,
 }
 
 impl Finger {
-    /// At the start of a leaf.
     pub(super) fn at_start(leaf: u32, before: Extent) -> Self {
         Self {
             leaf,
@@ -37,7 +36,6 @@ impl Finger {
         }
     }
 
-    /// Where that is.
     pub(super) fn place(self) -> SpanPos {
         SpanPos {
             leaf: self.leaf,
@@ -52,7 +50,7 @@ impl Finger {
 }
 
 impl<C: Content> SpanTree<C> {
-    /// Where an element is, and its number in its span, if that is the one that was found last or is beside it.
+    /// Returns an element's span and its offset within it, if that span is at or near the finger.
     pub(in crate::sequence) fn finger(&self, id: LocalId) -> Option<(SpanPos, u64)> {
         let (leaf, slot) = (self.finger.leaf, self.finger.lead.slot);
         let spans = self.leaf(leaf);
@@ -63,7 +61,7 @@ impl<C: Content> SpanTree<C> {
             .or_else(|| at(slot + 2))
     }
 
-    /// What in its leaf comes before a span; counted from the one that was found last, if it may be.
+    /// Returns the prefix of the span at `place`, counting from the finger if possible.
     #[inline]
     pub(super) fn lead(&self, place: SpanPos) -> LeafPrefix {
         if self.finger.leaf == place.leaf && self.finger.lead.slot == place.slot {
@@ -90,7 +88,7 @@ impl<C: Content> SpanTree<C> {
         )
     }
 
-    /// As [`Self::before`], and remembers where that was.
+    /// Like [`Self::before`], but also moves the finger to `place`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek_before(&mut self, place: SpanPos) -> Extent {
         if self.finger.place() != place {
@@ -111,7 +109,8 @@ impl<C: Content> SpanTree<C> {
         };
     }
 
-    /// The start of the leaf in which the unit `offset` lies, which is not the one that was found last.
+    /// Returns the start of the leaf that contains `offset`, which must be outside the finger's
+    /// leaf.
     #[inline(never)]
     fn find_leaf(&self, unit: Unit, offset: usize) -> Option<Finger> {
         if offset >= self.extent.get(unit) {
@@ -153,7 +152,7 @@ impl<C: Content> SpanTree<C> {
         (within < len).then(|| Finger::at_start(id, before))
     }
 
-    /// Goes down to a leaf, past each child for which `pass` gives the next state.
+    /// Descends from the root to a leaf, skipping each child for which `pass` returns a new state.
     #[inline(always)]
     fn descend<S: Copy>(&self, mut state: S, pass: impl Fn(S, Extent) -> Option<S>) -> (u32, S) {
         let mut id = self.root;
@@ -175,7 +174,7 @@ impl<C: Content> SpanTree<C> {
         Some(finger.found())
     }
 
-    /// As [`Self::find`], and remembers where that was.
+    /// Like [`Self::find`], but also moves the finger to the span.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek(
         &mut self,
@@ -190,7 +189,7 @@ impl<C: Content> SpanTree<C> {
         Some(self.finger.found())
     }
 
-    /// Goes to the span in which the unit `offset` lies: from the one that was found last, if it is in that leaf.
+    /// Finds the span that contains `offset`, scanning from the finger if it is in the same leaf.
     #[inline(always)]
     fn find_span(&self, unit: Unit, offset: usize) -> Option<Finger> {
         let mut finger = self.finger;
@@ -235,7 +234,8 @@ impl<C: Content> SpanTree<C> {
         Some(finger)
     }
 
-    /// The leaf of a span that is to be changed, and how much content comes before it.
+    /// Invalidates the caches for a change to the span at `place`. Returns its leaf and content
+    /// offset.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(super) fn leaf_to_change(&mut self, place: SpanPos) -> (&mut Leaf<C>, usize) {
         let at = self.lead(place).at;
@@ -280,7 +280,8 @@ impl<C: Content> SpanTree<C> {
         };
     }
 
-    /// The content of these elements, if they were written last; and their minute, if that was after others of their span.
+    /// Returns the content of `dots` if they end at the latest insertion cursor and lie within its
+    /// span. Also returns their minute, unless they start the span.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn last_appended(
         &self,
@@ -351,7 +352,8 @@ impl<C: Content> SpanTree<C> {
         cursor.next.seq += len;
         cursor.at += by.chars;
         cursor.end += by;
-        // Where both are in one leaf, what is shown later comes later there too.
+        // Shift the other cursor if it comes later. In the same leaf, its content offset shifts
+        // too.
         if let Some(later) = other.as_mut().filter(|cursor| cursor.end.chars > end.chars) {
             later.end += by;
             if later.place.leaf == place.leaf {
@@ -371,7 +373,7 @@ impl<C: Content> SpanTree<C> {
         })
     }
 
-    /// By what the nodes are behind, if they are.
+    /// Returns the length update that the ancestors of the finger's leaf still lack, if any.
     #[inline]
     pub(super) fn pending(&self) -> Option<PendingLength> {
         let leaf = &self.leaves[self.finger.leaf as usize];
@@ -380,14 +382,14 @@ impl<C: Content> SpanTree<C> {
         (is != event).then_some(PendingLength { is, event })
     }
 
-    /// Tells them; O(height).
+    /// Applies the pending length update. O(height).
     pub(super) fn catch_up(&mut self) {
         if let Some(pending) = self.pending() {
             self.update_ancestors(self.finger.leaf, |event| *event = pending.ahead(*event));
         }
     }
 
-    /// Changes what each node above a leaf says of its child that has it.
+    /// Applies `change` to each cached length on the path from a leaf to the root.
     #[inline]
     pub(super) fn update_ancestors(&mut self, leaf: u32, change: impl Fn(&mut Extent)) {
         let leaf = &self.leaves[leaf as usize];
@@ -418,7 +420,7 @@ impl<C: Content> Leaf<C> {
         LeafPrefix { slot, at, shown }
     }
 
-    /// Goes from one span to that in which the unit `offset` lies, where some characters are two units long.
+    /// Scans from `lead` to the span that contains `offset`, in a leaf that has surrogate pairs.
     #[inline(never)]
     fn find_uneven(&self, mut lead: LeafPrefix, unit: Unit, offset: usize) -> LeafPrefix {
         while offset < lead.shown.get(unit) {
@@ -438,11 +440,11 @@ impl<C: Content> Leaf<C> {
 #[derive(Clone, Copy, Debug)]
 struct InsertCursor {
     place: SpanPos,
-    /// How much is shown up to there.
+    /// The visible length up to the cursor.
     end: Extent,
-    /// How many elements of the leaf's content come up to there.
+    /// The offset of the cursor in the leaf's content.
     at: usize,
-    /// The dot with which the run there would go on, and in which minute.
+    /// The dot that would continue the run, if it is inserted within `minute`.
     next: Dot,
     minute: Minute,
 }
@@ -459,7 +461,7 @@ pub(super) struct InsertCursors {
 pub(crate) struct Reserved<'a, C> {
     pub(in crate::sequence) start: LocalId,
     pub(in crate::sequence) leaf: u32,
-    /// That of the leaf, and how many of its elements come before these.
+    /// The leaf's content, into which the caller inserts the elements at offset `at`.
     pub(in crate::sequence) content: &'a mut C,
     pub(in crate::sequence) at: usize,
 }
@@ -484,12 +486,12 @@ pub(super) struct PendingLength {
 }
 
 impl PendingLength {
-    /// How much it is, of what the nodes say of something that has the leaf in it.
+    /// Converts a cached length that includes the finger's leaf to the actual length.
     pub(super) fn ahead(self, event: Extent) -> Extent {
         event + self.is - self.event
     }
 
-    /// The other way round, of an offset after the leaf.
+    /// Converts an actual offset after the finger's leaf to the offset in cached lengths.
     pub(super) fn behind(self, unit: Unit, offset: usize) -> usize {
         offset + self.event.get(unit) - self.is.get(unit)
     }

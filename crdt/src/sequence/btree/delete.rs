@@ -8,9 +8,9 @@ use crate::sequence::run_store::RunStore;
 use crate::sequence::span::{Span, Visibility};
 
 impl<C: Content> SpanTree<C> {
-    /// Deletes `len` elements that have content, after so many of the span at a place, all in its leaf and all shown or none.
-    /// What then lies beside other deleted elements of its run is joined to them. Gives how much less is shown.
-    /// O(height + spans).
+    /// Deletes `len` elements, starting at offset `within` of the span at `place` and skipping
+    /// tombstones. They must be in one leaf, and either all visible or all hidden. Adjacent
+    /// tombstones of one run merge. Returns the visible length removed. O(height + spans).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn tombstone(
         &mut self,
@@ -34,7 +34,8 @@ impl<C: Content> SpanTree<C> {
         let slot = slot.unwrap_or_else(|| leaf.tombstone(place.slot, within, len, runs));
         let has_more = leaf.spans.len() > count;
         if self.finger.leaf == place.leaf {
-            // One that is joined to had no content, so as much comes before it.
+            // A tombstone span that absorbed the range had no content, so the prefix lengths still
+            // hold.
             self.finger.lead.slot = self.finger.lead.slot.min(slot);
         }
         self.shorten(place.leaf, gone);
@@ -51,8 +52,9 @@ impl<C: Content> SpanTree<C> {
 }
 
 impl<C: Content> Leaf<C> {
-    /// As [`Self::tombstone`], of what is deleted letter by letter: the end of a span goes over to the deleted one after it, or its
-    /// start to the one before. `None`, with nothing done, of anything else.
+    /// The fast path of [`Self::tombstone`] for repeated Backspace or Delete. It moves the end of a
+    /// span to the following tombstone span, or its start to the preceding one. In any other case
+    /// it returns `None` without changes.
     #[inline(always)]
     fn extend_tombstone(&mut self, slot: usize, within: u64, len: u64) -> Option<usize> {
         let first = if within > 0 {
@@ -79,12 +81,12 @@ impl<C: Content> Leaf<C> {
         Some(first)
     }
 
-    /// What [`SpanTree::tombstone`] does to the spans; gives the first that changed.
+    /// Rewrites the spans for [`SpanTree::tombstone`]. Returns the first changed slot.
     #[inline(never)]
     fn tombstone(&mut self, slot: usize, within: u64, mut left: u64, runs: &mut RunStore) -> usize {
         let mut first = slot;
         let mut span = self.spans[slot].from(within);
-        // The slots of the spans that were read, and that nothing was put in.
+        // The slots that were read and can be overwritten.
         let mut free = slot..slot + 1;
         if within > 0 {
             self.spans[slot] = self.spans[slot].with_len(within);
@@ -123,7 +125,7 @@ impl<C: Content> Leaf<C> {
         }
     }
 
-    /// Puts a span in the first of the free slots, or makes one for it there.
+    /// Writes a span to the first free slot, or inserts a slot if none is free.
     #[inline]
     fn fill(&mut self, free: &mut Range<usize>, span: Span) {
         if free.start < free.end {
@@ -144,7 +146,7 @@ mod tests {
 
     /// Collecting events forces the general path.
     #[test]
-    fn backspace_held_down_does_what_any_deletion_does() {
+    fn repeated_backspace_matches_general_path() {
         const NOW: u64 = 1_700_000_000_000;
         let text = format!("a🌊b{}", "wörds and ".repeat(12));
         for unit in [Unit::Chars, Unit::Utf16] {
@@ -153,7 +155,7 @@ mod tests {
             let mut long = short.clone();
             for at in (0..110).rev() {
                 let mut edits = vec![(at..at + 1, "")];
-                // Now and then something is typed, further on.
+                // Occasionally insert a character further on.
                 edits.extend((at % 9 == 0).then_some((at + 5..at + 5, "x")));
                 for (range, new) in edits {
                     let [one, other] = [short.edit(NOW), long.edit(NOW).watch()].map(|mut edit| {
@@ -168,9 +170,9 @@ mod tests {
         }
     }
 
-    /// The dots go on from one minute to the next, but the run does not.
+    /// The dots continue across the two minutes, but each minute starts a new run.
     #[test]
-    fn letters_deleted_one_by_one_are_one_span_for_each_run() {
+    fn single_deletions_merge_within_each_run() {
         for offsets in [[5, 4, 3, 2, 1, 0], [0; 6]] {
             let mut copy = Replicated::<Text>::new(ReplicaId::new(1));
             for (minute, letters) in [(0, "abc"), (1, "def")] {

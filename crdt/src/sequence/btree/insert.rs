@@ -10,7 +10,7 @@ use crate::sequence::span::{Span, Visibility};
 use crate::sequence::SPAN_MAX;
 
 impl<C: Content> SpanTree<C> {
-    /// Puts a span with its content before this place; O(log n).
+    /// Inserts a span and its content before `place`. O(log n).
     pub(in crate::sequence) fn insert(
         &mut self,
         place: SpanPos,
@@ -31,8 +31,8 @@ impl<C: Content> SpanTree<C> {
         self.split_if_full(place)
     }
 
-    /// Puts a span that is shown after so many elements of the one at a place; `put` puts in its content, which takes
-    /// `extent`. O(log n).
+    /// Inserts a visible span at offset `within` of the span at `place`. `put` inserts its content,
+    /// whose length is `extent`. O(log n).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn insert_in(
         &mut self,
@@ -61,7 +61,7 @@ impl<C: Content> SpanTree<C> {
         self.split_if_full(SpanPos { slot, ..place })
     }
 
-    /// Adds content at the end of a span that has some, and as many elements; O(log n).
+    /// Appends elements to a span that has content. O(log n).
     pub(in crate::sequence) fn append(&mut self, place: SpanPos, content: C) -> Insertion {
         let (leaf, at) = self.leaf_to_change(place);
         let extent = content.extent();
@@ -76,7 +76,8 @@ impl<C: Content> SpanTree<C> {
         self.split_if_full(place)
     }
 
-    /// Puts other spans in the place of some that have the same content; gives where the first is.
+    /// Replaces `count` spans at `place` with `new`, leaving the content unchanged. Returns the
+    /// position of the first new span.
     pub(in crate::sequence) fn replace(
         &mut self,
         place: SpanPos,
@@ -144,7 +145,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// What else that takes of a leaf that is not the one that was found last.
+    /// Updates the ancestors and the finger after a length change outside the finger's leaf.
     #[inline(never)]
     fn resize_afar(&mut self, id: u32, change: impl Fn(&mut Extent)) {
         self.update_ancestors(id, &change);
@@ -154,7 +155,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Cuts the leaf in two if it has too much; gives where the span is then.
+    /// Splits the leaf if it is over capacity. Returns the new position of the span at `place`.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(super) fn split_if_full(&mut self, place: SpanPos) -> Insertion {
         let leaf = &self.leaves[place.leaf as usize];
@@ -169,7 +170,7 @@ impl<C: Content> SpanTree<C> {
     fn split(&mut self, place: SpanPos) -> Insertion {
         let leaf = &self.leaves[place.leaf as usize];
         let (count, content) = (leaf.spans.len(), leaf.content.extent().chars);
-        // What grows at its end leaves full leaves behind.
+        // When appending to the last leaf, split off only the last span, so that leaves stay full.
         let at = if leaf.next == NONE && place.slot + 1 == count {
             count - 1
         } else if content <= CONTENT_MAX {
@@ -180,7 +181,7 @@ impl<C: Content> SpanTree<C> {
                 sum += span.content_len();
                 sum > content / 2
             });
-            // Two spans may have come at once, and neither half has more than it may.
+            // Two spans may have been added at once, so keep both halves within `FANOUT`.
             let least = count.saturating_sub(FANOUT).max(1);
             half.unwrap_or(count / 2).clamp(least, count - least)
         };
@@ -220,8 +221,9 @@ impl<C: Content> SpanTree<C> {
         new
     }
 
-    /// Puts all but the first span of a long content, whose first element is `start`, after that span, which ends before this
-    /// place: in leaves of their own. Gives the place after them, and the leaves in which something came. O(n + log n).
+    /// Inserts all but the first [`SPAN_MAX`] elements of `content` into new leaves. The first
+    /// elements, whose ID is `start`, must already end at `place`. Returns the position after the
+    /// content and the range of new leaves. O(content + log n).
     pub(in crate::sequence) fn insert_rest(
         &mut self,
         place: SpanPos,
@@ -239,7 +241,7 @@ impl<C: Content> SpanTree<C> {
         let mut left = content.extent().chars - SPAN_MAX as usize;
         let mut last = place;
         while left > 0 {
-            // All of about one size.
+            // Give all new leaves about the same size.
             let count = left.div_ceil(left.div_ceil(CONTENT_MAX));
             let view = content.view_from(at, count);
             let mut spans = Vec::with_capacity(count.div_ceil(SPAN_MAX as usize));
@@ -257,7 +259,7 @@ impl<C: Content> SpanTree<C> {
         (last, first..self.leaves.len() as u32)
     }
 
-    /// Puts a new leaf after one.
+    /// Adds a leaf after the leaf `before`.
     fn add_leaf(&mut self, before: u32, spans: Vec<Span>, content: C) -> u32 {
         self.catch_up();
         let new = self.leaves.len() as u32;
@@ -276,7 +278,8 @@ impl<C: Content> SpanTree<C> {
         new
     }
 
-    /// Puts `new` after `old`, the child of this rank of `parent`, splitting upwards as far as needed.
+    /// Inserts `new` after `old`, which is child number `rank` of `parent`. Splits ancestors as
+    /// needed.
     fn add_sibling(
         &mut self,
         (parent, rank): (u32, u32),
@@ -333,7 +336,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Tells the children of a node from this rank on whose and which they are.
+    /// Updates the parent and rank of a node's children, starting at rank `from`.
     fn adopt(&mut self, parent: u32, from: usize, leaves: bool) {
         for rank in from as u32..self.nodes[parent as usize].children.len() as u32 {
             let id = self.nodes[parent as usize].children[rank as usize].id;
@@ -369,7 +372,8 @@ impl<'a, C: Content + 'a> Default for SpanTreeBuilder<'a, C> {
 }
 
 impl<'a, C: Content + 'a> SpanTreeBuilder<'a, C> {
-    /// Adds a span, or makes the last one longer if that goes on and both have at most `max` elements.
+    /// Appends a span. It merges with the last span if it continues it and their total length is at
+    /// most `max`.
     pub(in crate::sequence) fn push(&mut self, span: Span, content: Option<C::View<'a>>, max: u64) {
         let content_len = self.content_len + span.content_len();
         if self.spans.len() >= FANOUT || content_len > CONTENT_MAX {
@@ -391,7 +395,7 @@ impl<'a, C: Content + 'a> SpanTreeBuilder<'a, C> {
         }
     }
 
-    /// Makes a leaf of what came since the last one.
+    /// Turns the pending spans into a leaf.
     fn close(&mut self) {
         if self.leaves.is_empty() {
             self.leaves.reserve_exact(1);
@@ -406,7 +410,7 @@ impl<'a, C: Content + 'a> SpanTreeBuilder<'a, C> {
         self.content_len = 0;
     }
 
-    /// The index.
+    /// Builds the nodes above the leaves and returns the tree.
     pub(in crate::sequence) fn finish(mut self) -> SpanTree<C> {
         if !self.spans.is_empty() {
             self.close();
