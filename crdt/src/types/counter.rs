@@ -21,9 +21,9 @@ pub struct Tally {
 
 /// A counter with one [`Tally`] per replica. Each addition replaces the author's tally.
 ///
-/// See Shapiro et al. 2011,
-/// 3.1. A deletion removes only the tallies it has seen, following Baquero, Almeida and Lerche,
-/// "The problem with embedded CRDT counters and a solution", `PaPoC` 2016.
+/// See Shapiro et al. 2011, section 3.1. A deletion removes only the tallies it has seen. This
+/// follows Baquero, Almeida and Lerche, "The problem with embedded CRDT counters and a solution",
+/// `PaPoC` 2016.
 ///
 /// ```
 /// use driftwood_crdt::primitives::{PnCounter, Replicated};
@@ -36,7 +36,7 @@ pub struct Tally {
 /// ```
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct PnCounter {
-    /// In order of replica, of which there are at most [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX).
+    /// Sorted by replica ID. There are at most [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX).
     tallies: Vec<Tally>,
 }
 
@@ -77,12 +77,12 @@ impl PnCounter {
         tallies.binary_search_by_key(&replica, |tally| tally.dot.replica)
     }
 
-    /// Puts a tally in the place of the one of its replica, and gives that.
+    /// Stores a tally and returns its replica's previous one.
     fn replace(&mut self, tally: Tally) -> Option<Tally> {
         match self.place(tally.dot.replica) {
             Ok(place) => Some(std::mem::replace(&mut self.tallies[place], tally)),
             Err(place) => {
-                // Most have one.
+                // Most counters have one tally.
                 if self.tallies.is_empty() {
                     self.tallies.reserve_exact(1);
                 }
@@ -100,7 +100,7 @@ impl PnCounter {
             .sum()
     }
 
-    /// Those of the tallies whose dots are among these.
+    /// Returns the tallies whose dots are in `dots`.
     pub(crate) fn tallies_of(&self, dots: &DotSet) -> Vec<Tally> {
         let own = |run: DotRun| {
             let tally = self.tally_of(run.start.replica);
@@ -109,13 +109,12 @@ impl PnCounter {
         dots.runs().filter_map(own).collect()
     }
 
-    /// The tally of a change, if it is the last of its replica.
+    /// Returns the tally that `dot` wrote, if it is still live.
     pub(crate) fn written(&self, dot: Dot) -> Option<&Tally> {
         let place = self.place(dot.replica).ok()?;
         Some(&self.tallies[place]).filter(|tally| tally.dot == dot)
     }
 
-    /// The tally of a replica.
     pub(crate) fn tally_of(&self, replica: ReplicaId) -> Option<Tally> {
         let place = self.place(replica).ok()?;
         Some(self.tallies[place])
@@ -140,8 +139,8 @@ impl PnCounter {
         dot
     }
 
-    /// Takes in the next tally of a replica, in place of the one that it removed; `None`, with nothing
-    /// done, if that is not there or another is.
+    /// Replaces a replica's tally on the fast path. Returns `None` without changes unless `removed`
+    /// matches the current tally or its absence.
     pub(crate) fn try_apply(&mut self, removed: Option<Dot>, tally: &Tally) -> Option<()> {
         let old = self.tally_of(tally.dot.replica).map(|old| old.dot);
         if old != removed {
@@ -160,7 +159,7 @@ impl PnCounter {
     }
 
     fn tallies_in<'a>(&'a self, interval: Interval<'a>) -> impl Iterator<Item = &'a Tally> + 'a {
-        // Mostly it is about the changes of one replica.
+        // Most intervals cover one replica.
         let mut to = interval.to.iter();
         let one = to.next().filter(|_| to.next().is_none());
         let all = match one.map(|(replica, _)| self.place(replica)) {
@@ -173,7 +172,7 @@ impl PnCounter {
 }
 
 impl DotStore for PnCounter {
-    /// In order of replica.
+    /// Sorted by replica ID.
     type Items = Vec<Tally>;
     type Effects = ();
     type Plan = ();

@@ -18,8 +18,7 @@ use table::KeyTable;
 /// A map of [`MvRegister`]s. Reads return the last writer's value, and concurrent values are kept.
 /// Deleting a key leaves no tombstone, and a concurrent write survives (add-wins).
 ///
-/// It follows DSON's observed-remove map (Rinberg et al., VLDB 2022,
-/// 4).
+/// It follows DSON's observed-remove map (Rinberg et al., VLDB 2022, section 4).
 #[derive(Clone)]
 pub struct LwwMap<K, V> {
     entries: KeyTable<K, V>,
@@ -58,7 +57,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         self.overwrite(slot, value, change)
     }
 
-    /// As [`Self::set`], with a key that is copied only if it is new.
+    /// Like [`Self::set`], but copies the key only if it is new.
     pub(crate) fn write<'k, Q>(&mut self, key: &'k Q, value: V, change: &mut Change) -> Dot
     where
         K: std::borrow::Borrow<Q> + From<&'k Q>,
@@ -78,7 +77,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         dot
     }
 
-    /// The slot of a key, which may be new.
+    /// Returns the slot of a key, inserting the key if needed.
     fn slot(&mut self, key: K) -> u32 {
         match self.entries.find(&key) {
             Ok((_, slot)) => slot,
@@ -101,7 +100,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         true
     }
 
-    /// Removes a key and gives its dots; the caller notes by which change.
+    /// Removes a key and returns its dots. The caller records the removal.
     pub(crate) fn take<Q>(&mut self, key: &Q) -> Vec<DotRun>
     where
         K: std::borrow::Borrow<Q>,
@@ -139,7 +138,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         plain(self.in_order().map(|(key, register)| (key, register)))
     }
 
-    /// The keys and the value that a read shows at each, in order.
+    /// Iterates over the keys and their winning values in key order.
     pub(crate) fn shown(&self) -> impl Iterator<Item = (&K, &V)> {
         plain(
             self.in_order()
@@ -160,17 +159,17 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         }))
     }
 
-    /// How many keys come before this one.
+    /// Counts the keys that are less than `key`.
     pub(crate) fn count_before(&self, key: &K) -> usize {
         self.entries.count_before(self.entries.place(key))
     }
 
-    /// The keys at which something was written in this interval that is alive.
+    /// Iterates over the key of each live value that was written in `interval`.
     pub(crate) fn written_in<'a>(&'a self, interval: Interval<'a>) -> impl Iterator<Item = &'a K> {
         plain(self.living(interval).map(|(_, (key, _))| key))
     }
 
-    /// The dots of all values as runs, in order.
+    /// Returns the dots of all values as sorted, maximal runs.
     pub(crate) fn dot_runs(&self) -> Vec<DotRun> {
         let mut runs: Vec<DotRun> = Vec::new();
         for run in self.entries.dot_runs() {
@@ -182,15 +181,15 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         runs
     }
 
-    /// When the first of all values was written.
+    /// Returns the earliest timestamp of any value.
     pub(crate) fn first_stamp(&self) -> Option<Timestamp> {
-        // As they lie, which is quicker than in order.
+        // Storage order is faster than key order.
         let registers = self.entries.iter().map(|(_, register)| register);
         let siblings = registers.flat_map(MvRegister::siblings);
         siblings.map(|sibling| sibling.stamp).min()
     }
 
-    /// The keys from this one on and their registers, in order.
+    /// Iterates over the keys and registers in key order, from `first` on.
     pub(crate) fn iter_from<'a>(
         &'a self,
         first: &K,
@@ -199,7 +198,8 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         plain(entries.map(|(key, register)| (key, register)))
     }
 
-    /// The keys from the first one on that is not before what is looked for, which has this rank, and their registers, in order.
+    /// Iterates in key order from the first key for which `is_before` is false. `rank` is the
+    /// search key's [prefix](KeyPrefix).
     pub(crate) fn iter_where(
         &self,
         rank: u64,
@@ -209,8 +209,8 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         plain(entries.map(|(key, register)| (key, register)))
     }
 
-    /// Adds a value beside those that are there, as if it had been written concurrently
-    /// and at this time, unless that is yet to come.
+    /// Adds a value without removing the others at the key, like a concurrent write at `stamp`. The
+    /// timestamp is capped at that of the current edit.
     pub(crate) fn add(&mut self, key: K, value: V, stamp: Timestamp, change: &mut Change) -> Dot {
         let (dot, stamp) = (change.dot(), stamp.min(change.stamp()));
         let slot = self.slot(key);
@@ -224,7 +224,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         self.entries.note(dot, slot);
     }
 
-    /// The keys and values of those of the dots that are alive.
+    /// Returns the entries of those `dots` that are live.
     pub(crate) fn items_of(&self, dots: &DotSet) -> Vec<MapItem<K, V>>
     where
         V: Clone,
@@ -233,8 +233,8 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         alive.map(|(dot, entry)| Self::item(dot, entry)).collect()
     }
 
-    /// Removes all of these dots from what is in a slot, as one by one its siblings would be gone through for each; `dot` is the one
-    /// of them that was forgotten already. Gives the key.
+    /// Removes all `dots` from one register in a single pass, since removing each separately would
+    /// rescan the siblings. The caller has already unindexed `dot`. Returns the key.
     fn remove_from(&mut self, slot: u32, dot: Dot, dots: &DotSet) -> K {
         for at in 0..self.entries.get(slot).1.siblings().len() {
             let start = self.entries.get(slot).1.siblings()[at].dot;
@@ -253,7 +253,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         self.entries.remove(place, slot).0
     }
 
-    /// The living ones of a run of dots, with what is at their keys.
+    /// Iterates over the live dots in `run`, each with its key and register.
     fn alive_in(&self, run: DotRun) -> impl Iterator<Item = (Dot, &(K, MvRegister<V>))> {
         let alive = self.entries.alive_in(run);
         plain(alive.map(|(dot, slot)| (dot, self.entries.get(slot))))
@@ -281,23 +281,23 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         Some((key, sibling.expect("a dot of the index is in its register")))
     }
 
-    /// The key of a dot that is alive.
+    /// Returns the key of a live dot.
     pub(crate) fn key_of(&self, dot: Dot) -> Option<&K> {
         let slot = self.entries.slot_of(dot)?;
         Some(&self.entries.get(slot).0)
     }
 
-    /// The first of these dots that is alive.
+    /// Returns the first live dot in `run`.
     pub(crate) fn first_in(&self, run: DotRun) -> Option<Dot> {
         self.entries.first_in(run).map(|(part, _)| part.start)
     }
 
-    /// Whether this dot is alive.
+    /// Whether the dot is live.
     pub(crate) fn has_dot(&self, dot: Dot) -> bool {
         self.entries.slot_of(dot).is_some()
     }
 
-    /// The dots at a key.
+    /// Iterates over the dots at a key.
     pub(crate) fn dots_at<Q>(&self, key: &Q) -> impl Iterator<Item = Dot> + '_
     where
         K: std::borrow::Borrow<Q>,
@@ -307,7 +307,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         plain(siblings.iter().map(|sibling| sibling.dot))
     }
 
-    /// Those of the dots that are alive, with their keys.
+    /// Iterates over those `dots` that are live, each with its key.
     pub(crate) fn named<'a>(&'a self, dots: &'a DotSet) -> impl Iterator<Item = (Dot, &'a K)> {
         let alive = dots.runs().flat_map(|run| self.alive_in(run));
         plain(alive.map(|(dot, (key, _))| (dot, key)))
@@ -323,12 +323,12 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         self.entries.len() == 0
     }
 
-    /// How many values there are, conflicting ones included.
+    /// Returns the number of values, including concurrent siblings.
     pub(crate) fn live_len(&self) -> usize {
         self.entries.live_len()
     }
 
-    /// Whether all of them were written in an interval; O(those that were).
+    /// Whether all values were written in `interval`. O(values in the interval).
     pub(crate) fn is_in(&self, interval: Interval<'_>) -> bool {
         self.living(interval).count() == self.live_len()
     }
@@ -344,7 +344,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         plain(spans.flat_map(|run| self.alive_in(run)))
     }
 
-    /// As [`DotStore::join`], for whom knows the keys.
+    /// Like [`DotStore::join`], but does not report the changed keys.
     pub(crate) fn absorb(&mut self, items: Cow<'_, [MapItem<K, V>]>, seen: &VersionVector)
     where
         V: Clone,
@@ -374,14 +374,15 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         }
     }
 
-    /// Takes in one value, whose dot is new.
+    /// Inserts one value, whose dot must be new.
     fn put(&mut self, MapItem { key, sibling }: MapItem<K, V>) {
         let slot = self.slot(key);
         self.insert_at(slot, sibling);
     }
 
-    /// Takes in one value that is new, in place of the one that it removed at the same key; `None`, with
-    /// nothing done, if that is not there or the siblings would be too many. `own` copies a key that is new.
+    /// Inserts a new value on the fast path, replacing the value `removed` at the same key. Returns
+    /// `None` without changes if `removed` is not there or the key would exceed the sibling limit.
+    /// `own` copies the key if it is new.
     pub(crate) fn try_apply<'k, Q>(
         &mut self,
         removed: Option<Dot>,
@@ -412,7 +413,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         Some(())
     }
 
-    /// Takes in values that are in order, and at keys after all that are there.
+    /// Appends sorted items, whose keys must follow all existing keys.
     pub(crate) fn append(&mut self, items: Vec<MapItem<K, V>>)
     where
         V: Clone,
@@ -472,16 +473,16 @@ where
     K: KeyPrefix + Clone + Debug,
     V: Clone + PartialEq + Debug,
 {
-    /// In order of key and dot.
+    /// Sorted by key and dot.
     type Items = Vec<MapItem<K, V>>;
-    /// The keys at which something changed.
+    /// The changed keys.
     type Effects = BTreeSet<K>;
     type Plan = ();
 
     fn collect(&self, interval: Interval<'_>) -> Self::Items {
         // WebAssembly omits this optimization to reduce code size.
         if cfg!(not(target_arch = "wasm32")) && interval.from.is_empty() {
-            // Most are asked for, and they are in order here.
+            // Most entries are requested, and a full scan yields them already sorted.
             let mut items = Vec::with_capacity(self.live_len());
             for (key, register) in self.iter() {
                 let siblings = register.siblings().iter();
@@ -515,9 +516,10 @@ where
         siblings.map(|s| s.stamp).max()
     }
 
-    /// Bounds the siblings of a key: what they would be if the delta removed none.
+    /// Checks the sibling limit of each key, without counting the delta's removals.
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<(), MergeError> {
-        // They are in order, so too many at a key are also that far from each other.
+        // The items are sorted, so a key over the limit has two items that are `SIBLINGS_MAX`
+        // apart.
         let mut far = items.iter().zip(items.iter().skip(SIBLINGS_MAX));
         if self.is_empty() && far.all(|(a, b)| a.key != b.key) {
             return Ok(());

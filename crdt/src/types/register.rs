@@ -9,8 +9,7 @@ use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, ReplicaId, Timesta
 ///
 /// Dropping losers during a merge would make the state depend on merge order. See Shapiro,
 /// Preguiça, Baquero and Zawirski, "A comprehensive study of Convergent and Commutative Replicated
-/// Data Types", 2011,
-/// 3.2.2.
+/// Data Types", 2011, section 3.2.2.
 ///
 /// ```
 /// use driftwood_crdt::primitives::{MvRegister, Replicated};
@@ -35,7 +34,7 @@ pub struct MvRegister<V> {
 #[derive(Clone, Debug)]
 enum Siblings<V> {
     One(Sibling<V>),
-    /// None, or more than one.
+    /// Zero siblings, or more than one.
     Many(Vec<Sibling<V>>),
 }
 
@@ -93,11 +92,11 @@ impl<V> MvRegister<V> {
         self.siblings().is_empty()
     }
 
-    /// All siblings, to be changed; leaves none.
+    /// Takes all siblings and leaves the register empty.
     fn take(&mut self) -> Vec<Sibling<V>> {
         match std::mem::take(self).siblings {
             Siblings::One(one) => {
-                // Of most that have more than one there are two.
+                // Most conflicts involve two values.
                 let mut both = Vec::with_capacity(2);
                 both.push(one);
                 both
@@ -106,7 +105,7 @@ impl<V> MvRegister<V> {
         }
     }
 
-    /// The dots of all siblings, each a run.
+    /// Iterates over the dots of the siblings, each as a run of length one.
     pub(crate) fn runs(&self) -> impl Iterator<Item = DotRun> + '_ {
         let dots = self.siblings().iter().map(|sibling| sibling.dot);
         dots.map(|start| DotRun { start, len: 1 })
@@ -124,7 +123,7 @@ impl<V> MvRegister<V> {
             return;
         }
         let mut siblings = self.take();
-        // They mostly come in order.
+        // Siblings usually arrive in dot order.
         let is_last = siblings.last().is_none_or(|last| last.dot < sibling.dot);
         let place = if is_last {
             Err(siblings.len())
@@ -137,7 +136,7 @@ impl<V> MvRegister<V> {
         self.siblings = Siblings::Many(siblings);
     }
 
-    /// Removes a sibling if it is there.
+    /// Removes a sibling and returns whether it was present.
     pub(crate) fn remove_dot(&mut self, dot: Dot) -> bool {
         let before = self.siblings().len();
         self.retain(|s| s.dot != dot);

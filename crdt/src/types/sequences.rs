@@ -74,7 +74,7 @@ impl Sequence<Chars> {
         self.replace_found(unit, range, text, change)
     }
 
-    /// As [`Self::replace`], anywhere.
+    /// Like [`Self::replace`], without the fast path for insertion cursors.
     #[inline(never)]
     pub(crate) fn replace_found(
         &mut self,
@@ -100,7 +100,7 @@ impl Sequence<Chars> {
         Ok((start, end - start))
     }
 
-    /// Inserts text where the last was typed, if this goes on there; gives where that is. O(height).
+    /// Appends text at an insertion cursor if it continues it, and returns the offset. O(height).
     #[inline(always)]
     pub(crate) fn type_text(
         &mut self,
@@ -136,7 +136,7 @@ impl Sequence<Chars> {
         ))
     }
 
-    /// The text between two places that [`Self::resolve`] gave.
+    /// Returns the text between two offsets from [`Self::resolve`].
     pub(crate) fn slice(&self, start: Extent, end: Extent) -> String {
         let mut text = String::new();
         let mut at = start.chars;

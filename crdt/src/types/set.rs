@@ -71,23 +71,23 @@ impl<V: KeyPrefix + Clone> OrSet<V> {
         self.elements.is_empty()
     }
 
-    /// Those of the dots that are alive, with their elements.
+    /// Iterates over those `dots` that are live, each with its element.
     pub(crate) fn named<'a>(&'a self, dots: &'a DotSet) -> impl Iterator<Item = (Dot, &'a V)> {
         plain(self.elements.named(dots))
     }
 
-    /// The elements and their dots.
+    /// Returns the underlying map from elements to their dots.
     pub(crate) fn elements(&self) -> &LwwMap<V, ()> {
         &self.elements
     }
 
-    /// Adds an element beside the dots that it has.
+    /// Adds a new dot for an element without removing its existing dots.
     pub(crate) fn add_beside(&mut self, element: &V, change: &mut Change) -> Dot {
         self.elements
             .add(element.clone(), (), change.stamp(), change)
     }
 
-    /// As [`DotStore::join`], for whom knows the elements.
+    /// Like [`DotStore::join`], but does not report the changed elements.
     pub(crate) fn absorb(&mut self, items: Cow<'_, [MapItem<V, ()>]>, seen: &VersionVector)
     where
         V: Debug,
@@ -95,7 +95,7 @@ impl<V: KeyPrefix + Clone> OrSet<V> {
         self.elements.absorb(items, seen);
     }
 
-    /// As [`LwwMap::try_apply`].
+    /// See [`LwwMap::try_apply`].
     pub(crate) fn try_apply(
         &mut self,
         removed: Option<Dot>,

@@ -13,10 +13,11 @@ use crate::util::{plain, ChunkedVec, KeyPrefix, Position, Slab};
 /// A key and its register.
 pub(super) type KeyEntry<K, V> = (K, MvRegister<V>);
 
-/// Keys of a map that is searched from end to end; few in debug builds, so that small tests have many.
+/// The maximum number of keys in a small table, which is searched linearly. Small in debug builds,
+/// so that small tests use large tables.
 const FEW_MAX: usize = if cfg!(debug_assertions) { 3 } else { 8 };
 
-/// Values at one of its keys.
+/// The maximum number of values per key in a small table.
 const FEW_SIBLINGS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 4 };
 
 /// Keys and their registers: a sorted vector while small, and an indexed slab when large.
@@ -24,7 +25,7 @@ const FEW_SIBLINGS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 4 };
 /// A *slot* addresses an entry until a key is inserted or removed.
 #[derive(Clone)]
 pub(super) enum KeyTable<K, V> {
-    /// In order of key.
+    /// Sorted by key.
     Few(Vec<KeyEntry<K, V>>),
     Many(Box<LargeTable<K, V>>),
 }
@@ -32,14 +33,17 @@ pub(super) enum KeyTable<K, V> {
 #[derive(Clone)]
 pub(super) struct LargeTable<K, V> {
     slots: Slab<KeyEntry<K, V>>,
-    /// The entries, in order of key.
+    /// The slots, sorted by key.
     order: ChunkedVec<KeyIndexEntry>,
-    /// Where a key was put in last: keys that are counted up, or come sorted, belong soon after it. Only a guess.
+    /// The position of the last inserted key, as a hint. Sequential or sorted keys belong shortly
+    /// after it.
     near: Position,
-    /// The slot of each live dot, [`less`] its seq: so neighbours that lie in neighbouring slots are one entry. Made when it is
-    /// first asked for: who only reads, or writes and merges a value at a time, finds all by key.
+    /// Maps each live dot to its [`slot_offset`], so that consecutive dots in consecutive slots
+    /// share an entry. It is built on first use, because reads and single-value writes and merges
+    /// need only lookups by key.
     dots: OnceLock<DotMap>,
-    /// The slot at which a value was put in last: a guess by which that is found for its delta.
+    /// The slot of the last inserted value. This hint lets the delta encoder find the value without
+    /// `dots`.
     last: u32,
     live: usize,
 }
@@ -65,12 +69,12 @@ impl KeyIndexEntry {
     }
 }
 
-/// A slot without the seq of the dot in it; and [`back`] again.
-fn less(slot: u32, dot: Dot) -> u32 {
+/// Subtracts the dot's sequence number from its slot. [`slot_from_offset`] is the inverse.
+fn slot_offset(slot: u32, dot: Dot) -> u32 {
     slot.wrapping_sub(dot.seq as u32)
 }
 
-fn back(number: u32, dot: Dot) -> u32 {
+fn slot_from_offset(number: u32, dot: Dot) -> u32 {
     number.wrapping_add(dot.seq as u32)
 }
 
@@ -88,13 +92,13 @@ impl<K, V> Default for LargeTable<K, V> {
 }
 
 impl<K, V> LargeTable<K, V> {
-    /// Where each dot is; O(n) the first time.
+    /// Returns the dot index, building it in O(n) on first use.
     fn dots(&self) -> &DotMap {
         self.dots.get_or_init(|| {
             let mut dots = Vec::with_capacity(self.live);
             for &KeyIndexEntry { slot, .. } in self.order.iter() {
                 for &Sibling { dot, .. } in self.slots.get(slot).1.siblings() {
-                    dots.push((dot, less(slot, dot)));
+                    dots.push((dot, slot_offset(slot, dot)));
                 }
             }
             DotMap::of(dots)
@@ -103,7 +107,7 @@ impl<K, V> LargeTable<K, V> {
 }
 
 impl<K: KeyPrefix, V> LargeTable<K, V> {
-    /// As [`KeyTable::append`]: in no more room than they take.
+    /// Like [`KeyTable::append`]. Leaves no spare capacity.
     fn append(&mut self, items: impl ExactSizeIterator<Item = MapItem<K, V>>) {
         let count = items.len();
         let mut order: Vec<KeyIndexEntry> = Vec::with_capacity(count);
@@ -133,7 +137,7 @@ impl<K, V> Default for KeyTable<K, V> {
 }
 
 impl<K, V> KeyTable<K, V> {
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Few(few) => few.len(),
@@ -141,7 +145,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// How many values there are.
+    /// Returns the number of values.
     pub(super) fn live_len(&self) -> usize {
         match self {
             Self::Few(few) => few.iter().map(|(_, at)| at.siblings().len()).sum(),
@@ -164,7 +168,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// All of them as they lie, which is quicker than in order.
+    /// Iterates over the entries in storage order, which is faster than key order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &KeyEntry<K, V>> {
         let (few, many) = self.both();
         plain(
@@ -173,7 +177,7 @@ impl<K, V> KeyTable<K, V> {
         )
     }
 
-    /// From a place on, in order.
+    /// Iterates over the entries in key order, from `place` on.
     pub(super) fn iter_from(&self, place: Position) -> impl Iterator<Item = &KeyEntry<K, V>> {
         let (few, many) = self.both();
         let listed = many.into_iter().flat_map(move |many| {
@@ -190,7 +194,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// The place before which so many keys come.
+    /// Returns the position after the first `keys` keys.
     pub(super) fn place_after(&self, keys: usize) -> Position {
         match self {
             Self::Few(_) => Position::of(keys),
@@ -198,7 +202,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// How many keys come before a place.
+    /// Counts the keys before `place`.
     pub(super) fn count_before(&self, place: Position) -> usize {
         match self {
             Self::Few(_) => place.index(),
@@ -206,7 +210,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Notes that a value was put in at a slot.
+    /// Updates the index and the count after a value was inserted at `slot`.
     pub(super) fn note(&mut self, dot: Dot, slot: u32)
     where
         K: KeyPrefix,
@@ -218,7 +222,7 @@ impl<K, V> KeyTable<K, V> {
             Self::Few(_) => {}
             Self::Many(many) => {
                 if let Some(dots) = many.dots.get_mut() {
-                    dots.insert(DotRun { start: dot, len: 1 }, less(slot, dot));
+                    dots.insert(DotRun { start: dot, len: 1 }, slot_offset(slot, dot));
                 }
                 many.last = slot;
                 many.live += 1;
@@ -226,7 +230,8 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Notes that values were, or will be, taken out; they are such as [`Self::first_in`] gives.
+    /// Updates the index and the count for values that are removed. `run` must lie within one
+    /// result of [`Self::first_in`].
     pub(super) fn forget(&mut self, run: DotRun) {
         if let Self::Many(many) = self {
             if let Some(dots) = many.dots.get_mut() {
@@ -236,7 +241,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Notes that all values at a slot will be taken out.
+    /// Like [`Self::forget`], for all values at `slot`. Call it before removing them.
     pub(super) fn forget_at(&mut self, slot: u32) {
         if let Self::Many(many) = self {
             let siblings = many.slots.get(slot).1.siblings();
@@ -250,23 +255,27 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// The slot of a dot.
+    /// Returns the slot of a live dot.
     pub(super) fn slot_of(&self, dot: Dot) -> Option<u32> {
         let has = |(_, at): &KeyEntry<K, V>| at.has(dot);
         match self {
             Self::Few(few) => few.iter().position(has).map(|slot| slot as u32),
             Self::Many(many) if many.slots.find(many.last).is_some_and(has) => Some(many.last),
-            Self::Many(many) => many.dots().get(dot).map(|number| back(number, dot)),
+            Self::Many(many) => many
+                .dots()
+                .get(dot)
+                .map(|number| slot_from_offset(number, dot)),
         }
     }
 
-    /// The first of these dots that are alive, with those after it that have neighbouring slots, and the slot of the first.
+    /// Returns the first live dot in `run` and its slot. The returned run may include following
+    /// dots that are in consecutive slots.
     pub(super) fn first_in(&self, run: DotRun) -> Option<(DotRun, u32)> {
         let few = match self {
             Self::Few(few) => few,
             Self::Many(many) => {
                 let (first, number) = many.dots().first_in(run)?;
-                return Some((first, back(number, first.start)));
+                return Some((first, slot_from_offset(number, first.start)));
             }
         };
         let mut first: Option<(DotRun, u32)> = None;
@@ -280,7 +289,7 @@ impl<K, V> KeyTable<K, V> {
         first
     }
 
-    /// The living ones of a run of dots, in order, with their slots.
+    /// Iterates in order over the live dots in `run`, each with its slot.
     pub(super) fn alive_in(&self, run: DotRun) -> impl Iterator<Item = (Dot, u32)> + '_ {
         let (few, many) = match self {
             Self::Few(_) => (Some(run), None),
@@ -300,12 +309,12 @@ impl<K, V> KeyTable<K, V> {
             .flat_map(move |many| many.dots().parts_in(run));
         let many = parts.flat_map(|(part, number)| {
             let dots = part.dots();
-            dots.map(move |dot| (dot, back(number, dot)))
+            dots.map(move |dot| (dot, slot_from_offset(number, dot)))
         });
         plain(few.chain(many))
     }
 
-    /// The dots of all values as runs, in order; neighbours may be apart.
+    /// Returns the dots of all values as sorted runs. Adjacent runs are not always merged.
     pub(super) fn dot_runs(&self) -> Vec<DotRun> {
         if let Some(dots) = self.both().1.and_then(|many| many.dots.get()) {
             return dots.iter().map(|(run, _)| run).collect();
@@ -320,7 +329,7 @@ impl<K, V> KeyTable<K, V> {
 }
 
 impl<K: KeyPrefix, V> KeyTable<K, V> {
-    /// Where a key is, or would be.
+    /// Returns the position of a key, or its insertion point.
     pub(super) fn place<Q>(&self, key: &Q) -> Position
     where
         K: Borrow<Q>,
@@ -329,7 +338,8 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         self.seek(key.rank(), |other| other.borrow() < key)
     }
 
-    /// The place of the first key that is not before what is looked for, which has this rank.
+    /// Returns the position of the first key for which `is_before` is false. `rank` is the search
+    /// key's prefix.
     pub(super) fn seek(&self, rank: u64, is_before: impl Fn(&K) -> bool) -> Position {
         let many = match self {
             Self::Few(few) => {
@@ -349,7 +359,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         many.order
             .seek_after(many.near, is_before)
             .unwrap_or_else(|| {
-                // Ranks alone are compared without a branch; mostly few keys have the same.
+                // Search by prefix first, which needs no branch. Few keys usually share a prefix.
                 let first = many.order.seek(|at| at.rank() < rank);
                 if !many.order.get(first).is_some_and(is_before) {
                     return first;
@@ -359,7 +369,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
             })
     }
 
-    /// Where a key is, and its slot, or where it would be.
+    /// Returns the position and slot of a key, or else its insertion point.
     pub(super) fn find<Q>(&self, key: &Q) -> Result<(Position, u32), Position>
     where
         K: Borrow<Q>,
@@ -374,7 +384,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         slot.map(|slot| (place, slot)).ok_or(place)
     }
 
-    /// Puts in a key that is not there, with nothing at it; gives its slot.
+    /// Inserts a new key with an empty register and returns its slot.
     pub(super) fn put(&mut self, place: Position, key: K) -> u32 {
         match self {
             Self::Few(few) if few.len() < FEW_MAX => {
@@ -395,7 +405,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         }
     }
 
-    /// Takes out a key.
+    /// Removes a key and returns its entry.
     pub(super) fn remove(&mut self, place: Position, slot: u32) -> KeyEntry<K, V> {
         match self {
             Self::Few(few) => few.remove(place.index()),
@@ -406,14 +416,14 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         }
     }
 
-    /// Makes room for so many keys.
+    /// Reserves capacity for `keys` more keys if the table is small.
     pub(super) fn reserve(&mut self, keys: usize) {
         if let Self::Few(few) = self {
             few.reserve_exact(keys.min(FEW_MAX - few.len()));
         }
     }
 
-    /// Puts in values that are in order, and at keys after all that are there.
+    /// Appends sorted items, whose keys must follow all existing keys.
     pub(super) fn append(&mut self, items: impl ExactSizeIterator<Item = MapItem<K, V>>) {
         let few = match self {
             Self::Many(many) => return many.append(items),
@@ -436,7 +446,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         }
     }
 
-    /// Makes many of few; places and slots stay.
+    /// Converts a small table to a large one. Positions and slots stay valid.
     fn grow(&mut self) {
         let Self::Few(few) = self else { return };
         let few = std::mem::take(few);
@@ -464,7 +474,7 @@ mod tests {
 
         /// Covers building the index at any point, and keys with equal prefixes.
         #[test]
-        fn each_dot_is_found_at_its_key(
+        fn dot_lookup_matches_model(
             steps in prop::collection::vec((0..40u32, 0..5u8), 1..90),
             first_asked in 0..90usize,
         ) {
