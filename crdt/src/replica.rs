@@ -30,7 +30,7 @@ pub struct Replicated<S> {
     version: VersionVector,
     store: S,
     removals: RemovalLog,
-    /// The last stamp that this replica used.
+    /// The timestamp of this replica's last edit.
     stamp: Timestamp,
     /// The sequence number of the last committed local change.
     committed: u64,
@@ -142,7 +142,7 @@ impl<S: DotStore> Replicated<S> {
         is_full.then_some(Limit::Replicas)
     }
 
-    /// Ends the edit that was begun.
+    /// Ends the current edit.
     #[inline(always)]
     pub(crate) fn end(&mut self) {
         if !self.late.is_empty() {

@@ -23,11 +23,10 @@ pub struct Delta<I = DeltaPayload> {
 /// versions without sending its whole state.
 const TRANSIENT: (u64, u64) = (4, 128);
 
-/// Between those it is one for so many changes that the document has seen.
+/// Within those bounds, the budget is one run per this many changes in the document.
 const CHANGES_PER_TRANSIENT: u64 = 128;
 
 impl<I> Delta<I> {
-    /// The delta that says nothing.
     pub(crate) fn empty() -> Self
     where
         I: Default,
