@@ -6,7 +6,7 @@ use super::{Container, ContainerId};
 use crate::util::ordered::BTreeSet;
 use crate::util::{plain, ChunkedVec, Position};
 
-/// Containers of a chunk: growing moves no more than these.
+/// The number of containers per chunk. Growing the arena moves at most this many.
 const CHUNK: usize = 256;
 
 /// Containers by ID, stored in chunks to limit spare capacity.
@@ -14,7 +14,7 @@ const CHUNK: usize = 256;
 pub(super) struct Arena {
     /// The first chunk, stored directly because most documents have no other.
     first: Vec<Container>,
-    /// All before the last are full, and none is empty.
+    /// The later chunks. All but the last are full, and none is empty.
     chunks: Vec<Vec<Container>>,
     /// Vacant slots.
     pub(super) free: BTreeSet<ContainerId>,
@@ -68,7 +68,7 @@ impl Arena {
         }
     }
 
-    /// All of them, in order.
+    /// Iterates over all slots in ID order, including vacant ones.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Container> {
         (0..self.len() as ContainerId).map(|id| &self[id])
     }
@@ -108,20 +108,23 @@ impl Default for Arena {
     }
 }
 
-/// So many take no memory of their own.
-const FEW: usize = 3;
+/// The number of children that are stored inline.
+const INLINE_MAX: usize = 3;
 
 /// A sorted list of child containers, inline when short and chunked when long.
 #[derive(Clone, Debug)]
 pub(super) enum Children {
-    Few { len: u8, ids: [ContainerId; FEW] },
+    Few {
+        len: u8,
+        ids: [ContainerId; INLINE_MAX],
+    },
     Many(Box<ManyChildren>),
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct ManyChildren {
     ids: ChunkedVec<ContainerId>,
-    /// Where one was named last: mostly it is the next one too. Only a guess.
+    /// The position of the last lookup or insertion, as a hint for the next lookup.
     last: Position,
 }
 
@@ -137,7 +140,6 @@ impl Children {
         self.get(Position::default()).is_none()
     }
 
-    /// The one at a place.
     #[inline]
     pub(super) fn get(&self, place: Position) -> Option<ContainerId> {
         match self {
@@ -146,7 +148,6 @@ impl Children {
         }
     }
 
-    /// Those from a place on.
     pub(super) fn iter_from(&self, mut place: Position) -> impl Iterator<Item = ContainerId> + '_ {
         plain(std::iter::from_fn(move || {
             let id = self.get(place)?;
@@ -155,7 +156,7 @@ impl Children {
         }))
     }
 
-    /// The place after that of one of them.
+    /// Returns the position after the child at `place`.
     pub(super) fn after(&self, place: Position) -> Position {
         match self {
             Self::Few { .. } => place.after(),
@@ -163,7 +164,7 @@ impl Children {
         }
     }
 
-    /// The place of the first that is not before what is looked for; O(log n).
+    /// Returns the position of the first child for which `is_before` is false. O(log n).
     pub(super) fn seek(&self, is_before: impl Fn(ContainerId) -> bool) -> Position {
         match self {
             Self::Few { len, ids } => {
@@ -174,7 +175,7 @@ impl Children {
         }
     }
 
-    /// Where to look first.
+    /// Returns the position that a lookup should try first.
     pub(super) fn likely(&self) -> Position {
         match self {
             Self::Few { .. } => Position::default(),
@@ -182,17 +183,17 @@ impl Children {
         }
     }
 
-    /// Notes that the one at a place was named.
+    /// Stores `place` as the hint for the next lookup.
     pub(super) fn remember(&mut self, place: Position) {
         if let Self::Many(many) = self {
             many.last = place;
         }
     }
 
-    /// Puts one in at a place that [`Self::seek`] gave.
+    /// Inserts a child at a position from [`Self::seek`].
     pub(super) fn insert(&mut self, place: Position, id: ContainerId) {
         match self {
-            Self::Few { len, ids } if usize::from(*len) < FEW => {
+            Self::Few { len, ids } if usize::from(*len) < INLINE_MAX => {
                 let mut next = id;
                 for slot in &mut ids[place.index()..] {
                     std::mem::swap(slot, &mut next);
@@ -208,7 +209,6 @@ impl Children {
         }
     }
 
-    /// Puts one in after all others.
     pub(super) fn push(&mut self, id: ContainerId) {
         match self {
             Self::Few { len, .. } => {
@@ -219,7 +219,7 @@ impl Children {
         }
     }
 
-    /// Takes out the one at a place; there is one.
+    /// Removes the child at `place`, which must exist.
     pub(super) fn remove(&mut self, place: Position) {
         match self {
             Self::Few { len, ids } => {
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
     use crate::testing::test;
 
-    /// Puts in every number below `count` and takes each out again, in an order that jumps about.
+    /// Inserts and then removes every ID below `count`, in scattered order.
     fn against_a_vector(count: ContainerId) {
         let (mut children, mut model) = (Children::default(), Vec::new());
         for id in (0..2 * count).map(|turn| turn * 7_919 % count) {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn they_stay_in_order_as_they_become_many_and_none() {
+    fn children_stay_sorted_at_every_size() {
         for count in (1..9).chain([1_100]) {
             against_a_vector(count);
         }

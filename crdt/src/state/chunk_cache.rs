@@ -16,11 +16,12 @@ pub(super) struct ChunkCache(Mutex<CachedChunks>);
 
 #[derive(Clone, Default, Debug)]
 struct CachedChunks {
-    /// Those of texts and lists, which have one each.
+    /// The chunks of texts and lists, which have one each.
     lone: Vec<(ContainerId, Arc<Chunk>)>,
-    /// The container that was written to last, of which there is none: mostly it is the next one too.
+    /// The last invalidated container, which has no entry in `lone`. The next write usually targets
+    /// it too.
     written: Option<ContainerId>,
-    /// Those of maps tell by themselves what changed.
+    /// The chunks of maps. They detect changes by version, so they need no invalidation.
     maps: Vec<(ContainerId, MapChunks)>,
 }
 
@@ -32,7 +33,7 @@ impl Clone for ChunkCache {
 
 impl ChunkCache {
     fn with<T>(&self, call: impl FnOnce(&mut CachedChunks) -> T) -> T {
-        // Nothing here can be half done.
+        // A panic cannot leave the cache inconsistent, so poisoning is ignored.
         call(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -64,7 +65,7 @@ impl ChunkCache {
         })
     }
 
-    /// Forgets a container.
+    /// Drops all chunks of a container that is being freed.
     pub(super) fn release(&mut self, id: ContainerId) {
         self.invalidate(id);
         self.with(|kept| kept.maps.retain(|(other, _)| *other != id));
@@ -77,7 +78,7 @@ impl ChunkCache {
         kept.written == Some(id)
     }
 
-    /// Notes that a container may be changed now.
+    /// Drops the chunk of a text or list that is about to change.
     pub(super) fn invalidate(&mut self, id: ContainerId) {
         let kept = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         if kept.written != Some(id) {
@@ -100,18 +101,18 @@ const KEYS_MAX: usize = if cfg!(debug_assertions) { 12 } else { 2_048 };
 /// The chunks of a map, in key order.
 #[derive(Clone, Default, Debug)]
 pub(super) struct MapChunks {
-    /// The version that they are of.
+    /// The version at which the chunks were encoded.
     version: VersionVector,
     chunks: Vec<MapChunk>,
 }
 
 impl MapChunks {
-    /// Whether a map is large enough.
+    /// Whether a map is large enough to be stored as chunks.
     pub(super) fn has_some(map: &LwwMap<KeyString, Value>) -> bool {
         map.len() > KEYS_MAX
     }
 
-    /// Those that a map was loaded from, at this version.
+    /// Caches the chunks from which a map was loaded at `version`.
     pub(super) fn loaded(chunks: Vec<MapChunk>, version: &VersionVector) -> Self {
         let version = version.clone();
         Self { version, chunks }
@@ -137,7 +138,7 @@ impl MapChunks {
     fn write_changed(&mut self, map: &LwwMap<KeyString, Value>, version: &VersionVector) {
         let before = std::mem::take(&mut self.chunks);
         if before.is_empty() {
-            // To ask what is new would make the map list where its dots are.
+            // Encode everything. Looking for new keys would build the map's dot index for nothing.
             return self.write(map, 0..map.len());
         }
         let mut is_new = vec![false; before.len()];
@@ -161,7 +162,7 @@ impl MapChunks {
                 && keys.len() == chunk.keys
                 && (chunk.values == chunk.keys
                     || map.entries_in(keys.clone()).count() == chunk.values);
-            // Few keys go with their neighbours.
+            // A short pending range absorbs the next chunk, which avoids tiny chunks.
             if is_same && (open.is_empty() || open.len() >= KEYS_MAX / 4) {
                 self.write(map, open);
                 self.chunks.push(chunk);
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn only_chunks_with_a_change_are_written_anew() {
+    fn only_changed_chunks_are_reencoded() {
         let mut map = Values::new(ReplicaId::new(1));
         (0..KEYS).for_each(|key| set(&mut map, 2 * key));
         let mut chunks = MapChunks::default();

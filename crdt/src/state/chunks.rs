@@ -160,7 +160,8 @@ impl DocState {
         chunk.into_iter().collect()
     }
 
-    /// Takes in texts, lists and values of maps that nothing is here of but what they are in; `table` has their places.
+    /// Loads chunks into texts, lists and maps that have no elements or values yet. `table` holds
+    /// their paths.
     pub(crate) fn load_chunks(
         &mut self,
         table: &[TableEntry],
@@ -218,7 +219,7 @@ impl DocState {
         twice.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))
     }
 
-    /// Takes in the values of a map that has none yet; gives their dots, and how many there are.
+    /// Loads the values of a map that has none yet. Returns their dots and their count.
     fn take_values(
         &mut self,
         id: ContainerId,

@@ -43,7 +43,7 @@ impl ContainerTree {
         }
     }
 
-    /// How many containers one is in, the top included; O(that).
+    /// Returns the number of ancestors, including the root. O(depth).
     pub(crate) fn depth(&self, id: ContainerId) -> usize {
         self.ancestors(id).count() - 1
     }
@@ -54,12 +54,11 @@ impl ContainerTree {
             .try_fold(ROOT, |id, segment| self.child(id, segment))
     }
 
-    /// Whether something lives in a container.
+    /// Whether the container or one of its descendants has a live dot.
     pub(crate) fn has_live_dots(&self, id: ContainerId) -> bool {
         self.get(id).live > 0
     }
 
-    /// The path of a container.
     pub(crate) fn path(&self, id: ContainerId) -> Path {
         let mut steps: Vec<PathSegment> = self
             .ancestors(id)
@@ -69,7 +68,7 @@ impl ContainerTree {
         Path::from_segments(steps)
     }
 
-    /// Whether it is the container of a path.
+    /// Whether `path` is the path of the container.
     pub(crate) fn is_at(&self, mut id: ContainerId, path: &Path) -> bool {
         for segment in path.segments().iter().rev() {
             let container = self.get(id);
@@ -81,7 +80,7 @@ impl ContainerTree {
         id == ROOT
     }
 
-    /// The container and what it is in, up to the top.
+    /// Iterates from the container itself up to the root.
     pub(crate) fn ancestors(&self, id: ContainerId) -> impl Iterator<Item = &Container> {
         let mut next = Some(id);
         std::iter::from_fn(move || {
@@ -91,7 +90,7 @@ impl ContainerTree {
         })
     }
 
-    /// The containers inside of this one, itself included.
+    /// Returns the container and all its descendants.
     pub(crate) fn subtree(&self, id: ContainerId) -> Vec<ContainerId> {
         let mut all = vec![id];
         let mut next = 0;
@@ -102,7 +101,7 @@ impl ContainerTree {
         all
     }
 
-    /// Whether a container is in a map: said to be, or with something alive in it.
+    /// Whether a map has a child at `segment` that is linked or has live content.
     pub(crate) fn has_slot(&self, map: ContainerId, segment: &PathSegment) -> bool {
         let lives = self
             .child(map, segment)
@@ -110,7 +109,8 @@ impl ContainerTree {
         lives || self.is_linked(map, segment)
     }
 
-    /// The containers of every kind at a key, and all inside of them.
+    /// Returns the containers of every kind at a key and their descendants, if they have live
+    /// content.
     pub(crate) fn subtrees_at(&self, parent: ContainerId, key: impl Into<Key>) -> Vec<ContainerId> {
         if !self.has_children(parent) {
             return Vec::new();
@@ -120,13 +120,13 @@ impl ContainerTree {
         living
     }
 
-    /// As [`Self::subtrees_at`], and those in which nothing lives.
+    /// Like [`Self::subtrees_at`], but includes containers without live content.
     pub(crate) fn all_at(&self, parent: ContainerId, key: &Key) -> Vec<ContainerId> {
         let children = self.children_at(parent, key.borrowed());
         children.flat_map(|(_, id)| self.subtree(id)).collect()
     }
 
-    /// Adds a container that was never named here; the caller sees to it that it is listed.
+    /// Allocates a container. The caller must add it to its parent's child list.
     fn add(&mut self, parent: ContainerId, segment: PathSegment) -> ContainerId {
         let container = Container {
             parent,
@@ -140,7 +140,7 @@ impl ContainerTree {
         id
     }
 
-    /// The containers at a key may be of no use now.
+    /// Queues the containers at a key as candidates for garbage collection.
     pub(crate) fn queue_gc_at(&mut self, map: ContainerId, key: &str) {
         if self.has_children(map) {
             let mut gc_candidates = std::mem::take(&mut self.gc_candidates);
@@ -150,7 +150,7 @@ impl ContainerTree {
         }
     }
 
-    /// Every dot that names something in these containers, alive or not.
+    /// Returns the live dots and tombstones of these containers.
     pub(crate) fn known_in(&self, containers: &[ContainerId]) -> DotSet {
         let mut known = DotSet::new();
         for &id in containers {
@@ -159,7 +159,7 @@ impl ContainerTree {
         known
     }
 
-    /// Whether what a container is in says that it is there.
+    /// Whether `parent` has a live map entry, list element or tree node for this segment.
     pub(crate) fn is_linked(
         &self,
         parent: ContainerId,
@@ -173,7 +173,8 @@ impl ContainerTree {
         }
     }
 
-    /// How many containers from this one up are not said to be there, of those that are in a child of `outer`.
+    /// Counts the consecutive unlinked containers from `id` upwards, stopping before a direct child
+    /// of `outer`.
     pub(crate) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
         let mut count = 0;
         loop {
@@ -191,17 +192,17 @@ impl ContainerTree {
         }
     }
 
-    /// How many dots are alive in all containers.
+    /// Counts the live dots in all containers.
     pub(crate) fn live_len(&self) -> usize {
         self.arena.iter().map(|c| c.body.live_len()).sum()
     }
 
-    /// How many containers are known, those that are gone for others included.
+    /// Returns the number of allocated containers, including invisible ones.
     pub(crate) fn container_count(&self) -> usize {
         self.arena.len() - self.arena.free.len()
     }
 
-    /// The container inside of this one, if it was ever named here.
+    /// Returns a child container if it is allocated.
     pub(crate) fn child(&self, parent: ContainerId, segment: &PathSegment) -> Option<ContainerId> {
         self.child_at(parent, segment.key.borrowed(), segment.kind)
     }
@@ -232,7 +233,8 @@ impl ContainerTree {
         found
     }
 
-    /// Where among the children what has this name is, or would be, and which it is; O(1) if it is at the likely place.
+    /// Returns a child's position or insertion point, and its ID if it exists. O(1) if it is at
+    /// `likely`.
     fn search_children(
         &self,
         children: &Children,
@@ -251,7 +253,7 @@ impl ContainerTree {
         (place, at(place))
     }
 
-    /// The place of the first of the children whose name is not before this one.
+    /// Returns the position of the first child whose segment is not less than `(key, kind)`.
     fn place_in(&self, children: &Children, key: KeyRef<'_>, kind: Kind) -> Position {
         children.seek(|id| self.name_of(id) < (key, kind))
     }
@@ -287,7 +289,7 @@ impl ContainerTree {
         ids
     }
 
-    /// The container inside of this one. Naming it does not make it exist for others.
+    /// Finds or allocates a child container. Allocation is local and creates no change.
     pub(crate) fn ensure_child(
         &mut self,
         parent: ContainerId,
@@ -310,7 +312,7 @@ impl ContainerTree {
         })
     }
 
-    /// As [`Self::ensure_child`], if it was ever named here.
+    /// Like [`Self::ensure_child`], but returns `None` instead of allocating.
     pub(crate) fn seek_child(
         &mut self,
         parent: ContainerId,
@@ -320,7 +322,7 @@ impl ContainerTree {
             .ok()
     }
 
-    /// The container that has a name, which is looked at first the next time; or where it would be.
+    /// Returns a child or its insertion point, and caches the position for the next lookup.
     fn recall(
         &mut self,
         parent: ContainerId,
@@ -344,7 +346,7 @@ impl ContainerTree {
         id
     }
 
-    /// The container at the end of a path.
+    /// Finds or allocates the container at a path.
     pub(crate) fn ensure_path(&mut self, steps: &[PathSegment]) -> ContainerId {
         let Some((first, rest)) = steps.split_first() else {
             return ROOT;
@@ -355,7 +357,7 @@ impl ContainerTree {
         rest.iter().fold(root, inside)
     }
 
-    /// The root container of this name.
+    /// Finds or allocates a root container.
     #[inline]
     pub(crate) fn ensure_root(&mut self, name: &str, kind: Kind) -> ContainerId {
         let last = self.last_root(|segment| segment.kind == kind && segment.key.is_name(name));
@@ -376,12 +378,12 @@ impl ContainerTree {
         self.last_root
     }
 
-    /// Whether a container was ever named inside of this one.
+    /// Whether the container has any allocated child.
     pub(crate) fn has_children(&self, id: ContainerId) -> bool {
         !self.get(id).children.is_empty()
     }
 
-    /// The containers at a key.
+    /// Iterates over the children of every kind at a key.
     fn children_at<'a>(
         &'a self,
         parent: ContainerId,
@@ -400,7 +402,7 @@ impl ContainerTree {
         self.get(parent).children.iter_from(Position::default())
     }
 
-    /// Takes a container out of what it is in.
+    /// Frees a container and removes it from its parent's child list.
     pub(super) fn remove(&mut self, id: ContainerId) {
         let (&Container { parent, .. }, (key, kind)) = (self.get(id), self.name_of(id));
         let children = &self.get(parent).children;
@@ -412,12 +414,12 @@ impl ContainerTree {
         self.gc_candidates.push(parent);
     }
 
-    /// Whether a container can be written to, and is marked as there all the way up.
+    /// Whether the container is known to be writable, and linked all the way up to the root.
     pub(crate) fn is_ready(&self, id: ContainerId) -> bool {
         self.ready == Some(id)
     }
 
-    /// Notes that a container was just written to, and marked.
+    /// Records that a container was just written and its ancestors were linked.
     pub(crate) fn set_ready(&mut self, id: ContainerId) {
         self.ready = Some(id);
     }
@@ -438,7 +440,7 @@ impl ContainerTree {
         chain
     }
 
-    /// All the way up.
+    /// Returns the whole chain from a container up to the root.
     pub(crate) fn all_ancestors(&self, from: ContainerId) -> Ancestors {
         let depth = self.depth(from);
         let len = depth;
@@ -458,7 +460,7 @@ impl ContainerTree {
         )
     }
 
-    /// Makes sure that the container at the start of a way can be written to.
+    /// Checks that the first container of a chain can be written.
     pub(crate) fn check_writable(&self, chain: Ancestors) -> Result<(), EditError> {
         if chain.depth > limits::DEPTH_MAX {
             return Err(Limit::ContainerDepth.edit_error());
@@ -494,7 +496,7 @@ impl ContainerTree {
         unmarked
     }
 
-    /// Whether one of those is at a key that has a plain value.
+    /// Whether linking the chain's [unlinked](Self::unmarked) segments would replace a plain value.
     pub(crate) fn hides_value(&self, chain: Ancestors) -> bool {
         self.segments(chain)
             .any(|(parent, PathSegment { key, kind })| {
@@ -505,8 +507,8 @@ impl ContainerTree {
             })
     }
 
-    /// Whether a reader finds the container: it and all that it is in are marked as there, or hold
-    /// something.
+    /// Whether the container and each of its ancestors that is in a map is linked or has live
+    /// content.
     pub(crate) fn is_present(&self, id: ContainerId) -> bool {
         self.ancestors(id).all(|container| {
             let Some(PathSegment {
@@ -521,8 +523,8 @@ impl ContainerTree {
         })
     }
 
-    /// Whether all elements and nodes that the container is in are known here, deleted ones too: if something is written in it, it is
-    /// shown where it was.
+    /// Whether every enclosing list element and tree node is known, at least as a tombstone. A
+    /// write to the container then makes it reappear at its former position.
     pub(crate) fn is_known(&self, id: ContainerId) -> bool {
         self.ancestors(id).all(|container| {
             let key = container.segment.as_ref().map(|segment| &segment.key);
@@ -534,7 +536,8 @@ impl ContainerTree {
         })
     }
 
-    /// The values of a map in which no container was ever named: then they are all that a reader sees.
+    /// Returns the values of a map that has no child containers, in which case they are all of its
+    /// visible entries.
     pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<KeyString, Value>> {
         let body = self.map_body(map)?;
         let is_plain = !self.has_children(map) && body.children.is_empty();
@@ -555,7 +558,7 @@ impl ContainerTree {
         all.max_by_key(|&(place, _)| place).map(|(_, seen)| seen)
     }
 
-    /// All that a reader sees in a map, in order of keys; O(n).
+    /// Returns the visible entries of a map in key order. O(n).
     pub(crate) fn seen(&self, map: ContainerId) -> Vec<(&str, Visible<'_>)> {
         let Some(MapBody { values, children }) = self.map_body(map) else {
             return Vec::new();
@@ -595,7 +598,7 @@ impl ContainerTree {
             .collect()
     }
 
-    /// A container in a map, if a reader may see it: it is marked there, or something in it is alive.
+    /// Returns a child of a map with its precedence, if it is linked or has live content.
     fn container_at<'m>(
         &self,
         kind: Kind,
@@ -612,9 +615,9 @@ impl ContainerTree {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ancestors {
     from: ContainerId,
-    /// How many containers are on it.
+    /// The number of containers in the chain.
     len: usize,
-    /// How many there are up to the top.
+    /// The depth of `from`.
     depth: usize,
 }
 

@@ -10,7 +10,7 @@ pub(crate) struct DotIndex {
 }
 
 impl DotIndex {
-    /// Notes in which container these dots are.
+    /// Records that these dots are in the container `id`.
     #[inline]
     pub(crate) fn insert(&mut self, id: ContainerId, runs: impl IntoIterator<Item = DotRun>) {
         for run in runs {
@@ -18,7 +18,6 @@ impl DotIndex {
         }
     }
 
-    /// Whether nothing is anywhere.
     pub(crate) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -28,27 +27,28 @@ impl DotIndex {
         self.runs.remove(run);
     }
 
-    /// The parts of a run that are somewhere, and where.
+    /// Returns the indexed parts of `run`, each with its container.
     pub(crate) fn of(&self, run: DotRun) -> Vec<(DotRun, ContainerId)> {
         self.runs.parts_in(run).collect()
     }
 
-    /// Calls back with each of these parts.
+    /// Like [`Self::of`], with a callback.
     pub(crate) fn each_of(&self, run: DotRun, mut each: impl FnMut(DotRun, ContainerId)) {
         self.runs.parts_in(run).for_each(|(run, id)| each(run, id));
     }
 
-    /// The first of these parts.
+    /// Returns the first indexed part of `run` and its container.
     pub(crate) fn first_of(&self, run: DotRun) -> Option<(DotRun, ContainerId)> {
         self.runs.first_in(run)
     }
 
-    /// As [`Self::first_of`], and remembers where that was.
+    /// Like [`Self::first_of`], but caches the position for the next lookup.
     pub(super) fn seek(&mut self, run: DotRun) -> Option<(DotRun, ContainerId)> {
         (run.len > 0).then(|| self.runs.seek_in(run))?
     }
 
-    /// The same of many containers at once; gives a dot that is in more than one, if there is any.
+    /// Indexes the dots of many containers in bulk. Returns a dot that was indexed twice, if there
+    /// is one.
     pub(crate) fn insert_all(&mut self, mut runs: impl FnMut(Insert<'_>)) -> Option<Dot> {
         self.runs.insert_all(&mut runs)
     }

@@ -9,12 +9,12 @@ use crate::util::ordered::BTreeMap;
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Erasures {
     records: BTreeMap<Dot, Vec<DotRun>>,
-    /// All of them together.
+    /// The union of all records.
     dots: DotSet,
 }
 
 impl Erasures {
-    /// Notes an erasure: runs in order that do not touch.
+    /// Records an erasure. `runs` must be sorted and must not touch.
     pub(crate) fn insert(&mut self, by: Dot, runs: Vec<DotRun>) {
         for run in &runs {
             self.dots.insert_run(*run);
@@ -22,7 +22,6 @@ impl Erasures {
         self.records.insert(by, runs);
     }
 
-    /// Whether there are none.
     pub(crate) fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
@@ -37,7 +36,7 @@ impl Erasures {
         own.map(|(&by, runs)| (by, runs.clone())).collect()
     }
 
-    /// The erasing changes: they are alive.
+    /// Returns the dots of the erasing changes, which count as live.
     pub(super) fn dots_of_records(&self) -> DotSet {
         self.records.keys().copied().collect()
     }
@@ -49,7 +48,7 @@ impl Erasures {
 }
 
 impl DotStore for Erasures {
-    /// In order of the erasing change.
+    /// Sorted by the dot of the erasing change.
     type Items = Vec<(Dot, Vec<DotRun>)>;
     type Effects = ();
     type Plan = ();

@@ -12,8 +12,9 @@ use crate::util::ChunkedVec;
 pub(crate) struct EventLog {
     /// The events by container ID, or `None` if events are off.
     containers: Option<ChunkedVec<(ContainerId, Box<ChangeKind>)>>,
-    /// Containers in which nothing lives for now, whose elements are only in sight for what lived there: as a rule
-    /// something follows in place of what was removed. `None` if nothing more follows.
+    /// The emptied containers whose deleted elements were visible only because of that content.
+    /// Hiding them is deferred, because a merge usually adds a replacement for what it removes.
+    /// `None` if nothing is being deferred.
     pub(super) deferred_empty: Option<BTreeSet<ContainerId>>,
 }
 
@@ -28,7 +29,7 @@ impl Default for EventLog {
 }
 
 impl EventLog {
-    /// Notes nothing.
+    /// Creates a log that discards events.
     #[inline]
     pub(crate) fn silent() -> Self {
         Self {
@@ -37,25 +38,25 @@ impl EventLog {
         }
     }
 
-    /// Lets elements that are only in sight for what lives in them stay so until [`Tree::flush_deferred`].
+    /// Defers hiding deleted elements that lose their last content until
+    /// `DocState::flush_deferred`.
     pub(super) fn defer_empty(&mut self) {
         self.deferred_empty = Some(BTreeSet::new());
     }
 
-    /// Whether it notes nothing.
+    /// Whether the log discards events.
     #[inline]
     pub(crate) fn is_silent(&self) -> bool {
         self.containers.is_none()
     }
 
-    /// Whether nothing was noted.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.containers.as_ref().is_none_or(ChunkedVec::is_empty)
     }
 
     fn add(&mut self, id: ContainerId, change: ChangeKind) {
-        // What happens at the top is the coming of root containers, which are containers too.
+        // The root map only gains and loses root containers, which have their own events.
         let Some(containers) = self.containers.as_mut().filter(|_| id != ROOT) else {
             return;
         };
@@ -68,7 +69,9 @@ impl EventLog {
 }
 
 impl ContainerTree {
-    /// Whether it makes no difference yet that something lives in a container now, or nothing any more.
+    /// Defers the hiding of an emptied container's deleted element, or cancels that if the
+    /// container has live content again. Returns whether the caller should skip updating the
+    /// ancestors.
     pub(super) fn defer_liveness(
         &self,
         id: ContainerId,
@@ -93,13 +96,13 @@ impl ContainerTree {
         is_kept
     }
 
-    /// Notes that something happened to a container.
+    /// Records an event, and queues the containers that it may have made unneeded.
     pub(crate) fn note(&mut self, id: ContainerId, change: ChangeKind, events: &mut EventLog) {
         self.queue_gc_touched(id, &change);
         events.add(id, change);
     }
 
-    /// The containers at the keys that a change touched may be of no use now.
+    /// Queues the containers at the changed map keys as candidates for garbage collection.
     fn queue_gc_touched(&mut self, id: ContainerId, change: &ChangeKind) {
         if let ChangeKind::Map(keys) = change {
             for key in keys {
@@ -108,7 +111,7 @@ impl ContainerTree {
         }
     }
 
-    /// As [`Self::report`], and what happened to one container, mostly nothing else.
+    /// Like [`Self::report`], with one more event. It is optimized for that being the only event.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn report_with(
         &self,

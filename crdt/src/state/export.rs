@@ -13,17 +13,20 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 /// A container table, and a value for some of its indexes.
 pub(super) type Tabulated<T> = (Vec<TableEntry>, Vec<(u32, T)>);
 
-/// Of more than one of so many, containers are not looked for one by one; fewer in debug builds, so that small tests do both.
-const MOST: usize = if cfg!(debug_assertions) { 2 } else { 8 };
+/// If more than `1 / SCAN_DIVISOR` of all containers are involved, scanning the arena beats looking
+/// up each. Small in debug builds, so that small tests use both methods.
+const SCAN_DIVISOR: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
 impl DocState {
-    /// The table of containers, given in ascending order, and of all that these are in, in the order of their paths. With
-    /// the number that each of those given has there, and which of them it is. O(result), whatever else is in the same maps.
+    /// Builds the container table for `ids` and their ancestors, in path order. `ids` must be
+    /// sorted. Also returns, for each of them, its number in the table and its index in `ids`. The
+    /// cost depends on the result and not on the size of the enclosing maps.
     pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
         let named = self.named(ids);
-        // Of most containers what is in each is found at once.
+        // When most containers are involved, precompute where each parent's children start in
+        // `named`.
         let mut firsts = Vec::new();
-        if ids.len() > self.containers.arena.len() / MOST {
+        if ids.len() > self.containers.arena.len() / SCAN_DIVISOR {
             firsts.resize(self.containers.arena.len(), 0);
             let numbered = named.iter().enumerate().rev();
             numbered.for_each(|(at, &(parent, _))| firsts[parent as usize] = at);
@@ -35,7 +38,8 @@ impl DocState {
         let mut open: Vec<(usize, u32)> = Vec::new();
         let (mut id, mut number) = (ROOT, 0);
         loop {
-            // No further before the place of its number than there are others.
+            // `ids` is sorted and distinct, so the index of `id` is at most `others` below `id`
+            // itself.
             let first = (id as usize).saturating_sub(others).min(ids.len());
             let end = ids.len().min(id as usize + 1);
             if let Ok(at) = ids[first..end].binary_search(&id) {
@@ -65,7 +69,7 @@ impl DocState {
     /// segment.
     fn named(&self, ids: &[ContainerId]) -> Vec<(ContainerId, ContainerId)> {
         // When most containers are involved, a scan is faster than a sort.
-        if ids.len() > self.containers.arena.len() / MOST {
+        if ids.len() > self.containers.arena.len() / SCAN_DIVISOR {
             let mut is_known = vec![false; self.containers.arena.len()];
             for &(mut id) in ids {
                 while id != ROOT && !std::mem::replace(&mut is_known[id as usize], true) {
@@ -95,7 +99,7 @@ impl DocState {
         named.collect()
     }
 
-    /// Appends the bytes of the delta that has this head.
+    /// Appends the encoded delta for `head`, which has everything but the payload.
     pub(crate) fn encode_with(&self, mut head: Delta, out: &mut Vec<u8>) {
         head.items.erasures = self.erased(head.interval());
         if !self.encode_in_place(&head, out) {
@@ -218,7 +222,7 @@ impl DocState {
         items
     }
 
-    /// In ascending order.
+    /// Returns the sorted IDs of the containers that have dots in `interval`.
     pub(crate) fn containers_in(&self, interval: Interval<'_>) -> Vec<ContainerId> {
         let mut found = Vec::new();
         for (replica, first, last) in interval.spans() {
@@ -233,7 +237,7 @@ impl DocState {
             });
         }
         // When most containers are involved, a scan is faster than a sort.
-        if found.len() > self.containers.arena.len() / MOST {
+        if found.len() > self.containers.arena.len() / SCAN_DIVISOR {
             let mut is_present = vec![false; self.containers.arena.len()];
             for id in found.drain(..) {
                 is_present[id as usize] = true;

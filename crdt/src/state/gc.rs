@@ -4,7 +4,7 @@ use super::{Container, ContainerId, DocState};
 use crate::model::{Dot, DotRun, DotSet, Key};
 use crate::util::ordered::BTreeSet;
 
-/// For so many containers that may be of no use the room is kept from one edit to the next.
+/// The capacity of the candidate list that is kept for the next edit.
 const CANDIDATES_KEPT: usize = 16;
 
 impl DocState {
@@ -21,7 +21,7 @@ impl DocState {
         !self.erasures.is_empty()
     }
 
-    /// All that was erased.
+    /// Returns all erased dots.
     pub(crate) fn erased_dots(&self) -> &DotSet {
         self.erasures.dots()
     }
@@ -39,7 +39,7 @@ impl DocState {
         self.sweep();
     }
 
-    /// The containers of these dots may be of no use now.
+    /// Queues the containers of these dots as candidates for garbage collection.
     pub(super) fn queue_gc_of(&mut self, runs: &[DotRun]) {
         for &run in runs {
             self.dot_index.each_of(run, |_, id| {
@@ -50,7 +50,8 @@ impl DocState {
         }
     }
 
-    /// Those of the dots that are alive.
+    /// Returns a set of live dots that includes every live dot in `dots`. It holds all live dots of
+    /// their containers, and the dots of all erasing changes.
     pub(crate) fn living_of(&self, dots: &DotSet) -> DotSet {
         let dot_index = dots.runs().flat_map(|run| self.dot_index.of(run));
         let dot_index: BTreeSet<ContainerId> = dot_index.map(|(_, id)| id).collect();
@@ -93,7 +94,8 @@ impl DocState {
             return true;
         }
         let held = self.containers.is_linked(container.parent, segment);
-        // That of an element need not be there while it is empty, but for the news of what was in it.
+        // An empty container in a live element is needed only while the deletion cache refers to
+        // it.
         if held && (matches!(segment.key, Key::Name(_)) || self.recent_deletes.any_in(id).is_some())
         {
             return true;

@@ -4,28 +4,28 @@ use super::arena::Arena;
 use super::{ContainerId, ROOT};
 use crate::container::{Body, LazyText};
 
-/// How many texts stay ready to be written in; few in debug builds, so that small tests put some away.
-const READY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
+/// The number of texts that stay hydrated. Small in debug builds, so that small tests freeze some.
+const HYDRATED_MAX: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 #[derive(Clone, Debug)]
 pub(super) struct HotTexts {
     /// The container that was changed last.
     pub(super) last: ContainerId,
     /// Earlier edited texts, in a direct-mapped cache indexed by container ID.
-    texts: [ContainerId; READY],
+    texts: [ContainerId; HYDRATED_MAX],
 }
 
 impl Default for HotTexts {
     fn default() -> Self {
         Self {
             last: ROOT,
-            texts: [ROOT; READY],
+            texts: [ROOT; HYDRATED_MAX],
         }
     }
 }
 
 impl HotTexts {
-    /// The container that was changed last, if it is a text in which something lives and that is ready to be written in.
+    /// Returns the last changed container if it is a hydrated text with live content.
     #[inline]
     pub(super) fn last_text(&self, arena: &Arena) -> Option<ContainerId> {
         let last = arena.get(self.last)?;
@@ -33,14 +33,15 @@ impl HotTexts {
         (is_text && last.live > 0).then_some(self.last)
     }
 
-    /// Notes that another container is changed now.
+    /// Makes `id` the last changed container. If the previous one is a text, it enters the cache,
+    /// and the text that it evicts is frozen if it is short and has no marks.
     #[inline(never)]
     pub(super) fn switch_to(&mut self, id: ContainerId, arena: &mut Arena) {
         let left = std::mem::replace(&mut self.last, id);
         if !matches!(arena.get(left), Some(of) if matches!(of.body, Body::Text(_))) {
             return;
         }
-        let place = &mut self.texts[left as usize % READY];
+        let place = &mut self.texts[left as usize % HYDRATED_MAX];
         let before = std::mem::replace(place, left);
         if before != left && before != id && (before as usize) < arena.len() {
             if let Body::Text(text) = &mut arena[before].body {

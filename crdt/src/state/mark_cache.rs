@@ -7,13 +7,14 @@ use crate::container::{Body, ChangeKind, MarkPositions, TextBody, TextPatch};
 use crate::model::MarkSpan;
 use crate::util::ordered::BTreeSet;
 
-/// Of so many texts; few in debug builds, so that small tests have more.
-const TEXTS: usize = if cfg!(debug_assertions) { 2 } else { 8 };
+/// The maximum number of cached texts. Small in debug builds, so that small tests evict some.
+const TEXTS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
-/// A merge whose patches are further apart drops the cached positions.
+/// A merge drops the cached positions if more than this many characters lie between its patches.
 const BETWEEN_MAX: usize = 1_024;
 
-/// After so many merges in a row they are not either: each may have to look at all marks.
+/// The cached positions are dropped after this many merges without a use, since each update may
+/// scan all marks.
 const UNUSED_MAX: u32 = 32;
 
 /// An LRU cache of mark positions. A writer takes a text's entry and may put it back updated.
@@ -34,7 +35,7 @@ impl MarkCache {
     }
 
     fn with<T>(&self, call: impl FnOnce(&mut Vec<(ContainerId, MarkPositions)>) -> T) -> T {
-        // Nothing here can be half done.
+        // A panic cannot leave the cache inconsistent, so poisoning is ignored.
         call(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -55,7 +56,7 @@ impl MarkCache {
         self.remove(text)
     }
 
-    /// The same, or what is looked up: O(marks · log n) then.
+    /// Like [`Self::take`], but computes the positions on a miss, in O(marks · log n).
     pub(crate) fn take_or_compute(&self, text: ContainerId, body: &TextBody) -> MarkPositions {
         let known = self.remove(text);
         #[cfg(debug_assertions)]
@@ -65,29 +66,30 @@ impl MarkCache {
         places
     }
 
-    /// Whether [`Self::take`] would give something.
+    /// Whether the text has cached positions.
     #[inline]
     pub(crate) fn contains(&mut self, text: ContainerId) -> bool {
         let has = |all: &mut Vec<_>| all.iter().any(|(other, _)| *other == text);
         !self.is_empty() && self.with(has)
     }
 
-    /// Remembers where all marks of a text are, if it has any.
+    /// Caches the mark positions of a text, unless it has no marks.
     pub(crate) fn put(&self, text: ContainerId, places: MarkPositions) {
-        // Several may have read it at once.
+        // A concurrent reader may have cached the same text.
         self.remove(text);
         if places.is_empty() {
             return;
         }
         self.with(|all| {
-            if all.len() == TEXTS {
+            if all.len() == TEXTS_MAX {
                 all.remove(0);
             }
             all.push((text, places));
         });
     }
 
-    /// The same of places that were taken before a change, with which these marks may have come.
+    /// Updates positions that were taken before `change` and caches them again. `new` holds the
+    /// marks that the change may have added.
     #[inline(never)]
     pub(super) fn put_shifted(
         &self,
@@ -100,7 +102,8 @@ impl MarkCache {
         let (Body::Text(body), ChangeKind::Text(patches)) = (body, change) else {
             return;
         };
-        // All of them as one: from `start` on, so many characters gave way to those up to `end`.
+        // Combine the patches into one splice, which replaces `deleted` characters with
+        // `start..end`.
         let first = patches.first().map_or(0, |patch| patch.at.chars);
         let (mut start, mut end, mut deleted, mut between) = (first, first, 0, 0);
         for patch in patches {
@@ -129,7 +132,7 @@ mod tests {
     use crate::{Doc, Expand, Kind, Path, ReplicaId, Unit};
 
     #[test]
-    fn places_are_kept_while_others_write_and_somebody_asks() {
+    fn cache_survives_merges_until_unused() {
         let [mut ann, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         let mut edit = ann.edit(0);
         let mut text = edit.text("t");
@@ -137,7 +140,7 @@ mod tests {
         text.mark(Unit::Chars, 4..7, "bold", true, Expand::After)
             .unwrap();
         ben.merge(&edit.commit()).unwrap();
-        // A keystroke as bytes, one as a delta, several changes at once, and one that changes marks.
+        // Merge an encoded keystroke, a keystroke as a delta, several changes, and a new mark.
         for way in 0..4 {
             ben.text("t").segments_in(Unit::Chars, 0..1).unwrap();
             let mut edit = ann.edit(1);

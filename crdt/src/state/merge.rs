@@ -14,21 +14,21 @@ use crate::types::MapItem;
 use crate::util::ordered;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// A plan of fewer runs is not kept.
+/// A plan with fewer runs is discarded, because it is cheap to rebuild.
 const KEPT_MIN: usize = 8;
 
 /// The results of validation that the merge reuses.
 #[derive(Default)]
 pub(crate) struct MergePlans {
-    /// As [`DeltaPayload::wanted`].
+    /// The result of [`DeltaPayload::wanted`].
     wanted: BTreeMap<u32, Vec<Dot>>,
-    /// For sequences that nothing is here of yet, by the number of the container: that of small ones is soon
-    /// made again.
+    /// The prebuilt sequences for containers that are still empty, by table number.
     each: Vec<(u32, MergePlan)>,
 }
 
-/// Runs of dots that it is quicker to settle one by one; fewer in debug builds, so that small tests have more.
-const MANY: usize = if cfg!(debug_assertions) { 2 } else { 64 };
+/// Up to this many runs, indexing them one by one beats a bulk insertion. Small in debug builds, so
+/// that small tests exceed it.
+const BULK_THRESHOLD: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 impl DocState {
     /// Adds the container path to a payload that omits it, or else returns `None`.
@@ -53,7 +53,8 @@ impl DocState {
         Ok(Some(self.tabulate_one(id, body)))
     }
 
-    /// Makes sure that elements that were seen before are not said to be somewhere else, nor marks of this text.
+    /// Checks that no element with an already seen dot belongs to another container, or is a mark
+    /// of this text.
     fn check_dot_owners(
         &self,
         items: &BodyPayload,
@@ -79,7 +80,8 @@ impl DocState {
         elsewhere.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))
     }
 
-    /// Names the containers. If their dots are many and the first, it notes where all of them are at once, and says so.
+    /// Finds or allocates the payload's containers. If the dot index is empty and the payload has
+    /// many runs, also indexes them in bulk. Returns the IDs and whether it did so.
     fn prepare_containers(
         &mut self,
         items: &DeltaPayload,
@@ -87,7 +89,7 @@ impl DocState {
     ) -> (Vec<ContainerId>, bool) {
         let ids = self.containers.ensure_all(&items.table);
         let runs = || items.bodies().map(BodyPayload::run_count).sum::<usize>();
-        let is_first = self.dot_index.is_empty() && runs() > MANY;
+        let is_first = self.dot_index.is_empty() && runs() > BULK_THRESHOLD;
         if is_first {
             let twice = self.dot_index.insert_all(|settle| {
                 for (number, body) in &items.bodies {
@@ -97,8 +99,9 @@ impl DocState {
                             settle(&[new], id);
                         }
                     };
-                    // They are sorted when all are there; but the many of one map mostly come to few.
-                    if body.run_count() > MANY {
+                    // `insert_all` sorts anyway, but presorting a large map usually merges its dots
+                    // into a few runs.
+                    if body.run_count() > BULK_THRESHOLD {
                         body.for_each_sorted_run(&mut each);
                     } else {
                         body.for_each_run(&mut each);
@@ -133,7 +136,8 @@ impl DocState {
             if !are_indexed {
                 items.for_each_sorted_run(&mut |run| self.dot_index.insert(id, new_of(run, seen)));
             }
-            // Of what is taken over nothing is left then; else it is cheaper in memory when all is joined.
+            // The join consumes an owned payload, so allocate its children first. For a borrowed
+            // payload, allocating them afterwards uses less memory.
             let kept = match &items {
                 Cow::Borrowed(items) => Some(*items),
                 Cow::Owned(items) => {
@@ -208,10 +212,11 @@ impl DocState {
         }
     }
 
-    /// Notes which containers a map has.
+    /// Allocates the child containers that a map payload links.
     fn ensure_children(&mut self, id: ContainerId, items: &BodyPayload) {
         if let BodyPayload::Map { children, .. } = items {
-            // A container that is there may still be empty, and so have no items of its own. Many may say so.
+            // A linked container may be empty and have no payload of its own. Several concurrent
+            // links may refer to one container.
             let mut next = ChildCursor::default();
             for payload in children.chunk_by(|a, b| a.key == b.key) {
                 let (name, kind) = &payload[0].key;
@@ -228,7 +233,7 @@ impl DocState {
     }
 
     fn index_restored(&mut self, id: ContainerId) {
-        // It was just written to, and this changes nothing of what is derived from it.
+        // Bypass `body_mut`: the container was just written, and this call affects no cache.
         let restored = self.containers.arena[id].body.take_restored();
         self.dot_index.insert(id, restored);
     }
@@ -271,7 +276,7 @@ impl DocState {
         result
     }
 
-    /// Drops deleted elements that nothing needs; it is no change.
+    /// Drops tombstones that nothing references. This is local and creates no change.
     pub(crate) fn drop_elements(&mut self, dots: &DotSet) {
         let mut parts: Vec<(ContainerId, DotRun)> = Vec::new();
         for run in dots.runs() {
@@ -293,7 +298,7 @@ impl DocState {
     }
 }
 
-/// Those of the dots that were not seen, if there are any.
+/// Returns the part of `run` that is not in `seen`, if any.
 fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
     let skip = (seen.get(run.start.replica) + 1).saturating_sub(run.start.seq);
     let len = run.len.checked_sub(skip).filter(|&len| len > 0)?;

@@ -14,17 +14,17 @@ use crate::util::plain;
 pub(crate) struct RecentDeletes {
     dots: BTreeMap<Dot, (ContainerId, DeletedItem)>,
     by_container: BTreeSet<(ContainerId, Dot)>,
-    /// Oldest first.
+    /// The eviction queue, oldest first.
     order: VecDeque<Dot>,
-    /// The last to have gone of those that were forgotten.
+    /// The most recently deleted dot that has left the cache by eviction or clearing.
     pub(crate) forgotten: Option<Dot>,
 }
 
-/// How many are remembered, as many as deletions are.
-const DEPARTED_MAX: usize = 4_096;
+/// The maximum number of cached items. It matches the size of the removal log.
+const ITEMS_MAX: usize = 4_096;
 
 impl RecentDeletes {
-    /// Gives the container of what was forgotten to make room.
+    /// Caches a deleted item. If that evicts another item, returns the evicted item's container.
     pub(crate) fn note(
         &mut self,
         dot: Dot,
@@ -35,7 +35,7 @@ impl RecentDeletes {
             self.order.push_back(dot);
         }
         self.by_container.insert((from, dot));
-        if self.order.len() <= DEPARTED_MAX {
+        if self.order.len() <= ITEMS_MAX {
             return None;
         }
         let oldest = self.order.pop_front()?;
@@ -45,20 +45,20 @@ impl RecentDeletes {
         Some(container)
     }
 
-    /// One of the dots that are remembered of a container.
+    /// Returns any cached dot of a container.
     pub(super) fn any_in(&self, container: ContainerId) -> Option<Dot> {
         let first = Dot::new(ReplicaId::new(0), 0);
         let inside = (container, first)..(container + 1, first);
         self.by_container.range(inside).next().map(|&(_, dot)| dot)
     }
 
-    /// Forgets what was in a container, whose number another may get.
+    /// Drops the items of a container whose ID may be reused.
     pub(crate) fn forget(&mut self, container: ContainerId) {
         while let Some(dot) = self.any_in(container) {
             self.by_container.remove(&(container, dot));
             self.dots.remove(&dot);
         }
-        // Its dots stay in the order, where they do no harm, until their turn comes.
+        // Its dots stay in `order` until they are evicted, which is harmless.
     }
 
     /// Clears the cache, so that no erased key remains, and queues its containers for collection.

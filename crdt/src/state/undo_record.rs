@@ -16,31 +16,33 @@ pub(crate) struct RecordedWrite {
 #[derive(Clone, Debug)]
 pub(crate) struct ContainerWrite {
     pub(crate) at: Path,
-    /// The dots that it made.
+    /// The dots that the write created.
     pub(crate) made: DotSet,
-    /// What it removed.
+    /// The content that the write removed.
     pub(crate) lost: RemovedContent,
     /// Whether the write made the container invisible by emptying it. Undo may refill such a
     /// container, unlike one that another replica deleted.
     pub(crate) vanished: bool,
-    /// How many containers from this one up were only in sight for what was in them, inside of one that the write removed. It
-    /// may be filled again where the next above them is back.
+    /// If the write deleted an ancestor: the number of consecutive containers, from this one
+    /// upwards, that were visible only because of their content. Undo may refill this container
+    /// once the next ancestor above them is visible again.
     pub(crate) kept: u8,
 }
 
 impl RecordedWrite {
-    /// All dots that it speaks of.
+    /// Iterates over all dots that the write references.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         let parts = self.parts.iter();
         plain(parts.flat_map(|part| part.made.dots().chain(part.lost.dots())))
     }
 
-    /// Those of what it removed, and beside which that was.
+    /// Iterates over the dots of the removed content and of its neighbours.
     pub(crate) fn lost_dots(&self) -> impl Iterator<Item = Dot> + '_ {
         plain(self.parts.iter().flat_map(|part| part.lost.dots()))
     }
 
-    /// The dot of what it put at a key of a map, if it did nothing elsewhere.
+    /// Returns the created dot if the write created exactly one, in a map, and changed no other
+    /// container.
     pub(crate) fn set(&self) -> Option<Dot> {
         let [ContainerWrite { at, made, .. }] = &self.parts[..] else {
             return None;
@@ -49,7 +51,8 @@ impl RecordedWrite {
         made.dots().next().filter(|_| is_set)
     }
 
-    /// The dot of the value at a key that it removed, if that is all.
+    /// Returns the dot of the removed map value, if the write removed nothing else from its
+    /// container.
     pub(crate) fn replaced(&self) -> Option<Dot> {
         let RemovedContent::Map(entries) = &self.parts.first()?.lost else {
             return None;
@@ -64,7 +67,7 @@ impl RecordedWrite {
         }
     }
 
-    /// Forgets what was erased.
+    /// Drops the erased content from the record.
     pub(crate) fn forget(&mut self, erased: &DotSet) {
         for part in &mut self.parts {
             part.lost.forget(erased);
@@ -103,7 +106,7 @@ pub(crate) enum RemovedContent {
     Map(Vec<RemovedEntry>),
     Cells {
         cells: Vec<(RestorePoint, Cell)>,
-        /// The places that stayed, of what lost one.
+        /// The remaining live positions of the elements that lost one.
         beside: Vec<Dot>,
     },
     Text {
@@ -128,7 +131,7 @@ pub(crate) struct RemovedEntry {
     pub(crate) stamp: Timestamp,
     pub(crate) key: String,
     pub(crate) what: EntryContent,
-    /// What stayed at the key.
+    /// The dots that remained at the key.
     pub(crate) beside: Vec<Dot>,
 }
 
@@ -150,7 +153,7 @@ impl RemovedContent {
         }
     }
 
-    /// All dots that it speaks of.
+    /// Returns the dots of the content and all dots that it references.
     fn dots(&self) -> Vec<Dot> {
         let mut dots = Vec::new();
         match self {
@@ -183,7 +186,7 @@ impl RemovedContent {
         dots
     }
 
-    /// Forgets what was erased.
+    /// Drops the erased content.
     fn forget(&mut self, erased: &DotSet) {
         match self {
             Self::Nothing => {}
@@ -201,7 +204,7 @@ impl RemovedContent {
         }
     }
 
-    /// Those of the dots that are alive in a container, with what they hold.
+    /// Copies the content of those `dots` that are live in `body`.
     pub(crate) fn capture(body: &Body, dots: &DotSet) -> Self {
         if dots.is_empty() {
             return Self::Nothing;
@@ -255,14 +258,14 @@ impl RemovedContent {
 }
 
 impl RestorePoint {
-    /// All dots that it speaks of, when it is that of `len` elements.
+    /// Iterates over the dots of `len` elements at this point, and of its neighbours.
     fn dots(self, len: u64) -> impl Iterator<Item = Dot> {
         let own = (0..len).map(move |i| self.dot.plus(i));
         plain(own.chain(self.left).chain(self.right))
     }
 
-    /// The spots of runs in reading order. What goes together has the same neighbour on the right:
-    /// it comes again from the left.
+    /// Returns the restore points of runs that are in document order. Adjacent runs share the right
+    /// neighbour of the last one, because undo restores them from left to right.
     fn all<C: Content>(sequence: &Sequence<C>, runs: &[DotRun]) -> Vec<Self> {
         let mut spots: Vec<Self> = Vec::with_capacity(runs.len());
         for run in runs.iter().rev() {
@@ -282,7 +285,7 @@ impl RestorePoint {
     }
 }
 
-/// In reading order.
+/// Returns the live parts of `dots` in document order.
 fn in_order<C: Content>(sequence: &Sequence<C>, dots: &DotSet) -> Vec<DotRun> {
     let runs = dots.runs().flat_map(|run| sequence.alive_in(run));
     let mut runs: Vec<DotRun> = runs.collect();
@@ -373,9 +376,9 @@ pub(crate) struct UndoRecord {
     pub(crate) writes: Vec<RecordedWrite>,
     /// The content that the current write removes from its container.
     pub(crate) lost: RemovedContent,
-    /// The marks that it has removed.
+    /// The marks that the current write removed.
     pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
-    /// What it has removed from other containers.
+    /// The content that the current write removed from other containers.
     pub(crate) inside: Vec<ContainerWrite>,
 }
 
@@ -398,7 +401,7 @@ impl UndoRecord {
         ContainerWrite::new(at, made, lost)
     }
 
-    /// The write at hand was refused.
+    /// Discards the record of the current write, which was refused.
     pub(crate) fn abort_write(&mut self) {
         let writes = std::mem::take(&mut self.writes);
         *self = Self {
