@@ -54,13 +54,13 @@ impl ColumnWriter {
         self.shared
     }
 
-    /// One of them.
+    /// Returns a column's buffer.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(crate) fn at(&mut self, column: Column) -> &mut Writer {
         &mut self.all[column as usize]
     }
 
-    /// Adds a number to a column by how far it is from the one before, the first of all from `start`.
+    /// Writes `number` as a difference from the column's previous number, or from `start` if it is the first.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(crate) fn step(&mut self, column: Column, start: u64, number: u64) {
@@ -77,7 +77,7 @@ impl ColumnWriter {
         }
     }
 
-    /// Goes on in such a column from another number.
+    /// Makes `number` the base of the column's next difference.
     pub(crate) fn step_from(&mut self, column: Column, number: u64) {
         self.steps[column as usize] = Some(DeltaCoder::from(number));
     }
@@ -92,7 +92,7 @@ impl ColumnWriter {
         }
     }
 
-    /// Writes those that ran on, each with its length.
+    /// Writes the shared columns, each with a length prefix.
     pub(crate) fn finish(self, out: &mut Writer) {
         if self.shared {
             for mut column in self.all {
@@ -113,10 +113,10 @@ pub(crate) struct ColumnCursor<'a> {
 
 /// Access to shared columns. Without them, switching is a no-op because fields are sequential.
 impl Reader<'_> {
-    /// Finds the columns that stand here.
+    /// Locates the shared columns, which start at the current position.
     ///
     /// # Errors
-    /// When the input ends before they do.
+    /// If the input ends inside a column.
     pub(crate) fn open_columns(&mut self) -> Result<(), DecodeError> {
         let mut cursors = Vec::with_capacity(COLUMNS + 1);
         for _ in 0..COLUMNS {
@@ -128,7 +128,7 @@ impl Reader<'_> {
                 steps: None,
             });
         }
-        // Its place while another is read.
+        // An extra cursor saves the position after the columns.
         cursors.push(ColumnCursor {
             bytes: &[],
             offset: 0,
@@ -138,10 +138,10 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Goes on after the columns.
+    /// Resumes reading after the shared columns.
     ///
     /// # Errors
-    /// When something of them was not read.
+    /// If a column has unread bytes.
     pub(crate) fn close_columns(&mut self) -> Result<(), DecodeError> {
         if !self.cursors.is_empty() {
             self.turn(COLUMNS);
@@ -158,7 +158,7 @@ impl Reader<'_> {
         !self.cursors.is_empty()
     }
 
-    /// Goes on in a column.
+    /// Continues reading in `column`.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(crate) fn switch_to(&mut self, column: Column) {
@@ -186,17 +186,17 @@ impl Reader<'_> {
             .unwrap_or(DeltaCoder::from(start))
     }
 
-    /// Notes where a part of such a column ends.
+    /// Saves the current column's delta coder, so that the next container resumes from it.
     pub(crate) fn end_deltas(&mut self, steps: DeltaCoder) {
         if let Some(column_cursor) = self.cursors.get_mut(self.column_cursor) {
             column_cursor.steps = Some(steps);
         }
     }
 
-    /// What [`ColumnWriter::count_from`] wrote, up to `max`.
+    /// Reads a number written by [`ColumnWriter::count_from`].
     ///
     /// # Errors
-    /// With `what` when it is beyond that.
+    /// With reason `what`, if the number is outside `start..=max`.
     pub(crate) fn counted_from(
         &mut self,
         column: Column,
@@ -221,7 +221,7 @@ impl Reader<'_> {
 pub(crate) struct DeltaCoder(u64);
 
 impl DeltaCoder {
-    /// The first is counted from `start`.
+    /// Creates a coder whose first difference is relative to `start`.
     pub(crate) fn from(start: u64) -> Self {
         Self(start)
     }
@@ -231,7 +231,7 @@ impl DeltaCoder {
         self.0 = number;
     }
 
-    /// The next number, from `min` to `max`.
+    /// Reads the next number, which must be in `min..=max`.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub(crate) fn read(
         &mut self,

@@ -12,7 +12,7 @@ impl RawReader<'_> {
         Some(first)
     }
 
-    /// A number of 56 bits at most, in no more bytes than it needs.
+    /// Reads a varint of at most 56 bits. It must be in its shortest form.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn varint(&mut self) -> Option<u64> {
         let mut number = 0;
@@ -26,7 +26,7 @@ impl RawReader<'_> {
         None
     }
 
-    /// The same where most are of one byte.
+    /// Like [`Self::varint`], optimized for one-byte numbers.
     #[inline(always)]
     pub(crate) fn short_varint(&mut self) -> Option<u64> {
         match self.0 {
@@ -38,17 +38,17 @@ impl RawReader<'_> {
         }
     }
 
-    /// The same where short numbers and longer ones take turns, so that it costs more to guess which comes than to look at
-    /// three bytes at once.
+    /// Like [`Self::varint`], optimized for a mix of lengths. Decoding three bytes at once is cheaper than
+    /// mispredicted branches.
     #[inline(always)]
     pub(crate) fn mixed_varint(&mut self) -> Option<u64> {
         if let Some(&next) = self.0.first_chunk() {
             let next = u32::from_le_bytes(next);
-            // The lowest of these bits is that of the last byte.
+            // The lowest set bit marks the varint's last byte.
             let ends = !next & 0x80_8080;
             let own = next & (ends ^ ends.wrapping_sub(1));
             let before = ends.trailing_zeros() & 0x18;
-            // It is 0 only where it is the first.
+            // The shortest form ends in a zero byte only if that is its only byte.
             let last = own >> before | u32::from(before == 0);
             if ends > 0 && last > 0 {
                 self.0 = &self.0[before as usize / 8 + 1..];
@@ -59,7 +59,7 @@ impl RawReader<'_> {
         self.rare_varint()
     }
 
-    /// Passes over some of the zeros that come next, eight at most, and says how many.
+    /// Skips up to eight zero bytes and returns their count. Skips none if fewer than eight bytes remain.
     #[inline(always)]
     pub(crate) fn zeros(&mut self) -> usize {
         let next = self.0.first_chunk().copied().map_or(1, u64::from_le_bytes);
@@ -95,7 +95,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn only_zeros_are_passed_over(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
+        fn zeros_skips_only_zero_bytes(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
             let mut input = RawReader(&bytes);
             let count = input.zeros();
             prop_assert_eq!(input.0, &bytes[count..]);
@@ -107,7 +107,7 @@ mod tests {
         }
 
         #[test]
-        fn numbers_are_read_as_a_reader_does(
+        fn varints_match_reader(
             bytes in prop::collection::vec(prop_oneof![any::<u8>(), Just(0), Just(0x80), 0x80..=0xffu8], 0..11),
         ) {
             let mut reader = Reader::new(&bytes);
