@@ -48,18 +48,18 @@ pub(crate) enum Body {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MapBody {
     pub(crate) values: LwwMap<KeyString, Value>,
-    /// A container is there from the moment it is first written to, even while it is empty.
+    /// The links to child containers. A child is linked by its first write, and exists even while it is empty.
     pub(crate) children: LwwMap<(KeyString, Kind), ()>,
 }
 
 impl MapBody {
-    /// What says that there is a container of this kind at a key.
+    /// Returns the link to the child of this kind at `key`.
     pub(crate) fn mark<'a>(&'a self, key: &'a str, kind: Kind) -> Option<&'a MvRegister<()>> {
         let mut marks = self.marks_at(key);
         marks.find_map(|(of, mark)| (of == kind).then_some(mark))
     }
 
-    /// What says which containers are at a key, by their kinds.
+    /// Iterates over the child links at `key`, with their kinds.
     fn marks_at<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (Kind, &'a MvRegister<()>)> {
         let from = self
             .children
@@ -68,7 +68,7 @@ impl MapBody {
         plain(at_key.map(|((_, kind), mark)| (*kind, mark)))
     }
 
-    /// Removes the marks of all containers at a key and gives their dots.
+    /// Removes all child links at `key` and returns their dots.
     pub(crate) fn take_marks(&mut self, key: &str) -> Vec<DotRun> {
         let kinds: Vec<Kind> = self.marks_at(key).map(|(kind, _)| kind).collect();
         let marks = kinds.into_iter();
@@ -76,7 +76,7 @@ impl MapBody {
         marks.collect()
     }
 
-    /// The dots of all that is written at a key.
+    /// Iterates over the dots of all values and child links at `key`.
     pub(crate) fn dots_at<'a>(&'a self, key: &'a str) -> impl Iterator<Item = Dot> + 'a {
         let marks = self.marks_at(key).flat_map(|(_, mark)| mark.siblings());
         let marks = marks.map(|sibling| sibling.dot);
@@ -114,7 +114,7 @@ impl Body {
         }
     }
 
-    /// Drops deleted elements that nothing needs.
+    /// Drops these tombstones, which must be unreferenced.
     pub(crate) fn drop_elements(&mut self, dots: &DotSet) {
         match self {
             Self::List(list) => list.cells.drop_elements(dots),
@@ -124,18 +124,19 @@ impl Body {
         }
     }
 
-    /// The deleted elements that the last join brought back.
+    /// Takes the garbage-collected elements that the last join restored as tombstones.
     pub(crate) fn take_restored(&mut self) -> Vec<DotRun> {
         match self {
             Self::List(list) => list.cells.take_restored(),
-            // Into what is not built nothing came back.
+            // Restoring a tombstone hydrates the text, so a frozen text has none to report.
             Self::Text(LazyText::Built(text)) => text.chars.take_restored(),
             Self::Tree(tree) => tree.cells.take_restored(),
             Self::Text(_) | Self::Map(_) | Self::Set(_) | Self::Counter(_) => Vec::new(),
         }
     }
 
-    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones. `seen` covers all items.
+    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones. `seen` must
+    /// cover all items.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &BodyPayload,
@@ -170,8 +171,8 @@ impl Body {
         }
     }
 
-    /// Makes sure that [`Self::join`] can take the items. `wanted` are the elements that containers
-    /// of the same delta are in.
+    /// Validates `items` for [`Self::join`]. `wanted` lists the list elements that must be known, from
+    /// [`DeltaPayload::wanted`].
     pub(crate) fn check(
         &self,
         items: &BodyPayload,
@@ -207,8 +208,10 @@ impl Body {
         }
     }
 
-    /// The dots of a counter that the items may replace, and theirs. The newest word of a replica counts, so
-    /// a hostile one that does not say that it took back what it had said leaves dots that are not alive.
+    /// Returns the dots of a counter's incoming tallies and of the tallies that they may replace.
+    ///
+    /// Only a replica's newest tally survives a join. A hostile delta may not list the older one as removed,
+    /// so the caller checks which of these dots are still live.
     pub(crate) fn counted(&self, items: &BodyPayload) -> DotSet {
         let (Self::Counter(counter), BodyPayload::Counter(tallies)) = (self, items) else {
             return DotSet::new();
@@ -221,7 +224,7 @@ impl Body {
             .collect()
     }
 
-    /// Takes in what is new of the items; gives what a reader sees of it, in full only if it `emits_events`.
+    /// Merges the unseen items and returns the change event. The event is complete only if `emits_events` is set.
     pub(crate) fn join(
         &mut self,
         items: Cow<'_, BodyPayload>,
@@ -283,7 +286,7 @@ impl Body {
         }
     }
 
-    /// Removes those of the dots that are alive; gives what a reader sees of it.
+    /// Removes the live dots among `dots` and returns the change event.
     pub(crate) fn remove(&mut self, dots: &DotSet) -> ChangeKind {
         match self {
             Self::Map(map) => {
@@ -320,7 +323,7 @@ impl Body {
         }
     }
 
-    /// The dots that are alive.
+    /// Returns the live dots.
     pub(crate) fn live(&self) -> DotSet {
         let runs = match self {
             Self::Map(map) => {
@@ -341,7 +344,7 @@ impl Body {
         runs.into_iter().collect()
     }
 
-    /// How many dots are alive.
+    /// Returns the number of live dots.
     pub(crate) fn live_len(&self) -> usize {
         match self {
             Self::Map(map) => map.values.live_len() + map.children.live_len(),
@@ -368,7 +371,7 @@ impl Body {
         }
     }
 
-    /// Those of the dots that are alive.
+    /// Returns the live dots among `dots`.
     pub(crate) fn alive_of(&self, dots: &DotSet) -> DotSet {
         let of =
             |is_alive: &dyn Fn(Dot) -> bool| dots.dots().filter(|&dot| is_alive(dot)).collect();
@@ -387,7 +390,7 @@ impl Body {
         }
     }
 
-    /// The dots that name something, alive or not.
+    /// Returns the live dots and the tombstones.
     pub(crate) fn known(&self) -> DotSet {
         let mut known = match self {
             Self::List(list) => list.cells.known_runs().collect(),
@@ -425,10 +428,10 @@ impl Body {
         }
     }
 
-    /// Whether all that is deleted here goes on naming something: in a sequence, but for its marks.
+    /// Whether every deletion leaves a tombstone. That holds for sequences, except for texts with marks.
     pub(crate) fn keeps_deleted_ids(&self) -> bool {
         match self {
-            // A text that is not built has none.
+            // A frozen or empty text has no marks.
             Self::Text(LazyText::Built(text)) => text.marks.is_empty(),
             Self::List(_) | Self::Tree(_) | Self::Text(_) => true,
             Self::Map(_) | Self::Set(_) | Self::Counter(_) => false,
@@ -464,7 +467,7 @@ impl Body {
         }
     }
 
-    /// The first of these dots that is a mark of this text.
+    /// Returns the first dot of `run` that is a formatting mark in this text.
     pub(crate) fn mark_in(&self, run: DotRun) -> Option<Dot> {
         match self {
             Self::Text(LazyText::Built(text)) => text.marks.first_in(run),
@@ -485,7 +488,7 @@ pub(crate) enum MergePlan {
 }
 
 impl MergePlan {
-    /// Whether there are so many runs at least.
+    /// Whether the sequence has at least `count` runs.
     pub(crate) fn has_runs(&self, count: usize) -> bool {
         match self {
             Self::Chars(built) => built.has_runs(count),

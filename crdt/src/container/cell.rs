@@ -26,7 +26,7 @@ pub(crate) enum Cell {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct MoveOp {
     pub(crate) of: Dot,
-    /// In a tree: under which node, or at the top.
+    /// The new parent in a tree. `None` is the top level, and is always used in a list.
     pub(crate) under: Option<Dot>,
     pub(crate) stamp: Timestamp,
 }
@@ -35,12 +35,12 @@ pub(crate) struct MoveOp {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RestoreOp {
     pub(crate) of: Dot,
-    /// What it had been made as: neither a place nor this.
+    /// The cell that originally created the element. It is never a move or a restore.
     pub(crate) cell: Cell,
 }
 
 impl Cell {
-    /// The element or node that this cell says something of, if another one made it.
+    /// Returns the element or node that this cell moves or restores.
     pub(crate) fn about(&self) -> Option<Dot> {
         match self {
             Self::Place(moved) => Some(moved.of),
@@ -49,7 +49,7 @@ impl Cell {
         }
     }
 
-    /// In a tree: what it puts a node under; `None` at the top.
+    /// Returns the parent that this cell gives a tree node, or `None` for the top level.
     pub(super) fn under(&self) -> Option<Dot> {
         match self {
             Self::Node { under } => *under,
@@ -59,7 +59,7 @@ impl Cell {
         }
     }
 
-    /// What it makes, under whichever name; nothing if it only moves something.
+    /// Returns the cell that this one creates or restores, or `None` for a move.
     pub(crate) fn made(&self) -> Option<&Self> {
         match self {
             Self::Place(_) => None,
@@ -98,7 +98,7 @@ impl MoveIndex {
         self.of(element).last()
     }
 
-    /// Forgets those of an element's places for which `goes` says so.
+    /// Removes the entries of `element` whose cell satisfies `goes`.
     pub(super) fn forget(&mut self, element: Dot, goes: &dyn Fn(Dot) -> bool) {
         let first = self.all.seek(|&(of, ..)| of < element);
         let all = self.all.iter_from(first);
@@ -112,12 +112,13 @@ impl MoveIndex {
 }
 
 impl Sequence<Cells> {
-    /// A cell that has content.
+    /// Returns the cell with this dot, if it still has content.
     pub(crate) fn cell(&self, dot: Dot) -> Option<CellRef<'_>> {
         self.content_of(dot, 1)?.iter().next()
     }
 
-    /// The elements or nodes that only these living cells make; `again` are those that make one once more.
+    /// Iterates over the elements or nodes that would be deleted by removing `cells`, because no other live
+    /// cell creates or restores them. `again` indexes the restore cells.
     pub(super) fn made_by<'a>(
         &'a self,
         cells: &'a DotSet,
@@ -135,17 +136,17 @@ impl Sequence<Cells> {
 }
 
 impl RunItems<Cells> {
-    /// The cells that have content.
+    /// Iterates over the live cells.
     fn cells(&self) -> impl Iterator<Item = CellRef<'_>> + Clone + '_ {
         plain(self.contents().flat_map(|cells| cells.all().iter()))
     }
 
-    /// The same with their dots.
+    /// Iterates over the live cells with their dots.
     pub(crate) fn living(&self) -> impl Iterator<Item = (Dot, CellRef<'_>)> {
         plain(self.live().flat_map(DotRun::dots).zip(self.cells()))
     }
 
-    /// The same, and when they were inserted.
+    /// Like [`Self::living`], with each cell's minute of insertion.
     pub(crate) fn inserted_cells(&self) -> impl Iterator<Item = (Minute, (Dot, CellRef<'_>))> {
         let dots = self.inserted();
         let dots = dots.flat_map(|(minute, run)| run.dots().map(move |dot| (minute, dot)));
@@ -153,12 +154,12 @@ impl RunItems<Cells> {
         plain(cells.map(|((minute, dot), cell)| (minute, (dot, cell))))
     }
 
-    /// Those of them that are more than numbers.
+    /// Iterates over the live cells that are not stored as unboxed integers.
     pub(super) fn others(&self) -> impl Iterator<Item = &Cell> + '_ {
         plain(self.contents().flat_map(|cells| cells.all().others()))
     }
 
-    /// The greatest stamp among the places, or among those of one replica.
+    /// Returns the greatest timestamp of any move, optionally of one replica only.
     pub(super) fn max_stamp(&self, of: Option<ReplicaId>) -> Option<Timestamp> {
         match of {
             None => self.contents().flat_map(stamps).max(),
@@ -171,13 +172,13 @@ impl RunItems<Cells> {
     }
 }
 
-/// The stamps of the places.
+/// Iterates over the timestamps of the moves.
 pub(crate) fn stamps(cells: &Cells) -> impl Iterator<Item = Timestamp> + '_ {
     let places = cells.all().others().iter().map(CellRef::Any);
     plain(places.filter_map(|cell| Some(cell.place()?.stamp)))
 }
 
-/// The elements and nodes that the cells speak of.
+/// Iterates over the elements and nodes that the cells reference: move targets, restore targets and parents.
 pub(crate) fn named(cells: &Cells) -> impl Iterator<Item = Dot> + '_ {
     let cells = cells.all().others().iter();
     plain(cells.flat_map(|cell| cell.about().into_iter().chain(cell.under())))
@@ -206,7 +207,7 @@ pub(crate) enum CellRef<'a> {
 }
 
 impl<'a> CellRef<'a> {
-    /// The cell, if it is more than a number: only those are places, or in trees.
+    /// Returns the cell unless it is an unboxed integer. Moves and tree cells are never unboxed.
     pub(crate) fn other(self) -> Option<&'a Cell> {
         match self {
             Self::Int(_) => None,
@@ -214,12 +215,12 @@ impl<'a> CellRef<'a> {
         }
     }
 
-    /// The element that it says something of, if another cell made it.
+    /// Like [`Cell::about`].
     pub(crate) fn about(self) -> Option<Dot> {
         self.other()?.about()
     }
 
-    /// Where it moves an element or a node to, if it is a place.
+    /// Returns the move operation, if the cell is one.
     pub(crate) fn place(self) -> Option<&'a MoveOp> {
         match self {
             Self::Any(Cell::Place(moved)) => Some(moved),
@@ -272,7 +273,7 @@ impl<'a> CellsView<'a> {
         others.all(|cell| matches!(cell, Cell::Value(_)))
     }
 
-    /// They as numbers, and as cells that can be any: one of both is empty.
+    /// Returns the unboxed integers and the general cells. At least one of the slices is empty.
     pub(super) fn both(self) -> (&'a [i64], &'a [Cell]) {
         match self {
             Self::Ints(ints) => (ints, &[]),
@@ -280,7 +281,7 @@ impl<'a> CellsView<'a> {
         }
     }
 
-    /// Those that are more than numbers, if there are any.
+    /// Returns the general cells, or an empty slice for unboxed integers.
     pub(super) fn others(self) -> &'a [Cell] {
         self.both().1
     }
@@ -299,7 +300,7 @@ impl Cells {
         }
     }
 
-    /// As cells that can be any.
+    /// Converts unboxed integers to general cells and returns the cells.
     fn any(&mut self) -> &mut Vec<Cell> {
         if let Self::Ints(_) = self {
             *self = Self::Any(self.all().iter().map(CellRef::to_cell).collect());
@@ -318,7 +319,7 @@ impl Default for Cells {
 }
 
 impl PartialEq for Cells {
-    /// However they are kept.
+    /// Compares the cells regardless of their representation.
     fn eq(&self, other: &Self) -> bool {
         self.all().iter().eq(other.all().iter())
     }
@@ -342,7 +343,7 @@ impl From<Vec<Cell>> for Cells {
         if !cells.iter().all(|cell| int(cell).is_some()) {
             return Self::Any(cells);
         }
-        // Neither is to grow, as both are there for a moment.
+        // Allocate the exact size, because both vectors are briefly in memory together.
         let mut ints = Vec::with_capacity(cells.len());
         ints.extend(cells.iter().filter_map(int));
         Self::Ints(ints)
@@ -447,7 +448,7 @@ impl Content for Cells {
         Some(offset)
     }
 
-    /// What says something of another element is hidden until it is known that it counts.
+    /// Moves and restores start hidden. The container shows one once it has determined the winner.
     fn fate(&self, elements: Range<usize>) -> (usize, bool) {
         let Self::Any(cells) = self else {
             return (elements.len(), true);
@@ -468,7 +469,7 @@ mod tests {
     use crate::Kind;
     use proptest::prelude::*;
 
-    /// A number, or something else.
+    /// Returns an integer cell for codes up to 9, and another kind of cell above that.
     fn cell(code: u8) -> Cell {
         match code {
             0..=9 => Cell::Value(Value::Int(code.into())),
@@ -480,14 +481,14 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Whether numbers are kept as such or not makes no difference.
+        /// Unboxing integers must not change behaviour.
         #[test]
-        fn are_as_one_vector(
+        fn cells_match_vec_model(
             steps in prop::collection::vec((0..6u8, 0..9usize, prop::collection::vec(0..12u8, 0..4)), 0..20),
         ) {
             let (mut cells, mut model) = (Cells::default(), Vec::<Cell>::new());
             for (what, at, codes) in steps {
-                // Mostly numbers, or there would hardly be any alone.
+                // Use mostly integers, or the unboxed representation would rarely occur.
                 let new: Vec<Cell> = codes.iter().map(|&code| cell(if at % 4 > 0 { code % 10 } else { code })).collect();
                 let at = at.min(model.len());
                 match what {

@@ -23,7 +23,7 @@ pub struct TextPatch {
 }
 
 impl TextPatch {
-    /// Say that marks changed in a range.
+    /// Returns the pair of empty patches that delimits a range in which marks changed.
     pub(crate) fn of_marks((start, end): (Extent, Extent)) -> [Self; 2] {
         let at = |at| Self {
             at,
@@ -79,13 +79,13 @@ impl ChangeKind {
         }
     }
 
-    /// Adds what happened afterwards to the same container.
+    /// Appends a later event of the same container.
     pub(crate) fn extend(&mut self, later: Self) {
         match (self, later) {
             (Self::Map(keys), Self::Map(later)) => keys.extend(later),
             (Self::List(patches), Self::List(later)) => patches.extend(later),
             (Self::Text(patches), Self::Text(later)) => match (&mut patches[..], &later[..]) {
-                // Many marks are one change of marks.
+                // Merge consecutive mark changes into one range.
                 ([.., start, end], [from, to]) if end.is_of_marks() && to.is_of_marks() => {
                     (start.at, end.at) = (start.at.min(from.at), end.at.max(to.at));
                 }
@@ -146,13 +146,13 @@ impl EventNode {
 /// The ID of a container within one [`Changes`].
 type EventNodeId = u32;
 
-/// That of the document itself, which is not among the containers.
+/// The ID of the document root, which has no entry.
 const TOP: EventNodeId = 0;
 
 impl Changes {
-    /// Of the containers in which something happened, and of all that they are in.
+    /// Creates a report from the nodes of the changed containers and all their ancestors.
     pub(crate) fn new(mut entries: Vec<EventNode>) -> Self {
-        // In place: a delta may name many containers.
+        // Sort in place, because a delta may change many containers.
         ordered::sort_unstable_by(&mut entries, |a, b| a.place().cmp(&b.place()));
         let entries = SmallVec::from_vec(entries);
         Self { entries }
@@ -241,7 +241,7 @@ impl Changes {
         }
     }
 
-    /// Which of the entries is this container, or where it would be.
+    /// Binary-searches the entries for a container.
     fn find(&self, parent: EventNodeId, segment: &PathSegment) -> Result<usize, usize> {
         let place = (parent, segment);
         self.entries
@@ -283,7 +283,7 @@ impl<T> Default for Touched<T> {
 }
 
 impl<T: Ord> Touched<T> {
-    /// Just this.
+    /// Creates a set with one element.
     pub(crate) fn one(one: T) -> Self {
         [one].into_iter().collect()
     }
@@ -314,7 +314,7 @@ impl<T: Ord> Touched<T> {
         found.is_some_and(|found| found.borrow() == one)
     }
 
-    /// Adds one; whether it was not there.
+    /// Inserts an element and returns whether it is new.
     pub(crate) fn insert(&mut self, one: T) -> bool {
         let place = self.all.seek(|other| *other < one);
         let is_new = self.all.get(place) != Some(&one);
@@ -375,7 +375,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn has_each_once(all: Vec<u8>, one: u8) {
+        fn touched_matches_set_model(all: Vec<u8>, one: u8) {
             let touched: Touched<u8> = all.iter().copied().collect();
             let model: BTreeSet<u8> = all.into_iter().collect();
             prop_assert!(touched.iter().eq(&model));

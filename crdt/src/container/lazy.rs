@@ -19,10 +19,10 @@ use crate::util::{plain, KeyString};
 /// The separate encoding of an unformatted text, a list of plain values, or a range of a map.
 #[derive(Debug)]
 pub(crate) struct Chunk {
-    /// Whose elements it has, in order.
+    /// The authors of the chunk's elements, in ascending order.
     pub(crate) replicas: Vec<ReplicaId>,
     pub(crate) bytes: Vec<u8>,
-    /// What it takes of memory once it is read, where its bytes alone do not bound that.
+    /// The memory cost of decoding, which the compressed length alone does not bound.
     pub(crate) cost: usize,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Chunk {
 #[derive(Clone, Debug)]
 pub(crate) struct MapChunk {
     pub(crate) first: KeyString,
-    /// How many keys there are, and how many values at them.
+    /// The number of keys, and of values including concurrent ones.
     pub(crate) keys: usize,
     pub(crate) values: usize,
     pub(crate) chunk: Arc<Chunk>,
@@ -157,7 +157,7 @@ impl<B: SequenceBody> Lazy<B> {
         });
     }
 
-    /// The bytes that it came in, while they are true.
+    /// Returns the chunk that the body was loaded from, if the body is unchanged since.
     pub(crate) fn chunk(&self) -> Option<&Arc<Chunk>> {
         match self {
             Self::Frozen(frozen) => match &frozen.source {
@@ -168,7 +168,7 @@ impl<B: SequenceBody> Lazy<B> {
         }
     }
 
-    /// What it shows, if nothing else was looked at yet: then there are no marks, and nothing was moved.
+    /// Returns the visible content of a frozen body. A frozen body has no marks and no moves.
     fn frozen(&self) -> Option<&B::Content> {
         match self {
             Self::Frozen(frozen) => Some(&frozen.shown),
@@ -178,19 +178,19 @@ impl<B: SequenceBody> Lazy<B> {
 }
 
 impl LazyText {
-    /// How much is shown.
+    /// Returns the visible length.
     pub(crate) fn extent(&self) -> Extent {
         let chars = self.frozen().map(Content::extent);
         chars.unwrap_or_else(|| self.chars.extent())
     }
 
-    /// How many dots are alive.
+    /// Returns the number of live dots.
     pub(crate) fn live_len(&self) -> usize {
         let chars = self.frozen().map(|chars| chars.extent().chars);
         chars.unwrap_or_else(|| TextBody::live_len(self))
     }
 
-    /// As [`TextBody::segments`].
+    /// Like [`TextBody::segments`], without hydrating the text.
     pub(crate) fn segments(&self) -> Vec<Segment> {
         let Some(chars) = self.frozen() else {
             return TextBody::segments(self);
@@ -215,13 +215,13 @@ impl fmt::Display for LazyText {
 }
 
 impl LazyList {
-    /// How many elements there are.
+    /// Returns the number of elements.
     pub(crate) fn len(&self) -> usize {
         let cells = self.frozen().map(|cells| cells.all().len());
         cells.unwrap_or_else(|| ListBody::len(self))
     }
 
-    /// How many dots are alive.
+    /// Returns the number of live dots.
     pub(crate) fn live_len(&self) -> usize {
         let cells = self.frozen().map(|cells| cells.all().len());
         cells.unwrap_or_else(|| ListBody::live_len(self))
@@ -292,7 +292,7 @@ impl<T> Default for LazyBox<T> {
 
 /// A type with a shared empty instance.
 pub(crate) trait SharedEmpty: Default + 'static {
-    /// That one.
+    /// Returns the shared empty instance.
     fn empty() -> &'static Self;
 }
 

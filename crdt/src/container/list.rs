@@ -54,16 +54,16 @@ impl<'a> Element<'a> {
 pub(crate) struct ListBody {
     pub(crate) cells: Sequence<Cells>,
     places: MoveIndex,
-    /// The cells that made elements once more.
+    /// The live restore cells.
     again: MoveIndex,
-    /// The elements of whose containers something lives: of use once they are deleted.
+    /// The elements whose containers have live content. Such an element is kept when it is deleted.
     inside: ChunkedVec<(Dot, Kind)>,
-    /// How many cells are alive.
+    /// The number of live cells.
     live: usize,
 }
 
 impl From<Sequence<Cells>> for ListBody {
-    /// Of plain values.
+    /// Wraps a sequence that holds only plain values.
     fn from(cells: Sequence<Cells>) -> Self {
         let live = cells.extent().chars;
         Self {
@@ -75,7 +75,7 @@ impl From<Sequence<Cells>> for ListBody {
 }
 
 impl ListBody {
-    /// Whether elements are where they were made, each only while it is alive.
+    /// Whether the list has no moves, no restores and no child containers with live content.
     pub(crate) fn is_plain(&self) -> bool {
         self.places.is_empty() && self.again.is_empty() && self.inside.is_empty()
     }
@@ -88,13 +88,13 @@ impl ListBody {
         self.live
     }
 
-    /// The element at an index and what it is; O(log n).
+    /// Returns the ID and content of the element at `index`. O(log n).
     pub(crate) fn get(&self, index: usize) -> Option<(Dot, Element<'_>)> {
         let (run, cells) = self.cells.part_at(index, 1)?;
         self.element(run.start, cells.iter().next()?)
     }
 
-    /// The elements, in order.
+    /// Iterates over the visible elements in order, with their IDs.
     pub(crate) fn elements(&self) -> impl Iterator<Item = (Dot, Element<'_>)> {
         let cells = self.cells.shown().flat_map(|(start, cells)| {
             let dots = (0..).map(move |i| start.plus(i));
@@ -112,13 +112,13 @@ impl ListBody {
         }
     }
 
-    /// Where an element is shown.
+    /// Returns the index of a visible element.
     pub(crate) fn index_of(&self, element: Dot) -> Option<usize> {
         let place = self.place_of(element).unwrap_or(element);
         Some(self.cells.offset_of(place)?.chars)
     }
 
-    /// The index at which an element begins or ends, or that of the gap that it left.
+    /// Returns the index before or after an element, or that of its gap if it is deleted.
     pub(crate) fn edge_of(&self, element: Dot, side: Side) -> Option<usize> {
         let place = self.place_of(element).unwrap_or(element);
         let (start, end) = self.cells.span_of(place)?;
@@ -128,35 +128,35 @@ impl ListBody {
         })
     }
 
-    /// The element that a shown cell stands for.
+    /// Resolves a visible cell to its element's ID and content.
     pub(super) fn element<'a>(&'a self, dot: Dot, cell: CellRef<'a>) -> Option<(Dot, Element<'a>)> {
-        // Only of what was moved it has to be looked up.
+        // Only a moved or restored element needs a lookup.
         match cell.about() {
             Some(of) => Some((of, self.by_dot(of)?)),
             None => Some((dot, Element::of(cell)?)),
         }
     }
 
-    /// The cell that counts, of an element that was moved or made once more.
+    /// Returns the cell that positions a moved or restored element: the winning move, or else the winning restore.
     fn place_of(&self, element: Dot) -> Option<Dot> {
         let place = self.places.last_of(element);
         place.or_else(|| self.again.last_of(element))
     }
 
-    /// Inserts elements before an index, which the caller has bounded; gives the first one's dot.
+    /// Inserts cells at `index` and returns the first one's dot. The caller checks the bounds.
     pub(crate) fn insert(&mut self, index: usize, cells: Vec<Cell>, change: &mut Change) -> Dot {
         self.live += cells.len();
         self.cells.insert_at(index, cells.into(), change)
     }
 
-    /// Notes that a cell which was just inserted makes an element once more that was gone.
+    /// Registers the newly inserted `cell` as a restore of the deleted element `of`, and shows the element.
     pub(crate) fn show_restored(&mut self, cell: Dot, of: Dot) {
         self.again.insert(of, Timestamp::default(), cell);
         self.settle(of, &mut Vec::new());
     }
 
-    /// Moves the element at `from` so that it is at index `to` afterwards; the caller has bounded
-    /// both, and they differ.
+    /// Moves the element at `from` so that its index becomes `to`. The caller checks that both are in bounds
+    /// and differ.
     pub(crate) fn move_to(
         &mut self,
         from: usize,
@@ -182,7 +182,7 @@ impl ListBody {
         patches
     }
 
-    /// The dots that are alive of the elements in a range of indexes: their cells and their places.
+    /// Returns the live dots of these elements: their original cells, moves and restores.
     pub(crate) fn dots_of_elements(&self, elements: impl Iterator<Item = Dot>) -> DotSet {
         let mut dots = DotSet::new();
         for element in elements {
@@ -195,7 +195,7 @@ impl ListBody {
         dots
     }
 
-    /// Those of the dots of living cells that are not shown.
+    /// Iterates over the live but hidden cells among `dots`.
     pub(super) fn hidden_of<'a>(&'a self, dots: &'a DotSet) -> impl Iterator<Item = Dot> + 'a {
         let all = Some(dots).filter(|_| !self.is_plain()).into_iter();
         let is_hidden = |dot: &Dot| self.cells.visibility_of(*dot) == Some(Visibility::Hidden);
@@ -208,13 +208,14 @@ impl ListBody {
         place.map_or(DeletedItem::Nothing, DeletedItem::Moved)
     }
 
-    /// The living places of an element.
+    /// Returns the live moves of an element.
     pub(crate) fn places_of(&self, element: Option<Dot>) -> DotSet {
         let places = element.into_iter().flat_map(|of| self.places.of(of));
         places.collect()
     }
 
-    /// Of living cells: without the places of elements that are gone, or for which none of them counts.
+    /// Returns the live `cells` that an undo should remove. A move is excluded if its element is gone, or if
+    /// the element's winning move is not in `cells`.
     pub(crate) fn movable_back(&self, cells: &DotSet) -> DotSet {
         let counts = |dot: &Dot| match self.cells.cell(*dot).and_then(CellRef::place) {
             Some(moved) => {
@@ -227,7 +228,7 @@ impl ListBody {
         cells.dots().filter(counts).collect()
     }
 
-    /// The places of those of the elements of which nothing will be left without their cells.
+    /// Returns the moves of the elements that would disappear if `cells` were removed.
     pub(crate) fn places_with(&self, cells: &DotSet) -> DotSet {
         let elements = self.cells.made_by(cells, &self.again);
         let gone = elements.filter(|&element| self.kept_kind(element).is_none());
@@ -258,7 +259,7 @@ impl ListBody {
         shown
     }
 
-    /// Notes what a new cell says of an element that another one made; gives that.
+    /// Indexes a new move or restore cell and returns its target element.
     fn learn_cell(&mut self, dot: Dot, cell: &Cell) -> Option<Dot> {
         match cell {
             Cell::Place(moved) => self.places.insert(moved.of, moved.stamp, dot),
@@ -293,15 +294,15 @@ impl ListBody {
             }
         }
         if was_empty {
-            // However it came about, all of it is new.
+            // The list was empty, so a single insertion describes the change.
             patches = self.whole_patch();
         }
         patches
     }
 
-    /// Takes note of new cells; gives the elements that may not be shown where they came.
+    /// Indexes the new cells and returns the elements whose visibility must be recomputed.
     fn learn(&mut self, items: &RunItems<Cells>, wanted: &[Dot], seen: &VersionVector) -> Vec<Dot> {
-        // In most lists nothing was moved, and nothing survived.
+        // Fast path: most lists have no moves, restores or kept elements.
         let is_new = items.links().all(|run| !seen.contains(run.dots.start));
         let are_made = items.others().all(|cell| cell.about().is_none());
         if self.is_plain() && is_new && are_made {
@@ -364,7 +365,7 @@ impl ListBody {
         }]
     }
 
-    /// Removes those of the dots that are alive.
+    /// Removes the live dots among `dots`.
     pub(crate) fn remove(&mut self, dots: &DotSet) -> Vec<ListPatch> {
         let mut touched = BTreeSet::new();
         let alive = dots.runs().flat_map(|run| self.cells.alive_in(run));
@@ -385,7 +386,7 @@ impl ListBody {
         patches
     }
 
-    /// Notes whether something lives in the container of an element.
+    /// Records whether an element's container has live content.
     pub(crate) fn keep(&mut self, element: Dot, kind: Kind, lives: bool) -> Vec<ListPatch> {
         let place = self.inside.seek(|other| *other < (element, kind));
         let was = self.inside.get(place) == Some(&(element, kind));
@@ -402,12 +403,12 @@ impl ListBody {
         patches
     }
 
-    /// Whether an element was deleted, and is shown for what survived in it.
+    /// Whether a visible element is kept: deleted, but shown because its container has surviving content.
     pub(crate) fn is_kept(&self, element: Dot) -> bool {
         !self.is_alive(element)
     }
 
-    /// Whether an element is there and was not deleted, or came back.
+    /// Whether an element's original cell or one of its restores is live.
     pub(crate) fn is_alive(&self, element: Dot) -> bool {
         self.cells.is_alive(element) || self.again.last_of(element).is_some()
     }
@@ -426,16 +427,16 @@ impl ListBody {
         patches.into_iter().map(ListPatch::from).collect()
     }
 
-    /// Shows an element where it is to be seen, and there only.
+    /// Recomputes the visibility of an element's cells, so that the element appears at most once.
     fn settle(&mut self, element: Dot, patches: &mut Vec<ListPatch>) {
         let places = self.places.of(element).chain(self.again.of(element));
         let places: Vec<Dot> = places.collect();
-        // Most were neither moved nor deleted.
+        // Fast path: the element was neither moved nor deleted.
         if places.is_empty() && self.cells.visibility_of(element) == Some(Visibility::Shown) {
             return;
         }
         if self.cells.cell(element).and_then(CellRef::about).is_some() {
-            // A place is no element, whatever a hostile copy says: it cannot be moved.
+            // A hostile peer may try to move a move or restore cell. Those are not elements, so hide such moves.
             for place in places {
                 let hidden = self.cells.set_visibility(place, Visibility::Hidden, None);
                 patches.extend(hidden.map(ListPatch::from));

@@ -24,7 +24,7 @@ pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLi
 }
 
 impl TextPayload {
-    /// Whether there is nothing in them that was not seen before.
+    /// Whether the payload has no marks and `seen` covers all its runs.
     fn are_seen(&self, seen: &VersionVector) -> bool {
         let is_seen = |run: RunLink| run.dots.end() <= seen.get(run.dots.start.replica) + 1;
         self.marks.is_empty() && self.runs.links().all(is_seen)
@@ -46,7 +46,7 @@ impl TextPayload {
             && self.runs.many().is_none_or(|runs| runs.frame().is_joined())
     }
 
-    /// Whether what they show is known without a sequence of them.
+    /// Whether dot order equals document order, so that the visible text is known without building a sequence.
     fn are_linear(&self) -> bool {
         match (self.runs.many(), self.runs.lone()) {
             (Some(table), _) => table.frame().is_linear(),
@@ -55,13 +55,13 @@ impl TextPayload {
         }
     }
 
-    /// Whether it is sure, without a sequence of them, that they are one.
+    /// Whether the runs provably form one complete Fugue tree. This does not build a sequence.
     fn is_connected(&self) -> bool {
         let parent_graph = ParentGraph::among(self.runs.len(), || self.runs.links());
         parent_graph.is_some_and(|parent_graph| parent_graph.finish().1)
     }
 
-    /// The text that they are, if they are one; `built` is its sequence, if that was made.
+    /// Builds a frozen text from the runs, if they form a whole text. `built` is their sequence, if one exists.
     fn frozen(&self, built: Option<&Sequence<Chars>>) -> Option<LazyText> {
         if self.are_linear() {
             let shown = self.runs.contents().next()?.clone();
@@ -86,7 +86,7 @@ impl TextPayload {
     }
 }
 
-/// A text of so many runs stays as it is: it would take long to make its sequence again.
+/// A text with at least this many runs is not frozen, because rebuilding its sequence would be slow.
 const RUNS_MAX: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
 impl LazyText {
@@ -116,7 +116,7 @@ impl LazyText {
         }
     }
 
-    /// Its runs, if no more than that is kept.
+    /// Returns the runs of a frozen text, unless it was loaded from a chunk.
     pub(crate) fn runs(&self) -> Option<RunsView<'_, Chars>> {
         let Self::Frozen(frozen) = self else {
             return None;
@@ -133,7 +133,8 @@ impl LazyText {
         }
     }
 
-    /// The same, and whether they are in an interval; `None` also where a part of them is.
+    /// Like [`Self::runs`], and also returns whether the runs are all inside `interval` or all outside it.
+    /// Returns `None` if only some of their dots are inside.
     pub(crate) fn runs_in(&self, interval: Interval<'_>) -> Option<(RunsView<'_, Chars>, bool)> {
         let runs = self.runs()?;
         let (mut are_in, mut are_out) = (true, true);
@@ -147,7 +148,7 @@ impl LazyText {
         (are_in || are_out).then_some((runs, are_in))
     }
 
-    /// As [`DotStore::collect`].
+    /// Like [`DotStore::collect`], but avoids hydrating the text if possible.
     pub(crate) fn collect(&self, interval: Interval<'_>) -> TextPayload {
         match self.runs_in(interval) {
             None => TextPayload {
@@ -162,7 +163,7 @@ impl LazyText {
         }
     }
 
-    /// As [`DotStore::live_in`].
+    /// Like [`DotStore::live_in`], but avoids hydrating the text if possible.
     pub(crate) fn live_in(&self, interval: Interval<'_>) -> DotSet {
         match self.runs_in(interval) {
             None => {
@@ -175,8 +176,8 @@ impl LazyText {
         }
     }
 
-    /// Whether it is sure that the items can be taken in, without a look at its sequence: when there is nothing new in them, or
-    /// nothing but them.
+    /// Whether `items` are known to be valid without hydrating the text: either they hold nothing new, or
+    /// they form a whole short text and this one is empty.
     pub(crate) fn takes(&self, items: &TextPayload, seen: &VersionVector) -> bool {
         match self {
             Self::Built(_) => false,
@@ -220,7 +221,7 @@ impl LazyText {
         }
     }
 
-    /// As [`TextBody::join`].
+    /// Like [`TextBody::join`], but leaves the text frozen if possible.
     pub(crate) fn join(
         &mut self,
         items: &TextPayload,
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_put_in_between_is_not_built() {
+    fn joined_middle_insert_stays_frozen() {
         let text = text(&[
             run(1, None, Side::Right, "held"),
             run(9, Some(4), Side::Left, "p he"),
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_put_away_and_taken_out_again() {
+    fn edited_text_freezes_and_hydrates() {
         let mut text = text(&[run(1, None, Side::Right, "held")]);
         let mut seq = 4;
         let mut type_in = |text: &mut LazyText, range: Range<usize>, typed: &str| {
@@ -323,7 +324,7 @@ mod tests {
 
     /// A hostile peer may split a run. A frozen text must rejoin it as a sequence would.
     #[test]
-    fn a_run_that_came_in_two_is_one() {
+    fn split_run_is_rejoined() {
         let text = text(&[
             run(1, None, Side::Right, "he"),
             run(3, Some(2), Side::Right, "lp"),

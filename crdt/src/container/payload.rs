@@ -14,7 +14,7 @@ use crate::util::{ordered, plain, KeyString};
 /// An entry of the container table. Indexes start at 1, and 0 is the document root.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct TableEntry {
-    /// The number of what it is in; lower than its own.
+    /// The index of the parent container, which is lower than this entry's index.
     pub(crate) parent: u32,
     pub(crate) segment: PathSegment,
 }
@@ -26,9 +26,9 @@ pub(crate) struct TableEntry {
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct DeltaPayload {
     pub(crate) table: Vec<TableEntry>,
-    /// The items of containers by number, ascending; none is empty.
+    /// The non-empty payloads, with their container indexes, in ascending order.
     pub(crate) bodies: Vec<(u32, BodyPayload)>,
-    /// The dots that changes erased, by the change.
+    /// The dot of each erasure, with the dots that it erased.
     pub(crate) erasures: Vec<(Dot, Vec<DotRun>)>,
 }
 
@@ -51,13 +51,13 @@ impl DeltaPayload {
         }
     }
 
-    /// The items of all containers.
+    /// Iterates over the payloads of all containers.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = &BodyPayload> + Clone {
         plain(self.bodies.iter().map(|(_, items)| items))
     }
 
-    /// The elements of each list, by its number, that came back, or that containers with something alive are in: the
-    /// list must know them, even deleted ones.
+    /// Returns the elements that each list must know, at least as tombstones, by container index. These are
+    /// the restored elements and those whose containers have live content.
     pub(crate) fn wanted(&self) -> BTreeMap<u32, Vec<Dot>> {
         let mut wanted: BTreeMap<u32, Vec<Dot>> = BTreeMap::new();
         for (number, items) in &self.bodies {
@@ -96,7 +96,7 @@ impl DeltaPayload {
         found.is_err()
     }
 
-    /// Whether all that a container is in are maps.
+    /// Whether all ancestors of a container are maps.
     pub(crate) fn is_in_maps(&self, mut number: u32) -> bool {
         while let Some(at) = number.checked_sub(1) {
             let TableEntry { parent, segment } = &self.table[at as usize];
@@ -114,7 +114,7 @@ impl DeltaPayload {
         place.map_or(Kind::Map, |place| place.segment.kind)
     }
 
-    /// The dots of all elements of sequences, alive and deleted.
+    /// Returns the dots of all sequence elements, including tombstones.
     pub(crate) fn element_dots(&self) -> DotSet {
         let mut dots = DotSet::new();
         for items in self.bodies() {
@@ -123,7 +123,7 @@ impl DeltaPayload {
         dots
     }
 
-    /// Drops what is empty, and the containers that are named for nothing then.
+    /// Drops empty payloads and the table entries that become unused, and renumbers the rest.
     pub(crate) fn tidy(&mut self) {
         self.bodies.retain(|(_, items)| !items.is_empty());
         let mut used = vec![false; self.table.len() + 1];
@@ -166,7 +166,7 @@ pub(crate) enum BodyPayload {
 }
 
 impl BodyPayload {
-    /// Nothing about a container of this kind.
+    /// Returns an empty payload of this kind.
     pub(crate) fn none(kind: Kind) -> Self {
         match kind {
             Kind::Map => Self::Map {
@@ -202,7 +202,7 @@ impl BodyPayload {
         }
     }
 
-    /// Whether anything is alive.
+    /// Whether the payload has any live dot.
     pub(crate) fn has_live(&self) -> bool {
         match self {
             Self::List(runs) | Self::Tree(runs) => runs.has_live(),
@@ -245,7 +245,7 @@ impl BodyPayload {
         }
     }
 
-    /// The dots that are alive.
+    /// Returns the live dots.
     pub(crate) fn live(&self) -> DotSet {
         match self {
             Self::Map { values, children } => {
@@ -286,7 +286,7 @@ impl BodyPayload {
         }
     }
 
-    /// Those of them that are alive.
+    /// Like [`Self::for_each_run`], without the tombstones.
     pub(crate) fn for_each_live(&self, each: &mut dyn FnMut(DotRun)) {
         match self {
             Self::List(runs) | Self::Tree(runs) => runs.live().for_each(each),
@@ -299,7 +299,7 @@ impl BodyPayload {
         }
     }
 
-    /// The dots of the elements of a sequence, alive and deleted.
+    /// Visits the dots of a sequence's elements, including tombstones.
     pub(crate) fn for_each_element_run(&self, each: impl FnMut(DotRun)) {
         match self {
             Self::List(runs) | Self::Tree(runs) => runs.for_each_dots(each),
@@ -326,7 +326,7 @@ impl BodyPayload {
         }
     }
 
-    /// How many runs [`Self::for_each_run`] calls back with.
+    /// Returns the number of runs that [`Self::for_each_run`] visits.
     pub(crate) fn run_count(&self) -> usize {
         match self {
             Self::Map { values, children } => values.len() + children.len(),
@@ -345,7 +345,7 @@ impl BodyPayload {
             _ => last.replace(run).into_iter().for_each(&mut *each),
         };
         match self {
-            // They come in order of dot.
+            // These payloads are already in dot order.
             Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(&mut join),
             Self::Text(text) if text.marks.is_empty() => self.for_each_run(&mut join),
             _ => {

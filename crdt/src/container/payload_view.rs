@@ -58,7 +58,7 @@ impl<C: Content> From<&RunsView<'_, C>> for RunItems<C> {
 }
 
 impl<C: Content> RunsView<'_, C> {
-    /// Calls back with the dots of each.
+    /// Visits the dots of each run.
     pub(super) fn for_each_dots(&self, mut each: impl FnMut(DotRun)) {
         match self {
             Self::Lone(run) => run.iter().for_each(|(run, _)| each(run.dots)),
@@ -68,7 +68,7 @@ impl<C: Content> RunsView<'_, C> {
         }
     }
 
-    /// Whether there are so many at least.
+    /// Whether there are at least `count` runs.
     fn has(&self, count: usize) -> bool {
         match self {
             Self::Lone(run) => run.iter().len() >= count,
@@ -78,7 +78,7 @@ impl<C: Content> RunsView<'_, C> {
         }
     }
 
-    /// When the first was inserted.
+    /// Returns the earliest minute of insertion.
     pub(crate) fn first_minute(&self) -> Option<Minute> {
         match self {
             Self::Lone(run) => run.map(|(run, _)| run.minute),
@@ -94,7 +94,7 @@ impl<C: Content> RunsView<'_, C> {
         }
     }
 
-    /// Calls back with all replicas that they name, more than once.
+    /// Visits every replica that the runs reference, possibly more than once.
     pub(crate) fn for_each_replica(&self, mut each: impl FnMut(ReplicaId)) {
         match self {
             Self::Lone(run) => {
@@ -116,7 +116,7 @@ impl<C: Content> RunsView<'_, C> {
         }
     }
 
-    /// Calls back with all that is alive.
+    /// Visits the live content.
     pub(crate) fn for_each_content(&self, each: impl FnMut(&C)) {
         match self {
             Self::Lone(run) => run
@@ -130,7 +130,7 @@ impl<C: Content> RunsView<'_, C> {
         }
     }
 
-    /// Gives them out.
+    /// Passes the runs to `sink`, followed by their live content.
     pub(crate) fn give(&self, sink: &mut dyn RunSink<C>) {
         match self {
             Self::Lone(None) => sink.content(&[]),
@@ -167,8 +167,8 @@ impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
 }
 
 impl Body {
-    /// Whether all of it is surely in an interval. Where containers are many they are maps and short texts, and only of those
-    /// it is found out.
+    /// Whether the whole container is known to lie in `interval`. Only maps and frozen short texts are
+    /// checked, because documents with many containers consist mostly of those.
     pub(crate) fn is_in(&self, interval: Interval<'_>) -> bool {
         match self {
             Self::Map(map) => map.values.is_in(interval) && map.children.is_in(interval),
@@ -177,7 +177,7 @@ impl Body {
         }
     }
 
-    /// All of it.
+    /// Returns a view of the whole container, which must lie in `all`.
     pub(crate) fn payload<'a>(&'a self, all: Interval<'a>) -> PayloadView<'a> {
         match self {
             Self::Map(map) => PayloadView::Map {
@@ -203,7 +203,7 @@ impl Body {
 }
 
 impl PayloadView<'_> {
-    /// Whether it says so many things at least.
+    /// Whether the payload has at least `count` entries or runs. A text's runs and marks are counted separately.
     pub(crate) fn has(&self, count: usize) -> bool {
         match self {
             Self::Map { values, children } => values.len() + children.len() >= count,
@@ -233,7 +233,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
         }
     }
 
-    /// Calls back with each, in order.
+    /// Visits the entries in order.
     #[inline]
     pub(crate) fn for_each(&self, mut each: impl FnMut(EntryRef<'a, K, V>)) {
         // Dynamic dispatch keeps the WebAssembly module small.
@@ -255,7 +255,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
         }
     }
 
-    /// The minute of the first that was written.
+    /// Returns the minute of the earliest entry.
     pub(crate) fn first_minute(&self) -> Option<Minute> {
         let mut first = None;
         match self {

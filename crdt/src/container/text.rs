@@ -78,7 +78,7 @@ pub struct Segment {
 pub(crate) struct TextBody {
     pub(crate) chars: Text,
     pub(crate) marks: LwwMap<MarkSpan, Value>,
-    /// The marks by the characters that they end beside.
+    /// The marks, indexed by anchor character.
     anchored: AnchorIndex,
     /// The sequence number of the last local character. While its insertion cursor is valid, no
     /// mark ends among the tombstones after it.
@@ -93,7 +93,7 @@ pub(crate) struct TextPayload {
 }
 
 impl TextPayload {
-    /// The characters that the marks are anchored on.
+    /// Iterates over the anchor characters of the marks.
     pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> + '_ {
         plain(self.marks.iter().flat_map(|item| item.key.anchors()))
     }
@@ -113,7 +113,7 @@ impl TextBody {
         self.chars.extent().chars + self.marks.live_len()
     }
 
-    /// The characters, if no marks are on them.
+    /// Returns the characters if the text has no marks.
     pub(crate) fn unmarked(&mut self) -> Option<&mut Text> {
         self.anchored.is_empty().then_some(&mut self.chars)
     }
@@ -154,8 +154,8 @@ impl TextBody {
         Ok((start, end - start))
     }
 
-    /// The neighbours of what is inserted at an offset: characters that are shown, or deleted ones
-    /// that marks are anchored on.
+    /// Returns the neighbours for an insertion at `offset`. Each is a visible character or a tombstone that
+    /// anchors a mark.
     fn gap(&self, offset: usize) -> (Option<Dot>, Option<Dot>) {
         let mut left = offset
             .checked_sub(1)
@@ -178,19 +178,19 @@ impl TextBody {
         (left, right)
     }
 
-    /// The deleted characters between two that are shown on which marks are anchored, in order.
+    /// Returns the tombstones that anchor marks between `left` and the next visible character, in order.
     fn anchored_in_gap(&self, left: Option<Dot>) -> Vec<Dot> {
         let runs = self.chars.gap_after(left);
         runs.flat_map(|run| self.anchored.within(run)).collect()
     }
 
-    /// The spans of the marks that end beside a character, or at the start or end of the text.
+    /// Iterates over the spans of the marks anchored to a character, or to the text's start or end for `None`.
     fn spans_beside(&self, at: Option<Dot>) -> impl Iterator<Item = &MarkSpan> {
         let marks = self.anchored.beside(at);
         marks.filter_map(|mark| self.marks.key_of(mark))
     }
 
-    /// The marks that cover nothing, after what stood at an offset was deleted.
+    /// Returns the marks that are empty after a deletion at `offset`.
     fn empty_marks(&self, offset: usize) -> BTreeSet<MarkSpan> {
         if self.anchored.is_empty() {
             return BTreeSet::new();
@@ -228,7 +228,7 @@ impl TextBody {
         }
     }
 
-    /// The characters of a range; none if it is not inside of the text.
+    /// Returns the dots of the characters in a range, or an empty set if the range is invalid.
     pub(crate) fn dots_in(&self, unit: Unit, range: Range<usize>) -> DotSet {
         let mut dots = DotSet::new();
         let Ok((start, end)) = self.chars.resolve_range(unit, range) else {
@@ -244,7 +244,7 @@ impl TextBody {
         dots
     }
 
-    /// Adds a mark beside those of the same span, as of this time.
+    /// Adds a mark with the given timestamp, without replacing other marks of the same span.
     pub(crate) fn put_mark(
         &mut self,
         span: &MarkSpan,
@@ -257,7 +257,7 @@ impl TextBody {
         mark
     }
 
-    /// The marks that have an end beside one of these deleted characters.
+    /// Returns the marks anchored to any of these characters.
     pub(crate) fn marks_beside(&self, dots: impl Iterator<Item = Dot>) -> DotSet {
         dots.flat_map(|dot| self.anchored.beside(Some(dot)))
             .collect()
@@ -284,7 +284,7 @@ impl TextBody {
         }
     }
 
-    /// Where an anchor is; `None` when its character is unknown.
+    /// Returns an anchor's offset, or `None` if its character is unknown.
     pub(crate) fn resolve(&self, anchor: Anchor) -> Option<Extent> {
         match (anchor.at, anchor.side) {
             (None, Side::Left) => Some(Extent::default()),
@@ -294,9 +294,9 @@ impl TextBody {
         }
     }
 
-    /// Which of two anchors comes first, deleted characters counted.
+    /// Compares two anchors in document order, including tombstones.
     fn compare(&self, a: Anchor, b: Anchor) -> Ordering {
-        // All that was formatted at the end of a text ends there.
+        // Equal anchors are common: all marks that grow at the end of the text share one.
         if a == b {
             return Ordering::Equal;
         }
@@ -315,7 +315,7 @@ impl TextBody {
         }
     }
 
-    /// Takes in what is new; gives what a reader sees of it.
+    /// Merges the unseen items. Returns the patches if `emits_events` is set.
     pub(crate) fn join(
         &mut self,
         items: &TextPayload,
@@ -339,7 +339,7 @@ impl TextBody {
         patches_of(patches, marked.flatten())
     }
 
-    /// Removes those of the dots that are alive.
+    /// Removes the live characters and marks among `dots`.
     pub(crate) fn remove(&mut self, dots: &DotSet) -> Vec<TextPatch> {
         let mut patches: Vec<Patch<Chars>> = Vec::new();
         self.chars.remove(dots, &mut patches);
@@ -356,12 +356,12 @@ impl TextBody {
         patches_of(patches, marked)
     }
 
-    /// From its start to its end.
+    /// Returns the range of the whole text.
     pub(crate) fn whole(&self) -> (Extent, Extent) {
         (Extent::default(), self.chars.extent())
     }
 
-    /// A range in which all of these are, if there are any.
+    /// Returns a range that contains all these spans, or `None` if there are none.
     fn reach(&self, spans: &mut dyn Iterator<Item = &MarkSpan>) -> Option<(Extent, Extent)> {
         let mut reach = None;
         for (count, span) in spans.enumerate() {
@@ -369,7 +369,7 @@ impl TextBody {
             let Some((start, end)) = ends.filter(|_| count < REACH_MAX) else {
                 return Some(self.whole());
             };
-            // What covers nothing may end before it begins.
+            // An empty mark may end before it starts.
             let (from, to): (Extent, Extent) = reach.unwrap_or((start, start));
             reach = Some((from.min(start.min(end)), to.max(start.max(end))));
         }

@@ -28,14 +28,14 @@ use hierarchy::Hierarchy;
 pub(crate) struct TreeBody {
     pub(crate) cells: Sequence<Cells>,
     places: MoveIndex,
-    /// The cells that made nodes once more.
+    /// The live restore cells.
     again: MoveIndex,
-    /// The nodes of whose data something lives: of use once they are deleted.
+    /// The nodes whose data maps have live content. Such a node is *kept*: it stays visible when it is deleted.
     inside: BTreeSet<Dot>,
     live: usize,
-    /// Made out when it is first asked for after a change.
+    /// The cached hierarchy. It is rebuilt on the first read after it is invalidated.
     shape: OnceLock<Hierarchy>,
-    /// How many changes there were after which it had to be, wrapping.
+    /// A wrapping count of the changes that were not applied to `shape` incrementally.
     pub(crate) rebuild_count: u32,
 }
 
@@ -44,26 +44,26 @@ impl TreeBody {
         self.live
     }
 
-    /// Which node is where; O(1) but after a merge of much: then O(n log n).
+    /// Returns the hierarchy. O(1), or O(n log n) if it must be rebuilt, as after a large merge.
     pub(crate) fn shape(&self) -> &Hierarchy {
         self.shape.get_or_init(|| self.compute())
     }
 
-    /// A cell that has content.
+    /// Returns the cell with this dot, if it still has content.
     pub(crate) fn cell(&self, dot: Dot) -> Option<&Cell> {
         self.cells.cell(dot)?.other()
     }
 
-    /// The living cells and their dots, in reading order.
+    /// Iterates over the live cells with their dots, in document order.
     fn living(&self) -> impl Iterator<Item = (Dot, &Cell)> {
         let cells = self.cells.living();
         cells.flat_map(|(start, cells)| (0..).map(move |i| start.plus(i)).zip(cells.others()))
     }
 
-    /// Makes a node, or once more one that was deleted and has no places; gives its name.
+    /// Creates a node and returns its ID. With `again`, restores that deleted node, which must have no live moves.
     ///
     /// # Errors
-    /// When `under` is not there, and past the end of its children.
+    /// If `under` does not exist or `index` is out of bounds.
     pub(crate) fn create(
         &mut self,
         again: Option<Dot>,
@@ -85,10 +85,10 @@ impl TreeBody {
         Ok(node)
     }
 
-    /// Moves a node, so that it is at `index` of the children of `under` afterwards.
+    /// Moves a node so that it becomes child `index` of `under`.
     ///
     /// # Errors
-    /// When either is not there, when `under` is in the node, and past the end of its children.
+    /// If either node does not exist, `under` is in the node's subtree, or `index` is out of bounds.
     pub(crate) fn move_to(
         &mut self,
         node: Dot,
@@ -122,8 +122,8 @@ impl TreeBody {
         Ok(())
     }
 
-    /// Whether a node can have a place again: not where that is in the node itself, unless what closes the cycle had to give way
-    /// before, as it is older.
+    /// Whether undo may reinsert the move `place`. A move into the node's own subtree is allowed only if the
+    /// cycle contains an older move, which then loses.
     pub(crate) fn may_put(&self, node: Dot, place: &MoveOp) -> bool {
         let shape = self.shape();
         if !shape.is_within(place.under, node) {
@@ -143,8 +143,7 @@ impl TreeBody {
         false
     }
 
-    /// The cell after which a child of this index is to be put; of `without` it is as if it were
-    /// not there.
+    /// Returns the cell after which to insert child `index` of `under`. The node `without` is ignored.
     fn left_of(
         &self,
         under: Option<Dot>,
@@ -160,7 +159,8 @@ impl TreeBody {
         let own = own.and_then(|node| siblings.iter().position(|&sibling| sibling == node));
         let len = siblings.len() - usize::from(own.is_some());
         let Some(before) = index.checked_sub(1) else {
-            // The first child comes right after its parent, or as the very first.
+            // An only child goes right after its parent's cell. Any other first child goes at the start of
+            // the sequence.
             return Ok(under
                 .filter(|_| len == 0)
                 .and_then(|under| shape.cell_of(under)));
@@ -174,11 +174,11 @@ impl TreeBody {
         let last = before + usize::from(own.is_some_and(|own| own <= before));
         let left = siblings[..=last].iter().rev();
         let mut left = left.filter(|&&sibling| Some(sibling) != without);
-        // Kept nodes have no cell to stand after; the last one that has will do.
+        // Kept nodes have no cell, so use the nearest earlier sibling that has one.
         Ok(left.find_map(|&node| shape.cell_of(node)))
     }
 
-    /// The living dots of nodes: their cells and their places.
+    /// Returns the live dots of these nodes: their original cells, restores and moves.
     pub(crate) fn dots_of_nodes(&self, nodes: &[Dot]) -> DotSet {
         let dots = nodes
             .iter()
@@ -186,18 +186,18 @@ impl TreeBody {
         dots.collect()
     }
 
-    /// Whether a node is there and was not deleted, or came back.
+    /// Whether a node's original cell or one of its restores is live.
     pub(crate) fn is_alive(&self, node: Dot) -> bool {
         self.made(node).next().is_some()
     }
 
-    /// The living cells that make a node; the last one counts.
+    /// Iterates over the live cells that create or restore a node. The last one wins.
     fn made(&self, node: Dot) -> impl Iterator<Item = Dot> + '_ {
         let first = matches!(self.cell(node), Some(Cell::Node { .. }));
         first.then_some(node).into_iter().chain(self.again.of(node))
     }
 
-    /// Those of the dots whose living cells are about nodes that others made, and what they say of these.
+    /// Describes the move and restore cells among `dots` for the deletion cache.
     pub(super) fn others_of<'a>(
         &'a self,
         dots: &'a DotSet,
@@ -209,12 +209,13 @@ impl TreeBody {
         })
     }
 
-    /// The living places of a node.
+    /// Returns the live moves of a node.
     pub(crate) fn places_of(&self, node: Dot) -> DotSet {
         self.places.of(node).collect()
     }
 
-    /// Of living cells: without the places of nodes of which none of them says where they are.
+    /// Returns the live `cells` that an undo should remove. A move is excluded unless the cell that positions
+    /// its node is in `cells`.
     pub(crate) fn movable_back(&self, cells: &DotSet) -> DotSet {
         let counts = |dot: &Dot| match self.cell(*dot) {
             Some(Cell::Place(moved)) => {
@@ -226,14 +227,14 @@ impl TreeBody {
         cells.dots().filter(counts).collect()
     }
 
-    /// The places of those of the nodes of which nothing will be left without their cells.
+    /// Returns the moves of the nodes that would disappear if `cells` were removed.
     pub(crate) fn places_with(&self, cells: &DotSet) -> DotSet {
         let nodes = self.cells.made_by(cells, &self.again);
         let gone = nodes.filter(|node| !self.inside.contains(node));
         gone.flat_map(|node| self.places.of(node)).collect()
     }
 
-    /// Puts a cell where another stood; gives the node that it is about.
+    /// Reinserts a cell at a deleted cell's position and returns the affected node.
     pub(crate) fn restore_element(
         &mut self,
         spot: RestorePoint,
@@ -249,7 +250,7 @@ impl TreeBody {
         node
     }
 
-    /// Notes what a new cell says; gives the node that it is about.
+    /// Indexes a new cell and returns the affected node.
     fn learn(&mut self, dot: Dot, cell: &Cell) -> Option<Dot> {
         match cell {
             Cell::Node { .. } => Some(dot),
@@ -265,12 +266,12 @@ impl TreeBody {
         }
     }
 
-    /// Whether a node has a cell that says where it is.
+    /// Whether a live cell positions the node.
     pub(crate) fn has_cell(&self, node: Dot) -> bool {
         self.shape().cell_of(node).is_some()
     }
 
-    /// Takes in what is new; gives the nodes that it is about.
+    /// Merges the unseen cells and returns the affected nodes.
     pub(crate) fn join(
         &mut self,
         items: &RunItems<Cells>,
@@ -287,7 +288,7 @@ impl TreeBody {
         touched
     }
 
-    /// Removes those of the dots that are alive; gives the nodes that it is about.
+    /// Removes the live dots among `dots` and returns the affected nodes.
     pub(crate) fn remove(&mut self, dots: &DotSet) -> Touched<Dot> {
         let alive = dots.runs().flat_map(|run| self.cells.alive_in(run));
         let alive: Vec<Dot> = alive.flat_map(DotRun::dots).collect();
@@ -306,7 +307,8 @@ impl TreeBody {
         touched
     }
 
-    /// Notes whether something lives in the data of a node; the node if that changes the tree.
+    /// Records whether a node's data map has live content. Returns the node if it is deleted, because its
+    /// visibility then depends on that content.
     pub(crate) fn keep(&mut self, node: Dot, lives: bool) -> Option<Touched<Dot>> {
         if lives {
             self.inside.insert(node);

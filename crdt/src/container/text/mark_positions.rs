@@ -17,24 +17,24 @@ pub(crate) struct MarkPositions {
     pub(crate) unused_for: u32,
 }
 
-/// Marks that begin near each other.
+/// A group of marks with nearby start offsets.
 #[derive(Clone, Debug)]
 struct MarkGroup {
-    /// They are not outside of this.
+    /// A range that contains all marks of the group.
     bounds: (usize, usize),
-    /// How much further each is than it says, wrapping: text in front of all moves them at once.
+    /// A pending wrapping offset for all ranges in `marks`, so that an edit before the group shifts it in O(1).
     further: usize,
     marks: Vec<MarkRange>,
 }
 
-/// So many may be taken apart; fewer in debug builds, so that small tests have several parts.
-const PART_MIN: usize = if cfg!(debug_assertions) { 4 } else { 64 };
+/// The minimum size at which a group is split. It is lower in debug builds, so that small tests have several groups.
+const GROUP_SPLIT_MIN: usize = if cfg!(debug_assertions) { 4 } else { 64 };
 
 impl MarkGroup {
     fn new(marks: Vec<MarkRange>) -> Self {
         let mut bounds = (usize::MAX, 0);
         for &((start, end), _) in &marks {
-            // What covers nothing may end before it begins.
+            // An empty mark may end before it starts.
             bounds = (start.min(end).min(bounds.0), start.max(end).max(bounds.1));
         }
         Self {
@@ -44,7 +44,7 @@ impl MarkGroup {
         }
     }
 
-    /// The marks, each where it says.
+    /// Applies the pending offset and returns the marks.
     fn marks_mut(&mut self) -> &mut Vec<MarkRange> {
         let further = std::mem::take(&mut self.further);
         if further != 0 {
@@ -56,19 +56,19 @@ impl MarkGroup {
         &mut self.marks
     }
 
-    /// Each mark and where it is.
+    /// Iterates over the marks with their current ranges.
     fn marks(&self) -> impl Iterator<Item = ((usize, usize), &MarkSpan)> {
         let place = |place: usize| place.wrapping_add(self.further);
         let marks = self.marks.iter();
         marks.map(move |((start, end), span)| ((place(*start), place(*end)), span))
     }
 
-    /// Whether some may touch a range.
+    /// Whether any mark of the group may overlap or touch a range.
     fn is_near(&self, (start, end): (usize, usize)) -> bool {
         start <= self.bounds.1 && self.bounds.0 <= end
     }
 
-    /// Takes out those that begin later than most; none if all begin in one place.
+    /// Splits off the marks that start after the mean start offset. The result is empty if all starts are equal.
     fn split(&mut self) -> Self {
         let starts = self.marks.iter().map(|((start, _), _)| start);
         let middle = starts.sum::<usize>() / self.marks.len();
@@ -88,7 +88,7 @@ impl MarkPositions {
         self.parts.is_empty()
     }
 
-    /// The spans that cover something of a range.
+    /// Iterates over the spans that overlap a range.
     pub(super) fn covering(&self, (start, end): (usize, usize)) -> impl Iterator<Item = &MarkSpan> {
         let parts = self.parts.iter();
         let near = parts.filter(move |part| part.is_near((start, end)));
@@ -97,7 +97,7 @@ impl MarkPositions {
     }
 
     pub(super) fn add(&mut self, range: (usize, usize), span: MarkSpan) {
-        // Where that is does not matter but for how many are passed over.
+        // Any group would be correct. The choice only affects how many groups a query can skip.
         let after = self.parts.iter().rposition(|part| part.bounds.0 <= range.0);
         let at = after.unwrap_or_default();
         let Some(part) = self.parts.get_mut(at) else {
@@ -108,7 +108,7 @@ impl MarkPositions {
         part.bounds.1 = start.max(end).max(part.bounds.1);
         part.marks_mut().push((range, span));
         let len = part.marks.len();
-        if len >= PART_MIN && len.is_power_of_two() {
+        if len >= GROUP_SPLIT_MIN && len.is_power_of_two() {
             let later = part.split();
             if !later.marks.is_empty() {
                 self.parts.insert(at + 1, later);
@@ -116,7 +116,7 @@ impl MarkPositions {
         }
     }
 
-    /// Forgets those that `is_taken` says so of, among those that touch a range.
+    /// Removes the marks that overlap or touch a range and satisfy `is_taken`.
     pub(super) fn take_near(
         &mut self,
         (start, end): (usize, usize),
@@ -138,12 +138,12 @@ impl MarkPositions {
 }
 
 impl TextBody {
-    /// Where the marks of a name are.
+    /// Resolves the positions of the marks called `name`.
     pub(crate) fn places_of(&self, name: &str) -> MarkPositions {
         self.places_among(&mut self.spans_named(name))
     }
 
-    /// Where all marks are; O(marks · log n).
+    /// Resolves the positions of all marks. O(marks · log n).
     pub(crate) fn places(&self) -> MarkPositions {
         self.places_among(&mut self.marks.iter().map(|(span, _)| span))
     }
@@ -158,13 +158,13 @@ impl TextBody {
         places
     }
 
-    /// From which to which character a span is; O(log n).
+    /// Returns the character range of a span. O(log n).
     pub(super) fn range_of(&self, span: &MarkSpan) -> Option<(usize, usize)> {
         let (start, end) = (self.resolve(span.start)?, self.resolve(span.end)?);
         Some((start.chars, end.chars))
     }
 
-    /// Whether that is where they are.
+    /// Whether `places` matches freshly resolved positions.
     #[cfg(debug_assertions)]
     pub(crate) fn has_places(&self, places: &MarkPositions) -> bool {
         fn sorted(places: &MarkPositions) -> Vec<((usize, usize), &MarkSpan)> {
@@ -176,7 +176,7 @@ impl TextBody {
         sorted(places) == sorted(&self.places())
     }
 
-    /// Brings the places up to date after text was [put in the place](Self::replace) of a range that was so long.
+    /// Updates `places` after [`Self::replace`] replaced `deleted` characters at `at` with `inserted` characters.
     pub(crate) fn shift(
         &self,
         places: &mut MarkPositions,
@@ -184,13 +184,13 @@ impl TextBody {
         inserted: usize,
     ) {
         let gone = at + deleted;
-        // All that was formatted at the end of a text ends there.
+        // Cache the last resolved anchor, because all marks that grow at the end of the text share one.
         let mut last: Option<(Anchor, usize)> = None;
         let mut place = |old: &mut usize, anchor: Anchor| {
             if *old > gone {
                 *old = *old - deleted + inserted;
             } else if *old >= at {
-                // What stood right there, or went, may be before or after what came.
+                // An anchor in or next to the replaced range may now be on either side of the new text.
                 let known = last.filter(|&(other, _)| other == anchor);
                 let found = known.map(|(_, place)| place);
                 *old = found.unwrap_or_else(|| self.resolve(anchor).unwrap_or_default().chars);
@@ -214,7 +214,7 @@ impl TextBody {
             }
             *part = MarkGroup::new(std::mem::take(&mut part.marks));
         }
-        // Of what covers nothing the marks may have gone, there and at the ends of the text.
+        // A deletion may have removed empty marks, at the edit or at either end of the text.
         let ends = [at, at + inserted, 0, len];
         let parts = places.parts.iter_mut().filter(|part| {
             let is_near = |&end: &usize| part.is_near((end, end));
@@ -251,9 +251,9 @@ impl TextBody {
         }
     }
 
-    /// The marks that the character at an offset has, but for what makes it an embed.
+    /// Returns the marks of the character at offset `at`, excluding its embed mark.
     pub(crate) fn marks_at(&self, places: &MarkPositions, at: usize) -> Marks {
-        // The latest mark has the highest level.
+        // Only the highest level of each name can win.
         let mut levels: BTreeMap<&str, u32> = BTreeMap::new();
         let covering = || places.covering((at, at + 1));
         for span in covering().filter(|span| span.name != EMBED) {

@@ -11,8 +11,9 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::{plain, ChunkedVec, Position};
 
 impl TextBody {
-    /// Marks a range; [`Value::Null`] takes the mark away. Nothing is written where nothing would
-    /// change by it. `places` has at least those of the name, and is kept up to date.
+    /// Sets a mark on a range, or removes it if the value is [`Value::Null`]. A removal writes nothing if no
+    /// mark of that name touches the range. `places` must hold at least the marks called `name`, and is kept
+    /// up to date.
     pub(crate) fn mark(
         &mut self,
         places: &mut MarkPositions,
@@ -31,10 +32,10 @@ impl TextBody {
             Expand::None | Expand::Before => self.anchor_at(end.chars, Side::Left),
         };
         let mut level = 0;
-        // In their own order: that of the places depends on how these came about, and a delta should not.
+        // Use a sorted set. The order in `places` depends on the cache's history, and the delta must not.
         let (mut covered, mut beyond) = (BTreeSet::new(), false);
         let (starts, ends) = (range.0.chars, range.1.chars);
-        // Deleted characters decide only where the offsets do not.
+        // Compare anchors, which takes tombstones into account, only when the offsets are equal.
         let order = |(at, a): (usize, Anchor), (other, b): (usize, Anchor)| {
             at.cmp(&other).then_with(|| self.compare(a, b))
         };
@@ -60,7 +61,7 @@ impl TextBody {
                 level,
             };
             places.add((starts, ends), span.clone());
-            // Levels have an end: a hostile mark may have the very span.
+            // Levels saturate, so a hostile mark may already have exactly this span.
             covered.remove(&span);
             let old: Vec<Dot> = self.marks.dots_at(&span).collect();
             for mark in old {
@@ -70,13 +71,13 @@ impl TextBody {
             self.anchored.insert(&span, by);
             self.drop_marks(covered, by, change);
         } else if !covered.is_empty() {
-            // All that is seen of the mark goes: no need to say that it is not there.
+            // Every overlapping mark is fully covered. Removing them is enough, so no null mark is written.
             let by = change.dot();
             self.drop_marks(covered, by, change);
         }
     }
 
-    /// The spans of a name, in order.
+    /// Iterates over the spans called `name`, in order.
     pub(super) fn spans_named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a MarkSpan> {
         let nowhere = Anchor {
             at: None,
@@ -92,10 +93,10 @@ impl TextBody {
         plain(spans.take_while(move |span| span.name == name))
     }
 
-    /// How the mark of this name grows that covers just the characters from a start to an end.
+    /// Returns the [`Expand`] behaviour of the marks called `name`, by character range.
     pub(crate) fn expands(&self, name: &str) -> BTreeMap<(usize, usize), Expand> {
         let mut expands = BTreeMap::new();
-        // Of several on the same characters the first one counts, in every copy.
+        // If several marks have the same range, the first in span order wins, so all replicas agree.
         for span in self.spans_named(name) {
             if let Some(range) = self.range_of(span) {
                 expands.entry(range).or_insert(span.expand());
@@ -104,8 +105,7 @@ impl TextBody {
         expands
     }
 
-    /// These marks and where each is: its start and its end, the value, and what decides among those
-    /// of one name. Only those that cover something.
+    /// Resolves marks to their ranges, values and priorities. Empty marks are omitted.
     pub(crate) fn placed_marks<'a>(
         &self,
         marks: &mut dyn Iterator<Item = (&'a MarkSpan, &'a MvRegister<Value>)>,
@@ -126,13 +126,13 @@ impl TextBody {
         marks.collect()
     }
 
-    /// The text as pieces with the same marks all through; O(text + marks · log marks + result).
+    /// Splits the text into segments with uniform marks. O(text + marks · log marks + result).
     pub(crate) fn segments(&self) -> Vec<Segment> {
         let marks = self.placed_marks(&mut self.marks.iter());
         segments_of(&self.chars.to_string(), self.whole(), &marks)
     }
 
-    /// As [`Self::segments`], from a place up to another one.
+    /// Like [`Self::segments`], for a range.
     pub(crate) fn segments_in(
         &self,
         places: &MarkPositions,
@@ -145,7 +145,7 @@ impl TextBody {
     }
 }
 
-/// The text of a range as pieces, with the marks that cover something of it.
+/// Splits `text`, the content of a range, into segments. `marks` are the marks that overlap the range.
 fn segments_of(
     text: &str,
     (from, to): (Extent, Extent),
@@ -168,7 +168,7 @@ fn segments_of(
         let text: String = rest.by_ref().take(cut - at).collect();
         at = cut;
         if !text.is_empty() {
-            // Each piece names all of its marks: without a limit few bytes make very many names.
+            // Each segment copies all its mark names. Without a limit, a small input could produce a huge result.
             let shown = shown.iter().take(MARKS_SHOWN_MAX);
             let shown = shown.map(|(&name, &value)| (name.to_owned(), value.clone()));
             push_segment(&mut segments, text, shown.collect());
@@ -217,7 +217,7 @@ fn push_segment(segments: &mut Vec<Segment>, text: String, mut marks: BTreeMap<S
 /// The dots of marks by anchor character. `None` is the start or end of the text.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct AnchorIndex {
-    /// Characters with marks, in order.
+    /// Sorted (anchor character, mark) pairs.
     ends: ChunkedVec<(Option<Dot>, Dot)>,
 }
 
@@ -230,7 +230,7 @@ impl AnchorIndex {
         self.ends.seek(|other| *other < end)
     }
 
-    /// Notes a mark at both of its ends.
+    /// Indexes a mark under both of its anchors.
     pub(in crate::container) fn insert(&mut self, span: &MarkSpan, mark: Dot) {
         for end in [(span.start.at, mark), (span.end.at, mark)] {
             let place = self.place(end);
@@ -240,7 +240,7 @@ impl AnchorIndex {
         }
     }
 
-    /// Forgets a mark.
+    /// Removes a mark from the index.
     pub(in crate::container) fn remove(&mut self, span: &MarkSpan, mark: Dot) {
         for end in [(span.start.at, mark), (span.end.at, mark)] {
             let place = self.place(end);
@@ -250,7 +250,7 @@ impl AnchorIndex {
         }
     }
 
-    /// The marks that end beside a character, or at the start or end of the text.
+    /// Iterates over the marks anchored to a character, or to the text's start or end for `None`.
     pub(super) fn beside(&self, at: Option<Dot>) -> impl Iterator<Item = Dot> + '_ {
         let from = self.ends.seek(|&(other, _)| other < at);
         let ends = self.ends.iter_from(from);
@@ -258,7 +258,7 @@ impl AnchorIndex {
             .map(|&(_, mark)| mark)
     }
 
-    /// The characters of a run that marks end beside, in order.
+    /// Iterates over the characters of `run` that anchor a mark, in order.
     pub(super) fn within(&self, run: DotRun) -> impl Iterator<Item = Dot> + '_ {
         let from = self.ends.seek(|&(at, _)| at < Some(run.start));
         let ends = self.ends.iter_from(from).map_while(|&(at, _)| at);
@@ -267,7 +267,7 @@ impl AnchorIndex {
             .filter(move |&at| last.replace(at) != Some(at))
     }
 
-    /// All of them, in order.
+    /// Iterates over all pairs in order.
     #[cfg(any(test, debug_assertions))]
     pub(in crate::container) fn iter(&self) -> impl Iterator<Item = (Option<Dot>, Dot)> + '_ {
         self.ends.iter().copied()

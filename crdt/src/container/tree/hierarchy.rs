@@ -9,36 +9,36 @@ use crate::model::{Dot, Timestamp};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::{chunked_vec, ordered};
 
-/// Of more nodes than these, and than that part of all, it is quicker to make out all; fewer in debug builds, so that small tests
-/// do both.
-const FEW: usize = if cfg!(debug_assertions) { 3 } else { 16 };
+/// Rebuild the hierarchy if more than `REBUILD_MIN + len / REBUILD_DIVISOR` nodes changed. The minimum is
+/// lower in debug builds, so that small tests cover both paths.
+const REBUILD_MIN: usize = if cfg!(debug_assertions) { 3 } else { 16 };
 
-const PART: usize = 32;
+const REBUILD_DIVISOR: usize = 32;
 
-/// So many siblings are looked at one by one.
-const NEAR: usize = if cfg!(debug_assertions) { 2 } else { 32 };
+/// The number of leading siblings to scan linearly before searching by cell order.
+const LINEAR_SCAN_MAX: usize = if cfg!(debug_assertions) { 2 } else { 32 };
 
 /// The resolved parents and children of all nodes.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Hierarchy {
     spots: BTreeMap<Dot, NodePosition>,
     children: BTreeMap<Option<Dot>, ChildList>,
-    /// The nodes of cycles that a place would have closed, and those above them: a move of one may change what gives way. That of
-    /// another cannot, as each such cycle is still there.
+    /// The nodes on a cycle that a skipped move would have closed, and their ancestors. Moving one of them
+    /// may change which move is skipped. Moving any other node cannot, because it leaves those cycles intact.
     contested: BTreeSet<Dot>,
-    /// Nodes that are at the top as what they were put under is gone, and what that is: if it came back, they would be under it.
+    /// Maps each orphan to its deleted parent. An orphan is at the top level until that parent is restored.
     waiting: BTreeMap<Dot, Dot>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct NodePosition {
     under: Option<Dot>,
-    /// The cell that says so, and in which order; a node that was kept has none.
+    /// The cell that determines the parent and the order among siblings. A kept node may have none.
     cell: Option<Dot>,
 }
 
 impl Hierarchy {
-    /// Whether each node is where it was put last.
+    /// Whether every node is where its latest move put it.
     pub(crate) fn has_no_overridden_moves(&self) -> bool {
         self.contested.is_empty() && self.waiting.is_empty()
     }
@@ -58,17 +58,17 @@ impl Hierarchy {
         self.spots.get(&node)?.under
     }
 
-    /// The cell that says where a node is; one that is only kept has none.
+    /// Returns the cell that positions a node. A kept node may have none.
     pub(crate) fn cell_of(&self, node: Dot) -> Option<Dot> {
         self.spots.get(&node)?.cell
     }
 
-    /// The nodes under one, or at the top, in order.
+    /// Returns the children of a node in order, or the top-level nodes for `None`.
     pub(crate) fn children(&self, under: Option<Dot>) -> &[Dot] {
         self.children.get(&under).map_or(&[], ChildList::as_slice)
     }
 
-    /// A node and all under it, parents first.
+    /// Returns a node and its descendants, parents first.
     pub(crate) fn subtree(&self, node: Dot) -> Vec<Dot> {
         let mut all = vec![node];
         let mut next = 0;
@@ -79,7 +79,7 @@ impl Hierarchy {
         all
     }
 
-    /// Whether `node` is `above` or somewhere under it.
+    /// Whether `node` is `above` or one of its descendants.
     pub(crate) fn is_within(&self, node: Option<Dot>, above: Dot) -> bool {
         if self.children(Some(above)).is_empty() {
             return node == Some(above);
@@ -112,7 +112,7 @@ impl Hierarchy {
             .insert(index, node);
     }
 
-    /// Takes out a node that is at `index` of its siblings.
+    /// Removes a node, which must be at `index` among its siblings.
     fn take(&mut self, node: Dot, index: usize) {
         if let Some(spot) = self.spots.remove(&node) {
             let siblings = self.children.get_mut(&spot.under);
@@ -126,7 +126,7 @@ impl Hierarchy {
 struct Roots(BTreeMap<Dot, Dot>);
 
 impl Roots {
-    /// The node at the top that a node is under, or is.
+    /// Returns the root of the tree that contains `node`.
     fn of(&mut self, node: Dot) -> Dot {
         let mut root = node;
         while let Some(&above) = self.0.get(&root) {
@@ -142,10 +142,10 @@ impl Roots {
 }
 
 impl TreeBody {
-    /// O(n log n).
+    /// Builds the hierarchy from the live cells. O(n log n).
     pub(super) fn compute(&self) -> Hierarchy {
         let mut shape = Hierarchy::default();
-        // Moves count before what made a node once more, and that before what made it first.
+        // Moves outrank restores, and restores outrank original cells.
         let mut edges: Vec<(u8, Timestamp, Dot, Dot, Option<Dot>)> = Vec::new();
         let nowhere = NodePosition {
             under: None,
@@ -174,7 +174,7 @@ impl TreeBody {
                 continue;
             }
             let under = shape.under(node, under);
-            // It is at the top as yet: whatever is in it has it as its root.
+            // The node has no parent yet, so it is the root of all its descendants.
             if under.is_some_and(|under| roots.of(under) == node) {
                 refused.push(under);
                 continue;
@@ -203,12 +203,13 @@ impl TreeBody {
         shape
     }
 
-    /// Keeps the shape right, if it is known, when these nodes have other cells than before; `index` is that of a lone one among its
-    /// siblings, where that is known. O(log n + depth + siblings) each; where more depends on them, all is made out when the tree
-    /// is read next.
+    /// Updates the cached hierarchy after the cells of `nodes` changed. `index` is the new sibling index of a
+    /// single node, if known. O(log n + depth + siblings) per node.
+    ///
+    /// If the change is large or may affect other nodes, the cache is dropped and the next read rebuilds it.
     pub(super) fn settle(&mut self, nodes: &Touched<Dot>, index: Option<usize>) {
         if let Some(mut shape) = self.shape.take() {
-            let is_little = nodes.len() <= FEW + shape.spots.len() / PART;
+            let is_little = nodes.len() <= REBUILD_MIN + shape.spots.len() / REBUILD_DIVISOR;
             let is_contested = nodes.iter().any(|node| shape.contested.contains(node));
             if is_little && !is_contested && self.settle_in(&mut shape, nodes, index) {
                 self.shape = shape.into();
@@ -218,7 +219,7 @@ impl TreeBody {
         self.rebuild_count = self.rebuild_count.wrapping_add(1);
     }
 
-    /// `false` if it is not sure that all is right then.
+    /// Updates `shape` incrementally. Returns `false` if it must be rebuilt instead.
     fn settle_in(&self, shape: &mut Hierarchy, nodes: &Touched<Dot>, index: Option<usize>) -> bool {
         let is_present = |node: &&Dot| self.inside.contains(node) || self.is_alive(**node);
         for &node in nodes.iter().filter(|node| !is_present(node)) {
@@ -240,7 +241,7 @@ impl TreeBody {
         true
     }
 
-    /// Puts a node where its cells say. `false` if others may have to be put elsewhere then.
+    /// Positions a node according to its cells. Returns `false` if other nodes may have to move as a result.
     fn put(&self, shape: &mut Hierarchy, node: Dot, index: Option<usize>) -> bool {
         if !shape.has(node) && shape.waiting.values().any(|&gone| gone == node) {
             return false;
@@ -255,7 +256,7 @@ impl TreeBody {
         let siblings = shape.children(under);
         let cell_of = |at: usize| shape.spots[&siblings[at]].cell;
         let index = match index {
-            // Those that are kept come last, whatever is put after them.
+            // Nodes without a cell always come last, even if the requested index is after them.
             Some(mut index) if cell.is_some() => {
                 while index > 0 && cell_of(index - 1).is_none() {
                     index -= 1;
@@ -268,7 +269,8 @@ impl TreeBody {
         true
     }
 
-    /// Where a node belongs that this cell speaks of, and where it is if it is there; it is looked for at `guess` first. O(log² n).
+    /// Returns the sibling index at which `cell` positions `node`, whether or not the node is already there.
+    /// The search starts at `guess`. O(log² n).
     fn index_of(
         &self,
         shape: &Hierarchy,
@@ -292,14 +294,18 @@ impl TreeBody {
             return;
         };
         let siblings = shape.children(under);
-        // To look at a few is quicker than to compare cells.
-        let first = siblings.iter().take(NEAR).position(|&other| other == node);
-        let index = first.unwrap_or_else(|| self.index_of(shape, siblings, (node, cell), NEAR));
+        // Scanning a few siblings is faster than comparing cell positions.
+        let first = siblings
+            .iter()
+            .take(LINEAR_SCAN_MAX)
+            .position(|&other| other == node);
+        let index =
+            first.unwrap_or_else(|| self.index_of(shape, siblings, (node, cell), LINEAR_SCAN_MAX));
         debug_assert_eq!(siblings.get(index), Some(&node));
         shape.take(node, index);
     }
 
-    /// Checks that the shape was kept as it would be made out.
+    /// Asserts that the incrementally updated hierarchy equals a rebuilt one.
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_shape(&self) {
         let (kept, fresh) = (self.shape(), self.compute());
@@ -333,7 +339,7 @@ impl TreeBody {
 /// A node's children, with spare room at the front so that prepending is cheap.
 #[derive(Clone, Default, Debug)]
 pub(super) struct ChildList {
-    /// Behind some room.
+    /// The children, preceded by `room` unused slots.
     nodes: Vec<Dot>,
     room: usize,
 }
@@ -353,7 +359,7 @@ impl ChildList {
             return self.nodes.insert(self.room + index, node);
         }
         if self.room == 0 {
-            // As much as there is, so that this is seldom.
+            // Double the size, so that growth is amortized.
             self.nodes.extend_from_within(..);
             self.room = len;
         }
@@ -371,7 +377,7 @@ impl ChildList {
         }
         self.nodes.copy_within(first..first + index, first + 1);
         self.room += 1;
-        // What many were under may never have as many again.
+        // Release the spare room once the list has shrunk substantially.
         if self.room > 2 * self.as_slice().len() + ROOM {
             self.nodes.drain(..self.room);
             self.nodes.shrink_to_fit();
@@ -380,7 +386,7 @@ impl ChildList {
     }
 }
 
-/// Room that is never given back.
+/// The number of spare slots that a [`ChildList`] may keep regardless of its length.
 const ROOM: usize = if cfg!(debug_assertions) { 4 } else { 64 };
 
 impl Extend<Dot> for ChildList {
@@ -401,11 +407,11 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn are_a_vector(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
+        fn child_list_matches_vec_model(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
             let (mut siblings, mut model) = (ChildList::default(), Vec::new());
             for (seq, (at, what)) in (1..).zip(steps) {
                 let node = Dot::new(ReplicaId::new(1), seq);
-                // Mostly at one of the ends.
+                // Favour the two ends.
                 let at = at.index(3 * model.len() + 1).saturating_sub(model.len()).min(model.len());
                 if what > 0 {
                     siblings.insert(at, node);
