@@ -23,14 +23,14 @@ impl Doc {
         erased
     }
 
-    /// Whether what has this dot is there.
+    /// Whether the dot is live in any container.
     pub(crate) fn is_alive(&self, dot: Dot) -> bool {
         let home = self.inner.store().body_of_dot(dot);
         home.is_some_and(|body| !body.alive_of(&[dot].into_iter().collect()).is_empty())
     }
 
-    /// Calls back with elements that were deleted and came back after `since`, and with what the first of them is called now,
-    /// as far as is remembered.
+    /// Visits each run of elements that was restored after `since`, with the new dot of its first element.
+    /// Only restorations still in the removal log are found.
     pub(crate) fn for_each_restored(
         &self,
         since: &VersionVector,
@@ -42,7 +42,7 @@ impl Doc {
             let (start, len) = (Dot::new(replica, seen + 1), last - seen);
             let removals = self.inner.removals();
             removals.each_of(DotRun { start, len }, &mut |by, _, old| {
-                // A place replaces those before, whoever moved the element.
+                // A move also lists older dots as removed, but they are earlier moves, not restored elements.
                 let is_element = |cells: &Sequence<Cells>| {
                     let cell = cells.cell(by);
                     cell.is_some_and(|cell| cell.place().is_none())
@@ -63,7 +63,7 @@ impl Doc {
 }
 
 impl Replicated<DocState> {
-    /// The dots and what they replaced, or were before they came back, as far as is remembered.
+    /// Returns the dots together with the dots that they overwrote or restored, as far as the removal log records.
     pub(crate) fn with_aliases(&self, runs: &[DotRun]) -> DotSet {
         let is_element = |dot| self.store().is_element(dot);
         self.removals().with_aliases(runs, is_element)

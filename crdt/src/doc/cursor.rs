@@ -26,11 +26,11 @@ use crate::model::{Dot, ReplicaId, Side, VersionVector};
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Cursor {
-    /// The element; `None` is the start or, on the right, the end.
+    /// The anchor element. `None` is the start for [`Side::Left`] and the end for [`Side::Right`].
     pub(crate) at: Option<Dot>,
-    /// Whether the cursor is right before or right after the element.
+    /// Whether the cursor is directly before or directly after the element.
     pub(crate) side: Side,
-    /// Where it was when it was made, in characters or elements, in case the element gets dropped.
+    /// The original offset in characters or elements. It is the fallback if the anchor is garbage-collected.
     pub(crate) offset: u64,
 }
 
@@ -39,7 +39,7 @@ const AFTER: u8 = 1;
 const AT: u8 = 2;
 
 impl Cursor {
-    /// Beside an element, wherever that is.
+    /// Creates a cursor that only identifies an element, without a fallback offset.
     pub(crate) fn beside(element: Dot) -> Self {
         Self {
             at: Some(element),
@@ -97,8 +97,9 @@ impl Doc {
     /// Re-anchors a text cursor whose character was deleted and then restored by an undo, on any replica.
     /// Any other cursor is returned unchanged.
     ///
-    /// A restored character has a new ID. The removal log links it to the old one, so the link lasts as long as
-    /// that log entry. Costs O(log n) for a live character, and a scan of the removal log for a deleted one.
+    /// A restored character has a new ID. The removal log links it to the old one, so the link lasts as long
+    /// as that log entry. Costs O(log n) for a live character, and a scan of the removal log for a deleted
+    /// one.
     ///
     /// ```
     /// use driftwood_crdt::{Doc, ReplicaId, Side, UndoManager, Unit};

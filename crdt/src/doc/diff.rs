@@ -116,7 +116,7 @@ impl Doc {
     }
 }
 
-/// A key with several values departs once.
+/// Adds a difference unless it is already listed. A key with several concurrent values is reported once.
 fn tell(gone: Option<Difference>, of_container: &mut Vec<Difference>) {
     if gone
         .as_ref()
@@ -214,7 +214,7 @@ impl DocState {
         .collect()
     }
 
-    /// What one change removed of what was there at `since`.
+    /// Adds the content that existed at `since` and that the change `by` removed.
     fn gone_by(
         &self,
         (by, removal): (Dot, &Removal),
@@ -222,8 +222,8 @@ impl DocState {
         counted: &mut DotSet,
         found: &mut BTreeMap<ContainerId, Vec<Difference>>,
     ) {
-        // An element that removed something is that which came again, and was gone before.
-        let record_restored = self.is_element(by);
+        // If `by` is an element, it restores the listed dots, which an earlier change deleted.
+        let is_restore = self.is_element(by);
         let (by, minute) = (by.replica, removal.minute);
         for run in &removal.runs {
             let seen = since.get(run.start.replica);
@@ -250,10 +250,10 @@ impl DocState {
                 tell(gone, found.entry(id).or_default());
                 debug_assert!(run.contains(dot), "only what was asked for is found");
             }
-            if record_restored {
+            if is_restore {
                 continue;
             }
-            // Several may have deleted the same.
+            // Several replicas may have deleted the same element. Report it once.
             let rest: DotSet = [run].into_iter().collect();
             let rest = rest.difference(&event).difference(counted);
             counted.extend(&rest);
@@ -296,7 +296,7 @@ impl DocState {
         }
     }
 
-    /// Deleted elements of a sequence, in pieces that stood in one gap.
+    /// Reports the deleted elements of `run`, grouped by the gap that they left. Tree nodes are reported singly.
     fn gone_elements(
         &self,
         id: ContainerId,

@@ -35,7 +35,7 @@ pub struct Edit<'a> {
     inner: &'a mut Replicated<DocState>,
     has_ended: bool,
     events: EventLog,
-    /// Who remembers the edit once it ends, so that it can be undone.
+    /// The undo manager that receives the edit's writes when it ends, and the edit's time.
     undo: Option<(&'a mut UndoManager, u64)>,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Edit<'a> {
         self
     }
 
-    /// From here on, what is written is remembered, until the edit ends.
+    /// Records all further writes of this edit for undo.
     pub(crate) fn record(&mut self) {
         self.inner.store_mut().record = Some(Box::default());
         self.inner.change().dropped_marks = Some(Vec::new());
@@ -176,7 +176,7 @@ impl<'a> Edit<'a> {
         (self.inner.commit(), changes)
     }
 
-    /// Ends the edit, once.
+    /// Ends the edit unless it has already ended.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn end(&mut self) {
         if !self.has_ended {
@@ -190,7 +190,7 @@ impl<'a> Edit<'a> {
         self.inner.store_mut().sweep();
     }
 
-    /// As [`Self::end`], but containers that are of no use now are still there, to be told of.
+    /// Like [`Self::end`], but does not yet free unused containers, so that events can still refer to them.
     #[inline(always)]
     fn close(&mut self) {
         self.has_ended = true;
@@ -245,7 +245,7 @@ macro_rules! from_node {
     ($($edit:ident: $kind:ident),*) => {
         $(impl<'e> From<NodeEdit<'e>> for $edit<'e> {
             /// # Panics
-            /// When the container is of another kind.
+            /// If the container is of another kind.
             #[track_caller]
             fn from(node: NodeEdit<'e>) -> Self {
                 let kind = node.state.get(node.at).body.kind();
@@ -269,12 +269,12 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Makes sure that the container can be written to.
+    /// Checks that the container is writable.
     pub(super) fn check_writable(&self) -> Result<(), EditError> {
         self.checked_ancestors().map(drop)
     }
 
-    /// The same; gives the way up that had to be looked at for it.
+    /// Like [`Self::check_writable`], and returns the ancestors that had to be checked.
     fn checked_ancestors(&self) -> Result<Ancestors, EditError> {
         self.change.check_room()?;
         let (state, chain) = (
@@ -294,7 +294,7 @@ impl NodeEdit<'_> {
         checked.map(|()| chain)
     }
 
-    /// Whether a reader finds the container.
+    /// Whether the container is visible to readers.
     pub(super) fn is_found(&self) -> bool {
         let chain = self.state.containers.all_ancestors(self.at);
         self.state.containers.check_writable(chain).is_ok()
@@ -327,7 +327,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Does one thing to the container: `write` changes it or refuses, leaving it as it was.
+    /// Applies one write through the general path. If `write` fails, it must leave the container unchanged.
     pub(super) fn write<R>(
         &mut self,
         write: impl FnOnce(&mut Body, &mut Change) -> Result<(R, ChangeKind), EditError>,
@@ -376,7 +376,7 @@ impl NodeEdit<'_> {
         Ok(result)
     }
 
-    /// As [`Self::write`], once for all that is written.
+    /// The non-generic part of [`Self::write`], so that it is compiled only once.
     fn write_general(
         &mut self,
         write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<ChangeKind, EditError>,
@@ -404,7 +404,7 @@ impl NodeEdit<'_> {
             for (parent, segment) in unmarked {
                 marks.extend(self.mark(parent, segment).map(RecordedWrite::from));
             }
-            // What it is in may be there only for what was in it.
+            // If the container is now empty, an ancestor that was visible only for its content may be gone.
             if self.state.containers.has_live_dots(self.at) {
                 self.state.containers.set_ready(self.at);
             }
@@ -425,7 +425,7 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Does something with the record, if there is one; it also gets the container's path.
+    /// Calls `take` with the undo record and the container's path, if the edit is recorded.
     pub(super) fn with_record<R>(
         &mut self,
         take: impl FnOnce(&mut UndoRecord, Path) -> R,
@@ -437,7 +437,7 @@ impl NodeEdit<'_> {
         Some(take(record, self.state.containers.path(self.at)))
     }
 
-    /// Before a write: says which dots of the container it is about to remove.
+    /// Captures the content that the next write will remove, if the edit is recorded for undo.
     pub(super) fn record_removal(&mut self, dots: impl FnOnce(&Body) -> DotSet) {
         if let Some(record) = &mut self.state.record {
             let body = &self.state.containers.get(self.at).body;
@@ -445,7 +445,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Changes a container; gives the living dots that this made, too.
+    /// Writes to the container `at`, and also returns the live dots that the write created.
     pub(super) fn write_at<R>(
         &mut self,
         at: ContainerId,
@@ -460,7 +460,7 @@ impl NodeEdit<'_> {
         Ok((result.expect("what was written gave it"), made))
     }
 
-    /// As [`Self::write_at`], once for all that is written.
+    /// The non-generic part of [`Self::write_at`], so that it is compiled only once.
     fn write_any(
         &mut self,
         at: ContainerId,
@@ -481,8 +481,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Brings what is known of all containers up to date after one was written to; gives the living dots
-    /// that this made.
+    /// Updates the dot index and the live counts after a write to `at`. Returns the live dots that the write created.
     fn settle(&mut self, at: ContainerId, before: &WriteStart) -> CreatedDots {
         let made = match self.change.made.take() {
             Some(run) => {
@@ -503,7 +502,7 @@ impl NodeEdit<'_> {
         made
     }
 
-    /// The living dots of a container that the edit took after the one with this seq.
+    /// Returns the container's live dots that this edit allocated after sequence number `seq`.
     fn made_since(&self, at: ContainerId, seq: u64) -> DotSet {
         let of = |seq| VersionVector::from_iter([(self.change.replica(), seq)]);
         self.state.get(at).body.live_in(Interval {
@@ -512,7 +511,8 @@ impl NodeEdit<'_> {
         })
     }
 
-    /// Makes a map say that a container is there, in place of the plain value that was.
+    /// Links a child container in its parent map, replacing any plain value at that key. Returns the write if
+    /// the edit is recorded.
     pub(super) fn mark(
         &mut self,
         parent: ContainerId,
@@ -545,7 +545,7 @@ impl NodeEdit<'_> {
         lost.map(|lost| ContainerWrite::new(self.state.containers.path(parent), made.into(), lost))
     }
 
-    /// The containers in these elements or nodes.
+    /// Returns the containers inside these elements or nodes, including nested ones.
     fn subtrees_of(&self, dots: Vec<&Dot>) -> Vec<ContainerId> {
         let inside = dots.into_iter();
         inside
@@ -553,7 +553,7 @@ impl NodeEdit<'_> {
             .collect()
     }
 
-    /// Removes what is in these containers, as part of the change `by`.
+    /// Removes the content of these containers, as part of the change `by`.
     fn clear(&mut self, containers: Vec<ContainerId>, by: Dot) {
         if let Some(record) = &mut self.state.record {
             let parts = containers.iter().map(|&id| {
@@ -575,8 +575,11 @@ impl NodeEdit<'_> {
 }
 
 impl NodeEdit<'_> {
-    /// Deletes elements of a list or nodes of a tree with what is in them, as one change: `remove` takes the cells. Those of `kept` were
-    /// deleted before, and are only in sight for what is in them. That may be all for which this container is, so it is written to first.
+    /// Deletes list elements or tree nodes with their contents, as one change. `remove` removes the cells.
+    ///
+    /// The `kept` elements are already deleted, and are visible only for their surviving content. This
+    /// container may itself be visible only for that content, so it is written before that content is
+    /// cleared.
     pub(super) fn delete_cells(
         &mut self,
         cells: &DotSet,
@@ -602,16 +605,16 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Removes what is in these containers, as part of the change `by` that is written already.
+    /// Removes the content of these containers, as part of the change `by`, which is already written.
     pub(super) fn clear_after(&mut self, containers: Vec<ContainerId>, by: Dot) {
         let record = self.state.record.as_ref();
         let write = record.and_then(|record| record.writes.last());
-        // Where nothing said that they were there, what was in them was all that showed them.
+        // If the write removed no link, the containers were visible only for their content.
         let were_kept = write.is_some_and(|write| write.parts[0].lost.is_empty());
         self.clear_with(containers, by, were_kept);
     }
 
-    /// The same; `were_kept` if they were only in sight for what is in them.
+    /// Like [`Self::clear_after`]. `were_kept` is whether the containers were visible only for their content.
     fn clear_with(&mut self, containers: Vec<ContainerId>, by: Dot, were_kept: bool) {
         self.clear(containers, by);
         let vanished = self.state.record.is_some() && !self.is_found();
@@ -630,11 +633,11 @@ impl NodeEdit<'_> {
 
 /// The counters at the start of a write.
 struct WriteStart {
-    /// The seq of the last dot that was taken.
+    /// The last allocated sequence number.
     last: u64,
-    /// How many runs were said to be removed.
+    /// The number of removed runs recorded so far.
     removed: usize,
-    /// How many dots were alive in the container, and whether it keeps the names of those that are not.
+    /// The number of live dots in the container.
     live: usize,
     keeps_deleted_ids: bool,
 }

@@ -290,9 +290,9 @@ impl Doc {
         let mut events = EventLog::default();
         let (id, splice, typed) = self.try_apply(bytes, &mut events)?;
         let state = self.inner.store_mut();
-        let emits_events = events.is_empty()
+        let is_handled = events.is_empty()
             && TextDelta::of(state, id, &splice, typed).is_some_and(|keystroke| tell(&keystroke));
-        let changes = if emits_events {
+        let changes = if is_handled {
             Changes::default()
         } else {
             state
@@ -508,7 +508,7 @@ mod tests {
                 prop_assert_eq!(watched.save(), writers[who].save());
                 writers[who].assert_invariants();
                 if then == 0 {
-                    // Its delta comes with the next one.
+                    // Leave the edit uncommitted, so that the next delta includes it.
                     continue;
                 }
                 let mut twin = writers[who].clone();
@@ -601,7 +601,7 @@ mod tests {
 
     /// Flips each bit of each compact shape. The general path must agree with every accepted input.
     #[test]
-    fn single_changes_are_merged_without_a_delta() {
+    fn compact_merge_matches_general_path() {
         type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
         let changes: [Do; 7] = [
             |edit| edit.map("m").set("k", "new"),
@@ -654,7 +654,7 @@ mod tests {
 
     /// A writer with a stolen ID may reuse a mark's dot for a character.
     #[test]
-    fn a_mark_is_no_character() {
+    fn character_reusing_mark_dot_is_rejected() {
         let (mut ada, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
         ada.edit(NOW).text("t").insert(0, "Hello").unwrap();
         let before = ada.edit(NOW).commit();

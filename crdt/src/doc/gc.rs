@@ -18,7 +18,7 @@ pub(crate) struct GcQueue {
 }
 
 impl GcQueue {
-    /// Takes note of what is unneeded now; gives what has been so for `grace_ms`.
+    /// Updates the queue with the currently unreferenced tombstones. Returns those that have waited for `grace_ms`.
     fn note(&mut self, unneeded: &DotSet, now_ms: u64, grace_ms: u64) -> DotSet {
         let mut known = DotSet::new();
         for (_, dots) in &mut self.since_ms {
@@ -73,7 +73,8 @@ impl Doc {
         dropped.len()
     }
 
-    /// Encodes when [`Self::collect_garbage`] first found each tombstone unreferenced. The result is empty if none is waiting.
+    /// Encodes when [`Self::collect_garbage`] first found each tombstone unreferenced. The result is empty if
+    /// none is waiting.
     ///
     /// Store it next to the saved document to let the grace period span restarts. It holds IDs and times, no content.
     ///
@@ -111,8 +112,8 @@ impl Doc {
         out.into_vec()
     }
 
-    /// Restores the result of [`Self::tombstone_ages`]. Stale ages are harmless, because [`Self::collect_garbage`] checks again
-    /// that each tombstone is unreferenced.
+    /// Restores the result of [`Self::tombstone_ages`]. Stale ages are harmless, because
+    /// [`Self::collect_garbage`] checks again that each tombstone is unreferenced.
     ///
     /// # Errors
     /// If the bytes are malformed. The document is then unchanged.
@@ -140,15 +141,16 @@ impl Doc {
         Ok(())
     }
 
-    /// Reverses [`Self::collect_garbage`] for the elements of an already merged delta, and returns whether any was missing.
-    /// Content and version do not change.
+    /// Reverses [`Self::collect_garbage`] for the elements of an already merged delta, and returns whether
+    /// any was missing. Content and version do not change.
     ///
     /// [`Self::merge`] restores only the tombstones that the delta itself references. A store with several writers
     /// needs the others too, because a writer's next delta may reference any tombstone that the writer holds.
     ///
     /// # Errors
-    /// [`MergeError::Gap`] if the delta has not been merged. [`MergeError::MissingAnchors`] if its elements descend from
-    /// collected elements that it does not contain. Other containers are still restored in that case.
+    /// [`MergeError::Gap`] if the delta has not been merged. [`MergeError::MissingAnchors`] if its elements
+    /// descend from collected elements that it does not contain. Other containers are still restored in that
+    /// case.
     pub fn restore_tombstones(&mut self, delta: &Delta) -> Result<bool, MergeError> {
         let have = self.version().clone();
         if !have.includes(&delta.to) || !have.includes(&delta.from) {
@@ -159,7 +161,7 @@ impl Doc {
             .restore_tombstones(&delta.items, &have)
     }
 
-    /// The elements that nothing needs, and that nothing of `pins` needs.
+    /// Returns the tombstones that neither live content nor `pins` depend on.
     fn unneeded(&self, pins: &DotSet) -> DotSet {
         let whole = self.whole();
         let all = whole.items.element_dots();
@@ -175,7 +177,7 @@ mod tests {
     use crate::ReplicaId;
 
     #[test]
-    fn to_look_again_and_again_takes_no_memory() {
+    fn repeated_gc_does_not_grow_queue() {
         let mut doc = Doc::new(ReplicaId::new(1));
         doc.edit(0).text("t").insert(0, "abc").expect("the start");
         doc.edit(0).text("t").delete(2..3).expect("it is there");

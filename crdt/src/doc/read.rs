@@ -115,7 +115,7 @@ impl<'a> NodeRef<'a> {
     /// Converts the container recursively to a plain value. Texts become strings, sets become lists
     /// and counters become numbers.
     pub fn to_value(&self) -> Value {
-        // The depth of containers is bounded, and so is that of the values in them.
+        // The depth limits for containers and values bound the recursion.
         match self.body() {
             None => Value::Null,
             Some(Body::Map(_)) => {
@@ -313,7 +313,7 @@ impl<'a> MapRef<'a> {
         self.seen(key).is_some()
     }
 
-    /// All that is seen, in order of keys.
+    /// Returns the visible entries in key order.
     fn visible_entries(&self) -> Vec<(&'a str, Visible<'a>)> {
         let seen = self.0.at.map(|at| self.0.state.containers.seen(at));
         seen.unwrap_or_default()
@@ -349,7 +349,7 @@ impl<'a> MapRef<'a> {
 
     /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
-        // What lives in a map is seen there.
+        // Any live dot in the map or its descendants makes a key visible.
         !(self.map().is_some()
             && self
                 .0
@@ -720,7 +720,7 @@ impl<'a> TreeRef<'a> {
         MapRef(self.0.child(node.into(), Kind::Map))
     }
 
-    /// Returns a node and its descendants, parents first. `None` returns all nodes.
+    /// Returns all nodes, parents first.
     pub fn nodes(&self) -> Vec<Dot> {
         let tops = self.children(None).iter();
         let shape = self.tree().map(TreeBody::shape);
@@ -728,7 +728,7 @@ impl<'a> TreeRef<'a> {
             .collect()
     }
 
-    /// Converts the tree to a list of maps with the keys `data` and `children`. Nodes deeper than
+    /// Converts the tree to a list of maps with the keys `data` and `children`. Nodes deeper than half of
     /// [`DEPTH_MAX`](crate::limits::DEPTH_MAX) are flattened to that depth.
     pub fn to_value(&self) -> Value {
         let mut order: Vec<(Dot, usize)> = Vec::new();

@@ -76,14 +76,15 @@ impl Doc {
     }
 }
 
-/// FNV-1a (Fowler, Noll, Vo), mixed so that every bit counts for every bit.
+/// FNV-1a (Fowler, Noll, Vo), followed by a mixing step so that every input bit affects every output bit.
 fn hash(bytes: &[u8]) -> u64 {
     let fold = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     mix(bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold))
 }
 
-/// The half of a seed's replica id that its name makes; what it writes makes the other. Ids are random
-/// otherwise: among 32,768 replicas one looks like a seed of a given name once in 130,000 documents.
+/// The bits of a seed's replica ID that derive from its name. The other half derives from its content.
+///
+/// Other IDs are random. With 32,768 replicas, one matches a given seed name in about 1 of 130,000 documents.
 const NAME_HALF: u64 = 0xffff_ffff_0000_0000;
 
 /// An error from [`Doc::seed`]. The document is unchanged.

@@ -124,7 +124,7 @@ pub fn from_value<'a, T: ::serde::Deserialize<'a>>(value: &'a Value) -> Result<T
     T::deserialize(DocDeserializer::value(value))
 }
 
-/// The names by which a document knows these types; other formats see what is inside.
+/// The newtype names by which the serializer recognizes the field wrappers. Other formats see only the inner value.
 pub(super) const TEXT: &str = "driftwood::TextField";
 
 pub(super) const SET: &str = "driftwood::SetField";

@@ -38,7 +38,7 @@ impl Doc {
     /// ```
     pub fn save_for(&self, behind: &VersionVector) -> Vec<u8> {
         let head = (!behind.is_empty()).then(|| self.inner.head_since(behind));
-        // Without a start it says nothing: they lack nothing, or all is sent to them anyway.
+        // Skip the removals if `from` is empty: the peer is either up to date or needs the whole state anyway.
         let removals = head.as_ref().filter(|head| !head.from.is_empty());
         codec::save(removals, |out| {
             self.encode_all(self.whole_head(), true, out);
@@ -117,7 +117,7 @@ impl Doc {
         Ok((doc, changes))
     }
 
-    /// The same delta with all in its place.
+    /// Converts a chunked delta to an ordinary one that includes the chunks' content.
     fn whole_of(parts: (Delta, Vec<LoadedChunk>)) -> Result<Delta, MergeError> {
         let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, EventLog::silent())?;
         Ok(doc.delta_since(&VersionVector::new()))
@@ -187,7 +187,7 @@ fn prune_each<C: Content>(
     // The needed length of each run. Needing a run may extend the needed part of its parent.
     let mut needed: Vec<u64> = runs.iter().map(living_prefix).collect();
     let run_of = |dot: Dot| {
-        // They are in order of dot.
+        // The runs are sorted by dot.
         let after = runs.partition_point(|run| run.start <= dot);
         let i = after.checked_sub(1)?;
         let found = runs[i].dots().contains(dot);
@@ -216,7 +216,7 @@ fn prune_each<C: Content>(
     for (run, &needed) in runs.iter_mut().zip(&needed) {
         let mut left = needed;
         for piece in &mut run.pieces {
-            // Only the deleted end of a run is ever cut off.
+            // Only trailing tombstones are ever cut off.
             piece.len = piece.len.min(left);
             left -= piece.len;
         }
@@ -226,7 +226,7 @@ fn prune_each<C: Content>(
     runs.retain(|run| !run.pieces.is_empty());
 }
 
-/// The elements of a run up to its last living one.
+/// Returns the length of a run up to and including its last live element.
 fn living_prefix<C: Content>(run: &RunItem<C>) -> u64 {
     let dead_end = run
         .pieces

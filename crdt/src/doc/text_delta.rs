@@ -31,7 +31,7 @@ impl DeltaOp {
         }
     }
 
-    /// The text that it inserts, if it inserts anything.
+    /// Returns the inserted text, if the operation is an insertion.
     fn inserted(&self) -> Option<&str> {
         match self {
             Self::Insert(text, _) => Some(text),
@@ -40,7 +40,7 @@ impl DeltaOp {
         }
     }
 
-    /// How much of the old text it goes over.
+    /// Returns the length of original text that the operation retains or deletes.
     fn consumed(&self) -> usize {
         match self {
             Self::Retain(len, _) | Self::Delete(len) => *len,
@@ -114,7 +114,7 @@ impl TextEdit<'_> {
         Ok(())
     }
 
-    /// Changes these marks of a range; gives its end.
+    /// Sets these marks on a range and returns the range's end.
     fn retain(
         &mut self,
         unit: Unit,
@@ -127,7 +127,8 @@ impl TextEdit<'_> {
         Ok(range.end)
     }
 
-    /// Inserts what these say, all at once, so that each mark ends beside the character that follows; gives where it ends.
+    /// Applies consecutive insertions and returns their end offset. All text is inserted before any is
+    /// formatted, so that each mark's end is anchored to the character that follows it.
     fn insert_all(&mut self, unit: Unit, at: usize, ops: &[DeltaOp]) -> Result<usize, EditError> {
         let text: String = ops.iter().filter_map(DeltaOp::inserted).collect();
         self.replace_in(unit, at..at, &text)?;
@@ -185,13 +186,12 @@ impl TextEdit<'_> {
     }
 }
 
-/// What marks say of a name; [`Value::Null`] where they say nothing.
+/// Returns the value of the mark `name`, or [`Value::Null`] if it is absent.
 fn says<'a>(marks: &'a Marks, name: &str) -> &'a Value {
     marks.get(name).unwrap_or(&Value::Null)
 }
 
-/// Whether an operation that begins at an offset of the old text can be carried out; gives where the
-/// next begins there.
+/// Validates an operation that starts at offset `at` of the original text. Returns the next operation's offset.
 fn check(text: &TextBody, unit: Unit, at: usize, op: &DeltaOp) -> Result<usize, EditError> {
     let end = at.saturating_add(op.consumed());
     text.chars.resolve(unit, end)?;

@@ -23,7 +23,7 @@ pub struct UndoOptions {
     /// Records only changes in these containers and their descendants, or all changes if empty.
     /// Creating a container counts as a change to its parent.
     pub scopes: Vec<Path>,
-    /// Changes at most this many milliseconds apart form one step.
+    /// Changes less than this many milliseconds apart form one step.
     pub group_ms: u64,
     /// The maximum number of steps. The oldest are dropped first.
     pub depth: usize,
@@ -59,8 +59,7 @@ struct UndoStep {
 }
 
 impl UndoStep {
-    /// Adds a write. One that only sets a key again takes the place of the one before: else what is dragged would be kept, and
-    /// taken back, frame by frame.
+    /// Adds a write. Repeated writes to one key are coalesced, or a drag would be stored and undone frame by frame.
     fn add(&mut self, write: RecordedWrite, setters: &mut BTreeMap<Dot, usize>) {
         let Some(dot) = write.set() else {
             return self.writes.push(write);
@@ -76,7 +75,7 @@ impl UndoStep {
         }
     }
 
-    /// Forgets what was erased.
+    /// Drops erased content.
     fn forget(&mut self, erased: &DotSet) {
         if !erased.is_empty() {
             self.writes
@@ -117,11 +116,11 @@ pub struct UndoManager {
     data: Vec<u8>,
     /// The known erased dots and their aliases.
     erased: DotSet,
-    /// The version up to which that is known.
+    /// The version up to which `erased` is complete.
     erased_by: VersionVector,
-    /// When the last change was, while others may join it.
+    /// The time of the last change, while its step is open for grouping.
     open: Option<u64>,
-    /// Which write of the last step has set a key to this dot.
+    /// Maps the dot of a map value to the index of the write that set it in the last step.
     setters: BTreeMap<Dot, usize>,
 }
 
@@ -245,7 +244,7 @@ impl UndoManager {
         self.tidy();
     }
 
-    /// Adds what an edit wrote to the open step, or as a new one.
+    /// Adds an edit's writes to the open step, or starts a new step.
     pub(crate) fn remember(&mut self, mut writes: Vec<RecordedWrite>, now_ms: u64) {
         if !self.options.scopes.is_empty() {
             let scopes = self.options.scopes.iter().map(|path| self.names.path(path));
@@ -278,8 +277,8 @@ impl UndoManager {
         self.tidy();
     }
 
-    /// Empties the oldest step where there are too many. Such go once there are as many of them as others: to move all with each
-    /// edit would take longer the more there are.
+    /// Empties the oldest step if the stack is too deep. Emptied steps are removed in batches, once they
+    /// outnumber the others, so that an edit does not shift the whole stack.
     fn drop_oldest(&mut self) {
         let over = self.undo.len().saturating_sub(self.options.depth);
         if let Some(oldest) = over.checked_sub(1) {
@@ -290,7 +289,7 @@ impl UndoManager {
         }
     }
 
-    /// Takes the last of some steps back, and puts what that was to others.
+    /// Inverts the top step of one stack and pushes the inverse onto the other. `steps` selects the two stacks.
     fn reverse(
         &mut self,
         doc: &mut Doc,
@@ -341,7 +340,7 @@ impl UndoManager {
         undone
     }
 
-    /// Drops the names that no step speaks of, once there are many.
+    /// Drops the aliases that no step references, once enough have accumulated.
     fn tidy(&mut self) {
         if self.undo.is_empty() && self.redo.is_empty() {
             self.names.clear();
@@ -353,20 +352,20 @@ impl UndoManager {
     }
 }
 
-/// So many names are never looked through for those of no use.
-const NAMES_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
+/// The number of aliases up to which unused ones are never pruned.
+const ALIASES_PRUNE_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
 /// Maps each restored dot to the dot that replaced it.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Aliases {
     runs: BTreeMap<Dot, AliasRun>,
-    /// The elements of lists that came again as others: as a rule they keep their names, but only one that is known here can.
+    /// The list elements that were restored under a new ID. That happens only if the list no longer knows the old ID.
     elements: BTreeMap<Dot, Dot>,
     /// Restorations not yet reported: each run's first dot and its original.
     news: Vec<(Dot, DotRun)>,
-    /// Up to here, what the document remembers to have come again is known.
+    /// The version up to which restorations were read from the document's removal log.
     pub(super) seen: VersionVector,
-    /// How many names there were when all of that was last learned, or those of no use were dropped.
+    /// The number of aliases after the last full read of the removal log or the last pruning.
     then: usize,
 }
 
@@ -378,7 +377,7 @@ struct AliasRun {
 }
 
 impl Aliases {
-    /// Notes that `old` came again as `new`.
+    /// Records that `old` was restored as `new`.
     pub(crate) fn add(&mut self, old: Dot, new: Dot) {
         match self.news.last_mut() {
             Some((start, run)) if run.start.plus(run.len) == old && start.plus(run.len) == new => {
@@ -389,7 +388,7 @@ impl Aliases {
         self.link(old, new);
     }
 
-    /// Learns what came again since this was last asked, as far as the document remembers it.
+    /// Reads the restorations that the document's removal log gained since the last call.
     pub(crate) fn learn_from(&mut self, doc: &Doc) {
         let seen = std::mem::replace(&mut self.seen, doc.version().clone());
         doc.for_each_restored(&seen, |old, new| self.learn(old, new));
@@ -398,7 +397,7 @@ impl Aliases {
         }
     }
 
-    /// Notes that an element came again as another one.
+    /// Records that a list element was restored under a new ID.
     pub(crate) fn add_element(&mut self, old: Dot, new: Dot) {
         self.elements.insert(old, new);
     }
@@ -447,7 +446,7 @@ impl Aliases {
         run.contains(dot).then(|| now.plus(within))
     }
 
-    /// Whether the dot came again.
+    /// Whether the dot was restored.
     pub(crate) fn has(&self, dot: Dot) -> bool {
         self.next(dot).is_some()
     }
@@ -484,13 +483,13 @@ impl Aliases {
         self.runs.len()
     }
 
-    /// Whether it is worth a look which of them are of use.
+    /// Whether the table has grown enough to be worth pruning.
     pub(crate) fn are_many(&self) -> bool {
-        self.len() > 2 * self.then + NAMES_MIN
+        self.len() > 2 * self.then + ALIASES_PRUNE_MIN
     }
 
-    /// Keeps only what these dots are called now, and elements. What else the document remembers is learned again when it is
-    /// needed.
+    /// Keeps only the element aliases and the current aliases of `dots`. Others are read again from the
+    /// removal log when needed.
     pub(crate) fn keep(&mut self, dots: &BTreeSet<Dot>) {
         let mut kept = Self::default();
         for &dot in dots {
@@ -515,9 +514,9 @@ mod tests {
     use crate::testing::test;
     use crate::{ReplicaId, UndoManager, UndoOptions};
 
-    /// Else each edit would move all steps.
+    /// Otherwise each edit would shift the whole stack.
     #[test]
-    fn old_steps_go_many_at_once() {
+    fn old_steps_are_dropped_in_batches() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::new(UndoOptions {
             depth: 10,
@@ -539,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_drag_the_first_frame_and_the_last_are_kept() {
+    fn repeated_sets_are_coalesced() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::default();
         doc.edit(0).map("shape").set("x", -1).expect("a short key");
@@ -558,16 +557,16 @@ mod tests {
         assert_eq!(doc.to_value(), after);
     }
 
-    /// Else each undo would go through all that was removed lately, and through all steps.
+    /// Otherwise each undo would scan the whole removal log and all steps.
     #[test]
-    fn what_came_again_is_learned_once() {
+    fn restorations_are_read_only_once() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::default();
         let mut edit = doc.edit(0);
         let mut list = edit.list("l");
         (0..100).for_each(|at| list.insert(at, "a").expect("at the end"));
         drop(edit);
-        // Every other one, so that each has a name of its own.
+        // Delete every other element, so that each needs its own alias.
         let mut edit = doc.edit_recorded(0, &mut undo);
         let mut list = edit.list("l");
         (0..50).for_each(|at| list.delete(at..at + 1).expect("it is there"));
@@ -586,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_comes_again_as_itself_in_the_end() {
+    fn alias_cycles_are_ignored() {
         let dot = |replica| Dot::new(ReplicaId::new(replica), 5);
         let mut names = Aliases::default();
         for (old, new) in [(1, 2), (2, 3), (3, 1), (4, 4)] {

@@ -64,7 +64,7 @@ impl Edit<'_> {
         for mut run in dots.runs() {
             let end = run.start.seq.saturating_add(run.len);
             let end = end.min(version.get(run.start.replica) + 1);
-            // Seqs begin at 1.
+            // Sequence numbers start at 1.
             run.start.seq = run.start.seq.max(1);
             run.len = end.saturating_sub(run.start.seq);
             dead.insert_run(run);
@@ -76,8 +76,8 @@ impl Edit<'_> {
 }
 
 impl NodeEdit<'_> {
-    /// Notes as erased what was removed since the change with seq `first`, and other dots; whether
-    /// there were any.
+    /// Records an erasure of `dots` and of everything that this edit removed after sequence number `first`.
+    /// Returns `false` if there is nothing to erase.
     fn erased(&mut self, first: u64, mut dots: DotSet) -> bool {
         let removed = self.change.removed_after(0, first);
         removed.for_each(|run| dots.insert_run(run));
@@ -89,7 +89,7 @@ impl NodeEdit<'_> {
         true
     }
 
-    /// Every dot of what is in these elements or at this key, alive or not.
+    /// Returns the live dots and tombstones of all containers under these keys or elements.
     fn known_at(&self, keys: impl IntoIterator<Item = Key>) -> DotSet {
         let inside = keys
             .into_iter()
@@ -116,7 +116,7 @@ impl NodeEdit<'_> {
         Ok(self.erased(first, known))
     }
 
-    /// Removes a container of this map, and nothing else that is at its key.
+    /// Deletes one child container of this map. Values and containers of other kinds at the key remain.
     pub(super) fn delete_slot(&mut self, name: &str, kind: Kind) -> Result<(), EditError> {
         let slot = (name.into(), kind);
         let segment = PathSegment {
@@ -167,7 +167,7 @@ impl ListEdit<'_> {
     /// See [`Self::delete`].
     pub fn erase(&mut self, range: Range<usize>) -> Result<(), EditError> {
         if range.start > range.end || range.end > self.len() {
-            // It says what is wrong.
+            // `delete` returns the appropriate error.
             return self.delete(range);
         }
         let (first, start) = (self.0.change.last(), range.start);
@@ -179,7 +179,7 @@ impl ListEdit<'_> {
         self.delete(range)?;
         let before = start.checked_sub(1);
         let list = list::list(&self.0);
-        // An element that came back, or is kept, may be shown elsewhere.
+        // Skip restored and kept elements, which may be visible elsewhere.
         let gone = dead_after(&list.cells, before);
         let gone = gone
             .dots()
@@ -188,7 +188,7 @@ impl ListEdit<'_> {
         known.extend(&self.0.known_at(gap.dots().map(Key::from)));
         known.extend(&gap);
         let mut known = known.difference(self.0.state.erased_dots());
-        // One that had come back may have been erased before.
+        // Always list the elements themselves. A restored one may already be among the erased dots.
         known.extend(&elements.into_iter().collect());
         self.0.erased(first, known);
         Ok(())
@@ -263,7 +263,7 @@ impl TreeEdit<'_> {
         } else {
             vec![node]
         };
-        // One that had come back is made by another cell, and its own was deleted before.
+        // Include the original cells. That of a restored node is already deleted, so `delete` will not list it.
         let own = nodes.iter().copied().filter(|&node| tree.cells.knows(node));
         let own: DotSet = own.collect();
         let mut known = self.0.known_at(nodes.into_iter().map(Key::from));
@@ -273,7 +273,7 @@ impl TreeEdit<'_> {
     }
 }
 
-/// The deleted elements between the one at an index, or the start, and the next that is shown.
+/// Returns the tombstones between the element at `index`, or the start for `None`, and the next visible element.
 fn dead_after<C: Content>(sequence: &Sequence<C>, index: Option<usize>) -> DotSet {
     let left = index.and_then(|index| sequence.dot_at(index));
     let gap: Vec<DotRun> = sequence.gap_after(left).collect();

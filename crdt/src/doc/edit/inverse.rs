@@ -21,22 +21,22 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 
 /// The result of reinserting removed content.
 struct Restored {
-    /// The dots under which it came.
+    /// The new dots of the reinserted content.
     new: DotSet,
-    /// The dots of the write that are to go now.
+    /// The original write's dots, which must now be removed.
     gone: DotSet,
-    /// Of a counter: what this replaced.
+    /// For a counter, the tallies that the inverse replaced.
     replaced: RemovedContent,
 }
 
 impl Edit<'_> {
-    /// Takes a write back and gives the write that this was; `None` if there is nothing left of it.
+    /// Applies the inverse of a write and returns the record of that inverse, or `None` if nothing is left to invert.
     pub(crate) fn reverse(
         &mut self,
         write: &RecordedWrite,
         names: &mut Aliases,
     ) -> Option<RecordedWrite> {
-        // What things are in comes before them, and goes after them.
+        // Reinsert parents before their children, and remove them after their children.
         let mut done: Vec<Option<Restored>> = Vec::new();
         let with_contents = write.parts.len() > 1;
         for part in &write.parts {
@@ -72,7 +72,7 @@ impl Edit<'_> {
         done.then_some(RecordedWrite { parts })
     }
 
-    /// Whether a write removed nothing but what said that containers are there, and they are seen.
+    /// Whether the write removed nothing but container links, and those containers are currently visible.
     pub(crate) fn has_marked(&self, write: &RecordedWrite, names: &Aliases) -> bool {
         let [ContainerWrite { at, lost, .. }] = &write.parts[..] else {
             return false;
@@ -162,7 +162,7 @@ impl NodeEdit<'_> {
         })
     }
 
-    /// The container so many levels further up.
+    /// Returns the ancestor `levels` levels up.
     fn above(&mut self, levels: u8) -> NodeEdit<'_> {
         let at = (0..levels).fold(self.at, |id, _| self.state.get(id).parent);
         NodeEdit { at, ..self.again() }
@@ -187,7 +187,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Names the containers that are there again, even those that stay empty.
+    /// Allocates the containers whose links were restored, including those that stay empty.
     fn ensure_children(&mut self, entries: &[RemovedEntry]) {
         for entry in entries {
             if let EntryContent::Child(kind) = entry.what {
@@ -198,7 +198,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Moves the ends of marks from characters that came back to where these are now.
+    /// Re-anchors marks from the tombstones of restored characters to the new characters.
     fn move_marks(&mut self, pieces: &[(RestorePoint, Chars)], names: &mut Aliases) {
         let Body::Text(text) = &self.state.get(self.at).body else {
             return;
@@ -227,7 +227,7 @@ impl NodeEdit<'_> {
         self.state.containers.note(self.at, seen, self.events);
     }
 
-    /// Removes what a write made and gives it.
+    /// Removes the surviving dots of a write and returns their content.
     fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
         let body = &self.state.get(self.at).body;
         let mut dots = body.alive_of(made);
@@ -254,11 +254,11 @@ impl NodeEdit<'_> {
     }
 }
 
-/// So many values that were concurrent may come back at one key; of more, the one that was shown.
-const SIBLINGS_MAX: usize = 16;
+/// The maximum number of concurrent values restored at one key. Those with the highest precedence are chosen.
+const RESTORED_SIBLINGS_MAX: usize = 16;
 
-/// Brings back what a write removed; `made` is what is alive of what it made. `with_contents` says
-/// whether it removed what was in that too. Gives what a reader sees of it.
+/// Reinserts the content that a write removed and returns the change event. `made` holds the write's
+/// surviving dots. `with_contents` is whether the write also cleared nested containers.
 pub(super) fn back(
     body: &mut Body,
     (part, with_contents): (&ContainerWrite, bool),
@@ -317,15 +317,15 @@ fn reinsert_entries(
     }
     let mut keys = BTreeSet::new();
     for (key, entries) in by_key {
-        // To take a write back is to replace it, beside what others wrote concurrently; to take a
-        // deletion back is to write where nothing has been written since.
+        // Undoing a write replaces it and leaves concurrent values alone. Undoing a deletion restores the
+        // entry only if the key has not been written since.
         let beside = entries.iter().flat_map(|entry| &entry.beside);
         let beside: BTreeSet<Dot> = beside.map(|&dot| names.now(dot)).collect();
         let is_new = |dot: Dot| !beside.contains(&dot);
         if made.is_empty() && map.dots_at(key).any(is_new) {
             continue;
         }
-        let first = entries.len().saturating_sub(SIBLINGS_MAX);
+        let first = entries.len().saturating_sub(RESTORED_SIBLINGS_MAX);
         for RemovedEntry {
             dot, what, stamp, ..
         } in &entries[first..]
@@ -402,7 +402,7 @@ fn reinsert_pieces(
     patches
 }
 
-/// Where something was, as what is beside it is named now.
+/// Maps the neighbours of a restore point to their current dots.
 fn named(spot: &RestorePoint, names: &Aliases) -> RestorePoint {
     let now = |dot: Option<Dot>| dot.map(|dot| names.now(dot));
     RestorePoint {
@@ -412,7 +412,8 @@ fn named(spot: &RestorePoint, names: &Aliases) -> RestorePoint {
     }
 }
 
-/// Puts marks again, between the characters as they are named now; `inner` has where else they may end, in order.
+/// Reinserts marks, anchored to the current dots of their characters. `inner` holds sorted fallback anchors
+/// for characters that the text no longer knows.
 fn reinsert_marks(
     text: &mut TextBody,
     marks: &[MapItem<MarkSpan, Value>],
@@ -462,7 +463,7 @@ fn reinsert_marks(
 struct Moves {
     /// The moves that the write had seen. Any other move is later.
     known: DotSet,
-    /// Whether one that is gone may: it was only in sight for what was in it, which is about to come back.
+    /// Whether an absent element may be moved too. It was visible only for its content, which is about to be restored.
     of_gone: bool,
 }
 
@@ -495,7 +496,7 @@ fn restore_cells<'a>(
         |spot: &RestorePoint, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
     let lost = lost.map(|(spot, cell)| (element(spot, cell), spot, cell));
     let lost: Vec<(Dot, &RestorePoint, &Cell)> = lost.collect();
-    // Several cells may have made one once more: that which counted does again.
+    // An element may have had several restore cells. Reinsert only the one that won.
     let mut makers = BTreeMap::new();
     for &(element, spot, cell) in &lost {
         if cell.made().is_some() && !is_alive(element) {
@@ -509,7 +510,7 @@ fn restore_cells<'a>(
             (Cell::Place(_), Some(_)) => true,
             (_, maker) => maker == Some(&spot.dot),
         };
-    // One dot each: their names are known before they are there, for those that speak of them.
+    // Each cell takes one dot, so the new dots are known in advance and other cells can reference them.
     let next = Dot::new(change.replica(), change.last() + 1);
     let dots = (0..).map(|i| next.plus(i));
     let again: Vec<_> = lost.into_iter().filter(comes).zip(dots).collect();
@@ -525,7 +526,7 @@ fn restore_cells<'a>(
             (Cell::Place(moved), _) => Cell::Place(Box::new(MoveOp {
                 of,
                 under: moved.under,
-                // Of several places of one that which counted counts again.
+                // Keep the timestamp, so that the same move wins again.
                 stamp: moved.stamp.min(change.stamp()),
             })),
             (_, Some(made)) if of != new => {
@@ -584,11 +585,11 @@ fn reinsert_nodes(
 pub(super) struct CounterUndo {
     /// This replica's new totals, if its tally is rewritten.
     says: Option<Sums>,
-    /// The dots of the lost tallies that it stands for then.
+    /// The dots of the removed tallies that the new tally restores.
     again: Vec<Dot>,
     /// The write's dots to remove.
     pub(super) gone: DotSet,
-    /// What goes, and by how much that changes the sum.
+    /// The tallies that the inverse replaces, and the amount that it adds.
     pub(super) replaced: RemovedContent,
 }
 
@@ -606,7 +607,7 @@ impl From<Tally> for Sums {
 }
 
 impl Sums {
-    /// As far as a tally goes.
+    /// Adds both totals, saturating at [`COUNTER_MAX`].
     fn plus(self, other: Self) -> Self {
         Self {
             up: self.up.saturating_add(other.up).min(COUNTER_MAX),
@@ -618,7 +619,7 @@ impl Sums {
         self.up.cast_signed() - self.down.cast_signed()
     }
 
-    /// As if a number had not been added.
+    /// Returns the totals with an earlier addition of `added` reverted.
     fn without(self, added: i64) -> Self {
         let by = added.unsigned_abs();
         let less = |with: u64, against: u64| {
@@ -636,7 +637,7 @@ impl Sums {
 }
 
 impl CounterUndo {
-    /// `None` if nothing is left of the write, or the counter was deleted since.
+    /// Returns `None` if nothing is left of the write, or the counter was deleted since.
     pub(super) fn new(
         counter: &PnCounter,
         part: &ContainerWrite,
@@ -668,7 +669,7 @@ impl CounterUndo {
         let there = counter.tally_of(made.replica)?;
         let opposite = added.saturating_neg();
         if there.dot != made {
-            // This replica went on adding from there.
+            // The tally was replaced since the write, so subtract the amount from the current one.
             return (added != 0).then(|| Self {
                 says: Some(says.without(added)),
                 again,
@@ -696,7 +697,7 @@ impl CounterUndo {
         })
     }
 
-    /// Writes what the tally of this replica says now.
+    /// Writes this replica's new tally, if there is one.
     pub(super) fn write(&self, counter: &mut PnCounter, names: &mut Aliases, change: &mut Change) {
         if let Some(Sums { up, down }) = self.says {
             let new = counter.put(up, down, change);

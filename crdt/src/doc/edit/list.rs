@@ -130,7 +130,7 @@ impl ListEdit<'_> {
         list(&self.0).len()
     }
 
-    /// The name of the element at an index.
+    /// Returns the ID of the element at `index`.
     pub(super) fn id(&self, index: usize) -> Option<Dot> {
         list(&self.0).get(index).map(|(dot, _)| dot)
     }

@@ -52,7 +52,7 @@ impl Edit<'_> {
     }
 }
 
-/// How far to look for an equal element or node under another name.
+/// How many candidates to compare when looking for an equal element or node with a different ID.
 const LOOK_AHEAD: usize = 16;
 
 /// A container in the earlier state. A missing one reads as empty.
@@ -89,7 +89,7 @@ impl<'a> PastContainer<'a> {
 }
 
 impl NodeEdit<'_> {
-    /// As deep as containers may be.
+    /// Reverts the container recursively. The container depth limit bounds the recursion.
     fn restore(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         match self.state.get(self.at).body.kind() {
             Kind::Map => self.restore_map(then),
@@ -101,8 +101,8 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Removes the places of deleted elements or nodes that are to come back. Whoever moved them meanwhile left these, and they
-    /// would count again.
+    /// Removes leftover moves of deleted elements or nodes that are about to be restored. Such moves were
+    /// concurrent with the deletion, and would otherwise take effect again.
     fn drop_places(&mut self, places: &DotSet) -> Result<(), EditError> {
         if places.is_empty() {
             return Ok(());
@@ -166,7 +166,7 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Makes sure that of all that is at a key the container of this kind is seen.
+    /// Makes the container of kind `wanted` the visible item at `key`.
     fn show(&mut self, key: &str, wanted: Kind) {
         let steps = Kind::ALL.map(|kind| PathSegment {
             key: key.into(),
@@ -188,7 +188,7 @@ impl NodeEdit<'_> {
         if is_seen(self) {
             return;
         }
-        // Another one has a stamp from a clock that is ahead: all get new ones, this one the last.
+        // Another link has a timestamp from a fast clock. Rewrite all links, the wanted one last.
         let marked = others.into_iter().filter(|segment| self.now().has(segment));
         let marked: Vec<PathSegment> = marked.collect();
         for segment in marked.into_iter().chain(wanted) {
@@ -276,14 +276,14 @@ impl NodeEdit<'_> {
             let old = then.chars.slice(start, end);
             let now = &text(self).chars;
             let (start, end) = now.resolve_range(Unit::Chars, is.clone())?;
-            // It may have been brought back before, under other dots.
+            // An earlier revert may have restored the same text under other dots, so replace only what differs.
             let (old, at, end) = unlike(&old, &now.slice(start, end));
             TextEdit(self.again()).replace(is.start + at..is.start + end, old)?;
         }
         Ok(())
     }
 
-    /// Where the marks do not say what they said then.
+    /// Returns the ranges in which the marks differ from `then`, with their earlier values.
     fn unlike(&self, then: &TextBody) -> MarkDiff {
         let (was, is) = (then.segments(), text(self).segments());
         let mut differences = MarkDiff::new();
@@ -424,14 +424,14 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Whether an element is a container of this kind, or a plain value.
+    /// Whether an element is a container of this kind, or a plain value for `None`.
     fn is_of(&self, element: Dot, kind: Option<Kind>) -> bool {
         let element = list(self.now()).and_then(|list| list.by_dot(element));
         element.map(kind_of) == Some(kind)
     }
 
-    /// Whether the element is there and can be made what it was. One that is only shown for what
-    /// survived in it cannot be changed: it would go from sight.
+    /// Whether the element still exists and can be reverted in place. A kept element must already be equal,
+    /// because changing its surviving content could hide it.
     fn is_same(&self, then: PastContainer<'_>, element: Dot, kind: Option<Kind>) -> bool {
         let Some(now) = list(self.now()) else {
             return false;
@@ -464,7 +464,7 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// From the last to the first, each before the one that follows.
+    /// Moves and inserts elements from last to first, placing each before its successor.
     fn put_in_order(&mut self, wanted: &mut [TargetElement]) -> Result<(), EditError> {
         let mut next: Option<Dot> = None;
         let mut end = wanted.len();
@@ -545,7 +545,7 @@ impl NodeEdit<'_> {
             }
         }
         self.drop_places(&left)?;
-        for _ in 0..TURNS_MAX {
+        for _ in 0..TREE_PASSES_MAX {
             let before = self.change.last();
             self.place_nodes(was.shape(), &mut names)?;
             self.delete_others(&names)?;
@@ -589,8 +589,8 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// The nodes that are there still. One that is only there for what survived in its data stays if
-    /// it was so then, with the same data: it would go from sight when that is changed.
+    /// Returns the earlier nodes that still exist, each mapped to itself. A kept node qualifies only if it
+    /// was also kept then and has the same data, because changing its data could hide it.
     fn names_now(&self, then: PastContainer<'_>, was: &TreeBody) -> NodeAliases {
         let now = tree(self.now()).expect("this is a tree");
         let same = |node: Dot| {
@@ -603,7 +603,7 @@ impl NodeEdit<'_> {
         there.map(|node| (node, node)).collect()
     }
 
-    /// From the top down, so that no node is ever put under itself.
+    /// Moves and restores nodes top-down, so that no node is moved into its own subtree.
     fn place_nodes(&mut self, was: &Hierarchy, names: &mut NodeAliases) -> Result<(), EditError> {
         let mut open = vec![None];
         while let Some(parent) = open.pop() {
@@ -625,7 +625,7 @@ impl NodeEdit<'_> {
                     let start = start.map_or(0, |there| there + 1);
                     let mut index = self.index_before(next, under, None);
                     for &node in &wanted[start..end] {
-                        // One that is only in sight for what is in it may be among them.
+                        // A kept node may already be among the siblings.
                         if self.shape().has(node) {
                             index = self.index_before(next, under, Some(node));
                         }
@@ -647,7 +647,7 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// The nodes that others are moved around.
+    /// Returns the nodes that can stay in place while the others are moved around them.
     fn staying(
         &self,
         was: &Hierarchy,
@@ -659,7 +659,7 @@ impl NodeEdit<'_> {
         let here = now.shape().children(under).iter().enumerate();
         let here: BTreeMap<Dot, usize> = here.map(|(at, &node)| (node, at)).collect();
         let mut there: Vec<(Dot, usize)> = Vec::new();
-        // Nodes that are deleted and kept stand at the end, and nothing can be put after them.
+        // Kept nodes are always last, so no node can be placed after them.
         let mut at_end = true;
         for node in wanted.iter().rev() {
             let found = names
@@ -667,7 +667,7 @@ impl NodeEdit<'_> {
                 .and_then(|node| Some((*node, *here.get(node)?)));
             let kept = found.is_some_and(|(node, _)| !now.has_cell(node));
             at_end &= kept;
-            // It would go under what comes back.
+            // An orphan cannot stay if its parent is about to be restored, because it will move under that parent.
             let awaited = found.and_then(|(node, _)| now.shape().awaited_by(node));
             let leaves = awaited.is_some_and(|gone| was.has(gone));
             if let Some((node, at)) = found.filter(|_| (!kept || at_end) && !leaves) {
@@ -682,7 +682,7 @@ impl NodeEdit<'_> {
             .collect()
     }
 
-    /// The index of the child `next`, or of the end, as if `node` were not there.
+    /// Returns the index of the child `next`, or the number of children for `None`, ignoring `node`.
     fn index_before(&self, next: Option<Dot>, under: Option<Dot>, node: Option<Dot>) -> usize {
         let others = self.shape().children(under).iter();
         let mut others = others.filter(|&&other| Some(other) != node);
@@ -707,8 +707,8 @@ impl NodeEdit<'_> {
     }
 }
 
-/// Which of the numbers to leave where they are, so that the fewest are to be moved to bring them in
-/// rising order; O(n log n).
+/// Flags the members of a longest increasing subsequence. Moving only the others sorts the numbers with the
+/// fewest moves. O(n log n).
 fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
     // The tail of the best subsequence of each length, and each number's predecessor.
     let mut ends: Vec<usize> = Vec::new();
@@ -733,8 +733,7 @@ fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
 /// The marks to write, by name: start, end and value.
 type MarkDiff = BTreeMap<String, Vec<(usize, usize, Value)>>;
 
-/// Of the first text, without what both begin and end with, what is unlike the second, and where in
-/// the second, in characters, that belongs.
+/// Strips the common prefix and suffix. Returns the rest of `then`, and the character range that it replaces in `now`.
 fn unlike<'a>(then: &'a str, now: &str) -> (&'a str, usize, usize) {
     let same = then.chars().zip(now.chars()).take_while(|(a, b)| a == b);
     let (start, bytes) = same.fold((0, 0), |(n, bytes), (c, _)| (n + 1, bytes + c.len_utf8()));
@@ -746,7 +745,7 @@ fn unlike<'a>(then: &'a str, now: &str) -> (&'a str, usize, usize) {
     (then, start, start + now.chars().count() - end)
 }
 
-/// The segments with where each ends.
+/// Pairs each segment with its end offset.
 fn ends(segments: &[Segment]) -> Vec<(usize, &Segment)> {
     let mut end = 0;
     let ends = segments.iter().map(|segment| {
@@ -770,11 +769,11 @@ fn says(segment: &Segment, name: &str) -> Value {
     value.cloned().unwrap_or(Value::Null)
 }
 
-/// Adds a range, or makes the one before it longer.
+/// Adds a range, or extends the previous one if it is adjacent and has the same value.
 fn add(differences: &mut MarkDiff, name: &str, (start, end): (usize, usize), value: Value) {
     let ranges = differences.entry(name.to_owned()).or_default();
     match ranges.last_mut() {
-        // Embeds are one character each, and each has its own.
+        // Each embed needs its own one-character mark.
         Some((_, last_end, last)) if *last_end == start && *last == value && name != EMBED => {
             *last_end = end;
         }
@@ -787,11 +786,11 @@ struct TargetElement {
     then: Dot,
     cell: Cell,
     now: Option<Dot>,
-    /// Whether others are to be moved, not this one.
+    /// Whether the element stays in place while others are moved around it.
     stays: bool,
 }
 
-/// Of a container; a plain value has none.
+/// Returns the container kind, or `None` for a plain value.
 fn kind_of(element: Element<'_>) -> Option<Kind> {
     match element {
         Element::Child(kind) => Some(kind),
@@ -806,8 +805,8 @@ fn list(of: PastContainer<'_>) -> Option<&ListBody> {
     }
 }
 
-/// Taking away a place that counted can make one count that did not: then it takes another turn.
-const TURNS_MAX: usize = 8;
+/// The maximum number of passes over a tree. Removing a winning move can activate another, which takes a further pass.
+const TREE_PASSES_MAX: usize = 8;
 
 /// Maps earlier node IDs to current ones.
 type NodeAliases = BTreeMap<Dot, Dot>;
@@ -826,7 +825,7 @@ fn data_of(node: Dot) -> PathSegment {
     }
 }
 
-/// Every node, those above before those below.
+/// Returns all nodes, parents first.
 fn all_nodes(shape: &Hierarchy) -> Vec<Dot> {
     let tops = shape.children(None).iter();
     tops.flat_map(|&top| shape.subtree(top)).collect()

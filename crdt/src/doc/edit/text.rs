@@ -106,7 +106,7 @@ impl TextEdit<'_> {
         Ok(())
     }
 
-    /// Where all marks of the text are, to be remembered again.
+    /// Takes the mark positions from the cache, or computes them. The caller puts them back.
     fn places(&self) -> MarkPositions {
         self.0
             .state
@@ -114,7 +114,7 @@ impl TextEdit<'_> {
             .take_or_compute(self.0.at, self.body())
     }
 
-    /// The marks of the character after an offset, which is inside of the text.
+    /// Returns the marks of the character at `offset`, which must exist.
     pub(crate) fn marks_at(&mut self, unit: Unit, offset: usize) -> Result<Marks, EditError> {
         let places = self.places();
         let at = self.body().chars.resolve(unit, offset)?;
@@ -147,7 +147,7 @@ impl TextEdit<'_> {
         self.hold(unit, offset, value)
     }
 
-    /// Has the character at an offset, which stands for an embed, hold this value.
+    /// Sets the value of the embed character at `offset`.
     pub(crate) fn hold(
         &mut self,
         unit: Unit,
@@ -218,7 +218,6 @@ impl TextEdit<'_> {
         Ok(())
     }
 
-    /// The text as it is now.
     pub(crate) fn body(&self) -> &TextBody {
         text(&self.0)
     }
@@ -230,8 +229,8 @@ impl TextEdit<'_> {
 }
 
 impl NodeEdit<'_> {
-    /// Puts text in the place of a range of a text [without marks](TextBody::unmarked), where
-    /// [nothing else is to be done](NodeEdit::is_plain); `None` if it has some.
+    /// The fast path of [`TextEdit::replace_in`], for a [plain](NodeEdit::is_plain) write. Returns `None` if
+    /// the text has marks.
     #[inline(always)]
     fn replace_fast(
         &mut self,

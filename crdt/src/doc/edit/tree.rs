@@ -19,7 +19,7 @@ impl TreeEdit<'_> {
         self.create_as(None, under, index)
     }
 
-    /// The same, or makes a node once more that was deleted.
+    /// Like [`Self::create`]. With `again`, restores that deleted node under its original ID.
     pub(super) fn create_as(
         &mut self,
         again: Option<Dot>,

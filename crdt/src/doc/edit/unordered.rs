@@ -114,7 +114,7 @@ impl MapEdit<'_> {
     }
 }
 
-/// The dots of all that is written at a key.
+/// Returns the dots of all values and child links at `key`.
 fn dots_at(body: &Body, key: &str) -> DotSet {
     match body {
         Body::Map(map) => map.dots_at(key).collect(),
@@ -188,7 +188,7 @@ fn dots_of(body: &Body, value: &Value) -> DotSet {
 pub struct CounterEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl NodeEdit<'_> {
-    /// Before adding to a counter: says what this replica had added until then.
+    /// Records the amount and this replica's current tally before an addition, if the edit is recorded for undo.
     fn record_addition(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
         if let Some(record) = &mut self.state.record {
             let own = own(&self.state.containers.get(self.at).body);

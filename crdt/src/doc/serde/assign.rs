@@ -82,7 +82,7 @@ impl ListEdit<'_> {
     }
 }
 
-/// As deep as the shape, which was checked.
+/// Assigns recursively. The shape's depth is already checked, which bounds the recursion.
 fn assign(node: NodeEdit<'_>, shape: Shape) -> Result<(), AssignError> {
     match (node.kind(), shape) {
         (Kind::Map, Shape::Map(fields)) => assign_map(node.into(), fields),
@@ -137,7 +137,7 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
     assign(map.child(key, kind), shape)
 }
 
-/// A list would take the place of a tree, and lose which node is which.
+/// Accepts a list for a tree only if the two are equal. Replacing the tree with a list would lose its node IDs.
 fn keep_tree(tree: ItemRef<'_>, list: &Shape) -> Result<(), AssignError> {
     let advice =
         "this is a tree, which cannot be assigned to; leave it as it is, or delete it first";
@@ -150,12 +150,12 @@ fn keep_tree(tree: ItemRef<'_>, list: &Shape) -> Result<(), AssignError> {
 fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignError> {
     let old: Vec<_> = list.0.found().as_list().items().collect();
     let lens = (old.len(), items.len());
-    // Each may be compared with thousands.
+    // Convert each element once, because it may be compared thousands of times.
     let found: Vec<Shape> = old.iter().copied().map(Shape::found).collect();
     let mut kept = common(lens, |at, item| items[item].is(&found[at]));
     drop(found);
     kept.push(lens);
-    // An element that was deleted and of which only the content survived would be gone without it.
+    // Do not update a kept element in place. It would disappear if its surviving content were replaced.
     let now = list.0.found().as_list();
     let old = old
         .into_iter()
@@ -169,7 +169,7 @@ fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignEr
     let mut items = items.into_iter();
     let (mut old_at, mut at) = (0, 0);
     for (old_end, end) in kept {
-        // Between two elements that stay, old and new ones are paired in their order.
+        // Between two unchanged elements, pair the old and new ones in order.
         let mut gone = old[old_at..old_end].iter();
         for (index, item) in (at..end).zip(&mut items) {
             let done = match gone.next() {
@@ -187,7 +187,7 @@ fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignEr
     Ok(())
 }
 
-/// Makes one element another: in place, where it is a container of a kind that can take it.
+/// Replaces one element. A container that can hold `item` is updated in place.
 fn assign_element(
     list: &mut ListEdit<'_>,
     index: usize,
@@ -216,7 +216,8 @@ fn insert(list: &mut ListEdit<'_>, index: usize, item: Shape) -> Result<(), Assi
     }
 }
 
-/// Replaces the words that differ, each with what follows it: letters and blanks that happen to be the same would be kept as crumbs.
+/// Diffs by word, including each word's trailing separators. A diff by character would keep scattered letters
+/// and spaces that match by chance.
 fn assign_text(edit: &mut TextEdit<'_>, text: &str) -> Result<(), EditError> {
     let old: Vec<char> = edit.0.found().as_text().to_string().chars().collect();
     let new: Vec<char> = text.chars().collect();
@@ -240,7 +241,7 @@ fn assign_text(edit: &mut TextEdit<'_>, text: &str) -> Result<(), EditError> {
     Ok(())
 }
 
-/// Of what stands at an offset, replaces what lies between the common start and the common end.
+/// Replaces `old`, which is at `offset`, with `new`. Their common prefix and suffix are left untouched.
 fn replace_unlike(
     edit: &mut TextEdit<'_>,
     offset: usize,
@@ -280,9 +281,10 @@ const COMPARISONS_MAX: usize = 1 << 14;
 /// Look-ahead windows for larger diffs. They are small because a comparison can be expensive.
 const WINDOWS: [(usize, usize); 3] = [(32, 32), (4, 256), (256, 4)];
 
-/// The places, in order, of elements that an old and a new sequence share: their common start and end, and between them a longest
-/// common subsequence, or where much is between, one after the other. Where they do not go on soon, the
-/// rest up to the end counts as replaced. O(n).
+/// Returns the index pairs of a common subsequence, in order. O(n).
+///
+/// The common prefix and suffix always match. Between them, a small range is diffed exactly and a large one
+/// window by window. If no window has a match, the rest of that range counts as replaced.
 pub(crate) fn common(
     (old, new): (usize, usize),
     same: impl Fn(usize, usize) -> bool,
@@ -322,8 +324,7 @@ pub(crate) fn common(
     pairs
 }
 
-/// A longest common subsequence, by the table of how long it is from each pair on (Wagner and
-/// Fischer 1974).
+/// Returns a longest common subsequence, by dynamic programming over suffixes (Wagner and Fischer 1974).
 fn longest(
     (rows, columns): (usize, usize),
     same: impl Fn(usize, usize) -> bool,
@@ -359,7 +360,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// How long the longest common subsequence is, by trying everything.
+    /// Returns the length of the longest common subsequence, by brute force.
     fn model(old: &[u8], new: &[u8]) -> usize {
         match (old, new) {
             ([a, old_rest @ ..], [b, new_rest @ ..]) => {
@@ -378,7 +379,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn is_as_long_as_can_be(
+        fn small_diff_finds_longest_subsequence(
             old in prop::collection::vec(0..4u8, 0..8),
             new in prop::collection::vec(0..4u8, 0..8),
         ) {
@@ -389,9 +390,9 @@ mod tests {
         }
     }
 
-    /// Some come, some go, and two hundred at once do, anywhere in a long sequence.
+    /// Covers single insertions and deletions, and blocks of 200, spread over a long sequence.
     #[test]
-    fn few_differences_are_found_wherever_they_are() {
+    fn large_diff_finds_sparse_changes() {
         let old: Vec<usize> = (0..10_000).collect();
         let mut new = old.clone();
         new.retain(|at| at % 1_000 != 5 && !(3_000..3_200).contains(at));
@@ -404,9 +405,9 @@ mod tests {
     }
 
     #[test]
-    fn of_what_is_too_long_only_the_ends_are_kept() {
+    fn diff_beyond_windows_keeps_only_ends() {
         let (old, new) = (10 + 200 + 10, 10 + 300 + 10);
-        // Both are alike at the ends, and at one place between.
+        // The sequences match at both ends and at one position in between.
         let same = |a: usize, b: usize| {
             (a < 10 && a == b) || (a >= 210 && a + 100 == b) || (a, b) == (190, 290)
         };

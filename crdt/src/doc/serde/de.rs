@@ -13,7 +13,7 @@ use crate::model::{Kind, Value, ValueMap};
 #[derive(Clone, Copy)]
 pub(crate) struct DocDeserializer<'a> {
     at: At<'a>,
-    /// Whether there is nothing, for an option; else it reads as empty.
+    /// Whether an `Option` reads as `None`. Other types read a missing container as empty.
     none: bool,
 }
 
@@ -28,7 +28,7 @@ impl<'a> DocDeserializer<'a> {
         ItemRef::Value(value).into()
     }
 
-    /// The container that reading begins with.
+    /// Creates the deserializer for the outermost container.
     pub(crate) fn top(node: NodeRef<'a>, kind: Kind, empty: bool) -> Self {
         Self {
             at: At::Found(ItemRef::Container(node, kind)),
@@ -36,7 +36,7 @@ impl<'a> DocDeserializer<'a> {
         }
     }
 
-    /// A container that was never there.
+    /// Creates the deserializer for a missing container.
     pub(crate) fn nothing() -> Self {
         Self {
             at: At::Nothing,
@@ -201,7 +201,7 @@ fn visit_elements<'de, V: Visitor<'de>>(
 ) -> Result<V::Value, ReadError> {
     let mut elements = Elements { elements, index: 0 };
     let seq = visitor.visit_seq(&mut elements)?;
-    // A tuple takes what it needs; more than that is no such tuple.
+    // A tuple visitor stops at its own length, so reject any leftover elements.
     match elements.elements.count() {
         0 => Ok(seq),
         more => {
@@ -240,7 +240,7 @@ impl<'de, I: Iterator<Item = DocDeserializer<'de>>> SeqAccess<'de> for Elements<
 
 struct Entries<'de, I> {
     entries: I,
-    /// The entry whose key was read.
+    /// The entry whose key was read and whose value comes next.
     open: Option<MapEntry<'de>>,
 }
 
@@ -337,7 +337,7 @@ impl<'de> Deserializer<'de> for KeyReader<'de> {
     }
 }
 
-/// A variant with content: a map of one key.
+/// Visits an enum variant with content, which is stored as a map with one key.
 fn visit_variant<'de, V: Visitor<'de>>(
     mut entries: impl ExactSizeIterator<Item = MapEntry<'de>>,
     visitor: V,
@@ -461,7 +461,7 @@ impl<'a> ListRef<'a> {
         self.0.read_as(Kind::List)
     }
 
-    /// Whether the element at an index was deleted, and is shown for what survived in it.
+    /// Whether the element at `index` is deleted, but visible because it has surviving content.
     pub(crate) fn is_kept(&self, index: usize) -> bool {
         let list = self.list();
         list.is_some_and(|list| list.get(index).is_some_and(|(dot, _)| list.is_kept(dot)))

@@ -52,7 +52,7 @@ impl Shape {
         }
     }
 
-    /// What makes a container of this kind empty.
+    /// Returns the shape of an empty container of this kind.
     pub(crate) fn empty(kind: Kind) -> Self {
         match kind {
             Kind::Map => Self::Map(BTreeMap::new()),
@@ -63,7 +63,7 @@ impl Shape {
         }
     }
 
-    /// As a plain value.
+    /// Converts the shape to a plain value.
     pub(crate) fn into_value(self) -> Value {
         match self {
             Self::Absent => Value::Null,
@@ -83,7 +83,7 @@ impl Shape {
         }
     }
 
-    /// The container that this becomes where there is none that it [fits](Self::fits).
+    /// Returns the kind of container to create if no existing one [fits](Self::fits), or `None` for a plain value.
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
             Self::Absent | Self::Plain(_) => None,
@@ -95,7 +95,7 @@ impl Shape {
         }
     }
 
-    /// Whether a container of this kind can take it.
+    /// Whether a container of this kind can hold the shape.
     pub(crate) fn fits(&self, kind: Kind) -> bool {
         match self {
             Self::List(_) => matches!(kind, Kind::List | Kind::Set),
@@ -105,7 +105,7 @@ impl Shape {
         }
     }
 
-    /// Whether this plain value is all that would be written.
+    /// Whether the plain value already represents the shape, so that nothing needs writing.
     pub(crate) fn is_value(&self, value: &Value) -> bool {
         match (self, value) {
             (Self::Plain(plain), value) => plain == value,
@@ -113,7 +113,7 @@ impl Shape {
                 let mut pairs = items.iter().zip(values);
                 items.len() == values.len() && pairs.all(|(item, value)| item.is_value(value))
             }
-            // So they are in JSON.
+            // Bytes equal a list of integers, as in JSON.
             (Self::List(items), Value::Bytes(bytes)) => {
                 let mut pairs = items.iter().zip(bytes.iter());
                 items.len() == bytes.len()
@@ -125,12 +125,13 @@ impl Shape {
                     && pairs
                         .all(|((name, field), (key, value))| name == key && field.is_value(value))
             }
-            // The fields that ask for a container are not content with less.
+            // A text, set or counter field requires a container, so it never equals a plain value.
             _ => false,
         }
     }
 
-    /// Whether nothing would be written where this was [found](Self::found). Takes no longer than the smaller of both.
+    /// Whether assigning this shape to the [existing](Self::found) one would write nothing. The cost is
+    /// bounded by the smaller shape.
     pub(crate) fn is(&self, found: &Self) -> bool {
         match (self, found) {
             (shape, Self::Plain(value)) => shape.is_value(value),
@@ -158,7 +159,7 @@ impl Shape {
         }
     }
 
-    /// Makes sure that this is within the limits in a container so deep.
+    /// Checks the shape against the document limits, for a container at `depth`.
     pub(crate) fn check(&self, depth: usize) -> Result<(), AssignError> {
         if self.kind().is_some() && depth > limits::DEPTH_MAX {
             return Err(too_deep().into());
@@ -183,15 +184,15 @@ fn too_deep() -> EditError {
     Limit::ContainerDepth.edit_error()
 }
 
-/// Containers and the plain values in them are each at most [`limits::DEPTH_MAX`] deep, which is
-/// checked later; newtypes and options count here as well. This only keeps the stack small.
+/// Bounds the serializer's recursion, in which newtypes and options count too. The real limit,
+/// [`limits::DEPTH_MAX`] each for containers and for plain values, is checked later.
 const NESTING_MAX: usize = 4 * limits::DEPTH_MAX;
 
 /// Serializes a value at a given depth.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ShapeSerializer {
     nesting: usize,
-    /// Whether it is for the key of a map, which is a string: no number is too large for that.
+    /// Whether the value is a map key. Keys are strings, so an integer key may exceed `i64`.
     is_key: bool,
 }
 
@@ -335,7 +336,7 @@ impl Serializer for ShapeSerializer {
             }
             (PLAIN, Shape::Absent) => Shape::Absent,
             (PLAIN, shape) => Shape::Plain(shape.into_value()),
-            // A key that is missing reads as `None`, but not as a type around that.
+            // A missing key deserializes as `None`, but not as a newtype around `None`.
             (_, Shape::Absent) => Shape::Plain(Value::Null),
             (_, shape) => shape,
         })
@@ -450,7 +451,7 @@ items! {
 pub(super) struct MapSerializer {
     inside: ShapeSerializer,
     made: BTreeMap<String, Shape>,
-    /// A map's, whose value comes next.
+    /// The map key whose value comes next.
     key: Option<String>,
     end: End,
 }

@@ -8,7 +8,7 @@ use crate::limits::{self, Limit};
 use crate::model::{Dot, ReplicaId, Timestamp, Value, VersionVector};
 use crate::util::ordered::BTreeMap;
 
-/// As self-describing data, JSON and bytes.
+/// Serializes as self-describing data: the JSON types and bytes.
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -24,7 +24,7 @@ impl Serialize for Value {
     }
 }
 
-/// From any self-describing format; nested no deeper than [`limits::DEPTH_MAX`].
+/// Deserializes from any self-describing format, up to a depth of [`limits::DEPTH_MAX`].
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         ValueAt { depth: 0 }.deserialize(deserializer)
@@ -127,7 +127,7 @@ impl<'de> Visitor<'de> for ValueAt {
     }
 }
 
-/// As 16 hexadecimal digits where people read, since JSON's numbers do not hold it; else as a `u64`.
+/// Serializes as a `u64`. Human-readable formats get 16 hexadecimal digits, because a JSON number cannot hold a `u64`.
 impl Serialize for ReplicaId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
@@ -158,14 +158,14 @@ impl Visitor<'_> for Hex {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<ReplicaId, E> {
-        // Only what `Display` writes, so that one replica has one name.
+        // Accept only the `Display` form, so that each ID has one spelling.
         let id = u64::from_str_radix(text, 16).map(ReplicaId::new).ok();
         id.filter(|id| id.to_string() == text)
             .ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
     }
 }
 
-/// As (replica, seq).
+/// Serializes as (replica, sequence number).
 impl Serialize for Dot {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.replica, self.seq).serialize(serializer)
@@ -180,7 +180,7 @@ impl<'de> Deserialize<'de> for Dot {
     }
 }
 
-/// As (milliseconds, counter).
+/// Serializes as (milliseconds, counter).
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.millis(), self.counter()).serialize(serializer)
@@ -198,7 +198,7 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
-/// As a map from replica to seq.
+/// Serializes as a map from replica to sequence number.
 impl Serialize for VersionVector {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter())
