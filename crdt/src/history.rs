@@ -39,12 +39,12 @@ use redact::Redaction;
 /// Recording an [erasure](crate::Edit::erase) removes the erased content from the journal.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Journal {
-    /// The state that it begins with, as a delta from nothing.
+    /// The initial state, as a delta from the empty version.
     base: JournalEntry,
     entries: Vec<JournalEntry>,
     version: VersionVector,
     names: Vec<NamedVersion>,
-    /// All that was erased, as far as is known here.
+    /// The dots erased by the recorded deltas.
     erased: DotSet,
 }
 
@@ -254,7 +254,7 @@ impl Journal {
         Ok(doc)
     }
 
-    /// Whether the delta brings something that is recorded already.
+    /// Whether the delta's range includes changes that are already recorded.
     fn overlaps(&self, delta: &Delta) -> bool {
         let mut raised = delta.to.iter();
         raised.any(|(replica, seq)| delta.from.get(replica) < seq.min(self.version.get(replica)))
@@ -262,7 +262,7 @@ impl Journal {
 
     fn state_after(&self, count: usize) -> Result<Doc, JournalError> {
         let mut doc = Doc::new(ReplicaId::new(0));
-        // What follows was made by those who had them still.
+        // Later deltas may reference tombstones that an erasure would otherwise drop.
         doc.keep_tombstones(true);
         for entry in std::iter::once(&self.base).chain(&self.entries[..count]) {
             doc.merge(&entry.delta())?;
@@ -317,7 +317,7 @@ impl Journal {
                 .sum::<usize>()
     }
 
-    /// Takes what was erased out of all that is recorded.
+    /// Removes erased content from all recorded deltas.
     fn redact(&mut self, dots: DotSet) -> Result<(), JournalError> {
         let mut tip = self.state_after(self.entries.len())?;
         let mut deltas = self.with_explicit_path(&tip)?;
@@ -339,7 +339,7 @@ impl Journal {
         Ok(())
     }
 
-    /// All that is recorded, with the containers named; `tip` is the state after that.
+    /// Decodes all recorded deltas and fills in their implicit container paths. `tip` is the state after the last one.
     fn with_explicit_path(&self, tip: &Doc) -> Result<Vec<Delta>, MergeError> {
         let mut deltas = Vec::with_capacity(self.entries.len() + 1);
         for entry in std::iter::once(&self.base).chain(&self.entries) {
@@ -409,7 +409,7 @@ const MAGIC: &[u8; 4] = b"DWJ\x1a";
 
 const FORMAT: u8 = 1;
 
-/// The fewest bytes of a recorded delta with its length, and of a named version.
+/// The minimum encoded sizes of a length-prefixed delta and of a named version.
 const ENTRY_BYTES: usize = 8;
 
 const NAME_BYTES: usize = 3;
@@ -454,7 +454,7 @@ fn read(input: &mut Reader<'_>) -> Result<Journal, DecodeError> {
     })
 }
 
-/// A recorded delta, and whether it brings something new.
+/// Reads a recorded delta and returns whether it advances `version`.
 fn read_entry(
     input: &mut Reader<'_>,
     version: &mut VersionVector,

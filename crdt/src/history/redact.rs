@@ -18,9 +18,9 @@ pub(super) struct Redaction {
     /// Earlier erasures, except elements with live content. Concurrent writes in them may have been
     /// deleted since, and no erasure lists them again.
     earlier: DotSet,
-    /// Keys of maps; `None` is everything at the key.
+    /// The erased map keys. A kind of `None` covers everything at the key.
     keys: BTreeSet<(Path, String, Option<Kind>)>,
-    /// Values of sets.
+    /// The erased set values.
     values: BTreeSet<(Path, Value)>,
     /// Live dots, which were written later or concurrently and are kept.
     alive: DotSet,
@@ -37,7 +37,7 @@ impl Redaction {
         }
     }
 
-    /// Looks for the keys and values that the erased dots stand for.
+    /// Collects the map keys and set values that the erased dots identify in `delta`.
     pub(super) fn look_at(&mut self, delta: &Delta) {
         let paths = paths(&delta.items);
         for (number, body) in &delta.items.bodies {
@@ -49,7 +49,7 @@ impl Redaction {
                     let marks = children.iter().filter(|item| self.is_erased(item));
                     let marks = marks.map(|item| {
                         let (name, kind) = (String::from(&item.key.0), item.key.1);
-                        // At the top, containers of one name have nothing to do with each other.
+                        // Root containers with the same name and different kinds are unrelated.
                         (
                             path.clone(),
                             name,
@@ -98,7 +98,7 @@ impl Redaction {
         self.earlier = self.earlier.difference(&awake);
     }
 
-    /// Takes what is to go out of a delta; whether there was anything.
+    /// Removes the erased content from a delta and returns whether the delta changed.
     pub(super) fn redact(&self, delta: &mut Delta) -> bool {
         let before = delta.items.clone();
         let paths = paths(&delta.items);
@@ -135,7 +135,7 @@ impl Redaction {
                 BodyPayload::Text(text) => {
                     tombstone(&mut text.runs, goes);
                     text.marks.retain(|MapItem { key, sibling }| {
-                        // Former marks of what was erased are about it.
+                        // A deleted mark that was anchored to erased text is erased with it.
                         let former = key.anchors().any(|dot| self.dots.contains(dot));
                         !goes(sibling.dot) && (!former || self.alive.contains(sibling.dot))
                     });
@@ -146,7 +146,7 @@ impl Redaction {
         delta.items != before
     }
 
-    /// The containers, by number, that lie in something erased.
+    /// Flags the containers that are erased or have an erased ancestor, by container index.
     fn gone(&self, items: &DeltaPayload, paths: &[Path]) -> Vec<bool> {
         let mut gone = vec![false];
         for TableEntry { parent, segment } in &items.table {
@@ -178,7 +178,7 @@ impl Redaction {
     }
 }
 
-/// Adds the dots of what a delta has at a key.
+/// Adds the dots of all content that a delta has at or below a map key.
 pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
     let paths = paths(&delta.items);
     for (number, body) in &delta.items.bodies {
@@ -199,7 +199,7 @@ pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
     }
 }
 
-/// The paths of the containers, by number.
+/// Returns the path of each container, by container index.
 fn paths(items: &DeltaPayload) -> Vec<Path> {
     let mut paths = vec![Path::from_segments(Vec::new())];
     for TableEntry { parent, segment } in &items.table {
@@ -208,7 +208,7 @@ fn paths(items: &DeltaPayload) -> Vec<Path> {
     paths
 }
 
-/// Makes elements deleted ones.
+/// Turns the live elements that satisfy `goes` into tombstones.
 fn tombstone<C: Content>(runs: &mut RunItems<C>, goes: impl Fn(Dot) -> bool) {
     let is_hit = |live: DotRun| live.dots().any(&goes);
     if !runs.live().any(is_hit) {
