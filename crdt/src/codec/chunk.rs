@@ -25,9 +25,9 @@ const PIECE_BYTES: usize = 2;
 
 /// The visible content of a chunk.
 pub(crate) trait ChunkContent: Content {
-    /// Writes it.
+    /// Writes the visible content of a sequence.
     fn write(out: &mut Writer, all: &Sequence<Self>);
-    /// Reads so many elements, to the end.
+    /// Reads `count` elements, which must fill the rest of the input.
     fn read(input: &mut Reader<'_>, count: usize) -> Result<Self, DecodeError>;
 }
 
@@ -35,7 +35,7 @@ impl ChunkContent for Chars {
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let start = out.len();
         all.contents().for_each(|part| out.raw(part.as_bytes()));
-        // The characters are copied once they are read.
+        // Account for the copy that the reader makes of the text.
         out.weigh((out.len() - start) / compression::WEIGHT);
     }
 
@@ -62,13 +62,13 @@ impl Chunk {
         }
     }
 
-    /// Its bytes as they are before they are compressed.
+    /// Returns the uncompressed bytes.
     pub(super) fn plain(&self) -> Cow<'_, [u8]> {
         let unpacked = compression::unpack(&self.bytes).expect("the bytes are right");
         unpacked.map_or(Cow::Borrowed(&self.bytes), |(plain, _)| Cow::Owned(plain))
     }
 
-    /// What it takes of memory that its compressed bytes do not account for.
+    /// Returns the part of the memory cost that the compressed length does not cover.
     pub(super) fn excess(&self) -> usize {
         compression::excess(self.cost, &self.bytes)
     }
@@ -142,7 +142,7 @@ pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chu
     let runs = owners.iter().map(|&(_, count)| count).sum();
     let base = sequence.first_minute().unwrap_or_default().get().into();
 
-    // Room for the bytes that a run mostly takes in each of them.
+    // Reserve each column's typical number of bytes per run.
     let mut columns =
         [0, 1, 2, 1, 1, 1, 2].map(|each| Writer::after(Vec::with_capacity(each * runs)));
     let [counts, shapes, lens, gaps, places, minutes, parents] = &mut columns;
@@ -150,7 +150,7 @@ pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chu
         counts.varint(count as u64);
     }
     let (mut pieces, mut is_too_long) = (0, false);
-    // Where the last run ends.
+    // One past the last dot of the previous run.
     let mut free = Dot::new(ReplicaId::new(0), 1);
     let mut minute = DeltaCoder::from(base);
     sequence.each_run(|run, its| {
@@ -188,7 +188,7 @@ pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chu
         });
     });
 
-    // Most characters are one byte, and the counts are a few.
+    // Estimate one byte per character, plus slack for longer characters and the counts.
     let size = columns.iter().map(Writer::len).sum::<usize>() + sequence.extent().chars;
     let mut out = Writer::after(Vec::with_capacity(size + size / 16 + 64));
     out.byte(CHUNK);

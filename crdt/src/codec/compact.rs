@@ -28,16 +28,16 @@ use crate::util::plain;
 /// The bit in the first byte that marks a compact delta.
 const COMPACT: u8 = 0x80;
 
-/// The same where several runs are removed: there is no bit for that, and the one for others comes in its place.
+/// Marks a compact delta that removes several runs. [`REMOVED`] is then implied, and [`OTHERS`] moves to its bit.
 const SEVERAL: u8 = 0x40;
 
-/// Other replicas are named.
+/// Flag: a list of other replicas follows.
 const OTHERS: u8 = 0x40;
 
-/// The last change removes a run.
+/// Flag: the operation's last dot removes a run.
 const REMOVED: u8 = 0x20;
 
-/// It is the first of its replica.
+/// Flag: this is the replica's first change.
 const FIRST: u8 = 0x10;
 
 /// Content codes: list items, text or one character, each with a parent code, or a non-sequence
@@ -81,7 +81,7 @@ fn flags_of(first: u8) -> (u8, bool) {
     (REMOVED | others | first & (FIRST | CONTENT), true)
 }
 
-/// 2020: minutes are counted from here in three bytes, which end in 2051.
+/// The start of 2020, in minutes since 1970. Three bytes of minutes from here last until 2051.
 const EPOCH: u32 = 26_297_280;
 
 const MINUTES: u32 = 1 << 24;
@@ -89,7 +89,7 @@ const MINUTES: u32 = 1 << 24;
 /// The content that an operation writes.
 #[derive(Clone, Copy)]
 pub(crate) enum OpContent<'a> {
-    /// It only removes.
+    /// The operation only removes.
     Nothing,
     Text(RunLink, &'a str),
     List(RunLink, CellsView<'a>),
@@ -103,7 +103,7 @@ pub(crate) struct CompactOp<'a> {
     context: OpContext,
     minute: Minute,
     removed: Option<DotRun>,
-    /// What else is removed.
+    /// The removed runs after the first.
     more: &'a [DotRun],
     op_content: OpContent<'a>,
     made: CreatedContainers,
@@ -112,7 +112,7 @@ pub(crate) struct CompactOp<'a> {
 /// The author and causal dependencies of an operation.
 struct OpContext {
     own: ReplicaId,
-    /// The seq of the change before.
+    /// The author's previous sequence number.
     seen: u64,
     others: SmallVec<[Dependency; 1]>,
 }
@@ -129,7 +129,7 @@ impl<'a> CompactOp<'a> {
         removal: Option<(Minute, &'a [DotRun])>,
         (op_content, made): (OpContent<'a>, CreatedContainers),
     ) -> Option<Self> {
-        // The dots are taken one after the other.
+        // The operation's dots must be consecutive.
         let (start, len, minute) = op_content.dots()?;
         let after = match op_content {
             OpContent::Text(..) | OpContent::List(..) => len + u64::from(removal.is_some()),
@@ -197,7 +197,7 @@ impl<'a> CompactOp<'a> {
             _ => return None,
         };
         let mut step = Self::new(first, last, removal, op_content)?;
-        // The document itself has nothing of the kind.
+        // Without a path, the content would belong to the document root, which cannot hold it.
         if table.is_empty() && !delta.items.bodies.is_empty() && !step.has_implicit_path() {
             return None;
         }
@@ -208,7 +208,7 @@ impl<'a> CompactOp<'a> {
         Some(step)
     }
 
-    /// The dots that it builds on, each the last of a run, but those on the way to it.
+    /// Iterates over the last dot of each removed run, and the explicit Fugue parent. Dots in the path are excluded.
     fn dependencies(&self) -> impl Iterator<Item = Dot> + '_ {
         let removed = self.removed.iter().chain(self.more);
         let removed = removed.map(|run| run.start.plus(run.len - 1));
@@ -228,13 +228,13 @@ impl<'a> CompactOp<'a> {
         self.made.len() > 0 || !self.more.is_empty()
     }
 
-    /// Whether a dot can be named without others being listed for it.
+    /// Whether a dot can be encoded without listing another replica.
     pub(crate) fn can_name(&self, dot: Dot) -> bool {
         dot.replica == self.context.own && self.context.knows(dot)
     }
 
-    /// Names the other replicas that it builds on, and those of which `from` says what was seen; whether it can
-    /// be written so. Its path has none of their elements.
+    /// Lists the other replicas that the operation references or that `from` includes. Returns whether all
+    /// references can be encoded. The path must not contain elements of other replicas.
     pub(crate) fn add_dependencies(&mut self, from: &VersionVector) -> bool {
         let own = self.context.own;
         if !from.is_empty() || self.dependencies().any(|dot| dot.replica != own) {
@@ -256,14 +256,14 @@ impl<'a> CompactOp<'a> {
         others
     }
 
-    /// Whether so many bytes are never compressed.
+    /// Whether a delta of `len` bytes is too small to be compressed.
     pub(crate) fn fits(len: usize) -> bool {
         len <= PLAIN_MAX
     }
 }
 
 impl<'a> OpContent<'a> {
-    /// Elements of a list, if all are plain values.
+    /// Wraps list elements, or returns `None` unless all are plain values.
     pub(crate) fn list(link: RunLink, cells: CellsView<'a>) -> Option<Self> {
         cells.are_values().then_some(Self::List(link, cells))
     }
@@ -281,13 +281,13 @@ impl<'a> OpContent<'a> {
         self.origin().is_some() && made.len() == 0
     }
 
-    /// The dots that it makes alive.
+    /// Returns the live dots that the content creates.
     pub(crate) fn run(self) -> Option<DotRun> {
         let (start, len, _) = self.dots()?;
         Some(DotRun { start: start?, len })
     }
 
-    /// The one thing that the items are.
+    /// Returns the content of a payload that consists of a single run or value.
     pub(crate) fn of(items: &'a BodyPayload) -> Option<Self> {
         Some(match items {
             BodyPayload::Text(TextPayload { runs, marks }) if marks.is_empty() => {
@@ -314,10 +314,10 @@ impl<'a> OpContent<'a> {
         })
     }
 
-    /// Its first dot, how many it has, and when it was written; a removal alone has one.
+    /// Returns the first dot, the number of dots and the minute. A pure removal takes one dot.
     fn dots(self) -> Option<(Option<Dot>, u64, Option<Minute>)> {
         fn of_stamp<V>(sibling: &Sibling<V>) -> Option<(Option<Dot>, u64, Option<Minute>)> {
-            // A minute that does not fit is no place to count from.
+            // Later minutes saturate at `u32::MAX`, so that value cannot be the base of a timestamp.
             let minute = Minute::from(sibling.stamp);
             let fits = minute.get() < u32::MAX;
             fits.then_some((Some(sibling.dot), 1, Some(minute)))
@@ -333,7 +333,7 @@ impl<'a> OpContent<'a> {
         }
     }
 
-    /// Its stamp, if it has one.
+    /// Returns the timestamp of a map value or set element.
     fn stamp(self) -> Option<Timestamp> {
         match self {
             Self::Value(_, sibling) => Some(sibling.stamp),
@@ -368,7 +368,7 @@ fn place(link: &RunLink) -> u8 {
     runs::place(link.dots.start, link.parent, link.side)
 }
 
-/// A run of one living piece.
+/// Returns the only run, if it consists of one live piece.
 fn lone<C: Content>(runs: &[RunItem<C>]) -> Option<(RunLink, &C)> {
     let [run] = runs else { return None };
     Some((run.link(), run.lone()?))
@@ -424,7 +424,7 @@ impl OpContext {
     }
 }
 
-/// Milliseconds of a minute.
+/// The number of milliseconds in a minute.
 const MINUTE: u16 = 60_000;
 
 impl CompactOp<'_> {
@@ -441,7 +441,7 @@ impl CompactOp<'_> {
         self.write_op_content(out);
     }
 
-    /// Writes all up to the path.
+    /// Writes everything that precedes the path.
     pub(crate) fn write_head(&self, out: &mut Writer) {
         let Self {
             context,
@@ -486,12 +486,12 @@ impl CompactOp<'_> {
         self.op_content.has_implicit_path(self.made)
     }
 
-    /// Writes what says so, in the place of the path.
+    /// Writes the code that replaces an omitted path.
     pub(crate) fn write_implicit_path(out: &mut Writer) {
         out.varint(IMPLICIT_PATH);
     }
 
-    /// Writes the container at a place of the path, from 0.
+    /// Writes the path segment with index `at`.
     pub(crate) fn write_place(
         &self,
         step: &PathSegment,
@@ -516,7 +516,7 @@ impl CompactOp<'_> {
         }
     }
 
-    /// Writes what follows the path.
+    /// Writes the content, which follows the path.
     pub(crate) fn write_op_content(&self, out: &mut Writer) {
         if let (Some(stamp), None) = (self.made.stamp(), self.op_content.stamp()) {
             write_stamp(out, stamp);
@@ -558,7 +558,8 @@ impl CompactOp<'_> {
     }
 }
 
-/// The part of a stamp after its minute. What stands for no millisecond says that a counter comes, which is rare.
+/// Writes a timestamp's milliseconds within its minute. A nonzero counter is rare, so it precedes them behind
+/// the out-of-range escape value [`MINUTE`].
 fn write_stamp(out: &mut Writer, stamp: Timestamp) {
     let within = (stamp.millis() % u64::from(MINUTE)) as u16;
     if stamp.counter() > 0 {
@@ -572,7 +573,7 @@ fn write_stamp(out: &mut Writer, stamp: Timestamp) {
 /// content, innermost first, and share one timestamp.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct CreatedContainers {
-    /// A bit for each container of the path, from the top.
+    /// One bit per path segment, with the root container in the lowest bit.
     places: u64,
     stamp: Timestamp,
 }
@@ -580,22 +581,22 @@ pub(crate) struct CreatedContainers {
 const _: () = assert!(limits::DEPTH_MAX <= u64::BITS as usize);
 
 impl CreatedContainers {
-    /// Those whose bits are set.
+    /// Creates the set from a bit mask of path segments.
     pub(super) fn new(places: u64, stamp: Timestamp) -> Self {
         Self { places, stamp }
     }
 
-    /// How many there are.
+    /// Returns the number of created containers.
     pub(crate) fn len(self) -> u64 {
         u64::from(self.places.count_ones())
     }
 
-    /// Whether the container at this place of the path, from 0, is one.
+    /// Whether the operation creates the container at path index `at`.
     pub(crate) fn has(self, at: usize) -> bool {
         at < limits::DEPTH_MAX && self.places >> at & 1 != 0
     }
 
-    /// The stamp of the marks, if there are any.
+    /// Returns the timestamp of the links, or `None` if no container is created.
     pub(crate) fn stamp(self) -> Option<Timestamp> {
         (self.places != 0).then_some(self.stamp)
     }
@@ -611,8 +612,8 @@ impl CreatedContainers {
         })
     }
 
-    /// Those of a path of which the items of other containers than its last one tell, `first` being the dot of
-    /// the innermost; `None` if they tell anything else.
+    /// Derives the created containers from the payloads of the parent maps on `path`. `first` is the dot of
+    /// the innermost link. Returns `None` if the payloads hold anything but those links.
     pub(crate) fn of(
         items: &[(u32, BodyPayload)],
         path: &[TableEntry],
@@ -647,7 +648,7 @@ impl CreatedContainers {
         after: Dot,
     ) -> impl Iterator<Item = (u32, BodyPayload)> + '_ {
         let made = plain(path.iter().enumerate().filter(move |&(at, _)| self.has(at)));
-        // The outermost comes last.
+        // The outermost link has the last dot.
         made.enumerate().map(move |(outer, (at, place))| {
             let Key::Name(name) = &place.segment.key else {
                 unreachable!("only names are made")

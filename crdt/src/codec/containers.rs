@@ -20,12 +20,12 @@ const HAS_ITEMS: u8 = 0x10;
 
 const KIND: u8 = 0x07;
 
-/// The fewest bytes of a container in the table, and of a container's items.
+/// The minimum encoded sizes of a table entry and of a container's payload.
 const PLACE_BYTES: usize = 3;
 
 const BODY_BYTES: usize = 5;
 
-/// The table of containers, then the items of those that have some.
+/// Writes the container table, followed by the non-empty payloads.
 pub(crate) fn write(
     out: &mut Writer,
     mut columns: ColumnWriter,
@@ -34,7 +34,7 @@ pub(crate) fn write(
 ) {
     let FullDelta { table, bodies, .. } = full;
     let top = match bodies[..] {
-        // They are of another container.
+        // An implicit container's payload is listed under the root, whose flags carry its kind.
         [(0, PayloadView::Text { .. })] => Kind::Text,
         [(0, PayloadView::List(_))] => Kind::List,
         _ => Kind::Map,
@@ -55,7 +55,7 @@ pub(crate) fn write(
     columns.finish(out);
 }
 
-/// The table of containers; `with_items` are the numbers of those that have some.
+/// Writes the container table. `with_items` yields the indexes of the containers that have a payload.
 fn write_table<'a>(
     out: &mut Writer,
     columns: &mut ColumnWriter,
@@ -68,7 +68,7 @@ fn write_table<'a>(
         Some(_) => HAS_ITEMS,
         None => 0,
     };
-    // The containers that the last one is in, from the top, and itself.
+    // The indexes on the path from the root to the previous container, inclusive.
     let mut way = vec![0];
     for (number, (parent, segment)) in (1..).zip(table) {
         let flags = kind_code(segment.kind) | has_items(number);
@@ -118,7 +118,7 @@ pub(crate) fn read(
     }
     let mut with_items = usize::from(top != 0);
     let mut order = OrderCheck::default();
-    // Which containers have items is remembered by bits, a byte for eight of them.
+    // One byte per container, which is nonzero if the container has a payload.
     let mut bits = Vec::with_capacity(1 + listed.min(input.remaining()));
     bits.push(top);
     let mut chunked = chunked.iter().copied().peekable();
@@ -129,7 +129,7 @@ pub(crate) fn read(
         let is_chunked = chunked.next_if_eq(&(table.len() as u32 + 1)).is_some();
         let fits = match place.segment.kind {
             Kind::Text | Kind::List => flags & HAS_ITEMS == 0,
-            // Of a map its values are apart, and not which containers are in it.
+            // A map's chunks hold only its values, so it may still have a payload of child links.
             kind => kind == Kind::Map,
         };
         if is_chunked && !fits {
@@ -171,8 +171,9 @@ pub(crate) fn read(
     Ok(items)
 }
 
-/// In how many of the places before the name of one is looked for: many parts of a document are alike.
-const ALIKE: usize = 4;
+/// How many previous table entries to search for an equal name whose allocation can be shared. Documents
+/// often repeat the same structure.
+const NAME_LOOKBACK: usize = 4;
 
 fn read_place(
     input: &mut Reader<'_>,
@@ -194,7 +195,7 @@ fn read_place(
         NAME => {
             input.switch_to(Column::Keys);
             let name = KeyRef::Name(read_key(input)?);
-            let before = before.iter().rev().take(ALIKE);
+            let before = before.iter().rev().take(NAME_LOOKBACK);
             let mut before = before.map(|place| &place.segment.key);
             let alike = before.find(|key| key.borrowed() == name);
             alike.cloned().unwrap_or_else(|| name.into())
@@ -209,14 +210,14 @@ fn read_place(
 /// Checks that containers are in path order and that none is unused. O(depth) each.
 #[derive(Default)]
 pub(crate) struct OrderCheck {
-    /// The containers that the last one is in, from the top, and itself.
+    /// The indexes on the path from the root to the last container, inclusive.
     way: Vec<u32>,
-    /// Whether the last one has items.
+    /// Whether the last container has a payload or a chunk.
     used: bool,
 }
 
 impl OrderCheck {
-    /// The container so many levels up from the last one.
+    /// Returns the ancestor `levels` levels above the last container.
     fn around(&self, levels: u32) -> Option<u32> {
         let way = if self.way.is_empty() {
             &[0]
@@ -244,7 +245,7 @@ impl OrderCheck {
         };
         let fits = match (&place.segment.key, kind) {
             (Key::Name(_), Kind::Map) | (Key::Element(_), Kind::List) => true,
-            // The data of a node.
+            // A tree node's data is always a map.
             (Key::Element(_), Kind::Tree) => place.segment.kind == Kind::Map,
             _ => false,
         };

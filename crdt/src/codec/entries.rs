@@ -9,27 +9,28 @@ use crate::model::{Dot, ReplicaId, Timestamp};
 use crate::types::MapItem;
 use crate::util::{key, KeyPrefix, KeyString};
 
-/// The fewest bytes of an entry: of a key two, a seq, a time and its counter.
+/// The minimum encoded size of an entry: two bytes for the key, and one each for sequence number, time and counter.
 pub(super) const ENTRY_BYTES: usize = 5;
 
-/// Those of a mark: a name, two ends, a level, and a value of two.
+/// The minimum encoded size of a mark: two bytes for the value, and one each for name, both anchors, level,
+/// sequence number, time and counter.
 pub(super) const MARK_BYTES: usize = 9;
 
-/// How much of a key may be said to be as in the one before: so much memory comes from one byte.
+/// The maximum prefix shared with the previous key. It bounds the memory that one input byte can allocate.
 const SHARED_MAX: usize = 64;
 
 const _: () = assert!(SHARED_MAX < 0x80, "it is written in one byte");
 
-/// So many bytes of that are counted as one of input.
+/// The number of shared prefix bytes that count as one unit of weight.
 const SHARED_WEIGHT: usize = 24;
 
-/// Writes a key by how much of the one before it begins with.
+/// Writes a key as the length of the prefix shared with the previous key, followed by the suffix.
 pub(super) fn write_key(out: &mut Writer, before: Option<&KeyString>, key: &KeyString) {
     let before = before.map_or(&[][..], |before| before.as_bytes());
     let shared = count_shared(before, key.as_bytes());
     out.weigh(shared / SHARED_WEIGHT);
     match key.as_bytes()[shared..] {
-        // So it is with most keys that are counted up.
+        // Fast path: sequentially numbered keys mostly differ only in the last byte.
         [last] => out.raw(&[shared as u8, 1, last]),
         ref rest => {
             out.varint(shared as u64);
@@ -38,7 +39,7 @@ pub(super) fn write_key(out: &mut Writer, before: Option<&KeyString>, key: &KeyS
     }
 }
 
-/// With how many bytes both begin, [`SHARED_MAX`] at most.
+/// Returns the length of the common prefix, up to [`SHARED_MAX`].
 fn count_shared(a: &[u8], b: &[u8]) -> usize {
     if let (Some(&a), Some(&b)) = (a.first_chunk(), b.first_chunk()) {
         let differ = u64::from_le_bytes(a) ^ u64::from_le_bytes(b);
@@ -63,7 +64,7 @@ pub(super) fn read_key(
     let shared = shared as usize;
     input.weigh(shared / SHARED_WEIGHT)?;
     let rest = input.bytes()?;
-    // One encoding: no more could have been said to be shared.
+    // The canonical encoding shares the longest possible prefix.
     if shared < most && rest.first() == Some(&before[shared]) {
         return Err(input.error("non-canonical key encoding"));
     }
@@ -84,8 +85,8 @@ pub(super) fn read_key(
     key.map(KeyString::from)
 }
 
-/// `key` writes a key, seeing the one before; `value` adds to the columns of values. Each entry is looked at once: those
-/// of a large map lie far from each other.
+/// Writes entries as columns. `key` writes a key given the previous one, and `value` writes to the value
+/// columns. All columns are filled in one pass, because a large map's entries are scattered in memory.
 pub(crate) fn write<K: KeyPrefix + Clone, V>(
     out: &mut Writer,
     columns: &mut ColumnWriter,
@@ -110,7 +111,7 @@ pub(crate) fn write<K: KeyPrefix + Clone, V>(
     columns.end_part(out);
 }
 
-/// `key` reads a key, seeing the one before; `values` the column of values.
+/// Reads entries. `key` reads a key given the previous one, and `values` reads the value columns.
 pub(crate) fn read<'a, K: Ord, V: Default>(
     input: &mut Reader<'a>,
     names: &ReplicaTable,
@@ -118,7 +119,7 @@ pub(crate) fn read<'a, K: Ord, V: Default>(
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
 ) -> Result<Vec<MapItem<K, V>>, DecodeError> {
-    // Where there is one replica none is named.
+    // The replica column is omitted if the table has one replica.
     let only = match names.replicas[..] {
         [only] => Some(only),
         _ => None,
@@ -191,10 +192,10 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Also where they part inside of a character, and around the length that takes no memory of its own. With a byte
-        /// damaged it is what these bytes are, or refused.
+        /// Covers keys that diverge inside a character, and lengths around the inline capacity. A key with a
+        /// corrupted last byte must decode to exactly those bytes, or be rejected as invalid UTF-8.
         #[test]
-        fn a_key_is_read_after_another(
+        fn prefix_coded_keys_round_trip(
             both in "[aéè]{0,11}", ends in ["[abéè]{0,4}", "[abéè]{0,4}"], last in any::<u8>(),
         ) {
             let [before, key] = ends.map(|end| KeyString::from(format!("{both}{end}").as_str()));
@@ -203,7 +204,7 @@ mod tests {
             let mut bytes = out.into_vec();
             let read = |bytes: &[u8]| read_key(&mut Reader::new(bytes), Some(&before)).ok();
             prop_assert_eq!(read(&bytes), Some(key.clone()));
-            // With two bytes or more of its own the last has no say in how much is shared.
+            // If the suffix has two or more bytes, the last one does not affect the shared prefix.
             if bytes.len() > 3 {
                 let mut expected = key.as_bytes().to_vec();
                 for bytes in [&mut bytes, &mut expected] {

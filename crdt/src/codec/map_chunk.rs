@@ -20,7 +20,7 @@ const CHUNK: u8 = 0;
 pub(crate) fn write_map_chunk(keys: usize, entries: &[EntryRef<'_, KeyString, Value>]) -> MapChunk {
     let (first, values) = (entries[0].key.clone(), entries.len());
     let mut replicas: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
-    // Neighbours are mostly of one, which leaves little to sort.
+    // Adjacent entries mostly have the same author, so deduplicating first leaves little to sort.
     replicas.dedup();
     ordered::sort(&mut replicas);
     replicas.dedup();
@@ -50,7 +50,7 @@ pub(crate) struct LoadedMap {
     pub(crate) chunks: Vec<MapChunk>,
     pub(crate) map: LwwMap<KeyString, Value>,
     last_key: Option<KeyString>,
-    /// The greatest of each replica.
+    /// The greatest timestamp of each replica.
     stamps: BTreeMap<ReplicaId, Timestamp>,
 }
 
@@ -85,7 +85,7 @@ impl LoadedMap {
         Ok((excess, all_inside))
     }
 
-    /// The greatest stamp of a replica.
+    /// Returns the greatest timestamp of a replica.
     pub(super) fn max_stamp(&self, of: ReplicaId) -> Option<Timestamp> {
         self.stamps.get(&of).copied()
     }

@@ -17,7 +17,7 @@ use crate::util::KeyString;
 /// The key and kind of a linked child container.
 type ChildKey = (KeyString, Kind);
 
-/// A kind as a number.
+/// Returns the wire code of a container kind.
 pub(super) fn kind_code(kind: Kind) -> u8 {
     match kind {
         Kind::Map => 0,
@@ -90,7 +90,7 @@ pub(crate) fn write(
 }
 
 impl ContentCodec for Cells {
-    /// What each is, then what each holds.
+    /// Writes the type codes of all cells, then their contents.
     fn write(columns: &mut ColumnWriter, views: &[CellsView<'_>], names: &ReplicaTable) {
         let codes = columns.at(Column::Codes);
         let before = codes.len();
@@ -111,7 +111,7 @@ impl ContentCodec for Cells {
     }
 }
 
-/// The values of a map.
+/// Writes the plain values of a map.
 pub(super) fn write_values(
     out: &mut Writer,
     columns: &mut ColumnWriter,
@@ -130,7 +130,7 @@ pub(super) fn read_values_of(
 }
 
 impl ChunkContent for Cells {
-    /// Plain values, as in a delta.
+    /// Writes plain values in the same layout as a delta.
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let views: Vec<_> = all.contents().collect();
         let names = ReplicaTable {
@@ -223,7 +223,7 @@ fn read_cells(
     Ok(shapes.with(cells, |at, cells| at + cells))
 }
 
-/// What each is, then what each holds.
+/// Reads `count` live cells: all type codes, then all contents.
 fn read_living(
     input: &mut Reader<'_>,
     kind: Kind,
@@ -245,7 +245,7 @@ fn read_living(
     Ok(Cells::Any(cells))
 }
 
-/// The fewest bytes of a cell, and of a replica's part of a counter.
+/// The minimum encoded size of a cell.
 const CELL_BYTES: usize = 2;
 
 /// The extra weight of a cell that references another.
@@ -259,10 +259,10 @@ const NODE: u8 = 0x20;
 
 const PLACE: u8 = 0x30;
 
-/// Flag of what makes an element or a node: it was there before.
+/// Flag on a cell's type code: the cell restores a deleted element or node.
 const AGAIN: u8 = 0x40;
 
-/// Flag of a node or a place: it is under another node.
+/// Flag of a tree node or move: a parent's dot follows.
 const UNDER: u8 = 0x01;
 
 fn cell_code(cell: &Cell) -> u8 {
@@ -301,7 +301,7 @@ fn write_cell(out: &mut Writer, cell: &Cell, names: &ReplicaTable) {
     }
 }
 
-/// A cell of a list or a tree, as `kind` says.
+/// Reads the content of a list or tree cell whose type code is `code`.
 fn read_cell(
     input: &mut Reader<'_>,
     kind: Kind,
@@ -357,7 +357,7 @@ fn read_made(
     })))
 }
 
-/// Flags of an end of a mark: which side of the character, and whether there is one.
+/// Anchor flags: the anchor is after its character, and a character's dot follows.
 const AFTER: u8 = 1;
 
 const AT: u8 = 2;
@@ -432,7 +432,8 @@ fn read_tallies(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Vec<Tall
     })
 }
 
-/// Every replica that is named, but those that entries bear the name of: these made changes of the delta.
+/// Visits the replicas that a payload references. The authors of map, set and mark entries are skipped,
+/// because the delta's version already lists them.
 pub(super) fn replicas(payload: &PayloadView<'_>, mut note: impl FnMut(ReplicaId)) {
     match payload {
         PayloadView::Map { .. } | PayloadView::Set(_) => {}
@@ -453,7 +454,7 @@ pub(super) fn replicas(payload: &PayloadView<'_>, mut note: impl FnMut(ReplicaId
     }
 }
 
-/// The first minute in which something of it was made.
+/// Returns the earliest minute in a payload.
 pub(super) fn min_minute(payload: &PayloadView<'_>) -> Option<Minute> {
     let (a, b) = match payload {
         PayloadView::Map { values, children } => (values.first_minute(), children.first_minute()),

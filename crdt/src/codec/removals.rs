@@ -7,7 +7,7 @@ use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId};
 use crate::util::plain;
 
-/// The fewest bytes of a removal, and of a run of dots.
+/// The minimum encoded sizes of a removal and of a run of dots.
 const REMOVAL_BYTES: usize = 5;
 
 pub(super) const DOT_RUN_BYTES: usize = 2;
@@ -65,7 +65,7 @@ pub(crate) fn read(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Remov
     let mut total = 0usize;
     for (_, removal) in &mut removals {
         let count = input.count(usize::MAX, "too many removals", DOT_RUN_BYTES)?;
-        // Together they must be there, not only each.
+        // The input must be long enough for the runs of all removals together.
         total = total.saturating_add(count);
         if count == 0 || total.saturating_mul(DOT_RUN_BYTES) > input.remaining() {
             return Err(input.error("invalid removal"));

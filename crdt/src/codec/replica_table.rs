@@ -12,18 +12,18 @@ pub(crate) struct ReplicaTable {
 }
 
 impl ReplicaTable {
-    /// Whether replicas have to be told apart: where there is one, no number is written.
+    /// Whether the table has several replicas. With only one, replica indexes are omitted.
     pub(crate) fn many(&self) -> bool {
         self.replicas.len() > 1
     }
 
-    /// The place of a replica in the table.
+    /// Returns the index of a replica.
     pub(crate) fn number(&self, replica: ReplicaId) -> u64 {
         let number = self.replicas.binary_search(&replica);
         number.expect("the table has every replica of the delta") as u64
     }
 
-    /// The replica at a place of the table.
+    /// Returns the replica at an index.
     pub(super) fn replica(
         &self,
         number: u64,
@@ -58,7 +58,7 @@ impl ReplicaTable {
         Ok(Dot::new(self.read_replica(input)?, input.seq()?))
     }
 
-    /// As [`Self::write_dot`], where there is mostly one in a container.
+    /// Like [`Self::write_dot`], but into columns. It suits dots that mostly occur once per container.
     pub(super) fn write_lone_dot(&self, columns: &mut ColumnWriter, dot: Dot) {
         self.write_replica(columns.at(Column::Replicas), dot.replica);
         columns.count_from(Column::Seqs, 0, dot.seq);
@@ -87,7 +87,7 @@ impl ReplicaTable {
     }
 }
 
-/// The counter of a stamp.
+/// Reads the counter of a timestamp.
 pub(super) fn read_counter(input: &mut Reader<'_>) -> Result<u16, DecodeError> {
     let counter = u16::try_from(input.varint()?);
     counter.map_err(|_| input.error("timestamp over 64 bits"))

@@ -8,7 +8,7 @@ use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 use crate::sequence::RunTable;
 use crate::sequence::{content, Chars, Content, Piece, RunHeader, RunItems, RunLink, RunSink};
 
-/// The fewest bytes of a run: how many pieces, the length of one, the gap, the place, the minute.
+/// The minimum encoded size of a run: piece count, one piece length, gap, parent code and minute.
 const RUN_BYTES: usize = 5;
 
 /// The weight of a piece, excluding its length byte.
@@ -17,13 +17,13 @@ const PIECE_BYTES: usize = 2;
 /// Parent code: the root.
 pub(super) const TOP: u8 = 0;
 
-/// Right of the element with the dot before its own.
+/// Parent code: the right child of the element with the preceding dot.
 pub(super) const NEXT: u8 = 1;
 
-/// Left of an element that is named.
+/// Parent code: the left child of an explicit parent.
 pub(super) const LEFT: u8 = 2;
 
-/// Right of one.
+/// Parent code: the right child of an explicit parent.
 pub(super) const RIGHT: u8 = 3;
 
 /// Returns the parent code of a run.
@@ -36,7 +36,7 @@ pub(super) fn place(start: Dot, parent: Option<Dot>, side: Side) -> u8 {
     }
 }
 
-/// The side that goes with it.
+/// Returns the side that a parent code implies.
 pub(super) fn side(place: u8) -> Side {
     if place == LEFT {
         Side::Left
@@ -47,7 +47,7 @@ pub(super) fn side(place: u8) -> Side {
 
 /// Encodes a sequence's live content, which is its last column.
 pub(crate) trait ContentCodec: Content {
-    /// Writes it.
+    /// Writes the live content of all runs.
     fn write(columns: &mut ColumnWriter, views: &[Self::View<'_>], names: &ReplicaTable);
 }
 
@@ -58,7 +58,7 @@ struct RunWriter<'a> {
     names: &'a ReplicaTable,
     runs: usize,
     pieces: usize,
-    /// The replica of the last run, and one past its last element.
+    /// The replica index of the previous run. `free` is one past that run's last dot.
     number: u64,
     free: Option<Dot>,
 }
@@ -92,7 +92,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
         for piece in pieces {
             columns.at(Column::Lens).varint(piece.len());
         }
-        // Each run from the end of the one before.
+        // A run's start is relative to the end of the same replica's previous run.
         let start = run.dots.start;
         let free = self.free.filter(|free| free.replica == start.replica);
         if self.names.many() {
@@ -142,7 +142,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
 pub(crate) struct RunColumns {
     heads: Vec<RunHeader>,
     pieces: Vec<Piece>,
-    /// How many elements are alive.
+    /// The number of live elements.
     pub(super) living: usize,
 }
 
@@ -173,7 +173,7 @@ impl RunColumns {
     }
 }
 
-/// All columns but that of the content.
+/// Reads all columns except the content.
 pub(crate) fn read(
     input: &mut Reader<'_>,
     names: &ReplicaTable,
@@ -215,7 +215,7 @@ pub(crate) fn read(
     })
 }
 
-/// Runs of pieces with their lengths.
+/// Reads the piece structure and lengths of the runs.
 fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<RunHeader>, Vec<Piece>), DecodeError> {
     input.switch_to(Column::Counts);
     let count = input.count(u32::MAX as usize, "too many runs", RUN_BYTES)?;
@@ -236,7 +236,7 @@ fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<RunHeader>, Vec<Piece>), D
         if code < 2 {
             return Err(input.error("empty run"));
         }
-        // Whether the first piece is alive stands where it says later where its content is.
+        // The content offset `at` temporarily stores whether the first piece is live.
         heads.push(RunHeader::new(&nothing, total as usize, code as usize & 1));
         total = total.saturating_add(code >> 1);
         if total > input.free().min(u32::MAX as usize) as u64 {
@@ -327,7 +327,7 @@ fn read_parent(
 }
 
 impl ContentCodec for Chars {
-    /// In one piece: by how many bytes they are more than characters, then UTF-8.
+    /// Writes the byte length minus the character count, then the UTF-8 of all runs.
     fn write(columns: &mut ColumnWriter, texts: &[&str], _: &ReplicaTable) {
         let more = |text: &&str| text.len() - content::extent(text).chars;
         let more = texts.iter().map(more).sum::<usize>() as u64;
@@ -338,7 +338,7 @@ impl ContentCodec for Chars {
     }
 }
 
-/// The characters of all runs, and whether each is one byte. UTF-8 is checked here, once.
+/// Reads the text of all runs and returns whether it is ASCII. This is the only UTF-8 validation.
 fn read_text<'a>(input: &mut Reader<'a>, chars: usize) -> Result<(&'a str, bool), DecodeError> {
     input.switch_to(Column::Codes);
     let more = usize::try_from(input.varint()?).ok();

@@ -5,8 +5,8 @@ use crate::model::{dot, Dot, DotRun, Minute, ReplicaId};
 use crate::replica::Delta;
 use crate::util::{ordered, plain};
 
-/// Checks that the parts agree: every dot lies inside of the delta and names one thing, and nothing
-/// is both there and removed.
+/// Checks that dots are unique and within the delta's range, that no dot is both live and removed, and that
+/// the base minute and the replica table are canonical.
 pub(super) fn check(
     delta: &Delta,
     base: Option<Minute>,
@@ -19,17 +19,17 @@ pub(super) fn check(
     };
     // Tombstones may precede the interval, because requested anchors are included.
     let known = |dot: Dot| dot.seq <= delta.from.get(dot.replica).max(delta.to.get(dot.replica));
-    let (mut chunked, mut all_known, mut all_inside) = (true, true, true);
+    let (mut disjoint, mut all_known, mut all_inside) = (true, true, true);
     let mut last = None;
     for_each_sorted_run(delta, |run| {
-        chunked &= last < Some(run.start);
+        disjoint &= last < Some(run.start);
         last = Some(end(&run));
         // Dots inside the interval are known.
         let is_inside = inside(&run);
         all_known &= is_inside || known(end(&run));
         all_inside &= is_inside;
     });
-    if !chunked {
+    if !disjoint {
         return Err("two operations share an ID");
     }
     if !all_known {
@@ -54,7 +54,7 @@ pub(super) fn check(
     if removes_what_is_there(delta) {
         return Err("item is both live and removed");
     }
-    // One encoding: the times are counted from the first, the table has no more than is used.
+    // In the canonical encoding, the base is the earliest minute and the table has no unused replica.
     let (first, named) = mentioned(&FullDelta::of(delta));
     if first != base {
         return Err("non-canonical base timestamp");
@@ -65,7 +65,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// All dots that name something, in order.
+/// Visits the dots of all items, tombstones and erasures, in dot order.
 fn for_each_sorted_run(delta: &Delta, mut each: impl FnMut(DotRun)) {
     let bodies = delta.items.bodies();
     let Some(largest) = bodies.clone().max_by_key(|items| items.run_count()) else {
@@ -92,7 +92,7 @@ fn removes_what_is_there(delta: &Delta) -> bool {
     let mut removed = Vec::with_capacity(removals().count());
     removed.extend(removals().copied());
     ordered::sort(&mut removed);
-    // Overlapping runs are made one, so that the ends are in order as well.
+    // Merge overlapping runs, so that their ends are sorted too.
     removed.dedup_by(|next, run| {
         let overlap = next.start <= end(run);
         if overlap {
@@ -112,13 +112,13 @@ fn removes_what_is_there(delta: &Delta) -> bool {
     found
 }
 
-/// The dots of erasing changes: alive, each the name of what it erased.
+/// Iterates over the erasures' own dots, which count as live.
 fn erasing(delta: &Delta) -> impl Iterator<Item = DotRun> + '_ {
     let erasures = delta.items.erasures.iter();
     plain(erasures.map(|&(start, _)| DotRun { start, len: 1 }))
 }
 
-/// The last dot of a run.
+/// Returns the last dot of a run.
 fn end(run: &DotRun) -> Dot {
     run.start.plus(run.len - 1)
 }

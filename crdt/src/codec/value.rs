@@ -4,8 +4,8 @@ use crate::bytes::{Column, DecodeError, Reader, Writer};
 use crate::limits::{self, Limit};
 use crate::model::{Value, ValueMap};
 
-/// Null, false or true: a byte more says which. No value is shorter than two bytes, so that one in
-/// memory, which takes 32, is at most 16 times as long.
+/// The code of null, false and true, which a second byte distinguishes. Every value thus takes at least two
+/// bytes, so decoding it to a 32-byte [`Value`] expands it at most 16 times.
 const SIMPLE: u8 = 0;
 
 pub(super) const INT: u8 = 3;
@@ -20,16 +20,16 @@ const LIST: u8 = 7;
 
 const MAP: u8 = 8;
 
-/// The fewest bytes of a value.
+/// The minimum encoded size of a value.
 pub(super) const VALUE_BYTES: usize = 2;
 
-/// Writes a value; its depth is bounded.
+/// Writes a value's type code and content. The value depth limit bounds the recursion.
 pub(crate) fn write(out: &mut Writer, value: &Value) {
     out.byte(code(value));
     write_content(out, value);
 }
 
-/// Reads values in columns into their places.
+/// Reads a column of type codes and a column of contents into `values`.
 pub(super) fn read_all<'a>(
     input: &mut Reader<'_>,
     values: impl ExactSizeIterator<Item = &'a mut Value>,
@@ -59,7 +59,7 @@ pub(super) fn code(value: &Value) -> u8 {
     }
 }
 
-/// Writes what a value holds; what it is was written before.
+/// Writes a value's content. Its type code is written separately.
 pub(super) fn write_content(out: &mut Writer, value: &Value) {
     match value {
         Value::Null => out.byte(0),
@@ -89,7 +89,7 @@ pub(crate) fn read(input: &mut Reader<'_>) -> Result<Value, DecodeError> {
     read_sized(input, code)
 }
 
-/// Reads what a value holds; what it is was read before.
+/// Reads the content of a value whose type code is `code`, and enforces the size limit.
 pub(super) fn read_sized(input: &mut Reader<'_>, code: u8) -> Result<Value, DecodeError> {
     let start = input.offset();
     let value = read_content(input, code, 0)?;

@@ -14,9 +14,9 @@ use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader, RunLink};
 
 /// The columns of a chunk.
 pub(super) struct ChunkColumns<'a> {
-    /// Whose runs there are, and the numbers of those of each.
+    /// Each replica with the index range of its runs.
     owners: Vec<(ReplicaId, Range<usize>)>,
-    /// The minute that the first is counted from.
+    /// The minute that the first run's minute is relative to.
     base: u64,
     runs: usize,
     pieces: usize,
@@ -30,9 +30,9 @@ pub(super) struct ChunkColumns<'a> {
 
 /// The result of validating a chunk.
 pub(super) struct ChunkSummary {
-    /// How many elements are alive.
+    /// The number of live elements.
     pub(super) living: u64,
-    /// All elements, neighbours as one run.
+    /// The dots of all elements, with adjacent runs joined.
     pub(super) known: Vec<DotRun>,
     /// Whether the parent links are known to be acyclic.
     pub(super) holds: bool,
@@ -97,7 +97,7 @@ impl<'a> ChunkColumns<'a> {
         })
     }
 
-    /// All runs, and their pieces. O(runs).
+    /// Decodes all runs and their pieces. O(runs).
     pub(super) fn all(&self) -> Option<(Vec<RunHeader>, Vec<Piece>)> {
         let mut heads = Vec::with_capacity(self.runs);
         let mut pieces = Vec::with_capacity(self.pieces);
@@ -123,8 +123,8 @@ impl<'a> ChunkColumns<'a> {
         Some((heads, pieces))
     }
 
-    /// Tells of each piece, and after those of a run of its dots, and how many pieces came before it. Gives the first seq of
-    /// each run, and how many elements are alive.
+    /// Calls `piece` for each piece of a run, then `run` with the run's dots and the index of its first
+    /// piece. Returns each run's first sequence number, and the number of live elements.
     #[inline(never)]
     fn each_run(
         &self,
@@ -167,7 +167,7 @@ impl<'a> ChunkColumns<'a> {
         (is_all && pieces == self.pieces).then_some((starts, living))
     }
 
-    /// Tells of the minutes of the runs, by their numbers.
+    /// Visits ranges of run indexes with the minute that they share.
     #[inline(never)]
     fn each_minute(&self, mut each: impl FnMut(Range<usize>, Minute)) -> Option<()> {
         let (mut minutes, mut minute) = (self.minutes, self.base);
@@ -208,7 +208,7 @@ impl<'a> ChunkColumns<'a> {
                             parent.replica = self.owners.get(owner)?.0;
                         }
                         let seq = parents.mixed_varint()?;
-                        // Its own is counted back, as it was there before.
+                        // A parent by the same replica is older than the run, so it is stored as a distance back.
                         let is_own = parent.replica == replica;
                         parent.seq = if is_own {
                             start.seq.wrapping_sub(seq)

@@ -9,7 +9,7 @@ const ID: usize = 8;
 
 const INITIAL: usize = 1;
 
-/// Bytes of a minute.
+/// The encoded size of a minute.
 const MINUTE: usize = 3;
 
 /// The replica ID and minute of a compact (single-operation) delta: 11 of a keystroke's 17 bytes.
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_and_put_back_is_the_step() {
+    fn strip_and_restore_round_trip() {
         for step in compact_deltas() {
             let (signature, seen) = OpHeader::of(&step).expect("a step");
             let (from, to) = Delta::span(&step).expect("a delta");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_has_a_signature_comes_back_as_it_was() {
+    fn corrupt_deltas_with_header_round_trip() {
         for step in compact_deltas() {
             for (at, bit) in (0..step.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
                 let mut bytes = step.clone();
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn other_deltas_have_none() {
+    fn general_deltas_have_no_header() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut edit = doc.edit(1_700_000_000_000);
         edit.map("m").set("a", 1).expect("a value");

@@ -18,7 +18,7 @@ const NUMBER_MAX: u64 = (1 << 28) - 1;
 
 /// An operation that inserts text next to an existing element, deletes, or both.
 pub(crate) struct Keystroke<'a, 'r> {
-    /// Its last change.
+    /// The operation's last dot.
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
     pub(crate) removed: &'r [DotRun],
@@ -33,8 +33,8 @@ pub(crate) struct RemovalBuffer {
 }
 
 impl<'a, 'r> Keystroke<'a, 'r> {
-    /// Reads a delta of the very next changes of a replica that a copy at `version` knows, if it is a
-    /// keystroke: then [`Delta::decode`](crate::Delta::decode) reads it too, and reads the same.
+    /// Reads a keystroke that directly follows `version`, by a replica that `version` already includes.
+    /// [`Delta::decode`](crate::Delta::decode) accepts every input that this accepts, with the same result.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn read(
         bytes: &'a [u8],
@@ -125,8 +125,11 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         })
     }
 
-    /// Appends it, of a copy that has seen nothing of others since its last delta; `seen` is the seq of its change before.
-    /// `None`, with nothing appended, if it names others, removes several runs or does not fit otherwise.
+    /// Appends the keystroke. `seen` is the author's previous sequence number. The author must have merged no
+    /// remote changes since its previous delta.
+    ///
+    /// Returns `None` and appends nothing if the keystroke references another replica, removes several runs
+    /// or exceeds a limit of this encoder.
     #[inline(always)]
     pub(crate) fn write(&self, seen: u64, out: &mut Vec<u8>) -> Option<()> {
         let text = self.new.as_ref().map_or("", |typed| typed.content);
@@ -163,11 +166,11 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         Some(())
     }
 
-    /// Writes all but its text; gives how many bytes that is.
+    /// Writes everything except the text and returns the number of bytes.
     #[inline(always)]
     fn write_head(&self, seen: u64, room: &mut [u8; KEYSTROKE_BYTES]) -> Option<usize> {
         let own = self.last.replica;
-        // How far back a dot of its own is.
+        // The distance from `seen` back to one of the author's dots.
         let back = |dot: Dot| seen.checked_sub(dot.seq).filter(|_| dot.replica == own);
         let mut head = HeaderWriter::signed(room, Dot::new(own, seen), self.minute)?;
         let mut flags = 0;
@@ -194,7 +197,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
     }
 }
 
-/// Bytes as text; a letter is looked up, which is quicker than to check it.
+/// Decodes UTF-8. A single ASCII character is looked up in a table, which is faster than validating it.
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
 fn text(bytes: &[u8]) -> Option<&str> {
     const BYTES: [u8; 128] = {
@@ -214,7 +217,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
 
 /// The replicas that a keystroke references.
 struct KeystrokeContext<'a> {
-    /// The change of its own before it.
+    /// The author's previous dot.
     seen: Dot,
     /// The encoded dependency list.
     others: &'a [u8],
@@ -223,7 +226,7 @@ struct KeystrokeContext<'a> {
 }
 
 impl<'a> KeystrokeContext<'a> {
-    /// Reads the list of others, if all that it says of them is in `version`; gives what follows it too.
+    /// Reads the dependency list, which `version` must cover. Also returns the remaining input.
     fn read(
         seen: Dot,
         mut input: RawReader<'a>,
@@ -277,7 +280,7 @@ impl<'a> KeystrokeContext<'a> {
         Some((runs, self, input))
     }
 
-    /// Reads whose the next dot is.
+    /// Reads the replica of the next dot.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn replica(&mut self, input: &mut RawReader<'_>) -> Option<ReplicaId> {
         let (mut named, mut others) = (self.seen, RawReader(self.others));
@@ -293,7 +296,7 @@ impl<'a> KeystrokeContext<'a> {
         Some(named.replica)
     }
 
-    /// The dot of a replica that this number stands for.
+    /// Decodes a dot. For the author's dots, `seq` is a distance back from the previous dot.
     #[inline]
     fn dot(&self, replica: ReplicaId, mut seq: u64) -> Option<Dot> {
         if replica == self.seen.replica {
@@ -305,7 +308,7 @@ impl<'a> KeystrokeContext<'a> {
     }
 }
 
-/// Reads a replica, and how far it was seen.
+/// Reads a replica ID and the last sequence number seen from it.
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
 fn read_seen(input: &mut RawReader<'_>) -> Option<Dot> {
     let replica = ReplicaId::new(u64::from_le_bytes(input.raw()?));
@@ -326,11 +329,11 @@ struct HeaderWriter<'a> {
 }
 
 impl<'a> HeaderWriter<'a> {
-    /// Begins with whose it is, after which change, and when.
+    /// Starts a header with the author, the previous sequence number and the minute.
     #[inline(always)]
     fn signed(bytes: &'a mut [u8; KEYSTROKE_BYTES], seen: Dot, minute: Minute) -> Option<Self> {
         let minute = minute.get().checked_sub(EPOCH)?;
-        // The first of a replica is written otherwise.
+        // A replica's first change needs the `FIRST` layout, which this encoder does not write.
         if minute >= MINUTES || seen.seq == 0 {
             return None;
         }
@@ -342,7 +345,7 @@ impl<'a> HeaderWriter<'a> {
         Some(head)
     }
 
-    /// Adds the lowest `len` bytes of a word. All four are written, which takes no loop.
+    /// Appends the lowest `len` bytes of `word`. It always stores all four bytes, which avoids a loop.
     #[inline(always)]
     fn put(&mut self, word: u32, len: usize) {
         let room = self
@@ -360,7 +363,7 @@ impl<'a> HeaderWriter<'a> {
         (number <= NUMBER_MAX).then_some(())
     }
 
-    /// Says what it is; gives how many bytes it has.
+    /// Writes the flags byte and returns the header's length.
     #[inline(always)]
     fn finish(self, flags: u8) -> usize {
         self.bytes[0] = COMPACT | flags;
@@ -376,7 +379,7 @@ mod tests {
     use crate::Delta;
 
     #[test]
-    fn a_number_of_any_length_is_written_right_or_not_at_all() {
+    fn large_numbers_round_trip_or_decline() {
         let (own, minute) = (
             ReplicaId::new(0x0123_4567_89ab_cdef),
             Minute::new(EPOCH + 9),

@@ -24,10 +24,10 @@ use crate::types::{MapItem, Tally};
 /// A validated compact operation that borrows its strings from the input.
 pub(crate) struct DecodedOp<'a> {
     pub(super) context: OpContext,
-    /// Its last change.
+    /// The operation's last dot.
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
-    /// The runs that the last change removes.
+    /// The runs that the last dot removes.
     pub(crate) removed: SmallVec<[DotRun; 1]>,
     pub(super) path: Vec<TableEntry>,
     pub(crate) made: CreatedContainers,
@@ -45,7 +45,7 @@ pub(super) enum DecodedContent<'a> {
 }
 
 impl DecodedOp<'_> {
-    /// What it writes.
+    /// Borrows the written content.
     pub(crate) fn op_content(&self) -> OpContent<'_> {
         match &self.written {
             DecodedContent::Nothing => OpContent::Nothing,
@@ -65,14 +65,14 @@ impl DecodedOp<'_> {
         &self.path
     }
 
-    /// Whether it has the very next changes of its replica, for a copy that has seen all else that it builds on.
+    /// Whether the operation is its author's next one after `version`, and `version` covers its dependencies.
     pub(crate) fn follows(&self, version: &VersionVector) -> bool {
         let OpContext { own, seen, others } = &self.context;
         let is_seen = |&(other, seen): &(ReplicaId, u64)| seen <= version.get(other);
         version.get(*own) == *seen && others.iter().all(is_seen)
     }
 
-    /// Whether each of the other replicas that it lists is of use: something was seen of it, or one of its dots is named.
+    /// Whether every listed replica is needed: it has a nonzero sequence number, or one of its dots is referenced.
     fn uses_others(&self) -> bool {
         let others = &self.context.others;
         if others.iter().all(|&(_, seen)| seen > 0) {
@@ -94,7 +94,7 @@ impl DecodedOp<'_> {
         !unused.contains(&true)
     }
 
-    /// The delta that it is.
+    /// Converts the operation to a general delta.
     pub(in crate::codec) fn into_delta(self) -> Delta {
         let (last, minute) = (self.last, self.minute);
         let mut delta = Delta {
@@ -123,7 +123,7 @@ impl DecodedOp<'_> {
 }
 
 impl DecodedContent<'_> {
-    /// How many dots it takes.
+    /// Returns the number of dots that the content takes.
     pub(super) fn len(&self) -> u64 {
         match self {
             Self::Text(link, _) | Self::List(link, _) => link.dots.len,
@@ -152,7 +152,7 @@ impl DecodedContent<'_> {
     }
 }
 
-/// One run, all alive.
+/// Builds a payload of one live run.
 fn lone<C: Content>(link: RunLink, content: C) -> RunItems<C> {
     let (len, content) = (link.dots.len, Some(content));
     RunItems::from(RunItem {
@@ -178,7 +178,7 @@ impl OpContext {
         other.ok_or_else(|| input.error("unknown replica"))
     }
 
-    /// The dot of a replica that this number stands for.
+    /// Decodes a dot. For the author's dots, `seq` is a distance back from the previous dot.
     fn dot(&self, replica: ReplicaId, seq: u64, input: &Reader<'_>) -> Result<Dot, DecodeError> {
         let seq = if replica == self.own {
             self.seen.checked_sub(seq)
@@ -196,7 +196,7 @@ impl OpContext {
         self.dot(replica, seq, input)
     }
 
-    /// The number of elements from one on that may be removed.
+    /// Returns `len` if it is a valid length for a removed run that begins at `start`.
     fn checked_len(&self, start: Dot, len: Option<u64>) -> Option<u64> {
         let most = if start.replica == self.own {
             self.seen
@@ -294,7 +294,7 @@ impl<'a> DecodedOp<'a> {
     }
 }
 
-/// Reads what follows the first byte.
+/// Decodes a compact delta whose first byte was already read.
 pub(crate) fn read<'a>(input: &mut Reader<'a>, first: u8) -> Result<DecodedOp<'a>, DecodeError> {
     let (flags, is_several) = flags_of(first);
     let mut step = read_head(input, flags)?;
@@ -328,7 +328,7 @@ pub(crate) fn read<'a>(input: &mut Reader<'a>, first: u8) -> Result<DecodedOp<'a
         if step.path.is_empty() && !step.op_content().has_implicit_path(step.made) {
             return Err(input.error("invalid compact delta"));
         }
-        // Of a sequence the removal takes a dot of its own.
+        // In a sequence, a removal takes a separate dot.
         let removal = u64::from(removes && matches!(kind, Kind::Text | Kind::List));
         step.last.seq = step.context.seen + step.written.len() + step.made.len() + removal;
         if step.last.seq > limits::SEQ_MAX {
@@ -385,7 +385,7 @@ fn read_path(
             return Ok((table, 0));
         }
         let is_last = code & 1 == 0;
-        // An element has no name.
+        // Codes 2 and 3, with bit 1 set and no name length, mean an element key.
         let key = if code & 2 == 0 || code > 3 {
             made |= (code >> 1 & 1).checked_shl(table.len() as u32).unwrap_or(0);
             let len = usize::try_from(code >> 2).unwrap_or(usize::MAX);
@@ -408,7 +408,7 @@ fn read_path(
             parent: table.len() as u32,
             segment: PathSegment { key, kind },
         };
-        // A root container is in order wherever it stands alone.
+        // A path of one root container needs no order check.
         if is_last && table.is_empty() && matches!(place.segment.key, Key::Name(_)) {
             return Ok((vec![place], made));
         }
@@ -494,7 +494,7 @@ fn read_op_content<'a>(
     })
 }
 
-/// One plain value, or a count of them.
+/// Reads one plain value, or a count followed by that many values.
 fn read_cells(input: &mut Reader<'_>) -> Result<Vec<Cell>, DecodeError> {
     let code = input.byte()?;
     if code != MANY {
@@ -534,9 +534,9 @@ mod tests {
     use crate::testing::test;
     use crate::{Delta, Doc, ReplicaId};
 
-    /// Else one delta would have two encodings.
+    /// Otherwise one delta would have two encodings.
     #[test]
-    fn a_replica_that_is_of_no_use_is_not_listed() {
+    fn unused_replica_entry_is_rejected() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut edit = doc.edit(1_700_000_000_000);
         edit.map("m").set("k", 1).unwrap();

@@ -7,28 +7,29 @@
 
 use crate::bytes::{DecodeError, Reader};
 
-/// The longest code has so many bits.
+/// The maximum code length in bits.
 pub(super) const BITS: u32 = 11;
 
-/// All that so many bits can be.
+/// The size of the code space: the number of [`BITS`]-bit patterns.
 pub(super) const WHOLE: usize = 1 << BITS;
 
-/// In place of a width: that no byte has any.
+/// The nibble that encodes an empty table.
 const NONE: u8 = 15;
 
-/// A count is sorted by so many of its bits at a time, twice.
+/// The digit size in bits of the two-pass radix sort of counts.
 const DIGIT: u32 = 7;
 
-/// So a byte may come this often.
+/// The largest count that the radix sort supports.
 pub(super) const COUNT_MAX: usize = 1 << (2 * DIGIT);
 
-/// For each byte, one more than log₂ of its code's share of [`WHOLE`], or 0 if it has no code.
-pub(super) struct Widths([u8; 256]);
+/// The code length of each byte, stored as a weight: `BITS + 1 - length`, or 0 if the byte has no code. A
+/// code of weight w covers 2^(w − 1) of the [`WHOLE`] code space.
+pub(super) struct CodeLengths([u8; 256]);
 
-impl Widths {
-    /// The best for bytes that come so often, [`COUNT_MAX`] times at most; `None` if none comes.
-    pub(super) fn of(counts: &[u32; 256]) -> Option<Self> {
-        // One less than its count, and below that the byte.
+impl CodeLengths {
+    /// Computes Huffman code lengths from byte frequencies of at most [`COUNT_MAX`]. Returns `None` if all are zero.
+    pub(super) fn from_counts(counts: &[u32; 256]) -> Option<Self> {
+        // Each sort key holds `count - 1`, with the byte in the low eight bits.
         let (mut all, mut len) = ([0; 256], 0);
         for (byte, &count) in (0..).zip(counts) {
             all[len % 256] = count.wrapping_sub(1) << 8 | byte;
@@ -49,13 +50,13 @@ impl Widths {
         Some(Self(widths))
     }
 
-    /// Tells of each byte that has a code how many bits that has, and which of the [`WHOLE`] is the first to begin with it: the
-    /// widest first.
+    /// Visits the canonical codes, shortest first. Passes the byte, the code length, and the first
+    /// [`BITS`]-bit pattern that starts with the code.
     #[inline]
     pub(super) fn each_code(&self, mut each: impl FnMut(u8, u32, usize)) {
         let (mut all, mut lens) = ([[0; 256]; 16], [0; 16]);
         for (eighth, some) in (0u8..).zip(self.0.as_chunks::<8>().0) {
-            // Most bytes of a text, or of small numbers, have none.
+            // In text and in small numbers, most byte values have no code.
             if *some == [0; 8] {
                 continue;
             }
@@ -75,7 +76,8 @@ impl Widths {
         }
     }
 
-    /// One after the other, each in half a byte, until nothing is left; after a 0, how many have none.
+    /// Appends one nibble per weight until the code space is full. A 0 is followed by a nibble that encodes
+    /// how many bytes have no code.
     pub(super) fn write(widths: Option<&Self>, out: &mut Vec<u8>) {
         let Some(Self(widths)) = widths else {
             return out.push(NONE);
@@ -101,7 +103,7 @@ impl Widths {
         }
     }
 
-    /// Reads what [`Self::write`] has written; `half` is what is left of the last byte that was read.
+    /// Reads the output of [`Self::write`]. `half` holds the unread nibble of the last input byte.
     pub(super) fn read(
         input: &mut Reader<'_>,
         half: &mut Option<u8>,
@@ -138,10 +140,10 @@ impl Widths {
     }
 }
 
-/// Fewer bits than these are not enough for bytes that come so often, [`COUNT_MAX`] times together at most, and their widths.
+/// Returns a lower bound in bits for the encoded bytes plus their table. `counts` must total at most [`COUNT_MAX`].
 ///
-/// No code is shorter on average than the entropy, nor is that less than the one of order 2, which takes one logarithm: A. Rényi, "On
-/// Measures of Entropy and Information", 1961.
+/// The average code length is at least the Shannon entropy. That is at least the order-2 entropy, which takes
+/// only one logarithm: A. Rényi, "On Measures of Entropy and Information", 1961.
 pub(super) fn bits_min(counts: &[u32; 256]) -> usize {
     const FRACTION: u32 = 7;
     let (mut all, mut squares, mut different) = (0, 0, 0);
@@ -150,13 +152,13 @@ pub(super) fn bits_min(counts: &[u32; 256]) -> usize {
         squares += count * count;
         different += u32::from(count > 0);
     }
-    // As so many bytes that all come equally often, 256 at most.
+    // The size of a uniform alphabet with the same order-2 entropy, in fixed point. It is at most 256.
     let even = (u64::from(all * all) << FRACTION).checked_div(squares.into());
     let eighths = even.map_or(0, |even| u128::from(even).pow(8).ilog2() - 8 * FRACTION);
     (all * eighths / 8 + 4 * different) as usize
 }
 
-/// Puts numbers in order of the digit above so many bits; those that have the same keep theirs.
+/// A stable counting sort by the digit that starts at bit `shift`.
 fn sort_by_digit(from: &[u32], to: &mut [u32], shift: u32) {
     let digit = |number: u32| (number >> shift) as usize % (1 << DIGIT);
     let (mut starts, mut end) = ([0u16; 1 << DIGIT], 0);
@@ -173,8 +175,8 @@ fn sort_by_digit(from: &[u32], to: &mut [u32], shift: u32) {
     }
 }
 
-/// How many codes there are of each length, for these bytes with their counts, the rarest first: again and again the two rarest
-/// become one.
+/// Returns the number of codes of each length. `leaves` holds the sort keys, rarest first. Huffman's
+/// algorithm repeatedly merges the two rarest nodes.
 fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
     // Merged nodes are created in sorted order. Unused entries never compare lowest.
     let (mut made, mut above) = ([u32::MAX; 256], [0u8; 256]);
@@ -186,15 +188,15 @@ fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
             let count = leaves.get(leaf).map_or(u32::MAX, |one| (one >> 8) + 1);
             let is_leaf = count <= made[next % 256];
             both += count.min(made[next % 256]);
-            // Right once it is taken.
+            // Stored unconditionally to avoid a branch. The last store happens when the node is merged.
             above[next % 256] = new as u8;
             leaf += usize::from(is_leaf);
             next += usize::from(!is_leaf);
         }
         made[new] = both;
     }
-    // From the top down each takes the place of a code, and gives two that are longer. One that lies too deep for that takes the
-    // place of the longest code that can still be made longer.
+    // Going top-down, each inner node splits one code into two longer ones. A node beyond the length limit
+    // splits the longest code that can still grow instead.
     let (mut lengths, mut depths) = ([0; BITS as usize + 1], [0u8; 256]);
     lengths[0] = 1;
     for node in (0..nodes).rev() {
@@ -211,7 +213,7 @@ fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
     lengths
 }
 
-/// How many bytes without a code half a byte stands for.
+/// Returns the number of bytes without a code that a nibble encodes.
 fn gap(half: u8) -> usize {
     let half = usize::from(half);
     if half < 8 {
@@ -227,7 +229,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// How many bits the best codes take, however long they are.
+    /// Returns the size in bits under an optimal code without a length limit.
     fn least(counts: &[u32]) -> u32 {
         let mut open: Vec<u32> = counts.iter().copied().filter(|&count| count > 0).collect();
         let mut bits = 0;
@@ -243,10 +245,10 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Each byte that comes has a code, and together they are all there can be. They are the best unless those are too long,
-        /// and then little worse.
+        /// Every byte that occurs has a code, and the codes fill the code space. They are optimal, or within
+        /// 2% of optimal if they reach the length limit.
         #[test]
-        fn codes_are_whole_and_short(
+        fn codes_are_complete_and_near_optimal(
             kinds in prop::collection::vec((any::<u8>(), 0..14u32, any::<u32>()), 1..700),
         ) {
             let (mut counts, mut left) = ([0; 256], 1 << 14);
@@ -256,14 +258,14 @@ mod tests {
                 left -= count;
             }
             let (mut end, mut all, mut longest, mut rest) = (0, 0, 0, counts);
-            Widths::of(&counts).unwrap().each_code(|byte, bits, start| {
+            CodeLengths::from_counts(&counts).unwrap().each_code(|byte, bits, start| {
                 let count = std::mem::take(&mut rest[usize::from(byte)]);
                 assert!(count > 0 && start == end && bits >= longest);
                 (end, all, longest) = (end + (WHOLE >> bits), all + bits * count, bits);
             });
             prop_assert_eq!((end, rest), (WHOLE, [0; 256]));
             let mut halves = Vec::new();
-            Widths::write(Widths::of(&counts).as_ref(), &mut halves);
+            CodeLengths::write(CodeLengths::from_counts(&counts).as_ref(), &mut halves);
             prop_assert!(bits_min(&counts) <= all as usize + 4 * halves.len());
             let spare = if longest < BITS { 0 } else { all / 50 };
             prop_assert!(all <= least(&counts) + spare, "{} for {}", all, least(&counts));
@@ -271,22 +273,22 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_come_equally_often_are_seen_to_take_all_their_bits() {
+    fn uniform_bytes_need_eight_bits_each() {
         assert_eq!(bits_min(&[0; 256]), 0);
         assert_eq!(bits_min(&[64; 256]), 8 * COUNT_MAX + 4 * 256);
     }
 
     #[test]
-    fn a_byte_may_be_all_of_a_part_or_all_but_one() {
+    fn extreme_counts_get_valid_codes() {
         for (some, others, expected) in
             [(1 << 14, 0, &[(7, 0)][..]), (16_383, 1, &[(7, 1), (9, 1)])]
         {
             let (mut counts, mut codes) = ([0; 256], Vec::new());
             (counts[7], counts[9]) = (some, others);
-            let widths = Widths::of(&counts).unwrap();
+            let widths = CodeLengths::from_counts(&counts).unwrap();
             widths.each_code(|byte, bits, _| codes.push((byte, bits)));
             assert_eq!(codes, expected);
         }
-        assert!(Widths::of(&[0; 256]).is_none());
+        assert!(CodeLengths::from_counts(&[0; 256]).is_none());
     }
 }

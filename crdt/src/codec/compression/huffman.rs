@@ -1,38 +1,39 @@
 //! A Huffman coder that uses new code tables every few thousand bytes.
 
 use super::code_lengths;
-use super::code_lengths::{Widths, BITS, WHOLE};
+use super::code_lengths::{CodeLengths, BITS, WHOLE};
 use crate::bytes::{DecodeError, Reader, Writer};
 
-/// So many bytes have codes of their own.
-const PART: usize = 16 << 10;
+/// The block size in bytes. Each block has its own code tables.
+const BLOCK_BYTES: usize = 16 << 10;
 
-const _: () = assert!(PART <= code_lengths::COUNT_MAX);
+const _: () = assert!(BLOCK_BYTES <= code_lengths::COUNT_MAX);
 
-/// A byte has another code after one of 128 and more, and after two: so long numbers and characters go on. Its kind is the
-/// highest bits of the two before it, the nearer one lowest.
+/// The contexts that have their own code table. A context is the high bits of the two previous bytes, with
+/// the nearer one lowest. This separates the continuation bytes of varints and UTF-8 from other bytes.
 const KINDS: [usize; 3] = [0b00, 0b01, 0b11];
 
 const KINDS_END: usize = 4;
 
-/// The kind after the last byte of such a number, which has the codes of the first.
+/// The context after the last byte of a multi-byte varint. It shares the table of context 0.
 const AFTER_END: usize = 0b10;
 
-/// A part is read at so many places in turn, as each code has to wait for the one before it.
+/// The number of independent bit streams in a block. Decoding interleaves them, because within a stream each
+/// code depends on the previous one.
 const LANES: usize = 4;
 
-/// So many codes are in what is read at once.
+/// The number of codes that always fit in one 64-bit read or write.
 const AT_ONCE: usize = 5;
 
-/// Parts that stand there as they are, and those that do not.
+/// Block types: uncompressed and Huffman-coded.
 const PLAIN: u8 = 0;
 
 const CODED: u8 = 1;
 
-/// Appends bytes, with their length.
+/// Writes the length of `bytes`, followed by their blocks.
 pub(super) fn write(out: &mut Writer, bytes: &[u8]) {
     out.varint(bytes.len() as u64);
-    for part in bytes.chunks(PART) {
+    for part in bytes.chunks(BLOCK_BYTES) {
         if let Some(coded) = encode(part) {
             out.raw(&coded);
         } else {
@@ -42,7 +43,7 @@ pub(super) fn write(out: &mut Writer, bytes: &[u8]) {
     }
 }
 
-/// Reads what [`write()`] has written, `max` bytes at most. `codes` is room to work in, empty at first.
+/// Decodes the output of [`write()`] to at most `max` bytes. `codes` is a reusable buffer that starts empty.
 pub(super) fn read(
     input: &mut Reader<'_>,
     max: usize,
@@ -52,7 +53,7 @@ pub(super) fn read(
     let len = usize::try_from(len).ok().filter(|&len| len <= max);
     let len = len.ok_or_else(|| input.error("invalid compressed data"))?;
     let mut out = vec![0; len];
-    for part in out.chunks_mut(PART) {
+    for part in out.chunks_mut(BLOCK_BYTES) {
         match input.byte()? {
             PLAIN => part.copy_from_slice(input.raw(part.len())?),
             CODED => decode(input, part, codes)?,
@@ -65,25 +66,25 @@ pub(super) fn read(
 /// A table indexed by context kind (high bits) and byte (low bits).
 type SymbolTable<T> = [T; KINDS_END * 256];
 
-/// Where the places of the next byte begin, after the one that has this.
+/// Returns the table offset of the context that follows the symbol at index `place`.
 #[inline]
 fn row_after(place: usize) -> usize {
     (place << 1) & ((KINDS_END - 1) << 8)
 }
 
-/// How many bytes of a part are in a lane; the last has fewer.
+/// Returns the number of bytes per lane for a block of `part` bytes. The last lane may be shorter.
 fn lane_len(part: usize) -> usize {
     part.div_ceil(LANES).max(1)
 }
 
-/// A part; `None` if it gets no smaller.
+/// Encodes a block, or returns `None` if that saves no space.
 fn encode(part: &[u8]) -> Option<Vec<u8>> {
     let lanes = part.chunks(lane_len(part.len()));
     if lanes.len() < LANES {
         return None;
     }
     let mut counts = [0; KINDS_END * 256];
-    // In text all are of one kind, which saves half of the time.
+    // ASCII uses only context 0. Not tracking the context halves the time.
     let is_text = !cfg!(target_arch = "wasm32") && part.is_ascii();
     for lane in lanes.clone() {
         if is_text {
@@ -102,11 +103,11 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let mut halves = Vec::with_capacity(KINDS.len() * 256);
-    // Of each byte its code, and how many bits that has.
+    // Each symbol's code and code length.
     let mut codes = [(0u16, 0u16); KINDS_END * 256];
     for kind in KINDS {
-        let widths = Widths::of(&counts[kind]);
-        Widths::write(widths.as_ref(), &mut halves);
+        let widths = CodeLengths::from_counts(&counts[kind]);
+        CodeLengths::write(widths.as_ref(), &mut halves);
         let Some(widths) = widths else { continue };
         widths.each_code(|byte, bits, start| {
             codes[kind << 8 | usize::from(byte)] = ((start >> (BITS - bits)) as u16, bits as u16);
@@ -120,7 +121,7 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
     }
     let mut bytes = Vec::new();
     for lane in lanes {
-        // Eight bytes are written at once.
+        // Leave slack, because `write_lane` stores eight bytes at a time.
         bytes.resize(lane.len() * BITS as usize / 8 + 16, 0);
         let len = if is_text {
             write_lane(lane, &codes, &mut bytes, |_| 0)
@@ -132,7 +133,7 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
     (out.len() <= part.len()).then(|| out.into_vec())
 }
 
-/// Counts how often each byte comes; `row_after` as the function of that name.
+/// Counts byte frequencies by context. `row_after` selects the next context, like the function of that name.
 fn count(lane: &[u8], counts: &mut SymbolTable<u32>, row_after: impl Fn(usize) -> usize) {
     let mut row = 0;
     for &byte in lane {
@@ -142,7 +143,7 @@ fn count(lane: &[u8], counts: &mut SymbolTable<u32>, row_after: impl Fn(usize) -
     }
 }
 
-/// Writes the codes of a lane; gives how many bytes they take.
+/// Encodes a lane and returns its length in bytes.
 fn write_lane(
     lane: &[u8],
     codes: &SymbolTable<(u16, u16)>,
@@ -164,7 +165,7 @@ fn write_lane(
         at += bits as usize / 8;
         bits %= 8;
     };
-    // Where it is known to be so many, there is no loop.
+    // Fixed-size chunks let the compiler unroll the loop.
     let (whole, rest) = if cfg!(target_arch = "wasm32") {
         (&[][..], lane)
     } else {
@@ -177,7 +178,7 @@ fn write_lane(
     at + usize::from(bits > 0)
 }
 
-/// Reads a part into its place; `codes` is room to work in.
+/// Decodes a block into `part`. `codes` is a reusable buffer.
 fn decode(
     input: &mut Reader<'_>,
     part: &mut [u8],
@@ -189,7 +190,7 @@ fn decode(
     let mut half = None;
     for kind in KINDS {
         let codes = &mut codes[kind * WHOLE..][..WHOLE];
-        let Some(widths) = Widths::read(input, &mut half)? else {
+        let Some(widths) = CodeLengths::read(input, &mut half)? else {
             codes.fill(0);
             continue;
         };
@@ -208,7 +209,7 @@ fn decode(
     }
     let mut outs = part.chunks_mut(lane_len(part.len()));
     let mut outs: [_; LANES] = std::array::from_fn(|_| outs.next().unwrap_or_default());
-    // Where it is known to be so many, there is no loop.
+    // Fixed-size chunks let the compiler unroll the loop.
     if !cfg!(target_arch = "wasm32") {
         let rounds = outs[LANES - 1].len() / AT_ONCE;
         let mut whole = outs
@@ -246,7 +247,7 @@ type Codes = [Code; KINDS_END * WHOLE];
 /// context.
 pub(super) type Code = u32;
 
-/// Whatever is in the bits from here on lies among the [`Codes`].
+/// The shift that extracts a [`Code`]'s table offset. Any value of the remaining bits is a valid index into [`Codes`].
 const AFTER: u32 = Code::BITS - (KINDS_END * WHOLE).ilog2();
 
 fn code(byte: u8, bits: u32, kind: usize) -> Code {
@@ -261,11 +262,11 @@ fn code(byte: u8, bits: u32, kind: usize) -> Code {
 /// The bit reader of one lane.
 #[derive(Clone, Copy)]
 struct Lane {
-    /// Which eight bytes were read last.
+    /// The input offset from which `word` was loaded.
     from: usize,
     /// The unread bits, ended by a sentinel bit that tracks how many were consumed.
     word: u64,
-    /// That of the byte before.
+    /// The table entry of the previous byte, which selects the context.
     code: Code,
 }
 
@@ -276,13 +277,13 @@ impl Lane {
         code: 0,
     };
 
-    /// How many bits of the word were taken.
+    /// Returns the number of consumed bits in `word`.
     #[inline(always)]
     fn taken(&self) -> usize {
         self.word.trailing_zeros() as usize
     }
 
-    /// Gets the bits of the next [`AT_ONCE`] bytes.
+    /// Loads enough bits for the next [`AT_ONCE`] codes.
     #[inline(always)]
     fn fill(&mut self, bytes: &[u8]) {
         let taken = self.taken();
@@ -294,7 +295,7 @@ impl Lane {
         self.word = (u64::from_be_bytes(word) | 1) << (taken % 8);
     }
 
-    /// The next of these.
+    /// Decodes one byte from the loaded bits.
     #[inline(always)]
     fn next(&mut self, codes: &Codes) -> u8 {
         self.code = codes[(self.code >> AFTER) as usize | (self.word >> (64 - BITS)) as usize];
@@ -302,7 +303,7 @@ impl Lane {
         (self.code >> 8) as u8
     }
 
-    /// Reads as many bytes as there is room for, [`AT_ONCE`] at most.
+    /// Fills `out`, which holds at most [`AT_ONCE`] bytes.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     fn read(&mut self, bytes: &[u8], codes: &Codes, out: &mut [u8]) {
         let mut lane = *self;
@@ -314,7 +315,7 @@ impl Lane {
     }
 }
 
-/// The last bytes from one on, and nothing after them.
+/// Returns the bytes from offset `from` to the end, padded with zeros.
 #[cold]
 fn last_word(bytes: &[u8], from: usize) -> [u8; 8] {
     let bytes = bytes.get(from..).unwrap_or_default();
@@ -345,27 +346,27 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Some bytes come often and some hardly ever, in parts of any length.
+        /// Covers skewed byte frequencies and blocks of any length.
         #[test]
-        fn whatever_is_written_comes_back(
+        fn skewed_bytes_round_trip(
             kinds in prop::collection::vec((any::<u8>(), 1usize..3_000), 0..20),
             seed in any::<usize>(),
         ) {
             let runs = kinds.iter().map(|&(byte, count)| vec![byte; count]);
             let sorted: Vec<u8> = runs.collect::<Vec<_>>().concat();
-            // A prime that no length here is a multiple of: each place comes once.
+            // Shuffle with a prime stride that divides no length here, so that each index occurs once.
             let places = (0..sorted.len()).map(|at| (at * 1_000_003 + seed % 9_973) % sorted.len());
             let bytes: Vec<u8> = places.map(|place| sorted[place]).collect();
             let written = written(&bytes);
-            prop_assert!(written.len() <= bytes.len() + 3 + bytes.len().div_ceil(PART));
+            prop_assert!(written.len() <= bytes.len() + 3 + bytes.len().div_ceil(BLOCK_BYTES));
             prop_assert_eq!(read_all(&written, bytes.len()).unwrap(), bytes.clone());
             prop_assert!(bytes.is_empty() || read_all(&written, bytes.len() - 1).is_err());
         }
     }
 
-    /// The best code for the rarest would have 17 bits: each comes as often as the two before it.
+    /// With Fibonacci frequencies, an unlimited code for the rarest byte would have 17 bits.
     #[test]
-    fn no_code_is_too_long() {
+    fn code_lengths_are_limited() {
         let mut counts = vec![1, 1];
         while counts.len() < 18 {
             counts.push(counts[counts.len() - 1] + counts[counts.len() - 2]);
@@ -381,8 +382,8 @@ mod tests {
     }
 
     #[test]
-    fn one_byte_again_and_again_takes_none() {
-        let bytes = vec![200; 5 * PART];
+    fn repeated_byte_takes_zero_bits() {
+        let bytes = vec![200; 5 * BLOCK_BYTES];
         let written = written(&bytes);
         assert!(written.len() < 5 * 20, "{}", written.len());
         assert_eq!(read_all(&written, bytes.len()).unwrap(), bytes);
