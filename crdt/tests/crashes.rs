@@ -1,6 +1,6 @@
-//! All that the fuzz targets of this crate ever found, and what they began with.
+//! Replays the seed corpus and every recorded crash of this crate's fuzz targets.
 
-// It reads files.
+// These tests read files.
 #![cfg(not(target_arch = "wasm32"))]
 
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Journal, ReplicaId, Side, Unit, Value};
@@ -22,20 +22,20 @@ const TARGETS: [Target; 7] = [
 ];
 
 #[test]
-fn nothing_that_was_found_happens_again() {
+fn corpus_and_recorded_crashes_pass() {
     replay::all(&TARGETS);
 }
 
-/// What is put around a value for fuzzing is a delta: else only that would be tried.
+/// If the wrapper were invalid, the `value` target would never reach the value decoder.
 #[test]
-fn a_value_stands_in_a_delta() {
+fn value_wrapper_is_a_valid_delta() {
     for value in [&[0, 0][..], &[5, 3, b'a', b'b', b'c']] {
         let bytes = checks::with_value(value);
         assert!(checks::delta(&bytes), "{:?}", Delta::decode(&bytes));
     }
 }
 
-/// What fuzzing begins with: deltas of every kind of edit, on a document and from nothing.
+/// Writes the seed corpus: deltas for every kind of edit, on a filled and on an empty document.
 #[test]
 #[ignore = "writes fuzz/corpus"]
 fn write_seeds() {
@@ -91,7 +91,7 @@ fn write_seeds() {
     put("value", "float", &[4, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f]);
 }
 
-/// What stands in hex in the vectors: deltas and saved documents.
+/// The hex-encoded deltas and saved documents in the test vectors.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
     let now = include_str!("../../vectors/data-v1.json").split('"');
     let before = include_str!("../../vectors/data-v1-in-full.json").split('"');
@@ -104,7 +104,7 @@ fn golden() -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// The content of a journal of such edits, with a name.
+/// The body of a journal that records [`edits`] and one named version.
 fn journal(doc: &mut Doc) -> Vec<u8> {
     let mut journal = Journal::new(doc);
     for (number, delta) in edits(doc).iter().enumerate() {
@@ -113,11 +113,11 @@ fn journal(doc: &mut Doc) -> Vec<u8> {
             journal.name("named", 9_000).expect("a short label");
         }
     }
-    // Without what stands before the content.
+    // Skip the header.
     journal.to_bytes()[9..].to_vec()
 }
 
-/// A delta for one edit each.
+/// One delta per kind of edit.
 fn edits(doc: &mut Doc) -> Vec<Delta> {
     type One = fn(&mut Edit<'_>) -> Result<(), EditError>;
     let edits: [One; 14] = [

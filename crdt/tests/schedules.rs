@@ -1,14 +1,14 @@
-//! The law of the house, by random schedules: whatever people do, in whatever order it arrives, equal
-//! versions mean equal bytes, and every copy shows what a naive model of it shows.
+//! Convergence under random schedules. For any edits and any delivery order, replicas with equal versions have equal
+//! bytes, and every replica matches a naive reference model.
 //!
-//! | variable | means | default |
+//! | variable | meaning | default |
 //! |---|---|---|
-//! | `DRIFTWOOD_SCHEDULES` | how many schedules are run | 3,000; 300 in a debug build |
-//! | `DRIFTWOOD_SEED` | the seed of the first one; each next one has the next | 1 |
-//! | `DRIFTWOOD_MINUTES` | run for so long instead | |
-//! | `DRIFTWOOD_SHRINK` | 0: do not shorten what fails | 1 |
+//! | `DRIFTWOOD_SCHEDULES` | the number of schedules | 3,000; 300 in a debug build |
+//! | `DRIFTWOOD_SEED` | the seed of the first schedule; later ones count up from it | 1 |
+//! | `DRIFTWOOD_MINUTES` | run for this many minutes instead | |
+//! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing schedule | 1 |
 
-// They run on all cores, and there are none of these in a browser's main thread: see `convergence.rs`.
+// These tests need threads. `suite/convergence.rs` runs the schedules in WebAssembly.
 #![cfg(not(target_arch = "wasm32"))]
 
 mod model;
@@ -27,7 +27,7 @@ fn number_of(name: &str) -> Option<u64> {
 }
 
 #[test]
-fn every_schedule_converges_to_what_the_model_shows() {
+fn random_schedules_match_the_model() {
     let task = Task {
         seed: number_of("DRIFTWOOD_SEED").unwrap_or(1),
         schedules: number_of("DRIFTWOOD_SCHEDULES").unwrap_or(if cfg!(debug_assertions) {
@@ -51,7 +51,7 @@ fn every_schedule_converges_to_what_the_model_shows() {
     }
 }
 
-/// Shortens the schedule and says all that is needed to work on it.
+/// Shrinks a failing schedule, and prints its steps and the command that replays it.
 fn report(Failure { number, seed, why }: &Failure) {
     let first = why.lines().next().unwrap_or("");
     println!("schedules: FAILED after {number}: {first}");
@@ -82,8 +82,8 @@ fn report(Failure { number, seed, why }: &Failure) {
 }
 
 #[test]
-fn a_failing_schedule_is_made_short() {
-    // Say that what fails is a reload after an edit by the same replica.
+fn failing_schedule_is_shrunk() {
+    // Pretend that a schedule fails if a replica reloads after an edit.
     let fails = |schedule: &Schedule| {
         let mut edited = Vec::new();
         schedule.steps.iter().any(|step| match step {

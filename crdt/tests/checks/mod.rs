@@ -1,7 +1,7 @@
-//! What must hold whatever the bytes: the targets in `fuzz/` call this with what they make up, and
-//! `crashes.rs` with all that was ever found.
+//! Properties that must hold for any input bytes. The targets in `fuzz/` call these checks with generated input, and
+//! `crashes.rs` calls them with the corpus and every recorded crash.
 
-// The code under test takes time as an input; how long it takes itself is what is measured here.
+// The engine never reads a clock, but these checks need one to measure how long it runs.
 #![allow(clippy::disallowed_types)]
 
 use std::sync::OnceLock;
@@ -17,27 +17,28 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Bytes of memory that a byte of input may take while it is read, and what any input may take besides.
+/// Bytes of memory that decoding may use per input byte, in addition to [`FREE`].
 const DECODE_FACTOR: usize = 16;
-/// Beyond 64 KiB: a deleted element and a living one of one byte, by turns, take three bytes, and 80 of memory.
+/// The decode factor above 64 KiB. In a run of alternating tombstones and one-byte elements, three input bytes take 80
+/// bytes of memory.
 const DECODE_FACTOR_LARGE: usize = 28;
-/// Of compressed bytes.
+/// The decode factor for compressed input.
 const DECODE_FACTOR_PACKED: usize = 64;
-/// How a compressed delta begins, and how one began that was an LZ4 block.
+/// The first byte of a compressed delta. `BLOCK` marks the older LZ4 block format.
 const PACKED: u8 = 0x11;
 const BLOCK: u8 = 0x10;
-/// How one begins that lists many containers, with flags in the last three bits.
+/// The first byte of a delta that lists many containers. The low three bits are flags.
 pub(crate) const WIDE: u8 = 0x18;
-/// How a delta from nothing begins in which texts stand by themselves.
+/// The first byte of a snapshot that stores texts in separate chunks.
 pub(crate) const PAGED: u8 = 0x20;
 const SMALL: usize = 64 << 10;
-/// The same for merging: what a document takes for containers of one element each, of which one is 13 bytes
-/// of input. All else is within [`DECODE_FACTOR`] where nothing was before; see `bounds.rs`.
+/// Bytes of memory that merging may use per input byte. The worst case is one-element containers, at 13 input bytes
+/// each. Other shapes stay within [`DECODE_FACTOR`] when merged into an empty document; see `bounds.rs`.
 const MERGE_FACTOR: usize = 80;
-/// Of compressed bytes.
+/// The merge factor for compressed input.
 const MERGE_FACTOR_PACKED: usize = 160;
 const FREE: usize = 1 << 20;
-/// How long 64 KiB may take.
+/// The time limit per 64 KiB of input.
 const DECODE_TIME: Duration = Duration::from_millis(100);
 const MERGE_TIME: Duration =
     Duration::from_millis(if cfg!(debug_assertions) { 2_000 } else { 100 });
@@ -48,7 +49,7 @@ pub(crate) struct Cost {
     pub(crate) time: Duration,
 }
 
-/// What 64 KiB may take of memory, to be read and to be merged.
+/// The memory limit for decoding and merging 64 KiB.
 pub(crate) const SMALL_BYTES_MAX: usize = DECODE_FACTOR * SMALL + FREE;
 
 pub(crate) fn measure<T>(call: impl FnOnce() -> T) -> (T, Cost) {
@@ -65,7 +66,7 @@ fn bounded<T>(len: usize, factor: usize, time: Duration, call: impl Fn() -> T) -
     let (mut result, mut cost) = measure(&call);
     let max = factor * len + FREE;
     assert!(cost.bytes <= max, "{} bytes for {len}", cost.bytes);
-    // The machine may have been busy with something else, but not every time.
+    // Retry a slow call, because the machine may have been busy.
     for _ in 0..4 {
         if cost.time <= time {
             break;
@@ -87,8 +88,8 @@ fn decode(bytes: &[u8]) -> Option<Delta> {
     bounded(bytes.len(), factor, DECODE_TIME, || Delta::decode(bytes)).ok()
 }
 
-/// A delta has one encoding, which may be compressed; steps that make containers or remove several runs are read in full
-/// too, and what lists many containers as if they were few. Whether it is one.
+/// Checks that a delta has only one encoding. The exceptions are compression, the full form of a compact delta that
+/// creates containers or removes several runs, and the narrow form of a wide delta. Returns whether `bytes` decode.
 pub(crate) fn delta(bytes: &[u8]) -> bool {
     let Some(delta) = decode(bytes) else {
         return false;
@@ -100,7 +101,7 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     let in_full = bytes[0] & 0xc0 == 0 && plain[0] & 0xc0 != 0;
     let own = delta.encode();
     let is_wide = bytes[0] & !7 == WIDE && (own == bytes || own[0] == PACKED);
-    // Where something is was said once that hangs on something.
+    // An older encoding also names the container of an element that has a Fugue parent.
     let names_more = plain.len() <= bytes.len() && says_the_same(&plain, bytes);
     let is_own = is_packed || in_full || is_wide || names_more || plain == bytes;
     assert!(is_own, "another encoding");
@@ -112,7 +113,7 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     true
 }
 
-/// Whether all but the place of the container is the same, which may have named a replica more.
+/// Whether the encodings differ only in the container's location, which may name one more replica.
 fn says_the_same(plain: &[u8], bytes: &[u8]) -> bool {
     let alike = |(a, b): &(&u8, &u8)| a == b;
     let before = plain.iter().zip(bytes).take_while(alike).count();
@@ -121,7 +122,7 @@ fn says_the_same(plain: &[u8], bytes: &[u8]) -> bool {
     before > 0 && before + after + 2 >= plain.len() || bytes.len() > plain.len() + 8
 }
 
-/// A document of three replicas with something of every kind, some of it deleted, some contested.
+/// A document written by three replicas, with every container kind, deletions and conflicts.
 pub(crate) fn filled() -> Doc {
     static FILLED: OnceLock<Doc> = OnceLock::new();
     FILLED.get_or_init(fill).clone()
@@ -156,7 +157,7 @@ fn exchange(docs: &mut [Doc; 3]) {
     }
 }
 
-/// Moves that close a cycle, and things that are deleted while others write in them.
+/// Makes concurrent edits: moves that form a cycle, and deletions of containers that another replica writes to.
 fn contest(docs: &mut [Doc; 3]) -> Result<(), EditError> {
     let tops = docs[0].tree("n").children(None).to_vec();
     let [a, b, c] = tops[..3] else {
@@ -186,7 +187,7 @@ fn contest(docs: &mut [Doc; 3]) -> Result<(), EditError> {
     Ok(())
 }
 
-/// What a copy is sent that has dropped what others hang on.
+/// The delta sent in reply to `MissingAnchors`, to a replica that has garbage-collected a Fugue parent.
 pub(crate) fn answer() -> Delta {
     let [mut one, mut other] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
     let mut edit = one.edit(0);
@@ -239,7 +240,7 @@ pub(crate) fn write(
     edit.counter("c").add([-1, 0, 1][number])
 }
 
-/// Merging a delta that was decoded: into nothing and into a document, alone and with others.
+/// Merges `bytes` into an empty and a filled document, and checks that the merge commutes with an unrelated one.
 pub(crate) fn merge(bytes: &[u8]) {
     let filled = filled();
     let Some(delta) = decode(bytes) else {
@@ -250,7 +251,7 @@ pub(crate) fn merge(bytes: &[u8]) {
     let empty = Doc::new(ReplicaId::new(9));
     merge_bytes(&empty, &delta, bytes);
     merge_bytes(&filled, &delta, bytes);
-    // What was compressed is merged as what it comes to.
+    // The limits for a compressed delta apply to its uncompressed size.
     let len = unpacked(bytes).map_or(bytes.len(), |plain| plain.len());
     merge_into(&empty, &delta, len);
     merge_into(&filled, &delta, len);
@@ -269,7 +270,7 @@ pub(crate) fn merge(bytes: &[u8]) {
     }
 }
 
-/// From its bytes a delta is merged as it is otherwise.
+/// Checks that merging the encoded bytes has the same result as merging the decoded delta.
 fn merge_bytes(doc: &Doc, delta: &Delta, bytes: &[u8]) {
     let mut copies = [doc.clone(), doc.clone(), doc.clone()];
     let [one, told, quiet] = &mut copies;
@@ -286,7 +287,7 @@ fn merge_bytes(doc: &Doc, delta: &Delta, bytes: &[u8]) {
 
 fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
     let before = doc.canonical();
-    // What a copy of the document takes is not the delta's.
+    // Allow for the memory of the cloned document.
     let len = len + 2 * before.len();
     let (merged, changed) = bounded(len, MERGE_FACTOR, MERGE_TIME, || {
         let mut doc = doc.clone();
@@ -307,8 +308,7 @@ fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
         "merging twice is not merging once"
     );
     let saved = merged.save();
-    // A document that is written as it lies is written as its delta is, after what begins a saved one; large texts
-    // stand by themselves there.
+    // After the 9-byte header, a saved document equals its encoded full state, unless it stores large texts in chunks.
     let nothing = VersionVector::new();
     let is_paged = saved[9] == PAGED;
     assert!(
@@ -331,7 +331,7 @@ fn check_invariants(doc: &Doc) {
     let _ = doc;
 }
 
-/// A saved document: the bytes as they are, and as the content behind a right checksum.
+/// Loads `bytes` as a saved document, both as is and behind a valid header and checksum.
 pub(crate) fn saved(bytes: &[u8]) {
     load(bytes);
     let mut sealed = b"DWD\x1a\x01".to_vec();
@@ -349,7 +349,7 @@ fn load(bytes: &[u8]) {
     }
 }
 
-/// A plain value, as the only one of a set.
+/// Decodes `bytes` as the only value in a set.
 pub(crate) fn value(bytes: &[u8]) {
     delta(&with_value(bytes));
 }
@@ -357,7 +357,7 @@ pub(crate) fn value(bytes: &[u8]) {
 /// A delta that puts a value in a set.
 pub(crate) fn with_value(bytes: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
-    // In full and with times, from minute 0; one replica, from nothing to its dot 2, the set "", one element.
+    // Full form with timestamps from minute 0; one replica, from the empty version to dot 2; the set ""; one element.
     out.raw(&[0x0a, 0, 1]);
     out.u64_le(7);
     out.raw(&[0, 1, 2, 2, 0, 0x13, 0, 0, 1]);
@@ -376,7 +376,7 @@ pub(crate) fn version(bytes: &[u8]) {
     }
 }
 
-/// A cursor, in a document that knows what it is beside or not.
+/// Decodes a cursor and resolves it in a document that may not contain its element.
 pub(crate) fn cursor(bytes: &[u8]) {
     let read = || Cursor::decode(bytes);
     if let Ok(cursor) = bounded(bytes.len(), DECODE_FACTOR, DECODE_TIME, read) {
@@ -389,7 +389,7 @@ pub(crate) fn cursor(bytes: &[u8]) {
     }
 }
 
-/// A journal: the bytes as they are, and as the content behind a right checksum.
+/// Opens `bytes` as a journal, both as is and behind a valid header and checksum.
 pub(crate) fn journal(bytes: &[u8]) {
     open_journal(bytes);
     let mut sealed = b"DWJ\x1a\x01".to_vec();
@@ -404,7 +404,7 @@ fn open_journal(bytes: &[u8]) {
         return;
     };
     assert!(journal.to_bytes() == bytes, "another encoding");
-    // Each costs all before it.
+    // Limit the number of versions, because each one replays all earlier changes.
     let versions: Vec<_> = journal.versions().take(32).collect();
     for version in &versions {
         if let Ok(doc) = journal.at(version) {

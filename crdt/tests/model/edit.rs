@@ -1,4 +1,4 @@
-//! What people do: each edit becomes operations, one dot each.
+//! Local edits. Each edit becomes operations with one dot each.
 
 use std::ops::Range;
 
@@ -6,13 +6,13 @@ use driftwood_crdt::{limits, Kind, Value};
 
 use super::{Dot, History, Holds, Key, Op, OpId, Place, Replica, View, What};
 
-/// The edit is impossible; nothing was done.
+/// The edit is invalid and changed nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refused;
 
 pub(super) type Done = Result<(), Refused>;
 
-/// An edit by one replica, which has taken its stamp.
+/// An edit by one replica. All its operations share one timestamp.
 pub(crate) struct Edit<'w> {
     pub(super) history: &'w mut History,
     replica: &'w mut Replica,
@@ -24,7 +24,7 @@ impl<'w> Edit<'w> {
         Self { history, replica }
     }
 
-    /// As part of the last one, with its stamp.
+    /// Continues the previous edit, with the same timestamp.
     pub(crate) fn again(history: &'w mut History, replica: &'w mut Replica) -> Self {
         Self { history, replica }
     }
@@ -38,7 +38,7 @@ impl<'w> Edit<'w> {
         self.history
     }
 
-    /// Takes the next dot.
+    /// Records an operation under the next dot.
     pub(super) fn note(&mut self, what: What, removes: Vec<OpId>) -> OpId {
         let dot = Dot {
             replica: self.replica.id,
@@ -55,7 +55,7 @@ impl<'w> Edit<'w> {
         op
     }
 
-    /// Adds to what an operation that was just made took away.
+    /// Extends the set of operations that the newly recorded `op` removes.
     pub(super) fn also_removes(&mut self, op: OpId, removed: Vec<OpId>) {
         self.history.ops[op].removes.extend(removed);
         self.replica.learn(self.history, op);
@@ -65,8 +65,8 @@ impl<'w> Edit<'w> {
         self.view().is_writable(place).then_some(()).ok_or(Refused)
     }
 
-    /// Says of a container and of all that it is in that they are there, where that is not said, in
-    /// place of plain values.
+    /// Writes an existence mark for a container and for each ancestor that has none. A new mark replaces the plain
+    /// values at its key.
     pub(super) fn mark(&mut self, place: Place) {
         for place in self.history.upwards(place) {
             let name = self.history.names[place].clone();
@@ -79,7 +79,7 @@ impl<'w> Edit<'w> {
         }
     }
 
-    /// All that is at a key of a map.
+    /// The live operations at a map key, including nested ones.
     fn all_at(&self, map: Place, key: &str) -> Vec<OpId> {
         let view = self.view();
         let mut all = view.siblings(map, key);
@@ -114,12 +114,12 @@ impl<'w> Edit<'w> {
         Ok(())
     }
 
-    /// A change that says nothing but that something was erased, as the engine says it was.
+    /// Records the empty operation with which the engine announces an erasure.
     pub(crate) fn erased(&mut self) {
         self.note(What::Nothing, Vec::new());
     }
 
-    /// Deletes a container of a map, and nothing else that is at its key.
+    /// Deletes a container from a map, and keeps anything else at the same key.
     pub(crate) fn delete_container(&mut self, place: Place) -> Done {
         let map = self.history.names[place].parent;
         let view = self.view();
@@ -134,7 +134,7 @@ impl<'w> Edit<'w> {
         Ok(())
     }
 
-    /// Deletes what is in a list by its name, or a node of a tree.
+    /// Deletes a list element or a tree node by ID.
     pub(crate) fn delete_element(&mut self, place: Place, element: OpId) -> Done {
         if self.history.names[place].kind == Kind::Tree {
             return self.delete_node(place, element);
@@ -164,7 +164,7 @@ impl<'w> Edit<'w> {
         Ok((left, cells.get(index).copied()))
     }
 
-    /// Gives the first one.
+    /// Inserts consecutive elements and returns the first.
     pub(super) fn insert_all(
         &mut self,
         place: Place,
@@ -182,7 +182,7 @@ impl<'w> Edit<'w> {
                 right,
                 holds,
             };
-            // The next one hangs on the right of this one.
+            // The next element is the right child of this one.
             (parent, right) = (Some(self.note(element, Vec::new())), true);
             first = first.or(parent);
         }
@@ -284,7 +284,7 @@ impl<'w> Edit<'w> {
     }
 }
 
-/// How deep lists and maps lie in a value.
+/// The nesting depth of lists and maps in a value.
 pub(super) fn depth(value: &Value) -> usize {
     match value {
         Value::List(values) => 1 + values.iter().map(depth).max().unwrap_or(0),

@@ -1,10 +1,9 @@
-//! A document so simple that it is unlikely to be wrong, to hold the engine against.
+//! A deliberately simple reference model of a document, against which the engine is tested.
 //!
-//! Everything that anybody ever did is one list of operations, the [`History`]; each has one dot, says
-//! what it made, and names the operations whose effect it had seen and took away. A replica is the set
-//! of operations that it knows. What it shows is computed from that set alone, from scratch at every
-//! read ([`View`]); merging is the union of two sets. There is no delta, no interval, no log of
-//! removals, no run and no index here.
+//! The [`History`] lists the operations of all replicas. Each operation has one dot, says what it created, and names
+//! the operations that it observed and removed. A replica is the set of operations that it knows, and merging is set
+//! union. Every read recomputes the state from that set ([`View`]). The model has no deltas, intervals, removal log,
+//! runs or indexes.
 //!
 //! A new kind of container needs: a variant of [`What`] and its arm in [`History::home`], or one of
 //! [`Holds`] if it is a sequence, an arm in [`View::value`], and its edits.
@@ -22,9 +21,9 @@ use driftwood_crdt::{Kind, Value};
 pub(crate) use edit::{Edit, Refused};
 pub(crate) use read::{empty, View};
 
-/// An operation, by its place in the history.
+/// An operation's index in the history.
 pub(crate) type OpId = usize;
-/// The name of a container, by its number.
+/// A container's index in [`History::names`].
 pub(crate) type Place = usize;
 
 /// The document itself: a map of the root containers.
@@ -45,7 +44,7 @@ pub(crate) struct Timestamp {
 }
 
 impl Timestamp {
-    /// A stamp later than this one, and that of the clock if that is later.
+    /// The next timestamp: `now` if the clock has advanced, otherwise this timestamp with a higher counter.
     pub(crate) fn next(self, now: u64) -> Self {
         if now > self.millis {
             Self {
@@ -68,7 +67,7 @@ pub(crate) enum Key {
     Element(OpId),
 }
 
-/// A container is named by what it is in, where in that, and its kind.
+/// A container's identity: its parent, its key in the parent, and its kind.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Name {
     pub parent: Place,
@@ -82,11 +81,11 @@ pub(crate) enum Holds {
     Char(char),
     Value(Value),
     Child(Kind),
-    /// A node of a tree, and under which other it was made.
+    /// A tree node, and the parent under which it was created.
     Node {
         under: Option<OpId>,
     },
-    /// Where an element of a list or a node of a tree was moved to.
+    /// The target position of a moved list element or tree node.
     Place {
         of: OpId,
         under: Option<OpId>,
@@ -96,7 +95,7 @@ pub(crate) enum Holds {
 /// An end of a mark: right before or right after a character.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Anchor {
-    /// `None` is the start of the text or, after it, its end.
+    /// `None` is the start of the text, or its end if `after` is set.
     pub at: Option<OpId>,
     pub after: bool,
 }
@@ -111,16 +110,16 @@ pub(crate) struct Mark {
     pub value: Value,
 }
 
-/// What an operation made, besides what it took away.
+/// What an operation created.
 #[derive(Clone, Debug)]
 pub(crate) enum What {
     Nothing,
     Value(Place, String, Value),
-    /// Says in its parent that the container is there.
+    /// An existence mark: records in the parent that the container exists.
     Mark(Place),
     Element {
         place: Place,
-        /// `None` is the sequence itself.
+        /// The Fugue parent. `None` is the root of the sequence.
         parent: Option<OpId>,
         right: bool,
         holds: Holds,
@@ -128,7 +127,7 @@ pub(crate) enum What {
     Member(Place, Value),
     /// A mark on a text.
     Format(Place, Mark),
-    /// All that its replica has added and taken away since the counter was last removed.
+    /// One replica's total increments and decrements since the counter was last removed.
     Tally {
         place: Place,
         up: u64,
@@ -141,20 +140,20 @@ pub(crate) struct Op {
     pub dot: Dot,
     pub stamp: Timestamp,
     pub what: What,
-    /// The living operations that it took away.
+    /// The live operations that this one removed.
     pub removes: Vec<OpId>,
-    /// All that its replica knew when it was made.
+    /// The operations that the replica knew when it made this one.
     pub seen: OpSet,
 }
 
-/// Everything that anybody ever did, and the names of all containers.
+/// The operations of all replicas, and the identities of all containers.
 pub(crate) struct History {
     pub ops: Vec<Op>,
     pub names: Vec<Name>,
     pub children: Vec<Vec<Place>>,
-    /// The left and the right children of every element, in order of dot, whoever knows them.
+    /// The left and right children of every element across all replicas, in dot order.
     kids: Vec<[Vec<OpId>; 2]>,
-    /// What hangs on the sequences themselves.
+    /// The children of each sequence's root.
     roots: Vec<Vec<OpId>>,
 }
 
@@ -174,7 +173,7 @@ impl History {
         }
     }
 
-    /// Notes what was done.
+    /// Appends an operation and links it into the Fugue tree.
     fn push(&mut self, op: Op) -> OpId {
         let id = self.ops.len();
         self.kids.push([Vec::new(), Vec::new()]);
@@ -196,7 +195,7 @@ impl History {
         id
     }
 
-    /// The greatest stamp of a replica on some operations; characters, elements and tallies bear none.
+    /// The highest timestamp of `replica` among `ops`. Characters, elements and tallies carry no timestamp.
     pub(crate) fn last_stamp(&self, ops: impl Iterator<Item = OpId>, replica: u64) -> Timestamp {
         let own = ops.map(|op| &self.ops[op]).filter(|op| {
             let bears = match &op.what {
@@ -209,7 +208,7 @@ impl History {
         own.map(|op| op.stamp).max().unwrap_or_default()
     }
 
-    /// The number of a name, which is given to it the first time.
+    /// Returns a container's index, and assigns one on first use.
     pub(crate) fn place(&mut self, parent: Place, key: Key, kind: Kind) -> Place {
         if let Some(place) = self.find(parent, &key, kind) {
             return place;
@@ -227,7 +226,7 @@ impl History {
         children.find(|&child| self.names[child].key == *key && self.names[child].kind == kind)
     }
 
-    /// The container and what it is in, up to the top, which is left out.
+    /// The container and its ancestors, without the root.
     pub(crate) fn upwards(&self, place: Place) -> Vec<Place> {
         let mut way = Vec::new();
         let mut at = place;
@@ -238,7 +237,7 @@ impl History {
         way
     }
 
-    /// The container that an operation made something in.
+    /// The container in which an operation created something.
     pub(crate) fn home(&self, op: OpId) -> Option<Place> {
         match &self.ops[op].what {
             What::Nothing => None,
@@ -252,12 +251,12 @@ impl History {
     }
 }
 
-/// One copy: who it is and what it knows.
+/// A replica: its ID and the operations that it knows.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     pub id: u64,
     pub known: OpSet,
-    /// What something known took away.
+    /// The operations removed by a known operation.
     gone: OpSet,
     pub stamp: Timestamp,
 }
@@ -272,7 +271,6 @@ impl Replica {
         }
     }
 
-    /// Learns of an operation.
     pub(crate) fn learn(&mut self, history: &History, op: OpId) {
         self.known.insert(op);
         for &gone in &history.ops[op].removes {
@@ -280,12 +278,12 @@ impl Replica {
         }
     }
 
-    /// What is known and was taken away by nothing that is known.
+    /// The known operations that no known operation has removed.
     pub(crate) fn living(&self) -> OpSet {
         self.known.without(&self.gone)
     }
 
-    /// The highest seq that it knows of every replica.
+    /// The version vector of the known operations.
     pub(crate) fn version(&self, history: &History) -> BTreeMap<u64, u64> {
         let mut version = BTreeMap::new();
         for op in self.known.iter() {
@@ -296,7 +294,7 @@ impl Replica {
         version
     }
 
-    /// How many changes it has made under its present name.
+    /// The number of operations made under the current replica ID.
     pub(crate) fn seq(&self, history: &History) -> u64 {
         let own = |op: &OpId| history.ops[*op].dot.replica == self.id;
         self.known.iter().filter(own).count() as u64

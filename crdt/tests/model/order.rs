@@ -1,13 +1,13 @@
-//! The order of lists, texts and trees: Fugue's tree, tombstones and all, walked from end to end.
+//! The order of lists, texts and trees: a full traversal of the Fugue tree, including tombstones.
 
 use super::{History, OpId, OpSet, Place, What};
 
 impl History {
-    /// All known elements of a sequence in reading order, the deleted ones too. What hangs on an
-    /// element is known only where the element is.
+    /// The known elements of a sequence in document order, including tombstones. A replica that knows an element also
+    /// knows its Fugue parent.
     pub(super) fn walk(&self, known: &OpSet, place: Place) -> Vec<OpId> {
         let mut order = Vec::new();
-        // What is still to be done, last first: to enter a subtree, or to read its element.
+        // A stack of pending work: `true` enters a subtree, `false` visits its element.
         let mut open: Vec<(OpId, bool)> = Vec::new();
         let enter = |kids: &[OpId], open: &mut Vec<(OpId, bool)>| {
             let kids = kids.iter().rev().filter(|&&kid| known.contains(kid));
@@ -26,8 +26,8 @@ impl History {
         order
     }
 
-    /// What a new element between two others hangs on, and whether on its right: as in Fugue, in the
-    /// tree of these two and those that they hang on. `order` is the whole sequence.
+    /// The Fugue parent of a new element between `left` and `right`, and whether the element is a right child. Only the
+    /// two neighbours and their ancestors are considered. `order` is the whole sequence.
     pub(super) fn anchor(
         &self,
         order: &[OpId],

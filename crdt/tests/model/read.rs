@@ -6,24 +6,24 @@ use driftwood_crdt::{Kind, Value};
 
 use super::{Dot, History, Holds, Key, Op, OpId, OpSet, Place, Replica, Timestamp, What};
 
-/// All that can be read from a set of operations.
+/// The state computed from a set of operations.
 pub(crate) struct View<'h> {
     pub(super) history: &'h History,
     known: &'h OpSet,
-    /// What is known and was taken away by nothing that is known.
+    /// The known operations that no known operation has removed.
     pub(super) living: OpSet,
-    /// The living operations, by container.
+    /// The live operations, sorted by container.
     inside: Vec<(Place, OpId)>,
-    /// Whether anything is alive in a container or in those inside of it.
+    /// For each container, whether it or a descendant holds a live operation.
     pub(super) alive: Vec<bool>,
 }
 
-/// An element that is shown.
+/// A visible element.
 #[derive(Clone, Copy)]
 pub(crate) struct Element<'h> {
-    /// Its name: the operation that made it.
+    /// The element's ID: the operation that created it.
     pub(crate) op: OpId,
-    /// The one whose place it has: itself, unless it was moved.
+    /// The operation that determines the position: `op`, or the winning move.
     pub(crate) cell: OpId,
     pub(crate) holds: &'h Holds,
 }
@@ -62,7 +62,7 @@ impl<'h> View<'h> {
         &self.history.ops[op]
     }
 
-    /// The living operations of a container.
+    /// The live operations of a container.
     pub(super) fn inside(&self, place: Place) -> impl Iterator<Item = (OpId, &'h What)> + '_ {
         let first = self.inside.partition_point(|&(home, _)| home < place);
         let inside = self.inside[first..].iter();
@@ -71,17 +71,17 @@ impl<'h> View<'h> {
             .map(|&(_, op)| (op, &self.op(op).what))
     }
 
-    /// How many operations made something that is still alive.
+    /// The number of live operations that created something.
     pub(crate) fn live_len(&self) -> usize {
         self.inside.len()
     }
 
-    /// What decides between things of one name.
+    /// The last-writer-wins order of conflicting operations.
     pub(super) fn rank(&self, op: OpId) -> (Timestamp, Dot) {
         (self.op(op).stamp, self.op(op).dot)
     }
 
-    /// All known elements of a sequence in reading order, the deleted ones too.
+    /// The known elements of a sequence in document order, including tombstones.
     pub(super) fn walk(&self, place: Place) -> Vec<OpId> {
         self.history.walk(self.known, place)
     }
@@ -104,7 +104,7 @@ impl<'h> View<'h> {
         siblings
     }
 
-    /// The marks that say that a container is there.
+    /// The existence marks of a container.
     pub(super) fn marks(&self, container: Place) -> impl Iterator<Item = OpId> + '_ {
         self.inside(self.history.names[container].parent)
             .filter(move |(_, what)| matches!(what, What::Mark(c) if *c == container))
@@ -119,8 +119,8 @@ impl<'h> View<'h> {
             .collect()
     }
 
-    /// Of what is at a key the newest; containers of which only the content survived a removal come
-    /// after all others, the last kind first.
+    /// The newest entry at a key. A container whose content survived a concurrent removal, but whose mark did not,
+    /// loses to every other entry. Among such containers, the highest kind wins.
     pub(crate) fn seen(&self, map: Place, key: &str) -> Option<Seen<'h>> {
         let rank = |op: OpId| self.rank(op);
         let values = self.siblings(map, key).into_iter();
@@ -141,7 +141,7 @@ impl<'h> View<'h> {
         }
     }
 
-    /// The keys of a map at which something is seen.
+    /// The visible keys of a map.
     pub(crate) fn keys(&self, map: Place) -> BTreeSet<&'h str> {
         let history = self.history;
         let name = |place: Place| match &history.names[place].key {
@@ -158,7 +158,7 @@ impl<'h> View<'h> {
         here.chain(survivors.filter_map(name)).collect()
     }
 
-    /// Whether something lives in the container of an element or node.
+    /// Whether the container of an element or node has live content.
     pub(super) fn lives_inside(&self, place: Place, element: OpId) -> bool {
         let children = self.history.children[place].iter();
         let mut inside =
@@ -166,7 +166,7 @@ impl<'h> View<'h> {
         inside.any(|&child| self.alive[child])
     }
 
-    /// The living places to which an element or node was moved.
+    /// The live moves of an element or node.
     pub(super) fn places_of(&self, place: Place, element: OpId) -> Vec<OpId> {
         let here = self.inside(place);
         here.filter(|(_, what)| matches!(what, What::Element { holds: Holds::Place { of, .. }, .. } if *of == element))
@@ -174,8 +174,8 @@ impl<'h> View<'h> {
             .collect()
     }
 
-    /// The elements of a list or text that are shown, in order: those that are alive and those in
-    /// which something lives, each once, at its last place.
+    /// The visible elements of a list or text, in order. An element is visible if it is live or has live content. It
+    /// appears once, at the position of its latest move.
     pub(crate) fn elements(&self, place: Place) -> Vec<Element<'h>> {
         let order = self.walk(place);
         let mut places: BTreeMap<OpId, OpId> = BTreeMap::new();
@@ -201,7 +201,7 @@ impl<'h> View<'h> {
         shown.collect()
     }
 
-    /// A container and all in it as a plain value.
+    /// A container and its content as a plain value.
     pub(crate) fn value(&self, place: Place) -> Value {
         match self.history.names[place].kind {
             Kind::Map => {
@@ -259,7 +259,7 @@ impl<'h> View<'h> {
             .collect()
     }
 
-    /// Whether a container can be written to: what it is in is shown, all the way up.
+    /// Whether a container is writable: every element on its path is visible, and every key is within the limit.
     pub(super) fn is_writable(&self, place: Place) -> bool {
         self.history.upwards(place).into_iter().all(|place| {
             let name = &self.history.names[place];
@@ -270,8 +270,7 @@ impl<'h> View<'h> {
         })
     }
 
-    /// The living operations in the containers at a key and in all inside of them, and the marks of
-    /// those at the key.
+    /// The live operations in the containers at a key and in their descendants, plus the containers' existence marks.
     pub(super) fn all_at(&self, parent: Place, key: &Key) -> Vec<OpId> {
         let at_key = self.at_key(parent, key);
         let marks = at_key.iter().flat_map(|&place| self.marks(place));
@@ -280,7 +279,7 @@ impl<'h> View<'h> {
         all
     }
 
-    /// The living operations in these containers and in all inside of them.
+    /// The live operations in these containers and their descendants.
     pub(super) fn all_in(&self, mut open: Vec<Place>) -> Vec<OpId> {
         let mut all = Vec::new();
         while let Some(place) = open.pop() {
@@ -290,7 +289,7 @@ impl<'h> View<'h> {
         all
     }
 
-    /// All that is alive of an element or node: itself, its places, and what is inside of it.
+    /// The live operations of an element or node: the element itself, its moves and its content.
     pub(super) fn all_of(&self, place: Place, element: OpId) -> Vec<OpId> {
         let mut all = self.all_at(place, &Key::Element(element));
         all.extend(self.places_of(place, element));
@@ -301,7 +300,7 @@ impl<'h> View<'h> {
     }
 }
 
-/// What a container shows in which nothing is.
+/// The value of an empty container.
 pub(crate) fn empty(kind: Kind) -> Value {
     match kind {
         Kind::Map => Value::Map(BTreeMap::new().into()),

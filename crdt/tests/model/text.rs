@@ -1,4 +1,4 @@
-//! Texts and the marks on them: where they are, which a reader sees, and the edits.
+//! Texts and marks: mark positions, conflict resolution and edits.
 
 use driftwood_crdt::ordered::BTreeMap;
 use std::ops::Range;
@@ -9,17 +9,17 @@ use super::edit::{depth, Done, Edit, Refused};
 use super::read::View;
 use super::{Anchor, Dot, Holds, Mark, OpId, Place, Timestamp, What};
 
-/// A part of a text with the same marks all through: its characters, what it embeds, its marks.
+/// A run of text with uniform marks: its characters, its embedded value and its marks.
 pub(crate) type Segment = (String, Option<Value>, BTreeMap<String, Value>);
 
-/// What decides which of several marks counts.
-type KeyPrefix = (u32, (Timestamp, Dot));
+/// The priority of a mark among overlapping marks of the same name.
+type Priority = (u32, (Timestamp, Dot));
 
-/// All of a text, and what marks it.
+/// A text and its marks.
 pub(super) struct Marked<'h> {
-    /// Its characters, the deleted ones too.
+    /// All characters, including tombstones.
     pub(super) order: Vec<OpId>,
-    /// Those that are alive.
+    /// The live characters.
     pub(super) chars: Vec<OpId>,
     pub(super) marks: Vec<(OpId, &'h Mark)>,
     alive: Vec<bool>,
@@ -42,8 +42,8 @@ impl<'h> View<'h> {
         }
     }
 
-    /// The text in parts. Of the marks of one name over a character the greatest level counts, then
-    /// what was written last.
+    /// Splits the text into segments. Among marks of the same name on a character, the highest level wins, then the
+    /// latest write.
     pub(crate) fn segments(&self, text: Place) -> Vec<Segment> {
         let marked = self.marked(text);
         let spans: Vec<_> = marked
@@ -62,7 +62,7 @@ impl<'h> View<'h> {
             let Holds::Char(c) = *self.holds(op) else {
                 unreachable!("a text holds characters")
             };
-            let mut winners: BTreeMap<&str, (KeyPrefix, &Value)> = BTreeMap::new();
+            let mut winners: BTreeMap<&str, (Priority, &Value)> = BTreeMap::new();
             for (_, op, mark) in spans.iter().filter(|(span, ..)| span.contains(&at)) {
                 let rank = (mark.level, self.rank(*op));
                 let winner = winners.entry(&mark.name).or_insert((rank, &mark.value));
@@ -92,7 +92,7 @@ impl Marked<'_> {
         at.expect("what a mark is anchored on is known")
     }
 
-    /// How many living characters are before an anchor.
+    /// The number of live characters before an anchor.
     pub(super) fn offset(&self, anchor: Anchor) -> usize {
         let end = match anchor.at {
             None if anchor.after => self.order.len(),
@@ -102,7 +102,7 @@ impl Marked<'_> {
         self.alive[..end].iter().filter(|alive| **alive).count()
     }
 
-    /// A number by which anchors are in order, deleted characters counted.
+    /// A sort key for anchors that also counts tombstones.
     pub(super) fn position(&self, anchor: Anchor) -> usize {
         match anchor.at {
             None if anchor.after => usize::MAX,
@@ -124,7 +124,7 @@ impl Marked<'_> {
         }
     }
 
-    /// The living characters around an offset.
+    /// The live characters on either side of an offset.
     fn around(&self, offset: usize) -> (Option<OpId>, Option<OpId>) {
         let left = offset.checked_sub(1).map(|before| self.chars[before]);
         (left, self.chars.get(offset).copied())
@@ -143,8 +143,7 @@ impl Marked<'_> {
         between.filter(|&op| ends(op)).collect()
     }
 
-    /// Between which characters something typed at an offset goes: after the last end of a mark there
-    /// that does not grow.
+    /// The neighbours of text inserted at an offset. The text goes after the last non-expanding mark end there.
     pub(super) fn gap(&self, offset: usize) -> (Option<OpId>, Option<OpId>) {
         let (left, right) = self.around(offset);
         let anchored = self.anchored_at(offset);
@@ -161,7 +160,7 @@ impl Marked<'_> {
         (left, after.first().copied().or(right))
     }
 
-    /// The marks with an end at or beside an offset that cover nothing.
+    /// The empty marks that have an end at or next to an offset.
     pub(super) fn empty_at(&self, offset: usize) -> Vec<OpId> {
         let (left, right) = self.around(offset);
         let mut near: Vec<Option<OpId>> = self.anchored_at(offset).into_iter().map(Some).collect();
@@ -175,7 +174,7 @@ impl Marked<'_> {
 }
 
 impl Edit<'_> {
-    /// Replaces a range of a text, in characters: the new text comes before what it replaces.
+    /// Replaces a range of characters. The new text is inserted before the text that it replaces.
     pub(crate) fn replace(&mut self, text: Place, range: Range<usize>, new: &str) -> Done {
         let marked = self.view().marked(text);
         if range.start > range.end || range.end > marked.chars.len() {
@@ -200,7 +199,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Marks a range of a text, in characters; null takes the mark away.
+    /// Marks a range of characters. A null value removes the mark.
     pub(crate) fn format(
         &mut self,
         text: Place,

@@ -1,4 +1,4 @@
-//! Trees: which node is under which, made out from all that is known; and their edits.
+//! Trees: the hierarchy, computed from all known operations, and tree edits.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::edit::{Done, Edit, Refused};
 use super::read::{empty, View};
 use super::{Holds, Key, OpId, Place, What};
 
-/// Which node of a tree is where.
+/// The hierarchy of a tree.
 #[derive(Default)]
 pub(crate) struct Shape {
-    /// What each node is under, and the cell that says so.
+    /// Each node's parent, and the cell that assigns it.
     pub(super) spots: BTreeMap<OpId, Spot>,
     children: BTreeMap<Option<OpId>, Vec<OpId>>,
 }
@@ -19,7 +19,7 @@ pub(crate) struct Shape {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Spot {
     pub(super) under: Option<OpId>,
-    /// A node that was kept, or given no place, has none.
+    /// `None` if the node has no live cell, or if each of its cells would form a cycle.
     pub(super) cell: Option<OpId>,
 }
 
@@ -40,7 +40,7 @@ impl Shape {
         self.spots.keys().copied().collect()
     }
 
-    /// A node and all under it.
+    /// A node and its descendants.
     pub(super) fn subtree(&self, node: OpId) -> Vec<OpId> {
         let below = self.nodes().into_iter();
         below
@@ -79,7 +79,7 @@ impl Shape {
 }
 
 impl View<'_> {
-    /// All nodes that ever were, as far as they are known.
+    /// All known nodes, including deleted ones.
     pub(crate) fn all_nodes(&self, tree: Place) -> Vec<OpId> {
         let mut nodes = self.walk(tree);
         nodes.retain(|&cell| matches!(self.holds(cell), Holds::Node { .. }));
@@ -95,7 +95,7 @@ impl View<'_> {
                 shape.spots.insert(cell, Spot::default());
             }
         }
-        // The last move comes first, and what was said when the nodes were made after all moves.
+        // Apply moves from newest to oldest, then the parents that the nodes were created under.
         let living = order
             .iter()
             .copied()
@@ -168,8 +168,8 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// The living cells between which a child of this index is put: right after the child before it,
-    /// or after its parent if it is the only one, or before everything.
+    /// The live cells between which the child at `index` is inserted. It goes directly after its previous sibling. An
+    /// only child goes after its parent, and any other first child at the start of the sequence.
     fn around_node(
         &self,
         tree: Place,
@@ -188,7 +188,7 @@ impl Edit<'_> {
         let left = match index {
             0 if siblings.is_empty() => under.and_then(cell),
             0 => None,
-            // Those that have no cell are the last.
+            // Siblings without a cell sort last.
             _ => {
                 let before = siblings.get(..index).ok_or(Refused)?;
                 before.iter().rev().find_map(|&node| cell(node))

@@ -1,4 +1,4 @@
-//! Replays all that fuzz targets ever found, and what they began with; `sync` uses it too.
+//! Replays the seed corpus and the recorded crashes of fuzz targets. The `sync` crate also uses this module.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ fn fuzz(folder: &str, target: &str) -> PathBuf {
     fuzz.join(folder).join(target)
 }
 
-/// Checks every file; to be called once a process, since what the checks measure is its memory.
+/// Checks every file. Call this once per process, because the checks measure the memory of the whole process.
 pub(crate) fn all(targets: &[Target]) {
     for (target, check) in targets {
         let mut count = 0;
@@ -23,7 +23,7 @@ pub(crate) fn all(targets: &[Target]) {
             for file in files {
                 let file = file.expect("the folder can be read").path();
                 let bytes = fs::read(&file).expect("the file can be read");
-                // Says which it was, should it fail.
+                // Identifies the file if the check fails.
                 println!("{}", file.display());
                 check(&bytes);
                 count += 1;
@@ -33,7 +33,7 @@ pub(crate) fn all(targets: &[Target]) {
     }
 }
 
-/// Writes what a target begins with.
+/// Writes a file to a target's seed corpus.
 pub(crate) fn put(target: &str, name: &str, bytes: &[u8]) {
     let folder = fuzz("corpus", target);
     fs::create_dir_all(&folder).expect("a folder of ours");

@@ -1,6 +1,5 @@
-//! The edits: what a draw means when it is known what is there, and how it is done to a document and
-//! to the model. A new kind of container needs its edits in [`Do`], an arm in [`choose`], and the two
-//! arms that carry them out.
+//! Turns a random [`Draw`] into an edit of the current state, and applies that edit to a document and to the model. A
+//! new container kind needs its edits in [`Do`], and arms in [`choose`], [`on_model`] and [`on_doc`].
 
 use std::ops::Range;
 
@@ -20,7 +19,7 @@ const WORDS: [&str; 6] = ["x", "né", "🌊!", "drift", "\n", "𝄞"];
 pub(crate) enum Do {
     Set(String, Value),
     Delete(String),
-    /// Makes sure that a container is there.
+    /// Creates a container unless it exists.
     Create(String, Kind),
     Insert(usize, Value),
     InsertChild(usize, Kind),
@@ -36,13 +35,13 @@ pub(crate) enum Do {
     Add(Value),
     Remove(Value),
     Count(i64),
-    /// The same as what is inside, but by the calls that erase.
+    /// The wrapped deletion, done with the erase API.
     Erase(Box<Do>),
     /// Erases the container itself.
     EraseContainer,
 }
 
-/// Finds the container that a draw means, and chooses what to do there.
+/// Resolves a draw to a container and an edit of it.
 pub(crate) fn choose(edit: &mut model::Edit<'_>, draw: &Draw) -> (Place, Do) {
     let place = walk(edit, draw);
     let kind = edit.history().names[place].kind;
@@ -95,7 +94,7 @@ fn walk(edit: &mut model::Edit<'_>, draw: &Draw) -> Place {
     at
 }
 
-/// A container in a list; sometimes one that was deleted, for whoever still has it open.
+/// Picks a container in a list. Sometimes it picks a deleted one, as a caller with a stale handle would.
 fn child_of(edit: &mut model::Edit<'_>, list: Place, draw: &Draw) -> Option<(usize, Kind)> {
     let living: Vec<(usize, Kind)> = edit
         .view()
@@ -122,7 +121,7 @@ fn child_of(edit: &mut model::Edit<'_>, list: Place, draw: &Draw) -> Option<(usi
     (!choice.is_empty()).then(|| choice[draw.at % choice.len()])
 }
 
-/// A node of a tree; sometimes one that was deleted.
+/// Picks a tree node, sometimes a deleted one.
 fn some_node(view: &View<'_>, tree: Place, draw: &Draw, number: usize) -> Option<OpId> {
     let nodes = if draw.len.is_multiple_of(10) {
         view.all_nodes(tree)
@@ -152,7 +151,7 @@ fn value(draw: &Draw) -> Value {
     }
 }
 
-/// A range of a length, now and then one that is impossible.
+/// A range of up to `most` elements within `len`. It is sometimes deliberately invalid.
 fn range(draw: &Draw, len: usize, most: usize) -> Range<usize> {
     let start = draw.at % (len + 1);
     let end = (start + draw.len % (most + 1)).min(len);
@@ -247,7 +246,7 @@ fn of_counter(draw: &Draw) -> Do {
     }
 }
 
-/// Does it to the model.
+/// Applies an edit to the model.
 pub(crate) fn on_model(edit: &mut model::Edit<'_>, place: Place, what: &Do) -> Result<(), Refused> {
     match what.clone() {
         Do::Set(key, value) => edit.set(place, &key, value),
@@ -287,14 +286,14 @@ pub(crate) fn on_model(edit: &mut model::Edit<'_>, place: Place, what: &Do) -> R
 }
 
 impl Do {
-    /// Whether it may take one more dot than the model knows of, to say what was erased: what had a
-    /// name in a copy depends on what the copy has dropped.
+    /// Whether the edit erases. It may then use one more dot than the model predicts, to announce the erasure. Whether
+    /// it does depends on what the replica has garbage-collected.
     pub(crate) fn erases(&self) -> bool {
         matches!(self, Do::Erase(_) | Do::EraseContainer)
     }
 }
 
-/// How many characters so many UTF-16 units are.
+/// Converts a UTF-16 offset to a character offset. `None` if it splits a character or is out of bounds.
 fn chars_in(text: &str, units: usize) -> Option<usize> {
     let mut ends = vec![0];
     for c in text.chars() {
@@ -303,7 +302,7 @@ fn chars_in(text: &str, units: usize) -> Option<usize> {
     ends.iter().position(|&end| end == units)
 }
 
-/// Does it to a document.
+/// Applies an edit to a document.
 pub(crate) fn on_doc(
     edit: &mut driftwood_crdt::Edit<'_>,
     history: &History,
@@ -353,7 +352,7 @@ pub(crate) fn on_doc(
     }
 }
 
-/// The path of a container, for a document.
+/// The engine's path of a model container.
 pub(crate) fn path_of(history: &History, place: Place) -> Path {
     let mut way = history.upwards(place).into_iter().rev();
     let step = |place: Place| (&history.names[place].key, history.names[place].kind);
@@ -367,13 +366,13 @@ pub(crate) fn path_of(history: &History, place: Place) -> Path {
     })
 }
 
-/// The name of an operation, as the engine has it.
+/// The engine's dot of a model operation.
 pub(crate) fn dot_of(history: &History, op: OpId) -> Dot {
     let model::Dot { replica, seq } = history.ops[op].dot;
     Dot::new(ReplicaId::new(replica), seq)
 }
 
-/// Through the narrowest of the calls that can do it.
+/// Replaces a range with the most specific method that applies.
 fn in_text(node: NodeEdit<'_>, range: Range<usize>, new: &str) -> Result<(), EditError> {
     let mut text = TextEdit::from(node);
     if range.start == range.end {

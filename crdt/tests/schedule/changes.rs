@@ -1,11 +1,11 @@
-//! Does a merge say what it did? Whoever shows a document redraws only what the changes name, and
-//! carries out patches where there are any.
+//! Checks that a merge reports everything that it changed. A UI redraws only the containers named in the change events,
+//! and applies their patches.
 
 use driftwood_crdt::{ChangeKind, Changes, Doc, Kind, Path, TreeRef, Value};
 
 use crate::model::empty;
 
-/// Holds the changes of a merge against the document before and after it.
+/// Compares the change events of a merge with the document before and after it.
 pub(crate) fn check(before: &Doc, after: &Doc, changes: &Changes, paths: &[Path]) {
     for path in paths {
         let (old, new) = (before.at(path), after.at(path));
@@ -67,7 +67,7 @@ pub(crate) fn check(before: &Doc, after: &Doc, changes: &Changes, paths: &[Path]
                 assert_eq!(old, new, "a text changed and no change says so");
             }
             (kind, None) => {
-                // A container that has no name yet, or no more, is as good as an empty one.
+                // A container that does not exist counts as empty.
                 let shown = |value| match value {
                     Value::Null => empty(kind),
                     value => value,

@@ -1,4 +1,4 @@
-//! What must hold: of a replica after every step, and of all in the end.
+//! Invariants of each replica after a step, and of all replicas at the end of a schedule.
 
 use driftwood_crdt::{Doc, Kind, ReplicaId, Value};
 
@@ -9,8 +9,8 @@ use super::world::{decode, stamp_of, Care, Peer, World};
 use crate::model::{self, Key, Place, Replica, View, What, TOP};
 
 impl World {
-    /// What must hold of a replica after every step: every so many, or every one, it is held
-    /// against the model and against others.
+    /// Checks a replica's invariants. Also compares it with the model and with other replicas: after every step with
+    /// [`Care::Full`], otherwise every few steps.
     pub(super) fn check(&mut self, who: usize, step: usize) {
         let peer = &mut self.peers[who];
         let care = self.care == Care::Full;
@@ -54,7 +54,7 @@ impl World {
         canonical.get_or_insert_with(|| doc.canonical()).clone()
     }
 
-    /// Everybody gets everything.
+    /// Syncs all replicas and checks that they converge.
     pub(super) fn settle(&mut self) {
         self.tell(|| "everybody gets everything".to_owned());
         let count = self.peers.len();
@@ -64,13 +64,13 @@ impl World {
         for who in 0..count {
             let (first, other) = (&self.peers[0].doc, &self.peers[who].doc);
             assert_eq!(first.version(), other.version(), "all got all, and differ");
-            // All are held against the first, the first and the last against the model.
+            // Compare every replica with the others, but only the first and the last with the model.
             let is_end = who == 0 || who == count - 1;
             self.check(who, if is_end { 0 } else { 3 });
         }
     }
 
-    /// What no plain value shows: conflicts, and containers that something else hides.
+    /// Checks what `to_value` does not show: conflicts, and containers hidden by another entry at the same key.
     pub(super) fn check_everything(&self) {
         let Peer { doc, model, .. } = &self.peers[0];
         let view = View::of(&self.history, model);
@@ -83,7 +83,7 @@ impl World {
             let path = path_of(&self.history, place);
             let found = doc.at(&path);
             let shown = found.to_value();
-            // A container that was named and never written to is not there.
+            // A container that was never written to does not exist.
             if shown != Value::Null {
                 assert_eq!(shown, view.value(place), "what is hidden in {path}");
             }
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    /// Every key at which a plain value was ever written.
+    /// Every key of a map that ever had a value or a container.
     fn keys_ever(&self, map: Place) -> Vec<&str> {
         let ops = self.history.ops.iter();
         let mut keys: Vec<&str> = ops
@@ -134,7 +134,7 @@ impl World {
         keys
     }
 
-    /// Somebody new gets what was sent, in disorder and then in turn, and at last the rest.
+    /// Checks a new replica that receives the sent deltas in random order, then in order, and finally syncs the rest.
     pub(super) fn check_newcomer(&mut self, seed: u64) {
         let id = self.new_id();
         self.peers.push(Peer {

@@ -1,4 +1,4 @@
-//! How changes come from one replica to another, and what that means to the model.
+//! Delivery of deltas between replicas, in the engine and in the model.
 
 use std::fmt::Write;
 use std::rc::Rc;
@@ -10,11 +10,11 @@ use super::changes;
 use super::world::{decode, span, Care, Sent, World};
 use crate::model::{self, OpId, OpSet};
 
-/// How often a replica may have to ask for what it dropped.
+/// The maximum number of attempts per sync. Each retry adds the tombstones that the receiver asked for.
 const ASKING_MAX: usize = 4;
 
 impl World {
-    /// Notes a delta as sent.
+    /// Records a delta as sent.
     pub(super) fn send(&mut self, delta: &Delta, living: OpSet) {
         let bytes = delta.encode();
         let read = decode(&bytes);
@@ -52,8 +52,8 @@ impl World {
         assert!(to.version().includes(from.version()), "synced, and behind");
     }
 
-    /// A delta that starts where a replica stands, or earlier, must be taken; any other refused. Gives
-    /// the deleted elements that it hangs on, where they were dropped.
+    /// Merges a delta, which must be rejected if it leaves a gap and accepted otherwise. Returns the missing anchors if
+    /// the replica has garbage-collected tombstones that the delta needs.
     fn merge(
         &mut self,
         to: usize,
@@ -67,7 +67,7 @@ impl World {
         let is_new = !version.includes(delta.to());
         let is_gap = is_new && !version.includes(delta.from());
         let lot = version.digest();
-        // Not always: a copy of the document costs as much as all the rest.
+        // Run these checks only on a sample: cloning the document costs as much as the rest of the step.
         let care = self.care == Care::Full;
         let refused = is_gap || !is_new || self.reclaimed;
         let saved = (refused && (care || lot % 8 == 1)).then(|| peer.doc.save());
@@ -112,7 +112,7 @@ impl World {
         missing
     }
 
-    /// The same for the model.
+    /// Merges a delta into the model.
     fn learn(&mut self, to: usize, delta: &Delta, living: &OpSet) {
         let model = &mut self.peers[to].model;
         let history = &self.history;
@@ -134,14 +134,14 @@ impl World {
                 dot_of(history, op)
             );
         }
-        // After a reload its stamps go on from its own last one, if others still show that.
+        // A reloaded replica continues from its own latest timestamp that is still live at the sender.
         let told = living.iter();
         let told = told.filter(|op| is_in(op, delta.to()) && !is_in(op, delta.from()));
         model.stamp = model.stamp.max(history.last_stamp(told, model.id));
     }
 }
 
-/// What the bytes of a delta do to a copy is what the delta did.
+/// Checks that `merge_encoded` has the same result as `merge`.
 fn check_encoded(mut copy: Doc, delta: &Delta, result: &Result<Changes, MergeError>, after: &Doc) {
     match (copy.merge_encoded(&delta.encode()), result) {
         (Ok(changes), Ok(expected)) => assert!(changes == *expected, "told otherwise"),

@@ -1,7 +1,8 @@
-//! What if? At any time some replicas go on in a world of their own, where they undo and redo what
-//! they did before. The names of what comes back are the engine's affair, so no model follows them
-//! there. Of whoever heard of nothing since its steps it can still say what each undo gives back, and
-//! of everybody that what others wrote stays, and that all copies are equal in the end.
+//! Undo and redo, tested on a throwaway fork of some replicas.
+//!
+//! The engine chooses the IDs of restored content, so the model cannot follow a fork. The model can still predict each
+//! undo of a replica that has merged nothing since the undone edits. For every replica, the fork checks that undo
+//! preserves other replicas' content and that all replicas converge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,28 +15,28 @@ use super::world::World;
 use crate::model::{History, Key, Name, Replica, View, What, TOP};
 use crate::support;
 
-/// More of them need more steps to meet each other.
+/// The number of replicas in a fork. More replicas would need more steps to produce conflicts.
 const REPLICAS_MAX: usize = 3;
 
-/// A step in a world of its own; replicas are counted modulo how many there are.
+/// A step in a fork. Replica indexes wrap around.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
     Undo(usize),
     Redo(usize),
-    /// An edit that can be undone: who, what, and three numbers to choose by.
+    /// An undoable edit: the replica, the kind of edit, and three random parameters.
     Edit(usize, u8, [usize; 3]),
     Other(support::Step),
 }
 
-/// What a replica can undo.
+/// A replica's undo state.
 #[derive(Clone)]
 pub(super) struct Undo {
     pub(super) manager: UndoManager,
-    /// What it knew before each of its last steps, as long as it heard of nothing in between.
+    /// The model's state before each undo step since the last merge.
     pub(super) past: Vec<Replica>,
-    /// Its names since it can undo.
+    /// The replica IDs used since the undo manager was created.
     pub(super) own: Vec<ReplicaId>,
-    /// The elements and nodes that its undos brought back, whoever had made them: they go again when that is redone.
+    /// The elements and nodes that undo restored, whoever created them. A redo may delete them again.
     back: BTreeSet<Dot>,
 }
 
@@ -59,15 +60,15 @@ impl Undo {
 struct Fork {
     world: support::World,
     undos: Vec<Option<Undo>>,
-    /// How many characters there were at most of whoever undid something: some may have come back, and whoever typed them
-    /// first can still undo that.
+    /// The highest character count of a replica after an undo, by text and replica ID. The undo may have restored
+    /// characters under that ID, which their original author can still undo.
     typed_again: BTreeMap<(usize, ReplicaId), usize>,
     paths: Vec<Path>,
     now: u64,
 }
 
 impl World {
-    /// Tries out acts of a replica and of some others, and forgets what came of them.
+    /// Runs `acts` on clones of `who` and the replicas after it, then discards the clones.
     pub(super) fn fork(&mut self, who: usize, now: u64, acts: &[Act]) {
         let count = self.peers.len();
         let chosen: Vec<usize> = (who..who + count.min(REPLICAS_MAX))
@@ -98,7 +99,7 @@ impl World {
         fork.world.settle();
     }
 
-    /// Takes back, and does again, all that the model can say of.
+    /// Undoes and redoes every step whose result the model can predict.
     fn undo_all(&self, who: usize, fork: &mut Fork) {
         let peer = &self.peers[who];
         let Some(Undo { past, .. }) = &peer.undo else {
@@ -119,7 +120,7 @@ impl World {
         }
     }
 
-    /// Holds what a copy shows against what the model shows of what somebody knew.
+    /// Compares a document with the model's view of the state `known`.
     fn check_fork(&self, doc: &Doc, known: &Replica, what: &str) {
         let view = View::of(&self.history, known);
         let (shown, expected) = (doc.to_value(), view.value(TOP));
@@ -160,7 +161,7 @@ impl Fork {
         }
     }
 
-    /// Whether there was something to undo, or to redo.
+    /// Undoes or redoes one step. Returns whether there was one.
     fn undo(&mut self, who: usize, is_undo: bool) -> bool {
         let doc = &mut self.world.docs[who];
         let Some(undo) = &mut self.undos[who] else {
@@ -204,8 +205,8 @@ impl Fork {
     }
 }
 
-/// Whether each key of each map has one thing at most, as of several it is the times that say what shows; and whether all counters
-/// have room for what is done again.
+/// Whether every map key has at most one entry, and every counter has room for redone increments. With several entries,
+/// timestamps decide which one is visible.
 fn is_plain(history: &History, known: &Replica) -> bool {
     let mut keys = BTreeSet::new();
     known.living().iter().all(|op| match &history.ops[op].what {
@@ -223,8 +224,8 @@ fn is_plain(history: &History, known: &Replica) -> bool {
     })
 }
 
-/// Whether something lives in an element or node that was deleted. Once that goes as well, those who let go of names know nothing
-/// of the element that an undo could bring it back into.
+/// Whether a deleted element or node has live content. Once that content is deleted too, garbage collection can drop
+/// the element, and undo has nothing to restore the content into.
 fn has_kept(history: &History, known: &Replica) -> bool {
     let living = known.living();
     let is_kept = |place: usize| match history.names[place].key {
@@ -235,9 +236,9 @@ fn has_kept(history: &History, known: &Replica) -> bool {
     homes.any(|home| history.upwards(home).into_iter().any(is_kept))
 }
 
-/// What others wrote, in containers that have names: elements, nodes and values by their own; and how
-/// many characters everybody typed. Unless `full` without the elements and nodes that hold something: one that
-/// was deleted stays for what somebody wrote in it, and goes with that.
+/// The dots of the elements, nodes and values that other replicas wrote, and the number of characters by text and
+/// replica. Without `full`, [`written`] omits elements and nodes that have content: a deleted one stays visible only
+/// for its content, and disappears with it.
 type Written = (BTreeSet<Dot>, BTreeMap<(usize, ReplicaId), usize>);
 
 fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Written {
@@ -279,7 +280,7 @@ fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Written 
     (dots, chars)
 }
 
-/// What a container shows in which nothing is.
+/// The value of an empty container.
 fn empty(kind: Kind) -> Value {
     Doc::new(ReplicaId::new(1))
         .at(&Path::root("x", kind))

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Mutex;
-// The harness counts minutes; the engine under test never sees a clock.
+// Only the harness reads the clock. The engine never does.
 use std::time::Duration;
 #[allow(clippy::disallowed_types)]
 use std::time::Instant;
@@ -12,31 +12,31 @@ use std::time::Instant;
 use super::steps::Schedule;
 use super::world::{self, Care};
 
-/// How much is to be run.
+/// Which schedules to run.
 pub(crate) struct Task {
-    /// The seed of the first schedule; each next one has the next.
+    /// The seed of the first schedule. Later schedules count up from it.
     pub seed: u64,
-    /// How many, unless a time is given.
+    /// The number of schedules. Ignored if `time` is set.
     pub schedules: u64,
     pub time: Option<Duration>,
 }
 
 /// A schedule that failed.
 pub(crate) struct Failure {
-    /// Its number, from 1.
+    /// The schedule's position in the run, starting at 1.
     pub number: u64,
     pub seed: u64,
     pub why: String,
 }
 
-/// A schedule that takes longer does not end.
+/// A schedule that runs longer than this counts as hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 thread_local! {
     static WHY: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Runs a schedule; gives what it panicked with, without a word on the screen.
+/// Runs a schedule and returns its panic message, if any, without printing it.
 pub(crate) fn quietly(
     schedule: &Schedule,
     care: Care,
@@ -46,7 +46,7 @@ pub(crate) fn quietly(
         .map_err(|_| WHY.with(RefCell::take))
 }
 
-/// Keeps what panics say for [`quietly`] in place of printing it, until the hook is taken away.
+/// Installs a panic hook that stores the message for [`quietly`] instead of printing it.
 pub(crate) fn hold_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let place = panic.location().map(ToString::to_string);
@@ -69,14 +69,13 @@ struct Hunt<'t> {
     next: AtomicU64,
     stop: AtomicBool,
     done: AtomicU64,
-    /// What each worker is at, and since when.
+    /// Each worker's current seed and start time.
     #[allow(clippy::disallowed_types)]
     at_work: Vec<Mutex<Option<(u64, Instant)>>>,
     failure: Mutex<Option<Failure>>,
 }
 
-/// Runs the schedules of the task; gives how many ran, or the first that failed. Every so often,
-/// `progress` hears how many ran so far.
+/// Runs the task's schedules. Returns how many ran, or the first failure. Calls `progress` every ten seconds.
 #[allow(clippy::disallowed_types)]
 pub(crate) fn hunt(task: &Task, progress: impl Fn(u64, Duration)) -> Result<u64, Failure> {
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
@@ -104,7 +103,7 @@ pub(crate) fn hunt(task: &Task, progress: impl Fn(u64, Duration)) -> Result<u64,
             .all(std::thread::ScopedJoinHandle::is_finished)
         {
             std::thread::park_timeout(Duration::from_millis(20));
-            hunt.look_for_the_endless();
+            hunt.exit_if_hung();
             let now = hunt.started.elapsed();
             if now > said + Duration::from_secs(10) {
                 said = now;
@@ -147,7 +146,7 @@ impl Hunt<'_> {
         *self.at_work[worker].lock().expect("nobody dies with it") = at;
     }
 
-    /// Of several failures that of the lowest number counts: it is the same on every machine.
+    /// Keeps the failure with the lowest number, so that the result is the same on every machine.
     fn failed(&self, number: u64, seed: u64, why: String) {
         self.stop.store(true, Ordering::Relaxed);
         let mut failure = self.failure.lock().expect("nobody dies with it");
@@ -156,13 +155,13 @@ impl Hunt<'_> {
         }
     }
 
-    fn look_for_the_endless(&self) {
+    fn exit_if_hung(&self) {
         for worker in &self.at_work {
             let at = *worker.lock().expect("nobody dies with it");
             if let Some((seed, _)) = at.filter(|(_, since)| since.elapsed() > PATIENCE) {
                 let number = seed.wrapping_sub(self.task.seed) + 1;
                 println!("schedules: FAILED after {number}: does not end (seed {seed})");
-                // A thread cannot be ended from outside.
+                // A hung thread cannot be killed, so exit the process.
                 std::process::exit(1);
             }
         }

@@ -1,5 +1,5 @@
-//! Random schedules: many replicas edit, exchange, lose, repeat, reload, and are held against the
-//! model at every step.
+//! Random schedules in which replicas edit, reload, and exchange, lose and repeat deltas. Each replica is compared with
+//! the model along the way.
 
 mod calls;
 mod changes;

@@ -1,4 +1,4 @@
-//! Randomness that is the same on every machine.
+//! A deterministic random number generator.
 
 /// `SplitMix64` (Steele, Lea, Flood 2014).
 pub(crate) struct Rng(u64);
@@ -16,7 +16,7 @@ impl Rng {
         x ^ (x >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// A number below `end`, which must not be 0.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         (self.next() % end as u64) as usize
     }

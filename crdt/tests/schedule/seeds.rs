@@ -1,4 +1,4 @@
-//! Defaults that every replica may write, and that come once.
+//! Seeds: initial content that any replica may write and that takes effect once.
 
 use driftwood_crdt::{EditError, Expand, Kind, Path, SeedError};
 
@@ -7,7 +7,7 @@ use super::world::World;
 use crate::model::{Edit, Key, Place, Replica, TOP};
 
 impl World {
-    /// A replica writes one of two seeds. For the model it is a replica that somebody hears from.
+    /// Writes one of two seeds. The model treats a seed as a merge from a separate replica.
     pub(super) fn seed(&mut self, who: usize, which: usize) {
         let which = which % 2;
         let calls = self.calls_of(which);

@@ -1,11 +1,11 @@
-//! What a plain value does not show: names of elements, who is under whom, and what is marked.
+//! Checks what `to_value` does not show: element IDs, tree hierarchies and marks.
 
 use driftwood_crdt::{Doc, Dot, Kind};
 
 use super::calls::{dot_of, path_of};
 use crate::model::{History, OpId, View};
 
-/// Holds lists, trees and texts against the model.
+/// Compares lists, trees and texts with the model.
 pub(super) fn check(history: &History, view: &View<'_>, doc: &Doc) {
     let dot = |op: OpId| dot_of(history, op);
     for place in 1..history.names.len() {

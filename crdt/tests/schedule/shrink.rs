@@ -1,11 +1,11 @@
-//! Makes a failing schedule short.
+//! Shrinks a failing schedule.
 
 use super::steps::{Schedule, Step};
 
-/// Attempts; a schedule of 60 steps takes some 300.
+/// A schedule of 60 steps takes about 300 attempts.
 const ATTEMPTS_MAX: usize = 3_000;
 
-/// Leaves out replicas, steps, and what is inside of steps, as long as it still fails.
+/// Removes replicas, steps and parts of steps while the schedule still fails.
 pub(crate) fn shrink(schedule: &Schedule, fails: impl Fn(&Schedule) -> bool) -> Schedule {
     let mut best = schedule.clone();
     let mut attempts = 0;
@@ -55,7 +55,7 @@ pub(crate) fn shrink(schedule: &Schedule, fails: impl Fn(&Schedule) -> bool) -> 
     }
 }
 
-/// How many edits a step has, or acts.
+/// The number of edits or acts in a step.
 fn draws(step: &Step) -> usize {
     match step {
         Step::Edit { draws, .. } => draws.len(),

@@ -1,4 +1,4 @@
-//! What a schedule is made of, and how one is made from a seed.
+//! The steps of a schedule, and their generation from a seed.
 
 use driftwood_crdt::Kind;
 
@@ -6,11 +6,11 @@ use super::fork::Act;
 use super::rng::Rng;
 use crate::support;
 
-/// One edit as it was drawn: numbers, which mean something once it is known what is there. So a
-/// schedule still makes sense when some of its steps are dropped.
+/// The random numbers behind one edit. They are interpreted against the current state, so a schedule stays valid when
+/// shrinking removes steps.
 #[derive(Clone, Debug)]
 pub(crate) struct Draw {
-    /// The way to a container: a name and a kind at each step.
+    /// The path to a container: a name index and a kind per segment.
     pub way: Vec<(usize, Kind)>,
     pub what: usize,
     pub at: usize,
@@ -18,40 +18,40 @@ pub(crate) struct Draw {
     pub content: usize,
 }
 
-/// One step of a schedule; replicas and deltas are counted modulo how many there are.
+/// One step of a schedule. Replica and delta indexes wrap around.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// A replica edits when its clock shows `now`. What is not committed comes with the next commit.
+    /// A replica edits at time `now`. Uncommitted changes go out with the next commit.
     Edit {
         who: usize,
         now: u64,
         draws: Vec<Draw>,
         commit: bool,
     },
-    /// A delta that was made before, of whatever kind, comes to a replica: late, again, or too early.
+    /// A replica receives any earlier delta, possibly late, twice or too early.
     Deliver { to: usize, which: usize },
-    /// One of the last deltas comes to a replica.
+    /// A replica receives a recent delta.
     DeliverNew { to: usize, back: usize },
-    /// A replica gets all that another has.
+    /// A replica catches up with another.
     Sync { from: usize, to: usize },
-    /// As `Sync`, but what was sent is still under way.
+    /// Like `Sync`, but the delta stays in flight.
     Send { from: usize, to: usize },
-    /// A replica is saved and loaded, under its own name or a new one.
+    /// A replica is saved and loaded, under the same ID or a new one.
     Reload { who: usize, renamed: bool },
-    /// A replica goes on under a new name.
+    /// A replica switches to a new ID.
     Rename { who: usize },
-    /// A replica drops what is left of elements that nothing has needed for so long.
+    /// A replica garbage-collects the tombstones that have been unused for `grace` milliseconds.
     Reclaim { who: usize, now: u64, grace: u64 },
-    /// A replica writes defaults.
+    /// A replica writes a seed.
     Seed { who: usize, which: usize },
-    /// A delta comes with a changed byte.
+    /// A replica receives a delta with one corrupted byte.
     Damage {
         to: usize,
         which: usize,
         at: usize,
         byte: u8,
     },
-    /// A replica and some others undo, redo and go on in a world that is then forgotten.
+    /// Some replicas undo, redo and edit in a throwaway fork.
     Fork {
         who: usize,
         now: u64,
@@ -66,16 +66,16 @@ pub(crate) struct Schedule {
     pub steps: Vec<Step>,
 }
 
-/// What is likely in one schedule: conflicts need people at one place.
+/// The bias of one schedule. Edits concentrate on a few containers, so that they conflict.
 struct Habits {
     names: usize,
     roots: Vec<Kind>,
     depth: usize,
     kinds: Vec<Kind>,
-    /// How far apart the clocks are.
+    /// The clock skew between replicas.
     skew: usize,
     draws: usize,
-    /// All drop again and again what they deleted, after so long.
+    /// If set, replicas collect garbage often, with this grace period.
     tidy: Option<u64>,
 }
 
@@ -94,7 +94,7 @@ impl Schedule {
         let mut clock = 1_000;
         let steps = (0..count).map(|_| {
             clock += rng.below(3) as u64;
-            // Sequences keep the minutes in which things were written.
+            // Sequences record the minute of each write, so cross minute boundaries.
             if rng.one_in(12) {
                 clock += 1_000 * rng.between(1, 200) as u64;
             }
@@ -223,7 +223,7 @@ fn draw(rng: &mut Rng, habits: &Habits) -> Draw {
         } else {
             &habits.kinds
         };
-        // What is not at the end must be something that can hold more.
+        // Favour container kinds that can have children, except in the last segment.
         let kind = if level + 1 < depth && rng.one_in(2) {
             *rng.pick(&[Kind::Map, Kind::List, Kind::Tree])
         } else {

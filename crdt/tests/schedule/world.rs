@@ -1,4 +1,4 @@
-//! Runs a schedule on documents and on the model side by side. Whatever does not hold is a panic.
+//! Runs a schedule on the engine and on the model side by side. A failed check panics.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,19 +11,19 @@ use super::fork::Undo;
 use super::steps::{Draw, Schedule, Step};
 use crate::model::{self, Edit, History, OpId, OpSet, Replica};
 
-/// A document and the model of it.
+/// A document and its model.
 pub(super) struct Peer {
     pub(super) doc: Doc,
     pub(super) model: Replica,
-    /// The last of its changes that a commit gave out.
+    /// The sequence number of the last committed local change.
     pub(super) committed: u64,
     pub(super) canonical: Option<Vec<u8>>,
-    /// Of every other replica.
+    /// Set for every second replica.
     pub(super) undo: Option<Undo>,
 }
 
 impl Peer {
-    /// From here on the model cannot say what undoing earlier steps gives.
+    /// Call after a merge: the model can no longer predict the result of undoing earlier steps.
     pub(super) fn heard(&mut self) {
         if let Some(undo) = &mut self.undo {
             undo.past.clear();
@@ -31,40 +31,39 @@ impl Peer {
     }
 }
 
-/// How often a replica is held against the model.
+/// How often a replica is compared with the model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Care {
-    /// Now and then, and in the end: a mistake seldom goes away by itself.
+    /// Every few steps and at the end. A divergence rarely heals by itself.
     Quick,
     /// After every step.
     Full,
 }
 
-/// What was sent.
+/// A sent delta.
 pub(super) struct Sent {
     pub(super) bytes: Vec<u8>,
-    /// The bytes as they were read.
+    /// `bytes`, decoded.
     pub(super) delta: Delta,
-    /// What was alive at the sender.
+    /// The sender's live operations.
     pub(super) living: OpSet,
 }
 
 pub(super) struct World {
     pub(super) history: History,
     pub(super) peers: Vec<Peer>,
-    /// All that was sent.
     pub(super) sent: Vec<Rc<Sent>>,
-    /// What each seed wrote, once somebody used it.
+    /// The operations of each seed that has been written.
     pub(super) seeds: BTreeMap<usize, Vec<OpId>>,
-    /// Whether anybody dropped deleted elements that others may ask for.
+    /// Whether any replica has dropped tombstones that a delta may need.
     pub(super) reclaimed: bool,
     pub(super) care: Care,
     replicas: u64,
-    /// What happened, if anybody wants to know.
+    /// A log of the steps, if the caller asked for one.
     pub(super) told: Option<String>,
 }
 
-/// Runs a schedule; `told` is given what happens, line by line.
+/// Runs a schedule, and appends a log of its steps to `told`.
 pub(crate) fn run(schedule: &Schedule, care: Care, told: Option<&mut String>) {
     let mut world = World {
         seeds: BTreeMap::new(),
@@ -113,7 +112,7 @@ impl World {
         self.check_newcomer(schedule.seed);
     }
 
-    /// A name that nobody had; small, and in no order.
+    /// An unused replica ID. IDs are small and deliberately not ascending.
     pub(super) fn new_id(&mut self) -> u64 {
         self.replicas += 1;
         self.replicas * 37 % 101
@@ -129,7 +128,7 @@ impl World {
         self.peers[who].doc.replica()
     }
 
-    /// Does one step; gives the replica that it touched.
+    /// Runs one step and returns the replica that it changed.
     fn step(&mut self, step: &Step) -> Option<usize> {
         let count = self.peers.len();
         match *step {
@@ -200,7 +199,7 @@ impl World {
     fn edit(&mut self, who: usize, now: u64, draws: &[Draw], commit: bool) {
         let peer = &mut self.peers[who];
         peer.canonical = None;
-        // First on the model: it says what is possible.
+        // Run the model first, because it decides which edits are valid.
         let before = peer.model.version(&self.history);
         let past = peer.model.clone();
         let mut calls = Vec::new();
@@ -215,7 +214,7 @@ impl World {
             }
         }
         let erases = calls.last().is_some_and(|(_, what, _)| what.erases());
-        // Who learns of it lets go of the names of what was erased.
+        // A replica that merges an erasure drops the tombstones of the erased content.
         self.reclaimed |= erases;
         let changed = erases || peer.model.version(&self.history) != before;
         let saved = (!changed).then(|| peer.doc.save());
@@ -251,7 +250,7 @@ impl World {
             let mut edit = twin.edit(now);
             for (place, what, _) in &calls {
                 let path = path_of(&self.history, *place);
-                // It is refused here too.
+                // Invalid edits fail on the twin too.
                 let _ = on_doc(&mut edit, &self.history, &path, what);
             }
             assert_eq!(edit.commit_encoded(), delta.encode(), "other bytes at once");
@@ -260,7 +259,7 @@ impl World {
             assert!(saved == peer.doc.save(), "changed without a dot");
         }
         if let Some(undo) = &mut peer.undo {
-            // What was erased does not come back.
+            // Undo does not restore erased content.
             if erases {
                 undo.past.clear();
             } else if changed {
@@ -277,7 +276,7 @@ impl World {
         self.check_own(who, &delta, first, last);
     }
 
-    /// Checks and sends a delta of a replica's own changes after one up to another.
+    /// Checks and sends a delta of a replica's own changes after `first`, up to and including `last`.
     fn check_own(&mut self, who: usize, delta: &Delta, first: u64, last: u64) {
         let own = self.name(who);
         assert_eq!(delta.is_empty(), first == last, "empty delta");
@@ -334,7 +333,7 @@ impl World {
         };
         let old = self.name(who);
         self.tell(|| format!("{old:?} is saved and loaded as r{id:x}"));
-        // For the next one, or for itself, who lacks nothing; or for one of whom only a part is known.
+        // Save for the replica's own version, for the next replica's version, or for a part of that version.
         let (count, lot) = (self.peers.len(), self.peers[who].doc.version().digest());
         let behind = self.peers[(who + usize::from(lot % 4 > 0)) % count]
             .doc
@@ -384,7 +383,7 @@ impl World {
         peer.committed = 0;
     }
 
-    /// What is refused must leave no trace; what a changed byte makes acceptable goes to a copy.
+    /// Merges a corrupted delta into a clone, and checks that a rejected delta changes nothing.
     fn damage(&mut self, to: usize, which: usize, at: usize, byte: u8) {
         if self.sent.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! The short form of a delta, and the compressed one.
+//! The compact and the compressed encodings of a delta.
 
 use crate::docs::{doc, exchange, write};
 use crate::testing::test;
@@ -10,11 +10,11 @@ const NOW: u64 = 1_700_000_000_000;
 const ADA: u64 = 0x9e37_79b9_7f4a_7c15;
 const BEN: u64 = 0xbf58_476d_1ce4_e5b9;
 
-fn is_step(bytes: &[u8]) -> bool {
+fn is_compact(bytes: &[u8]) -> bool {
     bytes[0] & 0xc0 != 0
 }
 
-/// A document in which there is something of each kind to build on, and the deltas of one edit each.
+/// Encoded deltas of one edit each, made on a document that has a text, a list, a map, a set and a counter.
 fn steps() -> Vec<(&'static str, Vec<u8>)> {
     type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
     let edits: [(&str, Do); 21] = [
@@ -71,10 +71,10 @@ fn steps() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[test]
-fn one_change_of_any_kind_is_a_step() {
+fn single_edits_encode_as_compact_deltas() {
     let mut ada = doc(ADA);
     for (name, bytes) in steps() {
-        assert!(is_step(&bytes), "{name}");
+        assert!(is_compact(&bytes), "{name}");
         let delta = Delta::decode(&bytes).unwrap();
         assert_eq!(delta.canonical(), bytes, "{name}");
         let mut after = vec![1, 2];
@@ -84,14 +84,14 @@ fn one_change_of_any_kind_is_a_step() {
             (&[1, 2][..], &bytes[..]),
             "{name}"
         );
-        // It says no more than it says.
+        // Whether or not the merge succeeds, the document stays valid.
         let _ = ada.merge(&delta);
         ada.assert_invariants();
     }
 }
 
 #[test]
-fn cut_or_altered_steps_are_refused_or_another_ones() {
+fn corrupted_compact_deltas_are_harmless() {
     for (name, bytes) in steps() {
         for end in 0..bytes.len() {
             assert!(Delta::decode(&bytes[..end]).is_err(), "{name} cut at {end}");
@@ -106,7 +106,7 @@ fn cut_or_altered_steps_are_refused_or_another_ones() {
                     continue;
                 };
                 let own = delta.encode();
-                // Where something is was said once that hangs on something: here by an empty name.
+                // The older encoding names the container of an element with a Fugue parent. Here that name is empty.
                 let is_named = own == bytes && altered[at] == 0;
                 assert!(own == altered || is_named, "{name}: one encoding");
                 assert_eq!(Delta::decode(&own), Ok(delta.clone()), "{name}");
@@ -118,24 +118,25 @@ fn cut_or_altered_steps_are_refused_or_another_ones() {
     }
 }
 
-/// The second write of a millisecond has a counter in its stamp.
+/// The second write within a millisecond has a nonzero timestamp counter.
 #[test]
-fn a_counter_takes_bytes_only_where_there_is_one() {
+fn zero_timestamp_counter_takes_no_bytes() {
     let mut ada = doc(ADA);
     write(&mut ada, NOW, |e| e.map("m").set("k", 1).unwrap());
     let [first, second] = [1, 1].map(|after| {
         let delta = write(&mut ada, NOW + after, |e| e.map("m").set("k", 2).unwrap());
         let bytes = delta.encode();
-        assert!(is_step(&bytes));
+        assert!(is_compact(&bytes));
         assert_eq!(Delta::decode(&bytes).unwrap(), delta);
         bytes
     });
     assert_eq!(first.len() + 3, second.len());
 }
 
-/// Far inside of a document a keystroke is as short as at its top, whoever typed what it hangs on, and so is what is pasted.
+/// An insertion with a Fugue parent omits the container's path, whoever wrote the parent. A keystroke or a paste is
+/// therefore as small in a nested container as in a root container.
 #[test]
-fn what_hangs_on_something_does_not_say_where_it_is() {
+fn anchored_insert_omits_container_path() {
     let (mut ada, mut ben) = (doc(ADA), doc(BEN));
     for doc in [&mut ada, &mut ben] {
         write(doc, NOW, |e| e.map("own").set("k", 1).unwrap());
@@ -179,9 +180,8 @@ fn has(bytes: &[u8], needle: &str) -> bool {
     bytes.windows(needle.len()).any(|w| w == needle.as_bytes())
 }
 
-/// The figure that people compare.
 #[test]
-fn a_keystroke_is_less_than_twenty_bytes() {
+fn keystroke_takes_at_most_twenty_bytes() {
     let mut ada = doc(ADA);
     write(&mut ada, NOW, |e| e.text("t").insert(0, "It").unwrap());
     let mut sizes = Vec::new();
@@ -200,9 +200,9 @@ fn a_keystroke_is_less_than_twenty_bytes() {
     assert!(sizes.iter().all(|&size| size <= 20));
 }
 
-/// Whoever wrote a step in full would write it longer.
+/// A delta that fits the compact encoding must use it.
 #[test]
-fn a_step_in_full_is_refused() {
+fn full_encoding_of_compact_delta_is_rejected() {
     let mut out = Writer::new();
     out.raw(&[0x08 | 1 | 2]);
     out.varint(NOW / 60_000);
@@ -216,11 +216,11 @@ fn a_step_in_full_is_refused() {
         of(1).unwrap_err().reason(),
         "non-canonical delta: compact encoding required"
     );
-    // One that removes several runs was written so once.
+    // Older versions wrote a removal of several runs in full, so that form still decodes.
     let two = [&head[..], &[1, 3, 1, 1, 1, 0, 1, 8, 0, 2, 2, 4, 1, 1]].concat();
     let delta = Delta::decode(&two).unwrap();
     let bytes = delta.encode();
-    assert!(is_step(&bytes) && bytes.len() < two.len());
+    assert!(is_compact(&bytes) && bytes.len() < two.len());
     assert_eq!(Delta::decode(&bytes).unwrap(), delta);
 }
 
@@ -241,7 +241,7 @@ fn large() -> Doc {
 }
 
 #[test]
-fn what_is_large_is_compressed_and_comes_back() {
+fn large_delta_is_compressed_and_round_trips() {
     let ada = large();
     let whole = ada.whole();
     let (bytes, plain) = (whole.encode(), whole.canonical());
@@ -272,9 +272,9 @@ fn what_is_large_is_compressed_and_comes_back() {
     }
 }
 
-/// What LZ4 makes too small for what it takes of memory is compressed as far as a reader takes it.
+/// This text compresses beyond the decoder's expansion limit. It is still compressed, as far as the limit allows.
 #[test]
-fn a_text_typed_backwards_is_compressed() {
+fn prepended_text_is_compressed() {
     for (letters, part) in [(6_000, 2), (100_000, 1)] {
         let mut ada = doc(ADA);
         write(&mut ada, NOW, |e| {
@@ -289,7 +289,7 @@ fn a_text_typed_backwards_is_compressed() {
     }
 }
 
-/// Something in a container of each kind, which is there already after the first time.
+/// Writes to a container of each kind. The containers exist after the first round.
 fn write_everywhere(edit: &mut Edit<'_>, round: u32) -> Result<(), EditError> {
     let mut text = edit.text("t");
     text.insert(0, "some words")?;
@@ -303,9 +303,9 @@ fn write_everywhere(edit: &mut Edit<'_>, round: u32) -> Result<(), EditError> {
     edit.tree("n").create(None, 0).map(drop)
 }
 
-/// What many containers have to say is written from where it lies, and comes out as if it had been copied first.
+/// Encoding straight from the document gives the same bytes as building a `Delta` and encoding that.
 #[test]
-fn many_containers_are_written_as_they_lie() {
+fn direct_encoding_matches_for_many_containers() {
     const BLOCKS: usize = 70;
     let mut docs = [doc(ADA), doc(BEN)];
     for round in 0..4 {
@@ -339,9 +339,8 @@ fn many_containers_are_written_as_they_lie() {
 proptest! {
     #![proptest_config(crate::testing::cases(64))]
 
-    /// Whatever is edited, its delta comes back as it was, and one that is as large as a step is one.
     #[test]
-    fn deltas_come_back(edits in prop::collection::vec((0usize..9, 0usize..40, "\\PC{1,5}"), 1..40)) {
+    fn deltas_round_trip(edits in prop::collection::vec((0usize..9, 0usize..40, "\\PC{1,5}"), 1..40)) {
         let (mut ada, mut ben) = (doc(ADA), doc(BEN));
         for (number, (what, at, text)) in edits.into_iter().enumerate() {
             let writer = if what % 2 == 0 { &mut ada } else { &mut ben };

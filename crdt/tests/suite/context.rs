@@ -1,11 +1,11 @@
-//! What may not be taken from others: more context than they have, and their clocks.
+//! A replica must not adopt another replica's clock, or assume that a peer has causal context that it lacks.
 
 use crate::docs::{doc, write};
 use crate::testing::test;
 use driftwood_crdt::{Doc, MergeError};
 
 #[test]
-fn what_is_shared_before_its_commit_implies_no_more() {
+fn sharing_before_commit_keeps_dependencies() {
     let (mut a, mut b, mut c) = (doc(1), doc(2), doc(3));
     drop(a.edit(1).text("t").insert(0, "a"));
     b.merge(&a.delta_since(b.version())).unwrap();
@@ -13,13 +13,13 @@ fn what_is_shared_before_its_commit_implies_no_more() {
     a.merge(&c.delta_since(a.version())).unwrap();
     drop(a.edit(2).commit());
     let delta = write(&mut a, 3, |e| e.text("t").insert(2, "!").unwrap());
-    // b has all of a's changes before this one, and nothing of c's, on which it hangs.
+    // b has all of a's earlier changes, but not c's change, on which this one depends.
     let refused = b.merge(&delta).unwrap_err();
     assert!(matches!(refused, MergeError::Gap { .. }), "{refused}");
 }
 
 #[test]
-fn a_merge_takes_over_no_stamp_of_another() {
+fn merge_does_not_adopt_remote_clock() {
     let (mut a, mut b) = (doc(1), doc(2));
     b.merge(&write(&mut a, 1_000, |e| {
         e.map("m").set("k", "a").unwrap();
@@ -27,7 +27,7 @@ fn a_merge_takes_over_no_stamp_of_another() {
     .unwrap();
     // b's clock is far ahead.
     write(&mut b, 9_000_000, |e| e.map("m").set("l", "b").unwrap());
-    // A reload forgets what was removed: the next delta is a whole state, a's own changes included.
+    // A reload clears the removal log, so the next delta is a full state that includes a's own changes.
     let b = Doc::load(b.replica(), &b.save()).unwrap();
     a.merge(&b.delta_since(a.version())).unwrap();
     let delta = write(&mut a, 1_001, |e| e.map("m").set("k", "a").unwrap());
@@ -35,7 +35,7 @@ fn a_merge_takes_over_no_stamp_of_another() {
 }
 
 #[test]
-fn a_reload_takes_over_no_stamp_of_another() {
+fn reload_does_not_adopt_remote_clock() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1_000, |e| e.map("m").set("k", "a").unwrap());
     let ahead = write(&mut b, 9_000_000, |e| e.map("m").set("l", "b").unwrap());

@@ -1,9 +1,9 @@
-//! The law of the house in wasm, where no threads are: the first of the schedules.
+//! Runs the first random schedules in WebAssembly, where the threaded harness is not available.
 
 use crate::schedule::{run, Care, Schedule};
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 #[test]
-fn the_first_schedules_converge_to_what_the_model_shows() {
+fn first_schedules_match_the_model() {
     (1..=100).for_each(|seed| run(&Schedule::new(seed), Care::Full, None));
 }

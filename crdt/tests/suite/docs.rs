@@ -1,4 +1,4 @@
-//! Documents of several replicas: how they write, and how each hears of the other.
+//! Helpers that create, edit and sync documents.
 
 use driftwood_crdt::{Delta, Doc, Edit, MergeError, ReplicaId};
 
@@ -6,14 +6,14 @@ pub(crate) fn doc(id: u64) -> Doc {
     Doc::new(ReplicaId::new(id))
 }
 
-/// One change; its delta.
+/// Commits one edit and returns its delta.
 pub(crate) fn write(doc: &mut Doc, now: u64, edit: impl FnOnce(&mut Edit<'_>)) -> Delta {
     let mut open = doc.edit(now);
     edit(&mut open);
     open.commit()
 }
 
-/// Each gets what it lacks, and both are equal then.
+/// Syncs both ways and asserts that the documents are equal.
 pub(crate) fn exchange(a: &mut Doc, b: &mut Doc) {
     b.merge(&a.delta_since(b.version())).unwrap();
     a.merge(&b.delta_since(a.version())).unwrap();
@@ -22,7 +22,7 @@ pub(crate) fn exchange(a: &mut Doc, b: &mut Doc) {
     a.assert_invariants();
 }
 
-/// `to` gets what it lacks of `from`, and asks for anchors if it must; whether it had to.
+/// Syncs `from` into `to`, and requests missing anchors if needed. Returns whether it requested any.
 pub(crate) fn sync(from: &Doc, to: &mut Doc) -> bool {
     let bytes = from.delta_since(to.version()).encode();
     match to.merge(&Delta::decode(&bytes).unwrap()) {
@@ -36,9 +36,9 @@ pub(crate) fn sync(from: &Doc, to: &mut Doc) -> bool {
     }
 }
 
-/// What was loaded takes the same edits as what it was saved from, and as one more copy whose changes both hear of then. It
-/// must be as if it had never been saved.
-pub(crate) fn assert_goes_on<E>(
+/// Asserts that `loaded` behaves like `kept`, the document that it was saved from. Both take the same edits, and then
+/// merge the concurrent edits of `other`.
+pub(crate) fn assert_behaves_like_original<E>(
     loaded: &mut Doc,
     kept: &mut Doc,
     other: &mut Doc,
@@ -49,7 +49,7 @@ pub(crate) fn assert_goes_on<E>(
         for doc in [&mut *kept, &mut *loaded, &mut *other] {
             edit(doc, now, next);
         }
-        // What is saved in between is not what is saved in the end.
+        // Intermediate saves must not leave stale data in the final one.
         let _ = loaded.save();
     }
     assert_eq!(loaded.canonical(), kept.canonical());

@@ -1,4 +1,4 @@
-//! What a document promises to those who edit it together.
+//! The guarantees of a document under concurrent editing.
 
 use crate::docs::{doc, exchange, write};
 use crate::testing::test;
@@ -26,7 +26,7 @@ fn concurrent_creation_of_a_child_merges() {
 }
 
 #[test]
-fn what_is_written_inside_a_deleted_map_survives() {
+fn concurrent_write_survives_map_deletion() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1, |e| {
         let mut notes = e.map("notes");
@@ -52,7 +52,7 @@ fn what_is_written_inside_a_deleted_map_survives() {
 }
 
 #[test]
-fn the_newest_kind_shows_and_the_other_is_kept() {
+fn newest_container_kind_wins_other_is_kept() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 5, |e| {
         e.map("m").text("k").insert(0, "text").unwrap();
@@ -72,14 +72,14 @@ fn the_newest_kind_shows_and_the_other_is_kept() {
 }
 
 #[test]
-fn conflicts_stay_until_a_write_has_seen_them() {
+fn conflicts_remain_until_overwritten() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 10, |e| e.map("meta").set("title", "A").unwrap());
     write(&mut b, 5, |e| e.map("meta").set("title", "B").unwrap());
     exchange(&mut a, &mut b);
     assert_eq!(b.map("meta").get("title"), Some(Item::Value("A".into())));
     assert_eq!(b.map("meta").conflicts("title").len(), 2);
-    // A clock that is behind makes no difference to a write that has seen the others.
+    // A write replaces the values that it has seen, even if its clock is behind.
     write(&mut b, 1, |e| e.map("meta").set("title", "C").unwrap());
     exchange(&mut a, &mut b);
     assert_eq!(a.map("meta").get("title"), Some(Item::Value("C".into())));
@@ -87,7 +87,7 @@ fn conflicts_stay_until_a_write_has_seen_them() {
 }
 
 #[test]
-fn a_deleted_list_element_takes_its_container_along() {
+fn deleting_list_element_deletes_its_container() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1, |e| {
         e.list("todos")
@@ -108,7 +108,7 @@ fn a_deleted_list_element_takes_its_container_along() {
 }
 
 #[test]
-fn a_deleted_node_goes_with_the_last_that_was_written_in_it() {
+fn deleted_node_vanishes_with_its_last_content() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut edit = a.edit(1);
     let node = edit.tree("t").create(None, 0).unwrap();
@@ -128,7 +128,7 @@ fn a_deleted_node_goes_with_the_last_that_was_written_in_it() {
 }
 
 #[test]
-fn what_replaces_a_word_stays_before_what_follows_it() {
+fn replacement_precedes_concurrent_append() {
     for (first, second) in [(1, 2), (2, 1)] {
         let (mut a, mut b) = (doc(first), doc(second));
         write(&mut a, 1, |e| e.text("t").insert(0, "hello").unwrap());
@@ -141,7 +141,7 @@ fn what_replaces_a_word_stays_before_what_follows_it() {
 }
 
 #[test]
-fn a_gap_is_refused_and_said() {
+fn delta_after_gap_is_rejected() {
     let (mut a, mut b) = (doc(1), doc(2));
     let first = write(&mut a, 1, |e| e.text("t").insert(0, "a").unwrap());
     let second = write(&mut a, 2, |e| e.text("t").insert(1, "b").unwrap());
@@ -160,7 +160,7 @@ fn a_gap_is_refused_and_said() {
 }
 
 #[test]
-fn a_dropped_edit_comes_with_the_next_commit() {
+fn dropped_edit_joins_the_next_commit() {
     let (mut a, mut b) = (doc(1), doc(2));
     drop(a.edit(1).text("t").insert(0, "first "));
     let delta = write(&mut a, 2, |e| e.text("t").insert(6, "second").unwrap());
@@ -169,12 +169,12 @@ fn a_dropped_edit_comes_with_the_next_commit() {
 }
 
 #[test]
-fn a_new_name_takes_over_without_loss() {
+fn changing_replica_id_loses_nothing() {
     let (mut a, mut b) = (doc(1), doc(2));
     drop(a.edit(1).text("t").insert(0, "old"));
     let rest = a.set_replica(ReplicaId::new(3));
     let delta = write(&mut a, 2, |e| e.text("t").insert(3, " new").unwrap());
-    // The first change under the new name hangs on all that was seen under the old one.
+    // The first change under the new ID depends on everything seen under the old ID.
     assert_eq!(delta.from(), rest.to());
     assert!(matches!(b.merge(&delta), Err(MergeError::Gap { .. })));
     b.merge(&rest).unwrap();
@@ -188,7 +188,7 @@ fn a_new_name_takes_over_without_loss() {
 }
 
 #[test]
-fn nothing_is_left_of_what_was_created_and_deleted() {
+fn deleted_keys_take_no_space() {
     let mut a = doc(1);
     for n in 0..2_000 {
         let key = format!("key {n}");
@@ -206,7 +206,7 @@ fn nothing_is_left_of_what_was_created_and_deleted() {
 }
 
 #[test]
-fn every_flipped_byte_of_a_save_is_noticed() {
+fn load_detects_every_flipped_bit() {
     let mut a = doc(1);
     write(&mut a, 1, |e| {
         e.text("t").insert(0, "Hello 🌊").unwrap();
@@ -279,7 +279,7 @@ fn truncated_and_altered_deltas_do_no_harm() {
 }
 
 #[test]
-fn limits_hold_where_people_edit() {
+fn edits_above_limits_are_rejected() {
     let mut a = doc(1);
     let long = "k".repeat(driftwood_crdt::limits::KEY_BYTES_MAX + 1);
     let mut edit = a.edit(1);
@@ -312,7 +312,7 @@ fn limits_hold_where_people_edit() {
 }
 
 #[test]
-fn a_merge_says_what_changed() {
+fn merge_reports_changes() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1, |e| e.text("body").insert(0, "🌊 sea").unwrap());
     exchange(&mut a, &mut b);
@@ -343,7 +343,7 @@ fn a_merge_says_what_changed() {
 }
 
 #[test]
-fn a_document_full_of_replicas_takes_no_more() {
+fn replica_limit_rejects_new_writers() {
     let mut a = doc(1);
     let most = driftwood_crdt::limits::REPLICAS_MAX as u64;
     for id in 1..=most {
@@ -361,7 +361,7 @@ fn a_document_full_of_replicas_takes_no_more() {
 }
 
 #[test]
-fn what_several_merges_say_adds_up() {
+fn changes_of_several_merges_combine() {
     let (mut a, mut b) = (doc(1), doc(2));
     let deltas = [
         write(&mut a, 1, |e| {
@@ -400,7 +400,7 @@ fn what_several_merges_say_adds_up() {
         let change = driftwood_crdt::ChangeKind::Map(keys);
         assert_eq!(all.of(path), Some(&change), "{path}");
     }
-    // With the list and the text.
+    // The list and the text are the other two.
     assert_eq!(paths.len(), expected.len() + 2);
     assert_eq!(all.of(&Path::root("m", Kind::List)), None);
     assert_eq!(all.of(&Path::top()), None);
@@ -410,9 +410,9 @@ fn what_several_merges_say_adds_up() {
     assert_eq!(again, all);
 }
 
-/// What is longer than a leaf comes into leaves of its own, wherever it is put, here and where it is merged.
+/// A paste longer than a leaf gets its own leaves at any position, both locally and in a merge.
 #[test]
-fn a_long_paste_is_where_it_was_put() {
+fn long_paste_keeps_its_position() {
     let (mut ada, mut ben) = (doc(1), doc(2));
     let mut text = String::new();
     for (round, quarter) in [0, 0, 1, 2, 3, 4].into_iter().enumerate() {
@@ -429,7 +429,7 @@ fn a_long_paste_is_where_it_was_put() {
             doc.assert_invariants();
         }
     }
-    // Most of it again, which takes out whole leaves.
+    // Delete most of the text, which removes whole leaves.
     let len = text.chars().count();
     let delta = write(&mut ben, 2_000, |edit| {
         edit.text("t").delete(9..len - 9).unwrap();
@@ -442,7 +442,7 @@ fn a_long_paste_is_where_it_was_put() {
 }
 
 #[test]
-fn who_asks_for_a_container_past_the_end_of_a_list_is_told_so() {
+fn list_child_errors_name_kind_or_bounds() {
     let mut doc = doc(1);
     let mut edit = doc.edit(0);
     let mut list = edit.list("l");

@@ -1,4 +1,4 @@
-//! What was erased is in no bytes of any copy that knows of it, and copies stay equal.
+//! Erased content is in no bytes of any replica that has merged the erasure, and replicas still converge.
 
 use crate::docs::doc;
 use crate::support::{Step, World};
@@ -12,7 +12,7 @@ fn has(bytes: &[u8], needle: &str) -> bool {
     bytes.windows(needle.len()).any(|w| w == needle.as_bytes())
 }
 
-/// Every version that lies between nothing and that of the document, replica by replica.
+/// Every version vector from the empty one up to the document's.
 fn versions(doc: &Doc) -> Vec<VersionVector> {
     let mut versions = vec![VersionVector::new()];
     for (replica, last) in doc.version().iter() {
@@ -30,7 +30,7 @@ fn versions(doc: &Doc) -> Vec<VersionVector> {
     versions
 }
 
-/// That no bytes which the document can give have the needle.
+/// Asserts that `needle` is in no encoding of the document and not in its debug output.
 fn assert_clean(doc: &Doc, needle: &str) {
     doc.assert_invariants();
     assert!(!has(&doc.save(), needle), "saved");
@@ -43,7 +43,7 @@ fn assert_clean(doc: &Doc, needle: &str) {
 }
 
 #[test]
-fn to_erase_the_oldest_takes_as_few_bytes_each_time() {
+fn repeated_erase_deltas_stay_small() {
     let mut doc = doc(1);
     for _ in 0..100 {
         let mut edit = doc.edit(1);
@@ -71,7 +71,7 @@ fn exchange(a: &mut Doc, b: &mut Doc) {
     assert_eq!(a.to_value(), b.to_value());
 }
 
-/// As a peer does it: what is missing, and everything when something hangs on what was dropped.
+/// Syncs as a peer does: sends a delta, and falls back to the full state on `MissingAnchors`.
 fn bring(from: &Doc, to: &mut Doc) {
     let delta = from.delta_since(to.version());
     let delta = Delta::decode(&delta.encode()).expect("own delta");
@@ -86,7 +86,7 @@ fn bring(from: &Doc, to: &mut Doc) {
 type Fill = fn(&mut Doc);
 type Erase = fn(&mut Doc);
 
-/// What holds the needle, and how it is erased.
+/// Each case has a name, a function that writes the needle, and a function that erases it.
 const CASES: [(&str, Fill, Erase); 9] = [
     (
         "a root text",
@@ -196,7 +196,7 @@ const CASES: [(&str, Fill, Erase); 9] = [
 ];
 
 #[test]
-fn erased_bytes_are_nowhere() {
+fn erased_content_leaves_no_bytes() {
     for (name, fill, erase) in CASES {
         let mut here = doc(1);
         here.edit(0).map("m").set("other", 1).unwrap();
@@ -215,11 +215,11 @@ fn erased_bytes_are_nowhere() {
         assert_clean(&here, NEEDLE);
         exchange(&mut here, &mut there);
         assert_clean(&there, NEEDLE);
-        // By a whole state, from which it is seen what is gone.
+        // A full state also conveys the erasure.
         whole.merge(&there.whole()).unwrap();
         assert_clean(&whole, NEEDLE);
         assert_eq!(whole.canonical(), here.canonical(), "{name}");
-        // From a copy that knew nothing at all.
+        // So does a delta from a freshly loaded replica.
         let loaded = Doc::load(ReplicaId::new(3), &here.save()).unwrap();
         assert_eq!(loaded.canonical(), here.canonical());
         behind.merge(&loaded.delta_since(behind.version())).unwrap();
@@ -229,13 +229,13 @@ fn erased_bytes_are_nowhere() {
 }
 
 #[test]
-fn the_log_of_removals_may_be_long_past() {
+fn erasure_outlives_the_removal_log() {
     for (name, fill, erase) in CASES {
         let (mut here, mut there) = (doc(1), doc(2));
         fill(&mut here);
         bring(&here, &mut there);
         erase(&mut here);
-        // No two changes in a row remove dots in a row: each is a record of its own.
+        // Consecutive changes never remove consecutive dots, so each takes its own entry in the removal log.
         for i in 0..9_000 {
             let mut edit = here.edit(3);
             let key = (i * i % 1_009 % 37).to_string();
@@ -251,7 +251,7 @@ fn the_log_of_removals_may_be_long_past() {
 }
 
 #[test]
-fn what_others_write_meanwhile_stays() {
+fn concurrent_write_survives_erase() {
     let (mut here, mut there) = (doc(1), doc(2));
     here.edit(0).map("m").text("k").insert(0, "secret").unwrap();
     exchange(&mut here, &mut there);
@@ -262,14 +262,14 @@ fn what_others_write_meanwhile_stays() {
     here.edit(2).map("m").text("k").insert(1, "?").unwrap();
     exchange(&mut here, &mut there);
     assert_eq!(there.map("m").text_at("k").to_string(), "!?");
-    // Once that is gone as well, so is the name.
+    // Deleting the surviving text also drops the container.
     there.edit(3).map("m").delete("k").unwrap();
     exchange(&mut here, &mut there);
     assert_eq!((here.container_count(), there.container_count()), (2, 2));
 }
 
 #[test]
-fn nothing_to_erase_is_no_change() {
+fn erasing_nothing_is_a_no_op() {
     let mut doc = doc(1);
     let mut edit = doc.edit(0);
     edit.map("m").set("k", 1).unwrap();
@@ -315,7 +315,7 @@ fn churn_costs_no_memory() {
     assert!(doc.save().len() < empty + 100);
     assert_eq!(other.canonical(), doc.canonical());
 
-    // Texts keep the names of what was typed, for what others may hang on them; unless erased.
+    // A deleted text keeps its tombstones, which concurrent edits may refer to. An erased text does not.
     let mut doc = Doc::new(ReplicaId::new(1));
     for i in 0..5_000 {
         let mut edit = doc.edit(i);
@@ -331,13 +331,13 @@ fn churn_costs_no_memory() {
         doc.save().len()
     );
     assert_eq!(doc.container_count(), 2);
-    // An edit that names a container and writes nothing leaves nothing.
+    // Opening a container without writing to it creates nothing.
     doc.edit(0).map("never").map("written").map("to");
     assert_eq!(doc.container_count(), 2);
 }
 
 #[test]
-fn erasures_of_what_is_unknown_are_refused() {
+fn corrupted_erase_deltas_are_harmless() {
     let mut here = doc(1);
     here.edit(0).map("m").set("k", 1).unwrap();
     here.edit(0).map("m").set("l", 1).unwrap();
@@ -368,7 +368,7 @@ fn erasures_of_what_is_unknown_are_refused() {
     assert_ne!(*here.version(), before);
 }
 
-/// Erases something, as the numbers say.
+/// Erases something chosen by the random parameters.
 fn erase_some(world: &mut World, who: usize, what: usize, a: usize, b: usize) {
     const NAMES: [&str; 3] = ["a", "b", "c"];
     let (name, key) = (NAMES[a % 3], NAMES[b % 3]);
@@ -400,7 +400,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(400))]
 
     #[test]
-    fn copies_stay_equal(
+    fn replicas_converge_with_erasures(
         replicas in 2usize..4,
         steps in prop::collection::vec((0u8..8, any::<u8>(), 0usize..60, 0usize..60, 0usize..60), 1..60),
     ) {

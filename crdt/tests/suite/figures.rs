@@ -1,10 +1,10 @@
-//! The hard figures of the field: what each type must come to when two people do two things at once.
+//! Concurrent-editing examples from the CRDT literature, with the result that each container kind must give.
 
 use crate::docs::{doc, exchange, write};
 use crate::testing::test;
 use driftwood_crdt::{Doc, Edit, EditError, Expand, Item, MapRef, TextRef, Unit, Value};
 
-/// Two copies with the same start, and each way round of who has which replica id.
+/// Runs `then` on two replicas with the same initial state, once for each order of their replica IDs.
 fn both_ways(start: impl Fn(&mut Edit<'_>), then: impl Fn(&mut Doc, &mut Doc)) {
     for (first, second) in [(1, 2), (2, 1)] {
         let (mut a, mut b) = (doc(first), doc(second));
@@ -14,7 +14,7 @@ fn both_ways(start: impl Fn(&mut Edit<'_>), then: impl Fn(&mut Doc, &mut Doc)) {
     }
 }
 
-/// `bold[The ]plain`
+/// Renders a text with its marks, such as `bold[The ]plain`.
 fn shown(text: TextRef<'_>) -> String {
     let segments = text.segments().into_iter().map(|segment| {
         let names: Vec<String> = segment
@@ -44,7 +44,7 @@ fn mark(edit: &mut Edit<'_>, range: std::ops::Range<usize>, name: &str, value: i
 // Litt, Lim, Kleppmann, van Hardenberg, "Peritext", CSCW 2022, §3.
 
 #[test]
-fn peritext_1_formatting_covers_what_is_typed_into_it_meanwhile() {
+fn peritext_1_mark_covers_concurrent_insert() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -57,7 +57,7 @@ fn peritext_1_formatting_covers_what_is_typed_into_it_meanwhile() {
 }
 
 #[test]
-fn peritext_2_overlapping_formats_of_one_kind_are_joined() {
+fn peritext_2_overlapping_marks_join() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -70,7 +70,7 @@ fn peritext_2_overlapping_formats_of_one_kind_are_joined() {
 }
 
 #[test]
-fn peritext_3_formats_of_different_kinds_overlap() {
+fn peritext_3_different_marks_overlap() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -86,7 +86,7 @@ fn peritext_3_formats_of_different_kinds_overlap() {
 }
 
 #[test]
-fn peritext_4_conflicting_values_come_to_one_of_them() {
+fn peritext_4_conflicting_values_resolve() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -99,7 +99,7 @@ fn peritext_4_conflicting_values_come_to_one_of_them() {
 }
 
 #[test]
-fn peritext_5_bold_and_not_bold_at_once() {
+fn peritext_5_concurrent_bold_and_unbold() {
     both_ways(
         |e| {
             e.text("t").insert(0, "The fox jumped.").unwrap();
@@ -111,7 +111,7 @@ fn peritext_5_bold_and_not_bold_at_once() {
             });
             write(b, 3, |e| mark(e, 0..7, "bold", true));
             exchange(a, b);
-            // On "fox" they contradict each other: either is right, as long as all agree.
+            // The edits conflict on "fox". Either result is correct if all replicas agree.
             let text = shown(a.text("t"));
             assert!(
                 ["bold[The fox] jumped.", "bold[The ]fox jumped."].contains(&&*text),
@@ -122,7 +122,7 @@ fn peritext_5_bold_and_not_bold_at_once() {
 }
 
 #[test]
-fn peritext_6_bold_grows_at_its_end_and_links_do_not() {
+fn peritext_6_bold_expands_links_do_not() {
     both_ways(
         |e| {
             e.text("t").insert(0, "The fox jumped.").unwrap();
@@ -148,7 +148,7 @@ fn peritext_6_bold_grows_at_its_end_and_links_do_not() {
 }
 
 #[test]
-fn peritext_7_a_link_does_not_grow_when_its_last_letters_are_deleted() {
+fn peritext_7_truncated_link_does_not_expand() {
     both_ways(
         |e| {
             e.text("t").insert(0, "see here now").unwrap();
@@ -172,7 +172,7 @@ fn peritext_7_a_link_does_not_grow_when_its_last_letters_are_deleted() {
 }
 
 #[test]
-fn comments_of_two_people_overlap() {
+fn concurrent_comments_overlap() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -188,7 +188,7 @@ fn comments_of_two_people_overlap() {
 }
 
 #[test]
-fn who_has_seen_a_mark_wins_over_it_whatever_the_clock_says() {
+fn causally_later_mark_wins_despite_clock() {
     both_ways(
         |e| e.text("t").insert(0, "word").unwrap(),
         |a, b| {
@@ -222,7 +222,7 @@ fn push(edit: &mut Edit<'_>, all: &str) {
 }
 
 #[test]
-fn an_element_that_two_move_is_in_one_place() {
+fn concurrent_moves_do_not_duplicate_element() {
     both_ways(
         |e| push(e, "ABCD"),
         |a, b| {
@@ -242,7 +242,7 @@ fn an_element_that_two_move_is_in_one_place() {
 }
 
 #[test]
-fn what_is_edited_inside_of_a_moved_element_is_kept() {
+fn moved_element_keeps_concurrent_edit() {
     both_ways(
         |e| {
             push(e, "A");
@@ -272,7 +272,7 @@ fn what_is_edited_inside_of_a_moved_element_is_kept() {
 }
 
 #[test]
-fn a_deleted_element_does_not_come_back_by_being_moved() {
+fn concurrent_move_does_not_resurrect_element() {
     both_ways(
         |e| push(e, "ABC"),
         |a, b| {
@@ -285,7 +285,7 @@ fn a_deleted_element_does_not_come_back_by_being_moved() {
 }
 
 #[test]
-fn a_deleted_element_shows_again_with_what_survived_inside() {
+fn concurrent_write_resurrects_deleted_element() {
     both_ways(
         |e| {
             push(e, "AB");
@@ -314,7 +314,7 @@ fn a_deleted_element_shows_again_with_what_survived_inside() {
 // TPDS 2022, figures 1 and 2.
 
 #[test]
-fn a_node_that_two_move_is_in_one_place() {
+fn concurrent_moves_do_not_duplicate_node() {
     both_ways(
         |e| {
             for _ in 0..3 {
@@ -337,7 +337,7 @@ fn a_node_that_two_move_is_in_one_place() {
 }
 
 #[test]
-fn two_moves_that_would_close_a_cycle() {
+fn concurrent_moves_form_no_cycle() {
     both_ways(
         |e| {
             let a = e.tree("t").create(None, 0).unwrap();
@@ -373,7 +373,7 @@ fn two_moves_that_would_close_a_cycle() {
 }
 
 #[test]
-fn what_two_did_to_some_nodes_does_not_reshuffle_the_others() {
+fn unrelated_edits_do_not_rebuild_conflicted_tree() {
     both_ways(
         |e| (0..4).for_each(|index| _ = e.tree("t").create(None, index).unwrap()),
         |a, b| {
@@ -395,7 +395,7 @@ fn what_two_did_to_some_nodes_does_not_reshuffle_the_others() {
 }
 
 #[test]
-fn a_move_made_later_by_a_slow_clock_counts() {
+fn causally_later_move_wins_despite_clock() {
     both_ways(
         |e| {
             let x = e.tree("t").create(None, 0).unwrap();
@@ -414,7 +414,7 @@ fn a_move_made_later_by_a_slow_clock_counts() {
 }
 
 #[test]
-fn what_is_made_under_a_deleted_node_is_not_lost() {
+fn child_of_concurrently_deleted_node_survives() {
     both_ways(
         |e| {
             e.tree("t").create(None, 0).unwrap();
@@ -442,7 +442,7 @@ fn what_is_made_under_a_deleted_node_is_not_lost() {
 // Add-wins, nested: Rinberg et al., "DSON", VLDB 2022, §2.
 
 #[test]
-fn a_nested_write_survives_the_removal_of_what_it_is_in() {
+fn nested_write_survives_parent_deletion() {
     both_ways(
         |e| {
             let mut trip = e.map("notes");

@@ -1,4 +1,4 @@
-//! What deleting leaves behind, and that dropping it harms nobody.
+//! Garbage collection frees tombstones without breaking cursors, marks or later merges.
 
 use crate::docs::{doc, sync, write};
 use crate::testing::test;
@@ -54,7 +54,7 @@ fn a_million_characters_typed_and_deleted() {
     let line =
         "The tide comes in, the tide goes out, and driftwood stays on the beach. ".repeat(14);
     let line: String = line.chars().take(1_000).collect();
-    // Typed at places all over, by the thousand, deleted from the middle of what others typed.
+    // Insert 1,000 characters at a time at scattered positions. Every fourth round deletes the last two thirds.
     for n in 0..1_000_usize {
         let len = doc.text("t").len();
         write(&mut doc, n as u64 * 10_000, |e| {
@@ -82,7 +82,7 @@ fn a_million_characters_typed_and_deleted() {
 }
 
 #[test]
-fn a_grace_is_waited_for() {
+fn collection_waits_for_grace_period() {
     let mut doc = doc(1);
     write(&mut doc, 0, |e| {
         e.text("t").insert(0, "old and new").unwrap();
@@ -106,7 +106,7 @@ fn a_grace_is_waited_for() {
 }
 
 #[test]
-fn cursors_and_marks_hold_their_places() {
+fn cursors_and_marks_survive_collection() {
     let mut doc = doc(1);
     write(&mut doc, 0, |e| {
         e.text("t").insert(0, "one two three").unwrap();
@@ -143,7 +143,7 @@ fn cursors_and_marks_hold_their_places() {
 }
 
 #[test]
-fn who_was_away_for_a_hundred_rounds_merges_back() {
+fn offline_replica_merges_after_many_collections() {
     let (mut home, mut away) = (doc(1), doc(2));
     write(&mut home, 0, |e| {
         e.text("t").insert(0, "in the beginning").unwrap();
@@ -152,7 +152,7 @@ fn who_was_away_for_a_hundred_rounds_merges_back() {
         e.map("m").set("k", "old").unwrap();
     });
     sync(&home, &mut away);
-    // What is written away hangs on letters, an item and a node that will be gone at home.
+    // These edits depend on characters, a list item and a node that `home` will garbage-collect.
     write(&mut away, 1, |e| {
         e.text("t").insert(6, " very").unwrap();
         e.list("l").map(0).unwrap().set("n", "away").unwrap();
@@ -228,9 +228,9 @@ fn who_was_away_for_a_hundred_rounds_merges_back() {
     );
 }
 
-/// One was asked for, then the other, then the first again, and so on: what was typed never came.
+/// One retry must supply all anchors. Otherwise the receiver asks for the block and its text in turn, forever.
 #[test]
-fn what_was_typed_in_an_erased_block_comes_at_the_second_try() {
+fn insert_in_erased_block_needs_one_retry() {
     let (mut here, mut there) = (doc(1), doc(2));
     write(&mut here, 1, |e| {
         let mut page = e.list("page");

@@ -1,5 +1,4 @@
-//! A journal shows every version that it recorded, and what was erased in none; a document is made
-//! what it was by one change.
+//! A journal reproduces every recorded version, without erased content. Reverting to a version takes one change.
 
 use crate::support::{Step, World};
 use crate::testing::test;
@@ -26,13 +25,13 @@ fn view(doc: &Doc) -> View {
         .flat_map(|name| Kind::ALL.map(|kind| doc.at(&Path::root(name, kind)).to_value()));
     View {
         value: doc.to_value(),
-        // A container that is not there is nothing, one that is empty is empty.
-        roots: roots.map(no_nothing).collect(),
+        // Treat missing and empty containers alike.
+        roots: roots.map(empty_as_null).collect(),
         segments: NAMES.iter().map(|name| doc.text(name).segments()).collect(),
     }
 }
 
-fn no_nothing(value: Value) -> Value {
+fn empty_as_null(value: Value) -> Value {
     let empty = match &value {
         Value::List(items) => items.is_empty(),
         Value::Map(items) => items.is_empty(),
@@ -51,7 +50,7 @@ fn has(bytes: &[u8], needle: &str) -> bool {
     bytes.windows(needle.len()).any(|w| w == needle.as_bytes())
 }
 
-/// A document with its journal, and what it looked like at each version.
+/// A document, its journal, and its view at each recorded version.
 struct Kept {
     doc: Doc,
     journal: Journal,
@@ -143,7 +142,7 @@ fn play(
                     let delta = Delta::decode(&world.deltas[before]).unwrap();
                     kept[at].note(&delta);
                 } else {
-                    // What a refused edit did before it was refused comes with the next.
+                    // A failed edit may leave uncommitted changes. Commit and record them.
                     let rest = kept[at].doc.edit(0).commit();
                     kept[at].note(&rest);
                 }
@@ -197,13 +196,13 @@ proptest! {
     #![proptest_config(crate::testing::cases(300))]
 
     #[test]
-    fn every_version_is_shown_as_it_was(replicas in 1usize..4, rows in rows(), cut in any::<prop::sample::Index>()) {
+    fn journal_reproduces_every_version(replicas in 1usize..4, rows in rows(), cut in any::<prop::sample::Index>()) {
         let mut kept = play(replicas, &rows, |_, _, _| ());
         settle(&mut kept);
         for kept in &mut kept {
             kept.check_past();
             kept.check_bytes();
-            // What is older than some version goes; the rest stays as it was.
+            // Compaction drops the older versions and leaves the others intact.
             let cut = cut.index(kept.seen.len());
             let before = kept.seen[cut].0.clone();
             kept.journal.compact(&before).unwrap();
@@ -214,7 +213,7 @@ proptest! {
     }
 
     #[test]
-    fn any_version_can_be_brought_back(replicas in 1usize..4, rows in rows(), to in any::<prop::sample::Index>()) {
+    fn revert_restores_any_version(replicas in 1usize..4, rows in rows(), to in any::<prop::sample::Index>()) {
         let mut kept = play(replicas, &rows, |kept, a, _| revert(kept, a));
         for kept in &mut kept {
             let now = kept.doc.clone();
@@ -226,7 +225,7 @@ proptest! {
     }
 
     #[test]
-    fn journals_with_erasures_hold(replicas in 1usize..4, rows in rows()) {
+    fn journals_stay_valid_after_erasures(replicas in 1usize..4, rows in rows()) {
         let mut kept = play(replicas, &rows, |kept, a, b| {
             let (name, key) = (NAMES[a % 3], NAMES[b % 3]);
             let len = kept.doc.text(name).len();
@@ -247,7 +246,7 @@ proptest! {
                 then.assert_invariants();
                 prop_assert!(*then.version() == version);
             }
-            // The present is what it is.
+            // The latest version equals the document.
             let now = kept.journal.at(kept.doc.version()).unwrap();
             prop_assert_eq!(view(&now), view(&kept.doc));
             prop_assert!(now.canonical() == kept.doc.canonical());
@@ -257,7 +256,7 @@ proptest! {
     }
 
     #[test]
-    fn strange_bytes_are_refused(rows in rows(), at in any::<prop::sample::Index>(), bit in 0u8..8, seal in any::<bool>()) {
+    fn corrupted_journal_bytes_are_harmless(rows in rows(), at in any::<prop::sample::Index>(), bit in 0u8..8, seal in any::<bool>()) {
         let kept = play(1, &rows, |_, _, _| ());
         let mut journal = kept[0].journal.clone();
         journal.name("now", 1).unwrap();
@@ -266,7 +265,7 @@ proptest! {
         prop_assert!(Journal::from_bytes(&bytes[..at]).is_err());
         bytes[at] ^= 1 << bit;
         if seal {
-            // As if somebody had made it up: with a right checksum.
+            // Fix the checksum, so that the corruption reaches the parser.
             let sum = checksum::crc32(&[&bytes[9..]]).to_le_bytes();
             bytes[5..9].copy_from_slice(&sum);
         } else {
@@ -289,10 +288,10 @@ fn committed(kept: &mut Kept, edit: impl FnOnce(&mut driftwood_crdt::Edit<'_>)) 
     delta
 }
 
-/// Everything that ever held the needle, written over and over, then erased.
+/// Writes the needle repeatedly into maps, texts, lists, a set and a tree, then erases all of it.
 #[test]
 #[allow(clippy::too_many_lines)]
-fn journals_lose_what_was_erased() {
+fn erase_removes_content_from_journals() {
     let mut here = Kept::new(1);
     let write = |here: &mut Kept, i: usize| {
         committed(here, |edit| {
@@ -324,14 +323,14 @@ fn journals_lose_what_was_erased() {
     };
     let mut deltas: Vec<Delta> = (0..4).map(|i| write(&mut here, i)).collect();
     deltas.push(committed(&mut here, |edit| {
-        // Deleted, not erased: only the journals have it then.
+        // After a plain deletion, only the journals hold this content.
         edit.text("body").delete(0..4).unwrap();
         edit.list("l").delete(0..2).unwrap();
     }));
     deltas.push(committed(&mut here, |edit| {
         edit.text("u").insert(0, "stays").unwrap();
     }));
-    // One copy has every delta, one came late and begins with a state, one takes it as a whole.
+    // `there` merges every delta, `late` starts from a snapshot, and `whole` receives the erasure as a full state.
     let mut there = Kept::new(2);
     for delta in &deltas {
         there.merge(delta);
@@ -400,7 +399,7 @@ fn journals_lose_what_was_erased() {
             view(&here.doc)
         );
     }
-    // A delta from before, merged late and overlapping, brings nothing of it back.
+    // An old, overlapping delta that arrives late does not restore erased content.
     let mut stale = Kept::new(5);
     for delta in &deltas[..2] {
         stale.merge(delta);
@@ -409,7 +408,7 @@ fn journals_lose_what_was_erased() {
     assert!(has(&overlap.encode(), NEEDLE));
     here.merge(&overlap);
     assert!(!has(&here.journal.to_bytes(), NEEDLE));
-    // What is written under the same names afterwards is recorded as ever.
+    // Later writes to the same keys are recorded normally.
     committed(&mut here, |edit| edit.map("m").set("value", "one").unwrap());
     let one = here.doc.version().clone();
     committed(&mut here, |edit| edit.map("m").set("value", "two").unwrap());
@@ -423,9 +422,9 @@ fn journals_lose_what_was_erased() {
     );
 }
 
-/// Of what was deleted and not erased the state has no names; journals have.
+/// The document forgets the dots of deleted content, but a journal keeps them.
 #[test]
-fn what_was_deleted_can_be_erased_later() {
+fn deleted_content_can_be_erased_later() {
     let mut here = Kept::new(1);
     let mut there = Kept::new(2);
     let mut both = |here: &mut Kept, edit: &dyn Fn(&mut driftwood_crdt::Edit<'_>)| {
@@ -502,7 +501,7 @@ fn versions_have_names() {
 }
 
 #[test]
-fn a_gap_is_refused() {
+fn record_rejects_a_gap() {
     let mut kept = Kept::new(1);
     let mut other = Journal::new(&kept.doc);
     let first = committed(&mut kept, |edit| edit.set("s").add(1).unwrap());
@@ -518,7 +517,7 @@ fn a_gap_is_refused() {
 }
 
 #[test]
-fn only_what_differs_is_brought_back() {
+fn revert_writes_only_the_differences() {
     let mut kept = Kept::new(1);
     committed(&mut kept, |edit| {
         edit.text("a").insert(0, "one two three").unwrap();
@@ -538,13 +537,13 @@ fn only_what_differs_is_brought_back() {
     let before = kept.doc.version().get(kept.doc.replica());
     let delta = kept.doc.revert_to(&old, 1).unwrap();
     assert_eq!(view(&kept.doc), view(&old));
-    // Four letters and the element, each a dot; the move; the key.
+    // One dot for each of the four characters, the element, the move and the key.
     assert_eq!(delta.to().get(kept.doc.replica()) - before, 4 + 1 + 1 + 1);
     assert_eq!(kept.doc.list("a").ids(), ids, "all keep their names");
 }
 
 #[test]
-fn what_outlived_an_erasure_and_was_deleted_goes_with_its_neighbour() {
+fn erasing_neighbour_erases_deleted_survivor() {
     let (mut kept, mut other) = (Kept::new(1), Doc::new(ReplicaId::new(2)));
     committed(&mut kept, |edit| {
         edit.list("a").insert_map(0).unwrap();
@@ -566,7 +565,7 @@ fn what_outlived_an_erasure_and_was_deleted_goes_with_its_neighbour() {
 }
 
 #[test]
-fn what_brought_back_an_erased_list_can_be_erased_too() {
+fn write_that_resurrected_list_can_be_erased() {
     fn inner<'e>(edit: &'e mut Edit<'_>, element: Dot) -> ListEdit<'e> {
         let outer = Path::root("a", Kind::Map).key("k", Kind::List);
         edit.at(&outer.element(element, Kind::List)).into()
@@ -588,7 +587,7 @@ fn what_brought_back_an_erased_list_can_be_erased_too() {
 }
 
 #[test]
-fn a_journal_catches_up_with_what_hangs_on_what_was_erased() {
+fn catch_up_handles_erased_anchors() {
     let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
     let push = |doc: &mut Doc, value| {
         let mut edit = doc.edit(1);
@@ -610,7 +609,7 @@ fn a_journal_catches_up_with_what_hangs_on_what_was_erased() {
     assert_eq!(view(&journal.at(doc.version()).unwrap()), view(&doc));
 }
 
-/// One who has a text that the other wrote, and the other, who has written on behind it since.
+/// Two replicas that share a text. The second has since appended to it.
 fn written_on() -> (Doc, Doc) {
     let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
     other.edit(1).text("a").insert(0, "hello").unwrap();
@@ -620,7 +619,7 @@ fn written_on() -> (Doc, Doc) {
 }
 
 #[test]
-fn so_it_does_with_what_hangs_on_what_was_reclaimed() {
+fn catch_up_handles_collected_anchors() {
     let (mut doc, other) = written_on();
     doc.edit(3).text("a").delete(0..5).unwrap();
     assert_eq!(doc.collect_garbage(4, 0, &[]), 5);
@@ -632,7 +631,7 @@ fn so_it_does_with_what_hangs_on_what_was_reclaimed() {
 }
 
 #[test]
-fn of_a_delta_that_overlaps_it_keeps_what_the_rest_hangs_on() {
+fn overlapping_delta_is_recorded_with_anchors() {
     let (mut doc, other) = written_on();
     let mut journal = Journal::new(&doc);
     let mut edit = doc.edit(3);
@@ -645,7 +644,7 @@ fn of_a_delta_that_overlaps_it_keeps_what_the_rest_hangs_on() {
 }
 
 #[test]
-fn all_dots_of_a_replica_can_be_named_from_0_on() {
+fn erase_dots_accepts_run_from_zero() {
     let (mut doc, other) = written_on();
     doc.edit(3).text("a").delete(0..5).unwrap();
     let start = Dot::new(other.replica(), 0);

@@ -7,7 +7,7 @@ use driftwood_crdt::limits::{self, Limit};
 use driftwood_crdt::{EditError, Value, VersionVector};
 
 #[test]
-fn refused_edits_report_the_limit_and_its_stable_identifier() {
+fn limit_errors_have_stable_identifiers() {
     let mut doc = doc(1);
     let mut edit = doc.edit(0);
     let deep = (0..100).fold(Value::Null, |inner, _| Value::List(vec![inner]));
@@ -42,7 +42,7 @@ fn refused_edits_report_the_limit_and_its_stable_identifier() {
 }
 
 #[test]
-fn the_decoder_distinguishes_an_exceeded_limit_from_truncated_input() {
+fn decoder_distinguishes_limit_from_truncation() {
     let exceeded = |count| {
         let mut out = Writer::new();
         out.varint(count);

@@ -1,6 +1,6 @@
-//! The engine's tests: one program, since each would be linked with the whole engine, natively and in wasm.
+//! The engine's tests form one binary, because each binary links the whole engine, natively and for WebAssembly.
 //!
-//! Alone stand those that are run alone: `schedules`, `bounds` and `crashes`.
+//! `schedules`, `bounds` and `crashes` are separate binaries because they run on their own.
 
 mod compact;
 mod context;

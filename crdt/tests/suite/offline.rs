@@ -1,16 +1,16 @@
-//! Two who write for long without each other and then meet: so much comes at once that a sequence is built anew.
+//! Two replicas edit offline for a long time and then merge. Such a large delta makes the engine rebuild the sequence.
 
 use crate::testing::test;
 use driftwood_crdt::{ChangeKind, Changes, Doc, Edit, ReplicaId};
 use proptest::prelude::*;
 
-/// Where, how much goes, and how much comes, modulo what is there.
+/// A position, a length to delete and an index into [`WORDS`]. Each wraps around.
 type Step = (usize, usize, usize);
 
-/// Written into what both know, typed on, and cut out of it.
+/// The strings to insert.
 const WORDS: [&str; 4] = ["", "n", "é🌊", "drift"];
 
-/// Carries out all steps, and gives the delta of each.
+/// Applies the steps and returns one encoded delta per step.
 fn write(doc: &mut Doc, steps: &[Step]) -> Vec<Vec<u8>> {
     let mut last = doc.text("text").to_string().chars().count();
     let each = steps.iter().zip(0..).map(|(&(at, gone, come), number)| {
@@ -24,7 +24,7 @@ fn write(doc: &mut Doc, steps: &[Step]) -> Vec<Vec<u8>> {
 fn step(edit: &mut Edit<'_>, last: &mut usize, at: usize, gone: usize, come: &str) {
     let mut text = edit.text("text");
     let len = text.extent().chars;
-    // Every other one goes on where the last one ended.
+    // About half of the edits continue where the previous one ended.
     let at = if at.is_multiple_of(2) {
         *last
     } else {
@@ -33,7 +33,7 @@ fn step(edit: &mut Edit<'_>, last: &mut usize, at: usize, gone: usize, come: &st
     let gone = (gone % 5).min(len - at);
     text.replace(at..at + gone, come).expect("it is inside");
     *last = at + come.chars().count();
-    // Else no two letters would have neighbouring dots.
+    // Edit the list only sometimes, so that some characters have consecutive dots.
     if gone == 0 {
         return;
     }
@@ -47,7 +47,7 @@ fn step(edit: &mut Edit<'_>, last: &mut usize, at: usize, gone: usize, come: &st
     }
 }
 
-/// What somebody shows who carries out what a merge tells.
+/// The text and the list length that result from applying the patches of a merge.
 fn shown(before: &Doc, changes: &Changes) -> (String, usize) {
     let mut units: Vec<u16> = before.text("text").to_string().encode_utf16().collect();
     let mut len = before.list("list").len();
@@ -76,13 +76,13 @@ proptest! {
     #![proptest_config(crate::testing::cases(64))]
 
     #[test]
-    fn all_at_once_is_as_one_by_one(
+    fn bulk_merge_equals_incremental_merge(
         base in prop::collection::vec(any::<Step>(), 0..40),
         apart in prop::array::uniform2(prop::collection::vec(any::<Step>(), 0..300)),
     ) {
         let mut docs = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         write(&mut docs[0], &base);
-        // What one types on with is of the same run.
+        // Insert last into the shared base, so that the first replica can continue the same run offline.
         let len = docs[0].text("text").to_string().chars().count();
         write(&mut docs[0], &[(len, 0, 3)]);
         let known = docs[0].delta_since(docs[1].version());

@@ -1,5 +1,4 @@
-//! The order of a text against a model so simple that it is unlikely to be wrong: Fugue's tree with
-//! nothing but nodes, walked in order, tombstones and all.
+//! Compares the order of a text with a naive model: an in-order walk of the Fugue tree, including tombstones.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +7,7 @@ use driftwood_crdt::{Delta, VersionVector};
 use driftwood_crdt::{Dot, DotStore, Interval, ReplicaId, Replicated, Side, Text, Unit};
 use proptest::prelude::*;
 
-/// Every element of a text with what it hangs on, read off the items of its whole state.
+/// Every element of a text under its Fugue parent, read from the text's full state.
 #[derive(Default)]
 struct Model {
     children: BTreeMap<(Option<Dot>, Side), Vec<Dot>>,
@@ -101,7 +100,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(800))]
 
     #[test]
-    fn the_order_is_that_of_the_tree(
+    fn text_order_matches_fugue_tree(
         edits in prop::collection::vec((0usize..4, 0usize..5, 0usize..1_000, 1usize..5), 1..80),
     ) {
         let mut texts = replicas(4);
@@ -127,7 +126,7 @@ proptest! {
                 _ => {
                     let from = at % 4;
                     let delta = texts[from].delta_since(texts[who].version());
-                    // A merge says what it did, patch by patch.
+                    // Apply the patches of the merge to the mirror.
                     for patch in texts[who].merge(&delta).unwrap() {
                         let mut chars: Vec<char> = mirrors[who].chars().collect();
                         let inserted = patch.inserted.iter().flat_map(|c| c.as_str().chars());
@@ -149,7 +148,7 @@ proptest! {
         }
     }
 
-    /// Offsets in both units agree with counting.
+    /// Character and UTF-16 offsets agree with a plain count.
     #[test]
     fn offsets_count_both_units(words in prop::collection::vec("[a🌊é]{0,4}", 1..8)) {
         let mut text = replicas(1).remove(0);
@@ -173,8 +172,8 @@ proptest! {
     }
 }
 
-/// Kleppmann et al., "Interleaving anomalies in collaborative text editors", 2019, and the forward and
-/// backward cases of Weidner & Kleppmann 2023, §1: runs typed at one place stay whole.
+/// Runs typed concurrently at one position stay contiguous. See Kleppmann et al., "Interleaving anomalies in
+/// collaborative text editors", 2019, and the forward and backward cases of Weidner & Kleppmann 2023, §1.
 #[test]
 fn runs_do_not_interleave() {
     for backwards in [false, true] {
@@ -203,9 +202,9 @@ fn runs_do_not_interleave() {
     }
 }
 
-/// What is typed after a word that somebody else deletes meanwhile stays, where the word was.
+/// Text typed after a concurrently deleted word stays at the word's position.
 #[test]
-fn typing_at_a_deleted_place_survives() {
+fn insert_after_deleted_word_survives() {
     let mut texts = replicas(2);
     type_at(&mut texts[0], 0, "one two three");
     merge_all(&mut texts);

@@ -1,5 +1,5 @@
-//! A short text that came whole is kept as its runs and what it shows, until somebody does more than read it. Whoever has it
-//! so, and whoever has a sequence of it, do and say the same.
+//! A short text that arrives in one piece stays frozen, as its runs and visible content, until it needs its editing
+//! index. Frozen and hydrated texts must behave identically.
 
 use crate::testing::test;
 use driftwood_crdt::{
@@ -9,7 +9,7 @@ use driftwood_crdt::{
 use driftwood_crdt::{UndoManager, UndoOptions, VersionVector};
 use proptest::prelude::*;
 
-/// Which replica, what it does, and three numbers to choose by, modulo what is there.
+/// The replica, the action and three random parameters, which wrap around.
 type Step = (usize, u8, usize, usize, usize);
 
 fn word(number: usize) -> String {
@@ -23,11 +23,11 @@ fn word(number: usize) -> String {
     }
 }
 
-/// A document twice: as it is, and with a sequence for each text.
+/// Two copies of one replica. In the second, every text is hydrated.
 struct Twice {
     docs: [Doc; 2],
     undo: [UndoManager; 2],
-    /// Versions that it had.
+    /// Earlier versions of the document.
     past: Vec<VersionVector>,
     now: u64,
 }
@@ -48,7 +48,7 @@ impl Twice {
         }
     }
 
-    /// Does the same to both.
+    /// Runs `act` on both copies and compares them.
     fn both<R: PartialEq + std::fmt::Debug>(
         &mut self,
         mut act: impl FnMut(&mut Doc, &mut UndoManager, u64) -> R,
@@ -79,7 +79,7 @@ impl Twice {
             assert!(one.encode_since(since) == other.encode_since(since));
             assert_eq!(news(one, since), news(other, since));
         }
-        // Invariants are looked at in a copy, as that makes sequences.
+        // Check a clone, because the check hydrates the texts.
         #[cfg(debug_assertions)]
         one.clone().assert_invariants();
         if self.past.last() != Some(one.version()) {
@@ -88,7 +88,7 @@ impl Twice {
     }
 }
 
-/// Makes a sequence of each text: so it is once somebody tried to write.
+/// Hydrates every text by attempting an out-of-bounds insertion.
 fn build_all(doc: &mut Doc, now: u64) {
     let blocks = doc.list("page").len();
     let full: Vec<usize> = (0..blocks)
@@ -107,7 +107,7 @@ fn build_all(doc: &mut Doc, now: u64) {
     drop(edit);
 }
 
-/// What happened since a version. How a long text is cut into pieces depends on how it lies.
+/// The changes since a version, with adjacent insertions joined. How they are split depends on the storage layout.
 fn news(doc: &Doc, since: &VersionVector) -> ChangesSince {
     let mut news = doc.changes_since(since);
     for (_, differences) in &mut news.containers {
@@ -179,7 +179,7 @@ fn write(edit: &mut Edit<'_>, what: u8, (a, b, c): (usize, usize, usize)) -> Res
         12 => text.embed(Unit::Chars, start, c as u32),
         13 => text.erase(start..end),
         _ => {
-            // Letter by letter.
+            // Type one character at a time.
             text.insert(start, "n")?;
             text.insert(start + 1, "o")
         }
@@ -222,7 +222,7 @@ fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &St
             twice.both(|doc, _, _| merged(doc, &delta, b % 2 == 0));
         }
         18 => {
-            // Most of it was seen before.
+            // A full state, which mostly repeats known changes.
             let whole = theirs.whole();
             twice.both(|doc, _, _| merged(doc, &whole, b % 2 == 0));
         }
@@ -253,7 +253,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(100))]
 
     #[test]
-    fn an_unread_text_is_as_its_sequence(
+    fn frozen_text_behaves_like_hydrated_text(
         steps in prop::collection::vec(any::<(usize, u8, usize, usize, usize)>(), 1..40)
     ) {
         let mut world = [1, 2, 3].map(Twice::new);

@@ -1,4 +1,4 @@
-//! The laws of a join for each of the small CRDTs, used alone.
+//! The join laws for each primitive CRDT, used without a document.
 
 use crate::testing::test;
 use driftwood_crdt::{Change, Delta, DotStore, LwwMap, MvRegister, OrSet, PnCounter, ReplicaId};
@@ -7,7 +7,8 @@ use proptest::prelude::*;
 
 type Edits = Vec<(usize, u8, u8)>;
 
-/// Three copies edit and now and then exchange; then every law is tried on what they have.
+/// Three replicas edit and occasionally sync. Their states must then merge commutatively, associatively and
+/// idempotently.
 fn check_laws<S>(edits: &Edits, edit: impl Fn(&mut S, u8, &mut Change), show: impl Fn(&S) -> String)
 where
     S: DotStore + Clone,
@@ -52,7 +53,7 @@ where
         twice.merge(delta).expect("nothing is missing");
     }
     assert_eq!(show(twice.store()), show(one.store()), "idempotent");
-    // The single deltas, each as soon as it can be merged, come to the same.
+    // Merging the individual deltas, each as soon as it has no gap, gives the same state.
     let mut step_by_step = Replicated::<S>::new(ReplicaId::new(9));
     for _ in 0..=deltas.len() {
         for delta in deltas.iter().rev() {
@@ -164,9 +165,8 @@ proptest! {
     }
 }
 
-/// Baquero et al. 2016: what is added concurrently with a removal stays, and the sum is exact.
 #[test]
-fn a_counter_adds_up_beyond_64_bits() {
+fn counter_sum_can_exceed_64_bits() {
     let mut total = Replicated::<PnCounter>::new(ReplicaId::new(0));
     for id in 1..=4_000u64 {
         let mut one = Replicated::<PnCounter>::new(ReplicaId::new(id));

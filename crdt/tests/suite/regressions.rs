@@ -1,4 +1,4 @@
-//! Faults that the schedules found, each made small.
+//! Minimal reproductions of bugs that the random schedules found.
 
 use crate::docs::{doc, sync};
 use crate::testing::test;
@@ -17,7 +17,7 @@ fn write<R>(doc: &mut Doc, now: u64, edit: impl FnOnce(&mut Edit<'_>) -> R) -> R
     result
 }
 
-/// Of which each write is a step.
+/// An undo manager that makes each edit its own step.
 fn one_by_one() -> UndoManager {
     UndoManager::new(UndoOptions {
         group_ms: 0,
@@ -26,7 +26,7 @@ fn one_by_one() -> UndoManager {
 }
 
 #[test]
-fn a_whole_state_brings_back_what_was_erased_under_something_new() {
+fn full_state_restores_erased_anchors() {
     let (mut a, mut b) = (doc(1), doc(2));
     let (top, node) = write(&mut a, 1_000, |e| {
         let top = e.tree("t").create(None, 0).unwrap();
@@ -49,7 +49,7 @@ fn a_whole_state_brings_back_what_was_erased_under_something_new() {
 }
 
 #[test]
-fn what_came_back_before_its_neighbour_is_dropped_with_it() {
+fn restored_tombstones_are_collected_again() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 0, |e| e.text("t").insert(0, "ab").unwrap());
     write(&mut a, 0, |e| e.text("t").insert(2, "c").unwrap());
@@ -72,7 +72,7 @@ fn what_came_back_before_its_neighbour_is_dropped_with_it() {
 }
 
 #[test]
-fn undoing_a_deletion_leaves_marks_as_they_were() {
+fn undoing_deletion_preserves_marks() {
     let mut a = doc(1);
     let mut undo = one_by_one();
     let mut edit = a.edit_recorded(0, &mut undo);
@@ -98,7 +98,7 @@ fn undoing_a_deletion_leaves_marks_as_they_were() {
 }
 
 #[test]
-fn what_an_undo_brings_back_hides_nothing_that_hid_it() {
+fn undo_keeps_hidden_value_hidden() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     write(&mut a, 1_000, |e| e.map("m").set("k", "value").unwrap());
@@ -122,7 +122,7 @@ fn what_an_undo_brings_back_hides_nothing_that_hid_it() {
 }
 
 #[test]
-fn an_undo_beneath_what_others_wrote_does_not_show() {
+fn undo_keeps_concurrent_write_visible() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     let mark = |e: &mut Edit<'_>, value: i64| {
@@ -157,7 +157,7 @@ fn an_undo_beneath_what_others_wrote_does_not_show() {
 }
 
 #[test]
-fn undoing_the_deletion_of_a_parent_and_a_move_out_of_it() {
+fn undo_restores_parent_and_moved_child() {
     let mut a = doc(1);
     let mut undo = one_by_one();
     let (parent, node) = write(&mut a, 10, |edit| {
@@ -165,7 +165,7 @@ fn undoing_the_deletion_of_a_parent_and_a_move_out_of_it() {
         (parent, edit.tree("t").create(Some(parent), 0).unwrap())
     });
     let before = a.to_value();
-    // The clock went back meanwhile.
+    // The clock has gone backwards.
     let mut edit = a.edit_recorded(5, &mut undo);
     edit.tree("t").move_to(node, None, 1).unwrap();
     edit.tree("t").delete(parent).unwrap();
@@ -174,9 +174,10 @@ fn undoing_the_deletion_of_a_parent_and_a_move_out_of_it() {
     assert_eq!(a.to_value(), before);
 }
 
-/// A move and the deletion of what a node was made under, in two steps, with much that came again in between.
+/// A move and the deletion of the node's original parent are separate steps, with many restorations between their
+/// undos.
 #[test]
-fn a_node_goes_home_however_much_was_undone_since() {
+fn node_returns_to_parent_after_many_undos() {
     let mut a = doc(1);
     let mut undo = one_by_one();
     let (parent, node) = write(&mut a, 10, |edit| {
@@ -203,7 +204,7 @@ fn a_node_goes_home_however_much_was_undone_since() {
 }
 
 #[test]
-fn what_is_added_again_to_a_counter_is_added_under_the_new_name_too() {
+fn counter_undo_spans_replica_id_change() {
     let mut a = doc(1);
     let mut undo = one_by_one();
     let add = |a: &mut Doc, by, undo: &mut UndoManager| {
@@ -229,7 +230,7 @@ fn what_is_added_again_to_a_counter_is_added_under_the_new_name_too() {
 }
 
 #[test]
-fn a_deleted_counter_that_says_nothing_goes_again_when_its_deletion_is_redone() {
+fn redo_deletes_zero_counter_again() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     write(&mut b, 10, |edit| {
@@ -247,7 +248,7 @@ fn a_deleted_counter_that_says_nothing_goes_again_when_its_deletion_is_redone() 
 }
 
 #[test]
-fn a_move_over_concurrent_ones_is_done_again() {
+fn redo_repeats_move_over_concurrent_moves() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     let (left, right, node) = write(&mut a, 10, |edit| {
@@ -274,21 +275,21 @@ fn a_move_over_concurrent_ones_is_done_again() {
     assert_eq!(a.to_value(), after);
 }
 
-/// Whoever says that an element was moved which nobody has ever seen can name a replica that made no change.
+/// A move of an unknown element can refer to a replica that has made no changes.
 #[test]
-fn a_replica_that_is_only_named_is_written_too() {
+fn replica_without_changes_is_encoded() {
     let mut ada = doc(7);
     write(&mut ada, 0, |e| e.list("").push(1).unwrap());
     let seen = ada.version().get(ReplicaId::new(7));
     let mut moved = Writer::new();
-    // In full and with times, from minute 0; two replicas; after all that Ada has done, one change more.
+    // Full form with timestamps from minute 0; two replicas; one change after all of Ada's.
     moved.raw(&[0x0a, 0, 2]);
     moved.u64_le(3);
     moved.u64_le(7);
     moved.raw(&[1, 1]);
     moved.varint(seen);
     moved.raw(&[1, 1, 1]);
-    // The list "", with a run of one element: a place of element 5 of the other replica, and nothing removed.
+    // The list "" with a one-element run: a move of element 5 of the other replica. No removals.
     moved.raw(&[2, 0, 0x11, 0, 0]);
     moved.raw(&[1, 3, 1, 1]);
     moved.varint(seen);
@@ -297,7 +298,7 @@ fn a_replica_that_is_only_named_is_written_too() {
     sync(&ada, &mut ben);
     ben.merge(&Delta::decode(&moved.into_vec()).unwrap())
         .unwrap();
-    // Alone its replica would be taken for the only one, beside another it could not be written.
+    // The first round encodes one writer and the second two. Both must also list the referenced replica.
     for _ in 0..2 {
         let whole = ben.canonical();
         assert!(whole.windows(8).any(|id| id == 3u64.to_le_bytes()));
@@ -308,7 +309,7 @@ fn a_replica_that_is_only_named_is_written_too() {
 }
 
 #[test]
-fn a_moved_element_of_which_only_the_inside_is_left_stays_when_much_comes() {
+fn moved_survivor_stays_after_bulk_merge() {
     let (mut a, mut b, mut c) = (doc(1), doc(2), doc(3));
     write(&mut a, 0, |e| {
         let mut list = e.list("l");
@@ -335,7 +336,7 @@ fn a_moved_element_of_which_only_the_inside_is_left_stays_when_much_comes() {
 }
 
 #[test]
-fn what_is_only_in_sight_for_a_value_stays_while_that_is_replaced() {
+fn survivor_stays_while_its_value_is_replaced() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 0, |e| {
         let mut list = e.list("l");
@@ -350,7 +351,7 @@ fn what_is_only_in_sight_for_a_value_stays_while_that_is_replaced() {
     sync(&a, &mut b);
     sync(&b, &mut a);
     for times in [1, 2] {
-        // The first goes the short way.
+        // The single write takes the fast path.
         write(&mut a, 2, |e| {
             let mut list = e.list("l");
             let mut map = list.map(1).unwrap();
@@ -375,7 +376,7 @@ fn what_is_only_in_sight_for_a_value_stays_while_that_is_replaced() {
 }
 
 #[test]
-fn the_last_that_is_left_inside_of_what_was_deleted_can_be_deleted() {
+fn last_content_of_survivor_can_be_deleted() {
     for kind in [Kind::List, Kind::Tree] {
         let (mut a, mut b) = (doc(1), doc(2));
         let node = write(&mut a, 0, |e| {
@@ -416,7 +417,7 @@ fn the_last_that_is_left_inside_of_what_was_deleted_can_be_deleted() {
 }
 
 #[test]
-fn a_path_that_leads_nowhere_is_refused() {
+fn invalid_path_is_rejected() {
     let mut doc = doc(1);
     let node = write(&mut doc, 1_000, |e| {
         e.list("l").push(1).unwrap();
@@ -444,7 +445,7 @@ fn a_path_that_leads_nowhere_is_refused() {
 }
 
 #[test]
-fn to_erase_past_the_end_is_refused_at_once() {
+fn erase_past_the_end_fails_immediately() {
     let mut doc = doc(1);
     write(&mut doc, 1_000, |e| e.list("l").push(1).unwrap());
     let refused = write(&mut doc, 2_000, |e| e.list("l").erase(0..usize::MAX - 1));
@@ -463,9 +464,9 @@ fn an_embed_may_be_null() {
     assert_eq!(doc.text("t").segments()[0].embed, Some(Value::Null));
 }
 
-/// Their dots are in more than one chunk of the map that says what each of them belongs to.
+/// The dots of these sets span several chunks of the dot index.
 #[test]
-fn a_value_is_taken_out_of_one_of_many_sets() {
+fn delete_from_one_of_many_sets() {
     let (mut doc, mut other) = (doc(1), doc(2));
     let mut edit = |change: &dyn Fn(&mut Edit<'_>)| {
         let mut edit = doc.edit(1_000);
@@ -486,19 +487,19 @@ fn a_value_is_taken_out_of_one_of_many_sets() {
 }
 
 #[test]
-fn a_key_that_comes_back_for_what_is_in_it_is_told() {
+fn resurrected_key_is_reported() {
     let (mut a, mut b) = (doc(1), doc(2));
     let milk = Path::root("todos", Kind::Map).key("milk", Kind::Map);
     write(&mut a, 0, |e| MapEdit::from(e.at(&milk)).set("done", false)).unwrap();
     sync(&a, &mut b);
-    // One deletes what the other writes in.
+    // One replica deletes the map while the other writes to it.
     write(&mut a, 1, |e| e.map("todos").delete("milk")).unwrap();
     write(&mut b, 1, |e| MapEdit::from(e.at(&milk)).set("done", true)).unwrap();
     let changes = a.merge(&b.delta_since(a.version())).unwrap();
     assert!(a.map("todos").has("milk"));
     let told = changes.of(&Path::root("todos", Kind::Map));
     assert!(matches!(told, Some(ChangeKind::Map(keys)) if keys.contains("milk")));
-    // And it goes with it.
+    // The key disappears again with its last content.
     write(&mut b, 2, |e| MapEdit::from(e.at(&milk)).delete("done")).unwrap();
     let changes = a.merge(&b.delta_since(a.version())).unwrap();
     assert!(!a.map("todos").has("milk"));

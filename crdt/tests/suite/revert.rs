@@ -1,4 +1,4 @@
-//! Lists and trees are made what they were, whatever others moved or made while something was deleted.
+//! Reverting lists and trees after deletions that were concurrent with moves and insertions.
 
 use crate::docs::{doc, exchange, write};
 use crate::testing::test;
@@ -9,7 +9,7 @@ fn seen(doc: &Doc) -> (Vec<Value>, Value) {
     (doc.list("l").values(), doc.tree("t").to_value())
 }
 
-/// Brings an older state back, takes that back, and brings it back again.
+/// Reverts to `old`, undoes that, and reverts again.
 fn assert_reverts(doc: &mut Doc, old: &Doc) {
     let mut undo = UndoManager::default();
     let mut edit = doc.edit_recorded(9_000, &mut undo);
@@ -28,7 +28,7 @@ fn node(edit: &mut Edit<'_>, under: Option<Dot>, index: usize, name: i64) {
     edit.tree("t").data(node).set("name", name).unwrap();
 }
 
-/// Two elements and two nodes; each of two does something to them, and the first wants back what was.
+/// Starts with two elements and two nodes. Two replicas edit them concurrently, and the first then reverts.
 fn after(mine: impl Fn(&mut Edit<'_>, [Dot; 2]), theirs: impl Fn(&mut Edit<'_>, [Dot; 2])) {
     let (mut ann, mut ben) = (doc(1), doc(2));
     write(&mut ann, 1, |edit| {
@@ -48,7 +48,7 @@ fn after(mine: impl Fn(&mut Edit<'_>, [Dot; 2]), theirs: impl Fn(&mut Edit<'_>, 
 }
 
 #[test]
-fn an_element_that_was_deleted_and_moved_comes_back_where_it_was() {
+fn revert_restores_deleted_and_moved_element() {
     after(
         |edit, _| edit.list("l").delete(0..1).unwrap(),
         |edit, _| edit.list("l").move_to(0, 1).unwrap(),
@@ -56,7 +56,7 @@ fn an_element_that_was_deleted_and_moved_comes_back_where_it_was() {
 }
 
 #[test]
-fn a_node_that_was_deleted_and_moved_comes_back_where_it_was() {
+fn revert_restores_deleted_and_moved_node() {
     after(
         |edit, [_, y]| assert!(edit.tree("t").delete(y).unwrap()),
         |edit, [x, y]| edit.tree("t").move_to(y, Some(x), 0).unwrap(),
@@ -64,7 +64,7 @@ fn a_node_that_was_deleted_and_moved_comes_back_where_it_was() {
 }
 
 #[test]
-fn nodes_come_back_under_one_of_which_another_was_made() {
+fn revert_restores_node_with_concurrent_child() {
     after(
         |edit, nodes| assert!(nodes.iter().all(|&x| edit.tree("t").delete(x).unwrap())),
         |edit, [x, _]| node(edit, Some(x), 0, 12),
@@ -72,7 +72,7 @@ fn nodes_come_back_under_one_of_which_another_was_made() {
 }
 
 #[test]
-fn a_text_in_a_list_is_not_taken_for_a_string() {
+fn revert_distinguishes_text_from_string() {
     let mut doc = doc(1);
     write(&mut doc, 1, |edit| {
         let mut list = edit.list("l");
@@ -86,7 +86,7 @@ fn a_text_in_a_list_is_not_taken_for_a_string() {
     assert_eq!(doc.list("l").ids(), old.list("l").ids());
 }
 
-/// Some edit of the list or the tree; what is refused is left out.
+/// A random edit of the list or the tree. Invalid edits are skipped.
 fn act(doc: &mut Doc, now: u32, what: u8, (a, b): (usize, usize)) {
     let (nodes, len) = (doc.tree("t").nodes(), doc.list("l").len());
     let [x, y] = [a, b].map(|at| nodes.get(at % (nodes.len() + 1)).copied());
@@ -108,7 +108,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(256))]
 
     #[test]
-    fn what_two_did_at_once_can_be_taken_back(
+    fn concurrent_edits_can_be_reverted(
         steps in prop::collection::vec((0usize..2, 0u8..14, 0usize..60, 0usize..60), 10..70),
     ) {
         let (mut docs, mut olds) = ([doc(1), doc(2)], Vec::new());

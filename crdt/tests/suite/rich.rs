@@ -1,4 +1,4 @@
-//! Rich text as operations.
+//! Rich text: marks, embeds and `apply_delta`.
 
 use crate::docs::{doc, exchange};
 use crate::testing::test;
@@ -39,7 +39,7 @@ fn apply(doc: &mut Doc, unit: Unit, ops: &[DeltaOp]) {
 }
 
 #[test]
-fn a_character_is_shown_with_so_many_marks() {
+fn marks_shown_per_character_are_limited() {
     let mut doc = doc(1);
     let mut edit = doc.edit(1);
     edit.text("t").insert(0, "abc").unwrap();
@@ -51,7 +51,7 @@ fn a_character_is_shown_with_so_many_marks() {
         text.mark(Unit::Chars, 0..3, &name, value, Expand::None)
             .unwrap();
     }
-    // What is taken away makes room for the next.
+    // Removing a mark makes room for the next one.
     edit.text("t").unmark(Unit::Chars, 1..2, &name(0)).unwrap();
     let _ = edit.commit();
     let segments = doc.text("t").segments();
@@ -91,13 +91,13 @@ fn inserted_text_has_exactly_its_marks() {
         plain(" not"),
     ];
     assert_eq!(segments, expected);
-    // What is typed by hand afterwards takes part in what it is typed into.
+    // A plain `insert` inherits the marks at its position.
     doc.edit(2).text("t").insert(9, "!").unwrap();
     assert_eq!(doc.text("t").segments()[3], plain(" not!"));
 }
 
 #[test]
-fn a_stretch_with_the_same_value_has_one_mark() {
+fn adjacent_equal_marks_are_stored_once() {
     let italic = marks(&[("italic", Value::Bool(true))]);
     let both: Marks = bold().into_iter().chain(italic.clone()).collect();
     let ops = [
@@ -110,9 +110,9 @@ fn a_stretch_with_the_same_value_has_one_mark() {
     ];
     let mut doc = doc(1);
     apply(&mut doc, Unit::Utf16, &ops);
-    // One says that the text is there, two are bold, and one is italic.
+    // The characters, the text's existence mark, two bold marks and one italic mark.
     assert_eq!(doc.live_len(), "To be or not to be".len() + 1 + 3);
-    // None of them reaches to the end of the text, where the next one begins.
+    // No existing mark reaches the end of the text, so this insertion needs only one new mark.
     apply(&mut doc, Unit::Utf16, &[retain(18), insert("?", bold())]);
     assert_eq!(doc.live_len(), "To be or not to be?".len() + 1 + 4);
     let shown = doc.text("t").segments();
@@ -120,7 +120,7 @@ fn a_stretch_with_the_same_value_has_one_mark() {
 }
 
 #[test]
-fn marks_change_come_and_go_by_retaining() {
+fn retain_adds_changes_and_removes_marks() {
     let mut doc = doc(1);
     let link = |to: &str| marks(&[("link", to.into())]);
     apply(&mut doc, Unit::Chars, &[insert("see here", link("a"))]);
@@ -148,7 +148,7 @@ fn marks_change_come_and_go_by_retaining() {
 }
 
 #[test]
-fn what_formats_a_line_does_not_reach_into_the_next() {
+fn line_format_does_not_expand() {
     let mut doc = doc(1);
     let header = marks(&[("header", Value::Int(1))]);
     apply(
@@ -157,7 +157,7 @@ fn what_formats_a_line_does_not_reach_into_the_next() {
         &[insert("Tides", Marks::new()), insert("\n", header)],
     );
     let marked = doc.live_len();
-    // Else each line that is begun would have to say that it is none.
+    // If it expanded, every new line would need a mark that clears the format.
     apply(
         &mut doc,
         Unit::Chars,
@@ -172,7 +172,7 @@ fn what_formats_a_line_does_not_reach_into_the_next() {
 }
 
 #[test]
-fn embeds_come_with_their_marks() {
+fn embeds_keep_their_marks() {
     let mut doc = doc(1);
     let image = Value::Map([("image".to_owned(), "x.png".into())].into_iter().collect());
     let ops = [
@@ -192,7 +192,7 @@ fn embeds_come_with_their_marks() {
 }
 
 #[test]
-fn a_bad_operation_is_named_and_nothing_is_done() {
+fn invalid_op_is_reported_and_changes_nothing() {
     let mut doc = doc(1);
     apply(&mut doc, Unit::Chars, &[insert("a😀b", Marks::new())]);
     let before = doc.canonical();
@@ -231,7 +231,7 @@ fn a_bad_operation_is_named_and_nothing_is_done() {
     assert_eq!(doc.canonical(), before);
 }
 
-/// A text as one entry for each character: what it is, and its marks.
+/// A text as one entry per character: the character, its embedded value and its marks.
 type Model = Vec<(char, Option<Value>, Marks)>;
 
 fn run(model: &mut Model, ops: &[DeltaOp]) {
@@ -292,7 +292,7 @@ fn any_op() -> impl Strategy<Value = DeltaOp> {
     ]
 }
 
-/// Makes operations fit a text of this length.
+/// Clamps operations to a text of length `left`.
 fn fitted(ops: Vec<DeltaOp>, mut left: usize) -> Vec<DeltaOp> {
     let mut fit = |len: usize| {
         let len = len.min(left);
@@ -311,11 +311,11 @@ proptest! {
     #![proptest_config(crate::testing::cases(256))]
 
     #[test]
-    fn operations_do_what_they_say(
+    fn apply_delta_matches_the_model(
         steps in prop::collection::vec(prop::collection::vec(any_op(), 0..6), 1..12),
     ) {
         let (mut doc, mut other, mut model) = (doc(1), doc(2), Model::new());
-        // Marks that nobody asked operations for, and that grow at both ends.
+        // Start with a mark that was not made by `apply_delta` and expands at both ends.
         let mut edit = doc.edit(1);
         edit.text("t").insert(0, "abcdef").unwrap();
         let colour = Expand::Both;
@@ -338,7 +338,7 @@ proptest! {
     }
 
     #[test]
-    fn a_reader_is_told_where_others_changed_marks(
+    fn merge_reports_ranges_with_changed_marks(
         steps in prop::collection::vec((0usize..2, 0u8..4, 0usize..20, any_op()), 1..40),
     ) {
         let mut docs = [doc(1), doc(2)];
@@ -368,7 +368,7 @@ proptest! {
     }
 }
 
-/// The characters after changes, as they were; `None` for those that came, or may have other marks.
+/// Applies patches to `before`. Inserted characters, and those whose marks may have changed, become `None`.
 fn unchanged<T>(before: Vec<T>, changes: &Changes) -> Vec<Option<T>> {
     let mut all: Vec<_> = before.into_iter().map(Some).collect();
     for (_, change) in changes.iter() {
@@ -391,7 +391,7 @@ fn unchanged<T>(before: Vec<T>, changes: &Changes) -> Vec<Option<T>> {
 }
 
 #[test]
-fn who_types_on_leaves_a_link_that_came_meanwhile() {
+fn continued_typing_stays_outside_concurrent_link() {
     let [mut ann, mut ben] = [doc(1), doc(2)];
     apply(&mut ann, Unit::Chars, &[insert("abc", bold())]);
     exchange(&mut ann, &mut ben);
@@ -408,10 +408,10 @@ fn who_types_on_leaves_a_link_that_came_meanwhile() {
     assert_eq!((typed, marks), ('2', bold()));
 }
 
-/// Two marked the same characters in other ways: whoever brings that back does it as the first of these marks says,
-/// however many there are.
+/// Two replicas mark the same ranges with different `Expand` settings. A revert restores the first mark's setting,
+/// however many marks there are.
 #[test]
-fn marks_grow_as_they_did_when_they_are_brought_back() {
+fn reverted_marks_keep_their_expansion() {
     const MARKS: usize = 12;
     let [mut ann, mut ben] = [doc(1), doc(2)];
     let mut edit = ann.edit(0);

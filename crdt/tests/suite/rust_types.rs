@@ -1,4 +1,4 @@
-//! Rust types in documents: what is written comes back, and only what differs is written.
+//! Rust types in documents, through serde. Values round-trip, and an assignment writes only the differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -131,7 +131,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(256))]
 
     #[test]
-    fn what_is_assigned_is_read(all in prop::collection::vec(trips(), 1..6)) {
+    fn assigned_values_round_trip(all in prop::collection::vec(trips(), 1..6)) {
         let mut here = doc(1);
         let mut there = doc(2);
         for trip in &all {
@@ -145,7 +145,7 @@ proptest! {
     }
 
     #[test]
-    fn concurrent_assignments_converge_and_can_be_read(
+    fn concurrent_assignments_converge(
         (base, ann, ben) in (trips(), trips(), trips())
     ) {
         let (mut a, mut b) = (doc(1), doc(2));
@@ -154,14 +154,15 @@ proptest! {
         assign(&mut a, "trip", &ann);
         assign(&mut b, "trip", &ben);
         exchange(&mut a, &mut b);
-        // Of required fields none can get lost; a day that one deletes while the other changes it may.
+        // Required fields of the trip survive. A day may lose fields if one replica deletes it while the other edits
+        // it.
         let kept: BTreeMap<String, Value> = a.map("trip").read().unwrap();
         prop_assert_eq!(kept["title"] == to_value(&ann.title).unwrap()
             || kept["title"] == to_value(&ben.title).unwrap(), true);
         from_value::<Transport>(&kept["by"]).unwrap();
         let both = ann.likes.0 + ben.likes.0 - base.likes.0;
         prop_assert_eq!(&kept["likes"], &Value::Int(both));
-        // And whatever came of it, the next assignment puts it right.
+        // The next assignment repairs any merge result.
         assign(&mut a, "trip", &base);
         prop_assert_eq!(a.map("trip").read::<Trip>().unwrap(), base);
     }
@@ -196,7 +197,7 @@ fn one_field_takes_one_dot() {
 }
 
 #[test]
-fn each_shape_gets_its_container() {
+fn field_types_map_to_container_kinds() {
     let mut doc = doc(1);
     assign(&mut doc, "trip", &trip());
     let map = doc.map("trip");
@@ -254,7 +255,7 @@ fn concurrent_assignments_of_different_fields_merge() {
 }
 
 #[test]
-fn elements_beside_a_change_keep_their_names() {
+fn unchanged_elements_keep_their_ids() {
     let mut doc = doc(1);
     let mut list: Vec<Day> = ["a", "b", "c", "d"].map(day).to_vec();
     let mut write = |list: &[Day]| {
@@ -272,13 +273,13 @@ fn elements_beside_a_change_keep_their_names() {
     list.insert(1, day("new"));
     let (_, now) = write(&list);
     assert_eq!([now[0], now[2], now[3]], [ids[0], ids[1], ids[3]]);
-    // Several changes at once: one goes, one stays, one is changed, one is new.
+    // Delete, keep, change and add one element each.
     let list = [list[1].clone(), list[2].clone(), day("D"), day("e")];
     assert_eq!(write(&list).1[..3], now[1..]);
 }
 
 #[test]
-fn a_text_is_edited_where_it_differs() {
+fn text_assignment_edits_only_the_difference() {
     let mut doc = doc(1);
     let mut edit = doc.edit(1);
     edit.map("m")
@@ -286,7 +287,7 @@ fn a_text_is_edited_where_it_differs() {
         .insert(0, "Grüße aus 𝄞 Rom")
         .unwrap();
     edit.commit();
-    // A plain string suffices where a text is already.
+    // A plain string updates an existing text.
     let delta = assign(
         &mut doc,
         "m",
@@ -308,7 +309,7 @@ fn a_text_is_edited_where_it_differs() {
 }
 
 #[test]
-fn numbers_and_sequences_go_into_counters_and_sets() {
+fn plain_values_update_counters_and_sets() {
     #[derive(Serialize, Deserialize, PartialEq, Debug)]
     struct Plain {
         n: i64,
@@ -330,7 +331,7 @@ fn numbers_and_sequences_go_into_counters_and_sets() {
 }
 
 #[test]
-fn a_key_that_is_gone_is_deleted_and_a_flattened_map_keeps_others() {
+fn missing_keys_are_deleted_unless_flattened() {
     #[derive(Serialize, Deserialize)]
     struct Old {
         a: i32,
@@ -357,7 +358,7 @@ fn a_key_that_is_gone_is_deleted_and_a_flattened_map_keeps_others() {
 }
 
 #[test]
-fn a_key_may_change_what_it_is() {
+fn key_can_change_its_type() {
     let mut doc = doc(1);
     let mut other = self::doc(2);
     let steps: [Value; 6] = [
@@ -374,7 +375,7 @@ fn a_key_may_change_what_it_is() {
         let read: BTreeMap<String, Value> = other.map("m").read().unwrap();
         assert_eq!(read["key"], *value);
     }
-    // A container that a concurrent plain value hides is brought back to sight.
+    // An assignment makes a container visible again after a concurrent plain value hid it.
     exchange(&mut doc, &mut other);
     doc.edit(5).map("m").map("key").set("in", 1).unwrap();
     other.edit(9).map("m").set("key", "plain").unwrap();
@@ -388,7 +389,7 @@ fn a_key_may_change_what_it_is() {
 }
 
 #[test]
-fn nothing_is_none() {
+fn missing_container_reads_as_none() {
     let mut doc = doc(1);
     assert_eq!(doc.map("no").read::<Option<Trip>>().unwrap(), None);
     assert_eq!(
@@ -411,7 +412,7 @@ fn path_of<T: DeserializeOwned + std::fmt::Debug>(doc: &Doc) -> (String, String)
 }
 
 #[test]
-fn errors_of_reading_say_where() {
+fn read_errors_include_the_path() {
     let mut doc = doc(1);
     assign(&mut doc, "trip", &trip());
     doc.edit(2)
@@ -475,7 +476,7 @@ fn errors_of_reading_say_where() {
 }
 
 #[test]
-fn a_value_that_does_not_fit_changes_nothing() {
+fn failed_assignment_changes_nothing() {
     let mut doc = doc(1);
     assign(&mut doc, "m", &BTreeMap::from([("a", 1)]));
     let before = doc.canonical();
@@ -562,7 +563,7 @@ fn depth_is_bounded() {
 }
 
 #[test]
-fn a_deleted_container_refuses() {
+fn assigning_to_deleted_container_fails() {
     let mut doc = doc(1);
     let mut edit = doc.edit(1);
     let element = edit.list("l").insert_child(0, Kind::Map).unwrap();
@@ -573,7 +574,7 @@ fn a_deleted_container_refuses() {
 }
 
 #[test]
-fn a_plain_field_is_replaced_as_a_whole() {
+fn plain_field_is_replaced_whole() {
     let mut doc = doc(1);
     let place = BTreeMap::from([("at", PlainField(day("Rome")))]);
     assign(&mut doc, "m", &place);
@@ -591,7 +592,7 @@ fn a_plain_field_is_replaced_as_a_whole() {
 }
 
 #[test]
-fn every_way_to_write_an_enum_is_read() {
+fn all_enum_representations_round_trip() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     #[serde(tag = "kind")]
     enum Internal {
@@ -638,7 +639,7 @@ fn every_way_to_write_an_enum_is_read() {
 }
 
 #[test]
-fn values_and_names_in_json() {
+fn values_and_ids_round_trip_through_json() {
     let json = r#"{"a":[null,true,-1,1.5,"s"],"b":{}}"#;
     let value: Value = serde_json::from_str(json).unwrap();
     assert_eq!(serde_json::to_string(&value).unwrap(), json);
@@ -686,7 +687,7 @@ fn values_and_names_in_json() {
 }
 
 #[test]
-fn trees_and_bytes_stay_what_they_are() {
+fn assignment_preserves_trees_and_bytes() {
     let mut a = doc(1);
     let mut edit = a.edit(0);
     let mut map = edit.map("m");
@@ -712,7 +713,7 @@ fn trees_and_bytes_stay_what_they_are() {
 }
 
 #[test]
-fn between_two_changes_of_a_text_its_marks_stay() {
+fn text_assignment_keeps_marks_between_edits() {
     let mut here = doc(1);
     let mut edit = here.edit(0);
     let mut map = edit.map("m");
@@ -729,7 +730,7 @@ fn between_two_changes_of_a_text_its_marks_stay() {
 }
 
 #[test]
-fn rare_types_come_back_too() {
+fn uncommon_types_round_trip() {
     #[derive(PartialEq, Debug, Serialize, Deserialize)]
     struct Age(Option<u8>);
     #[derive(PartialEq, Debug, Serialize, Deserialize)]

@@ -1,19 +1,19 @@
-//! Saved documents in which large texts stand by themselves: whatever is done with one that was loaded, it is as if it
-//! had never been saved; and whatever its bytes say, it is refused or sound.
+//! Snapshots that store large texts and maps in chunks. A loaded document behaves like the original, and a corrupted
+//! snapshot is either rejected or yields a valid document.
 
-// It takes saved documents apart, for which it needs libraries that the browser is spared.
+// These tests take snapshots apart with libraries that the WebAssembly build does not have.
 #![cfg(not(target_arch = "wasm32"))]
 
-use crate::docs::{assert_goes_on, doc};
+use crate::docs::{assert_behaves_like_original, doc};
 use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, Side, Unit, VersionVector};
 use proptest::prelude::*;
 
-/// Where what is after the checksum begins.
+/// The offset of the first byte after the checksum.
 const START: usize = 9;
-/// What is there, where texts stand by themselves.
+/// The byte at [`START`] in a snapshot that has chunks.
 const PAGED: u8 = 0x20;
 
-/// An edit of a text: where, how much is deleted, and what is inserted; in parts of a thousand.
+/// A text edit: the position in thousandths of the length, the number of characters to delete, and the text to insert.
 type Stroke = (usize, usize, String);
 
 fn strike(doc: &mut Doc, now_ms: u64, (at, deleted, inserted): &Stroke) {
@@ -31,7 +31,7 @@ fn strokes() -> impl Strategy<Value = Vec<Stroke>> {
     prop::collection::vec((0..=1_000usize, 0..40usize, "[a-zé🌊]{0,9}"), 0..24)
 }
 
-/// Two copies that wrote a large text by turns and at once.
+/// Two replicas that edit a large text concurrently and sync every five edits.
 fn written(strokes: &[Stroke]) -> [Doc; 2] {
     let mut docs = [doc(1), doc(2)];
     let mut edit = docs[0].edit(0);
@@ -62,7 +62,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(48))]
 
     #[test]
-    fn a_loaded_text_goes_on_as_if_it_had_never_been_saved(
+    fn loaded_text_behaves_like_the_original(
         before in strokes(),
         after in strokes(),
         looks: bool,
@@ -81,16 +81,16 @@ proptest! {
             let cursor = |doc: &Doc| doc.text("t").cursor(Unit::Chars, at, Side::Left).expect("inside");
             prop_assert_eq!(cursor(&loaded), cursor(&kept));
         }
-        assert_goes_on(&mut loaded, &mut kept, &mut other, &after, strike);
+        assert_behaves_like_original(&mut loaded, &mut kept, &mut other, &after, strike);
     }
 }
 
 proptest! {
     #![proptest_config(crate::testing::cases(48))]
 
-    /// All of a document, as bytes for who has nothing, is what its delta says, wherever it is merged.
+    /// The chunked encoding of a full state equals its delta, and merges into empty and non-empty documents.
     #[test]
-    fn what_is_sent_to_begin_with_is_merged_anywhere(
+    fn chunked_full_state_merges_anywhere(
         before in strokes(),
         after in strokes(),
     ) {
@@ -111,14 +111,14 @@ proptest! {
         let mut empty = doc(1);
         empty.merge_without_events(&sent).expect("from nothing");
         prop_assert_eq!(empty.version(), kept.version());
-        assert_goes_on(&mut empty, &mut kept, &mut other, &after, strike);
+        assert_behaves_like_original(&mut empty, &mut kept, &mut other, &after, strike);
     }
 }
 
 #[test]
-fn texts_of_every_making_are_loaded() {
+fn extreme_texts_round_trip() {
     let makes: [fn(&mut Doc); 4] = [
-        // Alive and deleted by turns.
+        // Alternating live characters and tombstones.
         |doc| {
             let mut edit = doc.edit(0);
             edit.text("t")
@@ -128,7 +128,7 @@ fn texts_of_every_making_are_loaded() {
                 edit.text("t").delete(at..at + 1).expect("inside");
             }
         },
-        // Always at the start, in minutes of their own.
+        // Prepended characters, each in a different minute.
         |doc| {
             for now in 0..1_500 {
                 doc.edit(now * 60_000)
@@ -137,12 +137,12 @@ fn texts_of_every_making_are_loaded() {
                     .expect("the start");
             }
         },
-        // One letter, so often that it packs better than may be believed.
+        // One repeated character, which compresses beyond the decoder's expansion limit.
         |doc| {
             let text = "a".repeat(3 << 20);
             doc.edit(0).text("t").insert(0, &text).expect("the start");
         },
-        // Some of them in one document, beside one that is no page.
+        // Several such texts, and one that is too short for a chunk.
         |doc| {
             for name in ["a", "b", "c"] {
                 let text = "a".repeat(500_000);
@@ -178,10 +178,10 @@ fn texts_of_every_making_are_loaded() {
     }
 }
 
-/// So many keys are on several pages.
+/// Enough keys to fill several chunks.
 const KEYS: usize = if cfg!(debug_assertions) { 70 } else { 9_000 };
 
-/// What is done to a large map: by whom, at which key, in thousandths, and to how many after it.
+/// An action on a large map. The fields are the replica, the first key in thousandths, and the number of keys.
 #[derive(Clone, Debug)]
 enum Turn {
     Set(usize, usize, usize),
@@ -254,7 +254,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(96))]
 
     #[test]
-    fn a_map_is_saved_as_it_is_whatever_changed_since(turns in turns()) {
+    fn map_snapshot_reflects_every_edit(turns in turns()) {
         let mut docs = [doc(1), doc(2)];
         let mut edit = docs[0].edit(0);
         for (key, value) in (0..KEYS).zip(0i64..) {
@@ -270,9 +270,9 @@ proptest! {
     }
 }
 
-/// Whoever loads its own document goes on after its own last stamp, wherever that was.
+/// A reloaded replica continues after its own latest timestamp, whichever chunk holds it.
 #[test]
-fn stamps_go_on_after_a_large_map_was_loaded() {
+fn timestamps_continue_after_loading_large_map() {
     let mut doc = doc(1);
     for key in 0..KEYS {
         doc.edit(5_000)
@@ -289,7 +289,7 @@ fn stamps_go_on_after_a_large_map_was_loaded() {
     assert!(written.stamp.millis() >= 9_000, "{:?}", written.stamp);
 }
 
-/// A saved document with one page, taken apart: what comes before its bytes, these uncompressed, and the rest.
+/// Splits a snapshot with one chunk into the header, the uncompressed chunk and the rest.
 fn taken_apart(saved: &[u8]) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
     let mut input = driftwood_crdt::codec::Reader::new(&saved[START..]);
     let head = [0x20, 1, 2, 0];
@@ -317,10 +317,10 @@ fn with_checksum(content: &[u8]) -> Vec<u8> {
     [b"DWD\x1a\x01", &checksum[..], content].concat()
 }
 
-/// Loads what may be anything, and does with it all that looks at the text.
+/// Loads arbitrary bytes and exercises the text. Returns whether they loaded.
 fn try_it(saved: &[u8]) -> bool {
     let loaded = Doc::load(ReplicaId::new(9), saved);
-    // As a delta it is no better and no worse.
+    // The same bytes are a valid delta exactly if they are a valid snapshot.
     let sent = &saved[START..];
     let mut merged = Doc::new(ReplicaId::new(9));
     assert_eq!(merged.merge_without_events(sent).is_ok(), loaded.is_ok());
@@ -342,7 +342,7 @@ fn try_it(saved: &[u8]) -> bool {
 }
 
 #[test]
-fn whatever_a_page_says_is_refused_or_sound() {
+fn corrupted_chunks_are_harmless() {
     let strokes: Vec<Stroke> = (0..12)
         .map(|i| (i * 83 % 1_000, i % 4, "né".repeat(i)))
         .collect();
@@ -352,7 +352,7 @@ fn whatever_a_page_says_is_refused_or_sound() {
     let saved = doc.save();
     let (head, page, rest) = taken_apart(&saved);
     assert!(try_it(&sealed((&head, &page, &rest))), "compressed or not");
-    // Columns come first, then text: of that a few bytes are enough.
+    // Corrupt all column bytes, but only the first few bytes of the text that follows them.
     let columns = page.len() - doc.text("t").to_string().len();
     let (mut sound, mut refused) = (0, 0);
     for at in 0..(columns + 9) {
@@ -373,7 +373,7 @@ fn whatever_a_page_says_is_refused_or_sound() {
 }
 
 #[test]
-fn pages_that_contradict_the_rest_are_refused() {
+fn inconsistent_chunks_are_rejected() {
     let [doc, _] = written(&[]);
     let (head, page, rest) = taken_apart(&doc.save());
     let load = |head: &[u8], page: &[u8]| {
@@ -390,9 +390,9 @@ fn pages_that_contradict_the_rest_are_refused() {
     );
 }
 
-/// Each page is sound by itself: two who wrote under one id, the same keys in another order, have a part each.
+/// Each chunk is valid alone. They come from two documents that wrote the same keys in opposite orders under one ID.
 #[test]
-fn a_dot_that_is_in_two_pages_of_a_map_is_refused() {
+fn dot_in_two_map_chunks_is_rejected() {
     let saved = [false, true].map(|is_backwards| {
         let mut doc = doc(1);
         for turn in 0..KEYS {
@@ -423,7 +423,7 @@ fn a_dot_that_is_in_two_pages_of_a_map_is_refused() {
     );
 }
 
-/// The pages of a large map, each with what says whose it is, and what stands before and after them.
+/// Splits the snapshot of a large map into the header, the chunks with their own headers, and the rest.
 fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
     let bytes = &saved[START..];
     let mut input = driftwood_crdt::codec::Reader::new(bytes);
@@ -438,9 +438,9 @@ fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
     (head, pages, &bytes[input.offset()..])
 }
 
-/// Each page is sound by itself, and whichever is wrong among the others is found.
+/// Each chunk is valid alone. A misplaced or too new chunk is detected in the first and in the last position.
 #[test]
-fn pages_of_a_map_are_in_order_and_have_nothing_unseen() {
+fn misordered_or_future_map_chunks_are_rejected() {
     let mut doc = doc(1);
     let set = |doc: &mut Doc, key: usize| {
         let written = doc.edit(0).map("m").set(&format!("{key:05}"), 1);
@@ -472,7 +472,7 @@ fn pages_of_a_map_are_in_order_and_have_nothing_unseen() {
 }
 
 #[test]
-fn a_page_has_nothing_that_its_document_has_not_seen() {
+fn text_chunk_ahead_of_version_is_rejected() {
     let strokes = [(100, 0, "one".to_owned()), (700, 0, "other".to_owned())];
     for ahead in 0..2 {
         let mut docs = written(&strokes);

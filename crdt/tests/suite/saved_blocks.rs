@@ -1,5 +1,5 @@
-//! Saved documents of many small containers, of which those that did not change are remembered as they were written:
-//! whatever happens between two saves, what is saved is what is there.
+//! Snapshots of many small containers. The encoding of unchanged containers is cached between saves, and must never be
+//! stale.
 
 use crate::docs::{doc, sync, write};
 use driftwood_crdt::{Doc, EditError, Expand, Kind, ReplicaId, UndoManager, UndoOptions};
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::testing::test;
 
-/// What is done to a page: by whom, to which block, in thousandths.
+/// An action on a list of blocks. `block` is a position in thousandths of the length.
 #[derive(Clone, Debug)]
 struct Turn {
     who: usize,
@@ -66,7 +66,7 @@ fn turns() -> impl Strategy<Value = Vec<Turn>> {
     prop::collection::vec(turn, 0..60)
 }
 
-/// Two copies of a page, and what each can undo.
+/// Two replicas of a list of blocks, with their undo managers.
 struct Page {
     docs: [Doc; 2],
     undo: [UndoManager; 2],
@@ -184,7 +184,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(192))]
 
     #[test]
-    fn a_page_is_saved_as_it_is_whatever_changed_since(turns in turns()) {
+    fn block_snapshot_reflects_every_edit(turns in turns()) {
         let mut page = Page::new();
         for turn in &turns {
             page.take_turn(turn);
@@ -195,9 +195,9 @@ proptest! {
     }
 }
 
-/// A copy of a document shares what is remembered, and each goes its own way.
+/// Clones share the encoding cache at first, but an edit to one must not affect the other.
 #[test]
-fn copies_do_not_remember_for_each_other() {
+fn clones_have_independent_encoding_caches() {
     let mut docs = Page::new().docs;
     check(&docs[0]);
     docs[1] = docs[0].clone();
@@ -213,9 +213,9 @@ fn copies_do_not_remember_for_each_other() {
     assert_eq!(shown, ["oneblock 3", "otherblock 3"]);
 }
 
-/// Beside large texts, lists and maps, which stand by themselves in what is saved, and not all in what is sent.
+/// Large texts, lists and maps all get chunks in a snapshot, but only some do in a delta.
 #[test]
-fn many_containers_stand_beside_pages() {
+fn small_containers_coexist_with_chunks() {
     let mut page = Page::new();
     let doc = &mut page.docs[0];
     write(doc, 1, |e| {

@@ -1,13 +1,12 @@
-//! Saved documents in which large lists of plain values stand by themselves: whatever is done with one that was loaded, it
-//! is as if it had never been saved.
+//! Snapshots that store large lists of plain values in chunks. A loaded document behaves like the original.
 
-use crate::docs::assert_goes_on;
+use crate::docs::assert_behaves_like_original;
 use driftwood_crdt::{Doc, Item, Kind, ReplicaId, Side, Value};
 use proptest::prelude::*;
 
 use crate::testing::test;
 
-/// What is done to a list; places in thousandths.
+/// A list edit. Positions are in thousandths of the length.
 #[derive(Clone, Debug)]
 enum Turn {
     Insert(usize, Vec<Value>),
@@ -65,7 +64,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(64))]
 
     #[test]
-    fn a_loaded_list_goes_on_as_if_it_had_never_been_saved(
+    fn loaded_list_behaves_like_the_original(
         before in turns(),
         after in turns(),
         looks: bool,
@@ -93,14 +92,13 @@ proptest! {
             prop_assert_eq!(cursor(&loaded), cursor(&kept));
             prop_assert_eq!(loaded.list("l").ids(), kept.list("l").ids());
         }
-        assert_goes_on(&mut loaded, &mut kept, &mut other, &after, take_turn);
+        assert_behaves_like_original(&mut loaded, &mut kept, &mut other, &after, take_turn);
         check_read(&loaded, &kept);
     }
 }
 
-/// What is only read takes little more than its values.
 #[test]
-fn a_list_of_texts_is_loaded_as_it_was() {
+fn list_of_strings_round_trips() {
     let mut doc = Doc::new(ReplicaId::new(1));
     for at in 0..2_000u64 {
         let text = format!("item {at}");

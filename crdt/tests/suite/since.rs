@@ -1,4 +1,4 @@
-//! What happened while somebody was away, who wrote what, and seeds.
+//! `changes_since`, `blame` and seeds.
 
 use crate::testing::test;
 use driftwood_crdt::{
@@ -20,7 +20,7 @@ fn sync(from: &Doc, to: &mut Doc) {
 }
 
 #[test]
-fn what_two_deleted_went_once() {
+fn concurrent_deletions_are_reported_once() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     write(&mut ann, 1, |e| e.text("t").insert(0, "ab").unwrap());
     sync(&ann, &mut ben);
@@ -34,7 +34,7 @@ fn what_two_deleted_went_once() {
 }
 
 #[test]
-fn the_news_of_every_kind() {
+fn changes_since_covers_every_container_kind() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     write(&mut ann, 1, |e| {
         e.text("body").insert(0, "Pack the tent").unwrap();
@@ -71,7 +71,7 @@ fn the_news_of_every_kind() {
         e.text("body")
             .mark(Unit::Chars, 0..3, "bold", true, Expand::After)
             .unwrap();
-        // Written and deleted while she was away: no news.
+        // Content that is both written and deleted after `away` is not reported.
         e.map("meta").set("passing", 1).unwrap();
         e.map("meta").delete("passing").unwrap();
         e.text("body").insert(0, "gone").unwrap();
@@ -131,14 +131,14 @@ fn the_news_of_every_kind() {
     let tree = news.of(&Path::root("tree", Kind::Tree));
     assert!(matches!(tree, [Difference::NodeDeleted { node, by: BEN, .. }] if Some(*node) == made));
 
-    // What is saved has no record of deletions, and says so.
+    // A snapshot omits the removal log, so the result is marked incomplete.
     let loaded = Doc::load(ANN, &ann.save()).unwrap();
     assert!(!loaded.changes_since(&away).complete);
 }
 
-/// What was there is not what was deleted: another value had come in its place.
+/// The deletion removes a newer value than the one that existed at `before`.
 #[test]
-fn a_key_that_was_written_over_and_then_deleted_is_gone() {
+fn overwritten_then_deleted_key_is_reported() {
     let mut ann = Doc::new(ANN);
     write(&mut ann, 1, |e| {
         e.map("m").set("old", 1).unwrap();
@@ -162,9 +162,9 @@ fn a_key_that_was_written_over_and_then_deleted_is_gone() {
     );
 }
 
-/// Where it was seen last is as new as that it went.
+/// The removal is reported at the position after the move.
 #[test]
-fn an_element_that_was_moved_and_then_deleted_is_gone() {
+fn moved_then_deleted_element_is_reported() {
     let mut ann = Doc::new(ANN);
     write(&mut ann, 1, |e| {
         for item in ["rope", "map", "tea"] {
@@ -183,9 +183,9 @@ fn an_element_that_was_moved_and_then_deleted_is_gone() {
     );
 }
 
-/// What came and went while somebody was away is not sent; who has some of it gets the state.
+/// A delta omits values that were written and removed within its range. A peer that has some of them gets a full state.
 #[test]
-fn what_came_and_went_is_left_out() {
+fn delta_omits_transient_values() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     let mut cat = Doc::new(ReplicaId::new(3));
     write(&mut ann, 1, |e| {
@@ -212,21 +212,21 @@ fn what_came_and_went_is_left_out() {
         .unwrap();
     assert_eq!(ben.canonical(), ann.canonical());
 
-    // All that was there then and is gone is known.
+    // Ben knows about every deletion of content that existed at `away`.
     let news = ben.changes_since(&away);
     assert!(news.complete);
     let gone = |what: &&Difference| matches!(what, Difference::Deleted { key, by: ANN, .. } if key == "old");
     let meta = news.of(&Path::root("m", Kind::Map));
     assert_eq!(meta.iter().filter(gone).count(), 1, "{meta:?}");
 
-    // Ben cannot say what Cat has of it and is gone, but that she is behind.
+    // Ben cannot tell which of Cat's values were removed, only that she is behind.
     assert!(!ben.changes_since(cat.version()).complete);
     sync(&ben, &mut cat);
     assert_eq!(cat.canonical(), ann.canonical());
 }
 
 #[test]
-fn blame_says_who_and_when() {
+fn blame_reports_author_and_minute() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     write(&mut ann, 1, |e| e.text("t").insert(0, "one three").unwrap());
     write(&mut ann, 7, |e| e.text("t").insert(9, " four").unwrap());
@@ -277,7 +277,7 @@ fn seeding_ten_times_is_seeding_once() {
     assert_eq!(docs[0].to_value(), one);
     assert_eq!(docs[0].version().len(), 1);
 
-    // What was deleted since stays deleted, and what a user writes wins.
+    // Seeding again restores no deleted content, and user edits win over the seed.
     write(&mut docs[0], 1, |e| {
         e.text("body").delete(0..5).unwrap();
         e.map("meta").map("deep").set("k", 2).unwrap();
@@ -293,7 +293,7 @@ fn seeding_ten_times_is_seeding_once() {
 }
 
 #[test]
-fn a_seed_that_changed_is_an_error() {
+fn changed_seed_is_an_error() {
     let mut doc = Doc::new(ANN);
     doc.seed("defaults", defaults).unwrap();
     let before = doc.canonical();
@@ -319,9 +319,9 @@ fn a_seed_that_changed_is_an_error() {
     assert_eq!(doc.seed("empty", |_| Ok::<_, EditError>(())), Ok(None));
 }
 
-/// Each was told twice: as the element and as the place that it had been moved to.
+/// An element and its move or restoration must not be reported as two deletions.
 #[test]
-fn what_was_moved_or_had_come_back_is_deleted_once() {
+fn moved_or_restored_element_is_deleted_once() {
     let (mut ann, mut undo) = (Doc::new(ANN), UndoManager::default());
     let mut edit = ann.edit(1_000);
     (0..4).for_each(|i| edit.list("l").push(i).unwrap());
@@ -362,7 +362,7 @@ fn what_was_moved_or_had_come_back_is_deleted_once() {
 }
 
 #[test]
-fn the_last_key_of_an_element_is_gone_like_any_other() {
+fn deleting_last_key_of_element_is_reported() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     write(&mut ann, 1, |e| {
         e.list("l").insert_map(0).unwrap().set("k", 1).unwrap();
@@ -380,14 +380,14 @@ fn the_last_key_of_an_element_is_gone_like_any_other() {
         };
         assert!(matches!(&gone[..], [Difference::Deleted { key, .. }] if key == "k"));
     }
-    // The empty map is no part of the state.
+    // The empty map is not part of the state.
     let loaded = Doc::load(BEN, &ann.save()).unwrap();
     assert_eq!(loaded.canonical(), ann.canonical());
     assert_eq!(loaded.save(), ann.save());
 }
 
 #[test]
-fn some_backspaces_do_not_make_a_third_copy_send_all() {
+fn backspaces_do_not_force_a_full_state() {
     let [mut ann, mut ben, mut cem] = [ANN, BEN, ReplicaId::new(3)].map(Doc::new);
     write(&mut ann, 0, |e| {
         e.text("t").insert(0, &"word ".repeat(2_000)).unwrap();
@@ -406,7 +406,7 @@ fn some_backspaces_do_not_make_a_third_copy_send_all() {
 }
 
 #[test]
-fn where_names_of_what_went_are_forgotten_that_is_said() {
+fn forgotten_keys_make_changes_incomplete() {
     for (count, erases) in [(5_000, false), (2, true)] {
         let mut ann = Doc::new(ANN);
         let keys = || (0..count).map(|number| format!("{number:04}"));
@@ -427,7 +427,7 @@ fn where_names_of_what_went_are_forgotten_that_is_said() {
 }
 
 #[test]
-fn removals_that_were_saved_have_no_names() {
+fn saved_removals_have_no_keys() {
     let mut ann = Doc::new(ANN);
     write(&mut ann, 0, |e| e.map("m").set("k", 1).unwrap());
     let before = ann.version().clone();

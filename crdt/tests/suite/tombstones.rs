@@ -8,7 +8,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(32))]
 
     #[test]
-    fn a_restored_replica_accepts_any_edit_of_one_that_never_collected(
+    fn restored_tombstones_allow_any_remote_edit(
         edits in prop::collection::vec((0..28u8, 0..99usize, 0..99usize), 20..200),
     ) {
         let mut world = World::new(2);

@@ -1,8 +1,8 @@
-//! What every later version must still read, and what a second implementation would have to write:
-//! `vectors/data-v1.json`. The npm package's tests read the same file.
+//! The test vectors in `vectors/data-v1.json`: bytes that every later version must read, and that another
+//! implementation must write. The npm package's tests read the same file.
 //!
-//! `cargo test -p driftwood-crdt --test suite vectors -- --ignored` writes it, which must not happen again
-//! once its bytes are out in the world, but for new cases.
+//! `cargo test -p driftwood-crdt --test suite vectors -- --ignored` rewrites the file. Released bytes must never
+//! change, so run it only to add cases.
 #![cfg(not(target_arch = "wasm32"))]
 
 use std::fmt::Write as _;
@@ -15,19 +15,19 @@ use serde_json::{json, Value as Json};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../vectors/data-v1.json");
 
-/// The replica ids of those who write, and of who only reads.
+/// The replica IDs of the two writers and the reader.
 const ADA: u64 = 0x0ada;
 const BEN: u64 = 0x0be4;
 const READER: u64 = 9;
 
-/// What is done in a case: who changes what, and what comes of it in the order in which it is read.
+/// A test case: two writers, and their deltas in the order in which the reader merges them.
 struct Case {
     name: &'static str,
     ada: Doc,
     ben: Doc,
     now_ms: u64,
     deltas: Vec<Vec<u8>>,
-    /// What cannot be merged before the last delta: it hangs on elements that are not there.
+    /// A delta that fails with `MissingAnchors` if it is merged before the last one.
     refused: Option<Vec<u8>>,
 }
 
@@ -65,7 +65,7 @@ impl Case {
         self
     }
 
-    /// Both get what they lack.
+    /// Syncs the two writers.
     fn meet(mut self) -> Self {
         let news = self.ben.delta_since(self.ada.version());
         self.ada.merge(&news).unwrap();
@@ -217,7 +217,7 @@ fn sequences() -> [Case; 5] {
     [list, moves, text, marks, embeds]
 }
 
-/// Editors want an embed to be an object with one member.
+/// Editors expect an embed to be an object with one member.
 fn object(name: &str, value: &str) -> Value {
     let entry = (name.to_owned(), Value::from(value));
     Value::Map(std::iter::once(entry).collect())
@@ -293,7 +293,7 @@ fn seed() -> Case {
         .ben(|e| e.list("l").delete(0..1))
 }
 
-/// So many containers that their columns run on.
+/// Enough containers for the wide encoding, in which containers share columns.
 fn page() -> Case {
     Case::new("a page of blocks that two wrote")
         .ada(|e| {
@@ -327,7 +327,7 @@ fn page() -> Case {
         })
 }
 
-/// Ada let go of what is left of deleted elements; what Ben wrote beside them comes with it.
+/// Ada garbage-collects tombstones. Ben's concurrent insertions depend on them, so his second delta includes them.
 fn skeletons() -> Case {
     let mut case = Case::new("a delta that hangs on what was reclaimed, and the answer")
         .ada(|e| {
@@ -370,7 +370,7 @@ fn bytes(hex: &Json) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(byte).collect()
 }
 
-/// A value as JSON: bytes are `{"$bytes": hex}`, whole numbers beyond 2^53 `{"$int": digits}`.
+/// A value as JSON. Bytes become `{"$bytes": hex}`, and integers beyond 2^53 become `{"$int": digits}`.
 fn plain(value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,
@@ -388,7 +388,7 @@ fn plain(value: &Value) -> Json {
     }
 }
 
-/// The text `t` as Quill has it; null where there is none.
+/// The text `t` as a Quill delta, or null if there is no such text.
 fn rich(doc: &Doc) -> Json {
     if doc.root().get("t") != Some(Item::Container(Kind::Text)) {
         return Json::Null;
@@ -429,7 +429,7 @@ fn write_vectors() {
 }
 
 #[test]
-fn the_golden_bytes_are_read_and_written_as_they_always_were() {
+fn golden_bytes_round_trip() {
     let golden = golden();
     assert!(golden.len() >= 14);
     for case in &golden {
@@ -469,10 +469,10 @@ fn the_golden_bytes_are_read_and_written_as_they_always_were() {
     }
 }
 
-/// What makes containers was written in full before it could be a step, and what hangs on something with the name of the
-/// container.
+/// Older encodings use the full form for edits that create containers, and name the container of an element that has a
+/// Fugue parent.
 #[test]
-fn what_was_written_at_more_length_is_read() {
+fn older_longer_encodings_still_decode() {
     let golden = golden();
     for file in [
         include_str!("../../../vectors/data-v1-in-full.json"),
@@ -499,18 +499,17 @@ fn read_as_today(before: &Json, golden: &[Json]) {
     assert_eq!(hex(&doc.canonical()), case["canonical"]);
 }
 
-/// Whoever writes the same today sends the same bytes, and both writers come to what is read.
+/// The same edits still produce the same bytes and the same result.
 #[test]
-fn the_cases_are_those_of_the_file() {
+fn generated_cases_match_the_file() {
     for (case, golden) in cases().iter().zip(golden()) {
         assert_eq!(case.to_json(), golden, "{}", case.name);
     }
     assert_eq!(cases().len(), golden().len());
 }
 
-/// The order in which concurrent deltas come makes no difference.
 #[test]
-fn in_any_order_that_has_no_gap_the_same_comes_out() {
+fn delivery_order_does_not_matter() {
     for case in golden() {
         let mut doc = Doc::new(ReplicaId::new(READER));
         let deltas = case["deltas"].as_array().unwrap();

@@ -3,20 +3,20 @@
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Kind, MergeError};
 use driftwood_crdt::{ReplicaId, Unit, Value};
 
-/// One random step of a schedule; numbers are taken modulo what is there.
+/// One random step of a schedule. Indexes wrap around.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// A replica edits: which, what, and three numbers to choose by.
+    /// An edit: the replica, the kind of edit, and three random parameters.
     Edit(usize, u8, usize, usize, usize),
-    /// A replica gets another's delta: to whom, which of all that were made.
+    /// A delivery: the receiver, and the index of any earlier delta.
     Deliver(usize, usize),
-    /// A replica gets all that another has.
+    /// The second replica catches up with the first.
     Sync(usize, usize),
     /// A replica is saved and loaded.
     Reload(usize),
-    /// A replica drops all deleted elements that nothing needs, whatever others may still need.
+    /// A replica garbage-collects all tombstones that it does not need, even if other replicas still do.
     Reclaim(usize),
-    /// A replica writes the defaults.
+    /// A replica writes the seed.
     Seed(usize),
 }
 
@@ -45,7 +45,7 @@ impl World {
     }
 
     #[allow(dead_code, reason = "only the schedules do")]
-    /// A world that goes on with these, in which something may have been dropped.
+    /// Continues with existing documents and deltas. The documents may have garbage-collected tombstones.
     pub(crate) fn going_on(
         docs: impl IntoIterator<Item = Doc>,
         deltas: impl IntoIterator<Item = Vec<u8>>,
@@ -57,7 +57,7 @@ impl World {
             now,
             reclaimed: true,
         };
-        // What was not given out yet is, so that what comes next stands alone.
+        // Commit pending changes, so that each later delta contains only its own edit.
         for doc in &mut world.docs {
             let rest = doc.edit(now).commit();
             world.deltas.push(rest.encode());
@@ -69,8 +69,9 @@ impl World {
         let count = self.docs.len();
         match *step {
             Step::Edit(who, what, a, b, c) => {
-                self.now += 20_011; // so that runs differ in their minutes
-                                    // Clocks differ by far more than the steps are apart.
+                self.now += 20_011;
+                // The step crosses minute boundaries often. Each replica also has a small clock
+                // skew.
                 let now = self.now + (who % count) as u64 * 37;
                 let doc = &mut self.docs[who % count];
                 let before = doc.canonical();
@@ -185,7 +186,7 @@ impl World {
         }
     }
 
-    /// Everybody gets everything, in both directions.
+    /// Syncs all replicas and asserts that they converge.
     pub(crate) fn settle(&mut self) {
         let count = self.docs.len();
         for _ in 0..2 {
@@ -203,7 +204,7 @@ impl World {
     }
 }
 
-/// One random edit, begun by `begin`; the document says itself whether it is possible.
+/// Makes one random edit on the [`Edit`] that `begin` opens. The edit may be invalid.
 pub(crate) fn edit<'a>(
     doc: &'a mut Doc,
     begin: impl FnOnce(&'a mut Doc) -> Edit<'a>,
@@ -284,7 +285,7 @@ pub(crate) fn edit<'a>(
         _ => Ok(()),
     };
     match result {
-        // What an edit did before a later call was refused is in the document all the same.
+        // An edit with several calls keeps the earlier ones if a later one fails, so it must be committed.
         Err(error) if !matches!(what % 20, 13) => {
             drop(edit);
             Err(error)

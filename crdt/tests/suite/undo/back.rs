@@ -1,4 +1,4 @@
-//! A step that is undone at once leaves what was before it, however that came about.
+//! Undoing the latest step restores the previous state, whatever history led to that state.
 
 use super::copies::{bring, exchange, Copy};
 use crate::testing::test;
@@ -18,7 +18,7 @@ fn assert_undoes(copy: &mut Copy, write: impl FnOnce(&mut Edit<'_>)) {
 }
 
 #[test]
-fn text_that_came_back_beside_what_was_erased() {
+fn restored_text_next_to_erased_text() {
     let mut ann = Copy::new(1);
     ann.edit(|e| e.text("t").insert(0, "abc").unwrap());
     ann.edit(|e| e.text("t").delete(0..3).unwrap());
@@ -28,7 +28,7 @@ fn text_that_came_back_beside_what_was_erased() {
 }
 
 #[test]
-fn what_outlived_a_deletion_in_a_container() {
+fn container_with_surviving_element() {
     let (mut ann, mut ben) = (Copy::new(1), Copy::new(2));
     ann.edit(|e| _ = e.map("m").list("l").insert_map(0).unwrap());
     bring(&ann.doc, &mut ben.doc);
@@ -39,7 +39,7 @@ fn what_outlived_a_deletion_in_a_container() {
 }
 
 #[test]
-fn a_value_in_whose_place_containers_are_brought_back() {
+fn value_replaced_by_reverted_containers() {
     let mut ann = Copy::new(1);
     ann.edit(|e| e.map("m").text("k").insert(0, "t").unwrap());
     ann.edit(|e| e.map("m").list("k").push(1).unwrap());
@@ -49,7 +49,7 @@ fn a_value_in_whose_place_containers_are_brought_back() {
 }
 
 #[test]
-fn an_element_that_two_brought_back() {
+fn element_restored_by_two_replicas() {
     let mut copies = [Copy::new(1), Copy::new(2)];
     let [ann, ben] = &mut copies;
     ann.edit(|e| e.list("l").push("x").unwrap());
@@ -65,7 +65,7 @@ fn an_element_that_two_brought_back() {
 }
 
 #[test]
-fn a_move_to_which_another_had_lost() {
+fn move_that_overrode_a_concurrent_move() {
     for is_tree in [false, true] {
         let (mut a, mut b) = (Copy::new(1), Copy::new(2));
         let mut nodes = Vec::new();
@@ -99,7 +99,7 @@ fn a_move_to_which_another_had_lost() {
 }
 
 #[test]
-fn the_deletion_of_what_outlived_one_and_was_moved() {
+fn deletion_of_moved_survivor() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let mut nodes = Vec::new();
     for i in 0..2 {

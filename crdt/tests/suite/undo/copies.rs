@@ -1,9 +1,9 @@
-//! Copies that can undo.
+//! Test replicas with undo managers.
 
 use driftwood_crdt::{Delta, Doc, Edit, Item, MergeError, ReplicaId, Segment};
 use driftwood_crdt::{UndoManager, UndoOptions, Value};
 
-/// All that a reader sees.
+/// The document's value, and the segments of the texts named `a`, `b` and `c`.
 pub(crate) type Seen = (Value, Vec<Vec<Segment>>);
 
 pub(crate) fn seen(doc: &Doc) -> Seen {
@@ -14,7 +14,7 @@ pub(crate) fn seen(doc: &Doc) -> Seen {
     (doc.to_value(), texts)
 }
 
-/// A copy and its undo manager.
+/// A replica and its undo manager.
 pub(crate) struct Copy {
     pub(crate) doc: Doc,
     pub(crate) undo: UndoManager,
@@ -63,7 +63,7 @@ impl Copy {
     }
 }
 
-/// Brings one up to where the other is, as the protocol does: who erased or dropped what something hangs on asks for it.
+/// Syncs `from` into `to` as the protocol does, and requests missing anchors if needed.
 pub(crate) fn bring(from: &Doc, to: &mut Doc) {
     let delta = from.delta_since(to.version());
     let delta = Delta::decode(&delta.encode()).expect("own delta");

@@ -1,14 +1,14 @@
-//! What was erased does not come back by anybody's undo.
+//! No replica's undo restores erased content.
 
 use crate::testing::test;
 use driftwood_crdt::{Dot, Edit, Journal, ReplicaId};
 
 use super::copies::{exchange, pair, Copy};
 
-/// Gets the first node of the tree, too.
+/// An edit. It also receives the tree's first node.
 type Write = fn(&mut Edit<'_>, Dot);
 
-/// What is made, deleted, and erased.
+/// Each case has a name and the edits that create, delete and erase the content.
 const CASES: [(&str, Write, Write, Write); 8] = [
     (
         "a value",
@@ -75,20 +75,20 @@ fn edit(copy: &mut Copy, write: Write) {
     copy.edit(|e| write(e, node));
 }
 
-/// Who erases, and who has heard of what before.
+/// The replica that erases.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum By {
-    /// Who brought it back, and nobody else knows that it came.
+    /// The replica that restored the content. The other deleter has not seen the restoration.
     Owner,
-    /// Somebody who was there all along.
+    /// A third replica that saw the original content.
     Third,
-    /// Somebody who came later, and all know that it came back.
+    /// A third replica that joins after both deleters have seen the restoration.
     Newcomer,
 }
 
-/// Two deleted it, one of them took that back, and then it was erased: the other cannot bring it back either.
+/// Two replicas delete the content and one restores it. After an erasure, the other's undo does not restore it.
 #[test]
-fn what_came_back_before_it_was_erased_stays_away() {
+fn restored_then_erased_content_stays_erased() {
     for (name, make, delete, erase) in CASES {
         for by in [By::Owner, By::Third, By::Newcomer] {
             let nobody = Dot::new(ReplicaId::new(0), 1);
@@ -100,7 +100,7 @@ fn what_came_back_before_it_was_erased_stays_away() {
             edit(&mut a, delete);
             edit(&mut b, delete);
             exchange(&mut a, &mut b);
-            // Twice, as that gives it another name again.
+            // Restore it twice, because each restoration uses new dots.
             a.undo().unwrap();
             a.redo().unwrap();
             a.undo().unwrap();
@@ -122,9 +122,9 @@ fn what_came_back_before_it_was_erased_stays_away() {
     }
 }
 
-/// While one deletes it, takes that back and does it after all, another erases it: it is gone for both.
+/// One replica deletes, undoes and redoes, while the other erases. A further undo restores nothing.
 #[test]
-fn what_was_erased_while_it_came_and_went_stays_away() {
+fn erase_wins_over_concurrent_undo_and_redo() {
     for (name, make, delete, erase) in CASES {
         let nobody = Dot::new(ReplicaId::new(0), 1);
         let (mut a, mut b) = pair(|e| make(e, nobody));
@@ -139,9 +139,9 @@ fn what_was_erased_while_it_came_and_went_stays_away() {
     }
 }
 
-/// What it was before it was deleted and came back goes from journals as well, and nothing else does.
+/// Erasing restored content also removes the original from journals, and nothing else.
 #[test]
-fn journals_lose_what_came_back_and_was_erased() {
+fn erasing_restored_content_cleans_journals() {
     for (name, make, delete, erase) in CASES {
         let nobody = Dot::new(ReplicaId::new(0), 1);
         let (mut a, _) = pair(|e| make(e, nobody));
@@ -161,9 +161,9 @@ fn journals_lose_what_came_back_and_was_erased() {
     }
 }
 
-/// That it had come back as itself was only seen from what the copy remembered of the deletion.
+/// The erasure must cover the original element, although `revert_to` and not undo restored it.
 #[test]
-fn what_an_older_state_brought_back_and_was_erased_stays_away() {
+fn reverted_then_erased_content_stays_erased() {
     let (mut a, mut b) = pair(|e| {
         e.list("l").push("secret").unwrap();
         assert!(e.tree("t").create(None, 0).is_ok());
@@ -185,9 +185,9 @@ fn what_an_older_state_brought_back_and_was_erased_stays_away() {
     assert!(a.doc.list("l").is_empty() && a.doc.tree("t").nodes().is_empty());
 }
 
-/// What it had been made as lies deleted beside it.
+/// The tombstone of the original element lies in the erased gap next to the restored element.
 #[test]
-fn what_came_back_is_not_erased_with_the_gap_beside_it() {
+fn erasing_adjacent_gap_spares_restored_element() {
     let (mut a, mut b) = pair(|e| e.list("l").insert_map(0).unwrap().set("n", 1).unwrap());
     let before = a.doc.to_value();
     a.edit(|e| e.list("l").delete(0..1).unwrap());

@@ -1,4 +1,4 @@
-//! What holds whatever is edited, undone and redone.
+//! Properties that hold for any sequence of edits, undos and redos.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use crate::support::{self, Step, World};
 proptest! {
     #![proptest_config(crate::testing::cases(500))]
 
-    /// Alone, every state comes back exactly as it was, back and forth.
+    /// On a single replica, undo and redo reproduce every earlier state exactly.
     #[test]
-    fn all_undone_and_redone_is_as_it_was(
+    fn undo_and_redo_reproduce_every_state(
         edits in prop::collection::vec((any::<u8>(), 0usize..1_000, 0usize..1_000, 0usize..1_000, 0u64..4), 1..40),
         walk in prop::collection::vec(any::<bool>(), 0..60),
     ) {
@@ -29,7 +29,7 @@ proptest! {
             if *doc.version() == before {
                 continue;
             }
-            // What follows soon is of the same step.
+            // Edits less than 500 ms apart form one step.
             if now - recorded < 500 {
                 states.pop();
             }
@@ -49,18 +49,17 @@ proptest! {
         }
     }
 
-    /// With others: what they wrote stays, and all copies are equal in the end.
     #[test]
-    fn copies_converge_and_what_others_wrote_stays(
+    fn undo_converges_and_keeps_remote_edits(
         replicas in 2usize..5,
         steps in prop::collection::vec((0u8..12, any::<u8>(), 0usize..1_000, 0usize..1_000, 0usize..1_000, 0usize..1_000), 1..60),
     ) {
         whatever_is_undone(replicas, steps)?;
     }
 
-    /// What there was in the beginning, and still is or is again, stands in its order, whatever others deleted beside it.
+    /// The initial elements keep their order after undo, whatever other replicas deleted next to them.
     #[test]
-    fn what_comes_back_stands_in_its_order(
+    fn restored_elements_keep_their_order(
         steps in prop::collection::vec((0u8..9, any::<bool>(), 0usize..8, 1usize..4), 1..14),
     ) {
         let (mut ada, mut bob) = pair(|e| {
@@ -94,9 +93,9 @@ proptest! {
         prop_assert!(items.is_sorted(), "{:?}", items);
     }
 
-    /// Each types its own letter and deletes whatever: undoing takes no letter of another.
+    /// Each replica types its own letter and deletes any letters. Undo never removes another replica's letter.
     #[test]
-    fn letters_of_others_stay(
+    fn undo_keeps_remote_characters(
         steps in prop::collection::vec((0u8..8, 0usize..3, 0usize..1_000, 0usize..6), 1..60),
     ) {
         let mut copies: Vec<Copy> = (1..=3).map(Copy::new).collect();
@@ -146,7 +145,7 @@ fn whatever_is_undone(replicas: usize, steps: Steps) -> Result<(), TestCaseError
     let mut world = World::new(replicas);
     let mut undos: Vec<UndoManager> = (0..replicas).map(|_| solo()).collect();
     let mut elements = vec![BTreeSet::new(); replicas];
-    // Elements that somebody deleted. They show again where something in them survives, until that goes.
+    // Elements that any replica deleted. Such an element is visible only while it has surviving content.
     let mut deleted: BTreeSet<Dot> = BTreeSet::new();
     let mut now = 1_000;
     for (action, what, who, a, b, c) in steps {
@@ -190,9 +189,9 @@ fn whatever_is_undone(replicas: usize, steps: Steps) -> Result<(), TestCaseError
     Ok(())
 }
 
-/// Somebody deletes an element in which another one writes meanwhile: it shows, until that is undone.
+/// An element is deleted while another replica writes to it. It stays visible until that write is undone.
 #[test]
-fn what_shows_only_for_what_i_wrote_in_it_goes_with_that() {
+fn undoing_write_hides_deleted_element() {
     let steps = vec![
         (0, 24, 1, 78, 0, 0),
         (11, 0, 0, 523, 77, 0),
@@ -213,7 +212,7 @@ fn elements_of(doc: &Doc) -> BTreeSet<Dot> {
     lists.chain(trees).collect()
 }
 
-/// The names of what others wrote: elements, nodes, values at keys.
+/// The dots of the elements, nodes and map values that other replicas wrote.
 fn dots_of_others(doc: &Doc) -> BTreeSet<Dot> {
     let mut dots = elements_of(doc);
     for name in ["a", "b", "c"] {

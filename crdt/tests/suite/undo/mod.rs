@@ -1,4 +1,4 @@
-//! Undo and redo: what comes back, and what is left alone.
+//! Undo and redo: what they restore, and what they leave alone.
 
 mod back;
 mod copies;
@@ -21,7 +21,7 @@ fn item(value: impl Into<Value>) -> Option<Item> {
 }
 
 #[test]
-fn a_key_gets_back_its_value_or_its_absence() {
+fn undo_restores_value_or_absence() {
     let mut a = Copy::new(1);
     a.edit(|e| e.map("m").set("k", 1).unwrap());
     a.edit(|e| e.map("m").set("k", 2).unwrap());
@@ -40,7 +40,7 @@ fn a_key_gets_back_its_value_or_its_absence() {
 }
 
 #[test]
-fn a_key_gets_back_its_container_with_what_was_in_it() {
+fn undo_restores_container_with_content() {
     let mut a = Copy::new(1);
     a.edit(|e| {
         let mut map = e.map("m");
@@ -68,9 +68,9 @@ fn a_key_gets_back_its_container_with_what_was_in_it() {
     );
 }
 
-/// Stewen & Kleppmann's first figure; theirs stays here.
+/// The first figure of Stewen & Kleppmann. In Driftwood, the remote write stays.
 #[test]
-fn what_somebody_has_written_over_mine_stays() {
+fn undo_keeps_remote_overwrite() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", "black").unwrap());
     a.edit(|e| e.map("m").set("k", "red").unwrap());
     exchange(&mut a, &mut b);
@@ -87,7 +87,7 @@ fn what_somebody_has_written_over_mine_stays() {
 }
 
 #[test]
-fn what_somebody_has_written_after_an_undo_stays_when_it_is_redone() {
+fn redo_keeps_remote_overwrite() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", "black").unwrap());
     a.edit(|e| e.map("m").set("k", "red").unwrap());
     a.undo().unwrap();
@@ -100,7 +100,7 @@ fn what_somebody_has_written_after_an_undo_stays_when_it_is_redone() {
 }
 
 #[test]
-fn of_concurrent_values_only_mine_is_replaced() {
+fn undo_replaces_only_own_concurrent_value() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", 0).unwrap());
     a.edit(|e| e.map("m").set("k", "mine").unwrap());
     b.edit(|e| e.map("m").set("k", "theirs").unwrap());
@@ -116,7 +116,7 @@ fn of_concurrent_values_only_mine_is_replaced() {
 }
 
 #[test]
-fn a_deletion_is_not_taken_back_over_something_new() {
+fn undoing_deletion_keeps_newer_value() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", 0).unwrap());
     a.edit(|e| assert!(e.map("m").delete("k").unwrap()));
     exchange(&mut a, &mut b);
@@ -127,7 +127,7 @@ fn a_deletion_is_not_taken_back_over_something_new() {
 }
 
 #[test]
-fn what_others_typed_in_my_text_stays() {
+fn undo_keeps_remote_text_inside_own_text() {
     let (mut a, mut b) = pair(|e| e.text("t").insert(0, "<>").unwrap());
     a.edit(|e| e.text("t").insert(1, "mine").unwrap());
     exchange(&mut a, &mut b);
@@ -146,7 +146,7 @@ fn what_others_typed_in_my_text_stays() {
 }
 
 #[test]
-fn deleted_text_comes_back_where_it_was() {
+fn undo_restores_text_in_place() {
     let (mut a, mut b) = pair(|e| e.text("t").insert(0, "abcdef").unwrap());
     a.edit(|e| e.text("t").delete(2..4).unwrap());
     b.edit(|e| e.text("t").insert(3, "-").unwrap());
@@ -168,7 +168,7 @@ fn deleted_text_comes_back_where_it_was() {
 }
 
 #[test]
-fn deleted_text_comes_back_with_its_marks() {
+fn undo_restores_text_with_marks() {
     let (mut a, mut b) = pair(|e| {
         e.text("t").insert(0, "see the link").unwrap();
         e.text("t")
@@ -193,7 +193,7 @@ fn deleted_text_comes_back_with_its_marks() {
 }
 
 #[test]
-fn a_mark_gives_way_to_what_was_marked_before() {
+fn undoing_mark_restores_previous_mark() {
     let mark = |color: &'static str, range| {
         move |e: &mut Edit<'_>| {
             let mut text = e.text("t");
@@ -227,7 +227,7 @@ fn a_mark_gives_way_to_what_was_marked_before() {
 }
 
 #[test]
-fn elements_come_back_with_what_was_in_them() {
+fn undo_restores_elements_with_content() {
     let (mut a, mut b) = pair(|e| {
         (0..4).for_each(|i| e.list("l").push(i).unwrap());
         e.list("l")
@@ -243,7 +243,7 @@ fn elements_come_back_with_what_was_in_them() {
     exchange(&mut a, &mut b);
     a.undo().unwrap();
     assert_eq!(a.values()[..5], before[..]);
-    // What was done before, in an element that has another name now, can still be undone.
+    // An edit inside an element can still be undone after the element was deleted and restored.
     a.edit(|e| {
         e.list("l")
             .map(2)
@@ -260,7 +260,7 @@ fn elements_come_back_with_what_was_in_them() {
 }
 
 #[test]
-fn a_moved_element_goes_back_if_nobody_else_moved_it() {
+fn undo_reverses_move_unless_moved_again() {
     let (mut a, mut b) = pair(|e| {
         for v in ["x", "y", "z"] {
             e.list("l").push(v).unwrap();
@@ -284,7 +284,7 @@ fn a_moved_element_goes_back_if_nobody_else_moved_it() {
 }
 
 #[test]
-fn nodes_of_trees_come_and_go_and_move_back() {
+fn tree_edits_undo_and_redo() {
     let mut a = Copy::new(1);
     let (mut root, mut leaf) = (None, None);
     a.edit(|e| root = Some(e.tree("t").create(None, 0).unwrap()));
@@ -307,9 +307,9 @@ fn nodes_of_trees_come_and_go_and_move_back() {
     }
 }
 
-/// It is under another one for a moment, which goes and comes as well.
+/// The node's original parent is deleted and restored too.
 #[test]
-fn a_node_made_and_moved_at_once_comes_back_where_it_was_however_often() {
+fn created_and_moved_node_survives_repeated_undo() {
     let mut doc = Doc::new(ReplicaId::new(1));
     let mut undo = UndoManager::default();
     let mut states = vec![seen(&doc)];
@@ -338,7 +338,7 @@ fn a_node_made_and_moved_at_once_comes_back_where_it_was_however_often() {
 }
 
 #[test]
-fn a_node_under_which_others_put_theirs_goes_alone() {
+fn undoing_node_keeps_remote_children() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| assert!(e.tree("t").create(None, 0).is_ok()));
     exchange(&mut a, &mut b);
@@ -383,7 +383,7 @@ fn sets_and_counters() {
 }
 
 #[test]
-fn a_counter_that_went_on_gets_the_opposite() {
+fn undo_subtracts_from_changed_counter() {
     let mut a = Copy::new(1);
     a.edit(|e| e.counter("c").add(5).unwrap());
     let mut edit = a.doc.edit(5_000);
@@ -396,7 +396,7 @@ fn a_counter_that_went_on_gets_the_opposite() {
 }
 
 #[test]
-fn what_others_put_in_my_container_survives_its_undoing() {
+fn undoing_container_keeps_remote_content() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| e.map("m").map("trip").set("mine", 1).unwrap());
     a.edit(|e| e.list("l").insert_map(0).unwrap().set("mine", 1).unwrap());
@@ -412,7 +412,7 @@ fn what_others_put_in_my_container_survives_its_undoing() {
 }
 
 #[test]
-fn nothing_is_written_in_what_others_have_deleted() {
+fn undo_skips_remotely_deleted_containers() {
     let (mut a, mut b) = pair(|e| {
         e.list("l")
             .insert_text(0)
@@ -433,12 +433,12 @@ fn nothing_is_written_in_what_others_have_deleted() {
 }
 
 #[test]
-fn changes_near_each_other_are_one_step() {
+fn edits_close_in_time_form_one_step() {
     let mut doc = Doc::new(ReplicaId::new(1));
     let mut undo = UndoManager::default();
     let typed = |doc: &mut Doc, now, undo: &mut UndoManager| {
         let at = doc.text("t").len();
-        // Dropped, not committed: it is recorded all the same.
+        // An edit is recorded even if it is dropped without a commit.
         drop(doc.edit_recorded(now, undo).text("t").insert(at, "x"));
     };
     for now in [0, 400, 800, 1_300, 1_400] {
@@ -486,7 +486,7 @@ fn depth_scopes_and_data() {
 }
 
 #[test]
-fn what_is_forgotten_is_gone_from_the_steps() {
+fn forget_removes_content_from_steps() {
     let mut a = Copy::new(1);
     a.edit(|e| e.list("l").insert_map(0).unwrap().set("secret", 1).unwrap());
     a.edit(|e| e.text("t").insert(0, "public").unwrap());
@@ -501,7 +501,7 @@ fn what_is_forgotten_is_gone_from_the_steps() {
 }
 
 #[test]
-fn what_others_erased_does_not_come_back() {
+fn undo_skips_remotely_erased_content() {
     let secret = |doc: &Doc| format!("{:?}", doc.to_value()).contains("SECRET");
     let make = |e: &mut Edit<'_>| {
         e.text("t").insert(0, "a SECRET b").unwrap();
@@ -551,7 +551,7 @@ fn what_others_erased_does_not_come_back() {
 }
 
 #[test]
-fn what_i_wrote_where_others_took_theirs_back_can_be_redone() {
+fn redo_works_inside_remotely_undone_text() {
     for nested in [false, true] {
         let (mut a, mut b) = pair(|_| {});
         let write = |e: &mut Edit<'_>, at, text| {
@@ -575,7 +575,7 @@ fn what_i_wrote_where_others_took_theirs_back_can_be_redone() {
 }
 
 #[test]
-fn what_is_left_of_a_deleted_card_is_undone_and_redone() {
+fn write_in_deleted_element_undoes_and_redoes() {
     let (mut a, mut b) = pair(|e| {
         e.list("l").insert_map(0).unwrap();
     });
@@ -593,7 +593,7 @@ fn what_is_left_of_a_deleted_card_is_undone_and_redone() {
 }
 
 #[test]
-fn a_deletion_of_what_others_had_deleted_and_i_wrote_in_is_undone() {
+fn deletion_of_survivor_can_be_undone() {
     type Delete = fn(&mut Edit<'_>);
     let deletions: [Delete; 3] = [
         |e| e.list("l").delete(0..1).unwrap(),
@@ -630,7 +630,7 @@ fn a_deletion_of_what_others_had_deleted_and_i_wrote_in_is_undone() {
 }
 
 #[test]
-fn an_erased_counter_does_not_come_back_when_it_went_on() {
+fn undo_does_not_restore_erased_counter() {
     let mut a = Copy::new(1);
     a.edit(|e| e.counter("c").add(100).unwrap());
     a.edit(|e| {
@@ -644,7 +644,7 @@ fn an_erased_counter_does_not_come_back_when_it_went_on() {
 }
 
 #[test]
-fn a_restored_key_is_what_it_was_when_that_is_undone() {
+fn undoing_restore_returns_previous_key() {
     let mut a = Copy::new(1);
     a.edit(|e| e.map("m").list("k").push("old").unwrap());
     let old = a.doc.clone();
@@ -657,7 +657,7 @@ fn a_restored_key_is_what_it_was_when_that_is_undone() {
 }
 
 #[test]
-fn a_block_comes_back_with_marks_that_ended_at_deleted_text() {
+fn restored_block_keeps_marks_on_tombstones() {
     let mut a = Copy::new(1);
     a.edit(|e| {
         let mut list = e.list("blocks");
@@ -678,7 +678,7 @@ fn a_block_comes_back_with_marks_that_ended_at_deleted_text() {
 }
 
 #[test]
-fn what_others_wrote_in_goes_on_with_what_i_deleted_when_that_comes_back() {
+fn restored_element_merges_with_concurrent_write() {
     let (mut a, mut b) = pair(|e| {
         e.list("l")
             .insert_map(0)
@@ -717,9 +717,8 @@ fn what_others_wrote_in_goes_on_with_what_i_deleted_when_that_comes_back() {
     assert_eq!(a.doc.to_value(), merged);
 }
 
-/// Else the text was there twice.
 #[test]
-fn what_two_deleted_and_both_want_back_comes_once() {
+fn content_deleted_twice_is_restored_once() {
     let (mut a, mut b) = pair(|e| {
         e.text("t").insert(0, "abc").unwrap();
         (0..3).for_each(|i| e.list("l").push(i).unwrap());
@@ -742,9 +741,9 @@ fn what_two_deleted_and_both_want_back_comes_once() {
     assert_eq!(seen(&b.doc), before);
 }
 
-/// Else an undo would have taken back what was written before that.
+/// Otherwise the undo would skip this step and revert an earlier one.
 #[test]
-fn what_somebody_deleted_and_brought_back_is_still_mine_to_undo() {
+fn remotely_restored_edit_can_be_undone() {
     let (mut a, mut b) = pair(|e| e.text("t").insert(0, "<>").unwrap());
     a.edit(|e| e.text("t").insert(1, "first").unwrap());
     a.edit(|e| e.text("t").insert(6, " second").unwrap());
@@ -763,7 +762,7 @@ fn what_somebody_deleted_and_brought_back_is_still_mine_to_undo() {
 }
 
 #[test]
-fn a_node_that_comes_back_has_under_it_what_others_put_there() {
+fn restored_node_regains_remote_children() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| drop(e.tree("t").create(None, 0)));
     exchange(&mut a, &mut b);
@@ -783,9 +782,9 @@ fn a_node_that_comes_back_has_under_it_what_others_put_there() {
     exchange(&mut a, &mut b);
 }
 
-/// That its list is there would be all that is left of the last step.
+/// Only the list's existence mark is left of the last step, so undo continues with the step before it.
 #[test]
-fn an_undo_does_something_that_is_seen() {
+fn undo_skips_steps_with_no_visible_effect() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| e.text("t").insert(0, "typed").unwrap());
     a.edit(|e| e.list("l").push("mine").unwrap());

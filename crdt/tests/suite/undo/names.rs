@@ -1,5 +1,4 @@
-//! What comes back is what it was: elements and nodes keep their names, so that what others wrote in them, put beside them or
-//! know of them is about the same ones.
+//! Restored elements and nodes keep their IDs, so that concurrent edits and references still apply to them.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +37,7 @@ fn delete_all(copy: &mut Copy) {
 }
 
 #[test]
-fn stay_however_often_it_comes_and_goes() {
+fn ids_survive_repeated_undo_and_redo() {
     let (mut a, mut b) = board();
     let (before, names) = (seen(&a.doc), ids(&a));
     delete_all(&mut a);
@@ -60,7 +59,7 @@ fn stay_however_often_it_comes_and_goes() {
     assert_eq!((seen(&a.doc), ids(&a)), (before, names));
 }
 
-/// What somebody does: insert, delete, move, undo, redo, or meet somebody.
+/// The replica, the action (insert, delete, move, undo, redo or sync) and two random parameters.
 type Step = (usize, u8, usize, usize);
 
 fn play(steps: Vec<Step>) -> Result<(), TestCaseError> {
@@ -80,7 +79,7 @@ fn play(steps: Vec<Step>) -> Result<(), TestCaseError> {
                 e.list("l").delete(at..len.min(at + 1 + b % 3)).unwrap();
             }),
             3 => copy.edit(|e| {
-                // Refused if it would be under itself.
+                // The move fails if it would form a cycle.
                 let _ = node(a).map(|it| e.tree("t").move_to(it, node(b), 0));
                 if len > 0 {
                     e.list("l").move_to(a % len, b % len).unwrap();
@@ -116,18 +115,18 @@ fn play(steps: Vec<Step>) -> Result<(), TestCaseError> {
 proptest! {
     #![proptest_config(crate::testing::cases(256))]
 
-    /// However many bring the same back before they hear of each other.
+    /// However many replicas restore an element concurrently, it appears once.
     #[test]
-    fn are_there_once(
+    fn restored_elements_are_never_duplicated(
         steps in prop::collection::vec((0..3usize, 0..10u8, 0..8usize, 0..8usize), 0..60),
     ) {
         play(steps)?;
     }
 }
 
-/// Else there were two cards.
+/// With a new ID, the concurrent write would resurrect the old card as a duplicate.
 #[test]
-fn stay_when_others_write_in_it_before_they_hear_of_it() {
+fn concurrent_write_reaches_restored_element() {
     let (mut a, mut b) = board();
     let names = ids(&a);
     let node = a.doc.tree("t").nodes()[1];
@@ -152,7 +151,7 @@ fn stay_when_others_write_in_it_before_they_hear_of_it() {
 }
 
 #[test]
-fn are_there_once_if_two_bring_it_back_unheard() {
+fn concurrent_restorations_give_one_element() {
     let (mut a, mut b) = board();
     let (before, names) = (seen(&a.doc), ids(&a));
     for copy in [&mut a, &mut b] {
@@ -169,9 +168,9 @@ fn are_there_once_if_two_bring_it_back_unheard() {
     assert!(a.doc.list("l").is_empty());
 }
 
-/// What is only in sight for what is in it would go with that.
+/// A restored element is live itself. One that is visible only for its content would disappear here.
 #[test]
-fn stay_when_it_is_emptied() {
+fn restored_element_stays_when_emptied() {
     let (mut a, mut b) = board();
     let names = ids(&a);
     delete_all(&mut a);
@@ -187,7 +186,7 @@ fn stay_when_it_is_emptied() {
 }
 
 #[test]
-fn stay_when_an_older_state_is_brought_back() {
+fn revert_keeps_ids() {
     let (mut a, mut b) = board();
     let (before, names, old) = (seen(&a.doc), ids(&a), a.doc.clone());
     delete_all(&mut a);
@@ -201,9 +200,9 @@ fn stay_when_an_older_state_is_brought_back() {
     assert_eq!(b.doc.list("l").map(1).get("due"), item("Monday"));
 }
 
-/// Whoever has dropped what was deleted is told of it again.
+/// A replica that has garbage-collected the tombstones receives them again.
 #[test]
-fn stay_where_it_had_been_dropped() {
+fn ids_survive_remote_garbage_collection() {
     let (mut a, mut b) = board();
     let (before, names) = (seen(&a.doc), ids(&a));
     delete_all(&mut a);
@@ -220,7 +219,7 @@ fn stay_where_it_had_been_dropped() {
 }
 
 #[test]
-fn a_mark_comes_back_beside_what_somebody_else_brought_back_and_deleted_again() {
+fn undo_restores_mark_beside_redeleted_text() {
     let (mut a, mut b) = pair(|e| e.text("a").insert(0, "a").unwrap());
     a.edit(|e| e.text("a").delete(0..1).unwrap());
     a.undo().unwrap();

@@ -1,5 +1,4 @@
-//! What comes back stands where it stood: no two elements change their order, whoever undoes and redoes what, if they know of each
-//! other.
+//! Restored elements return to their positions. While replicas stay in sync, no undo or redo swaps two elements.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +8,12 @@ use proptest::prelude::*;
 
 use super::copies::{exchange, pair, Copy};
 
-/// Who is before whom, as it was first seen.
+/// The relative order of each pair of elements when it was first seen.
 #[derive(Default)]
 struct Order(BTreeMap<(i64, i64), bool>);
 
 impl Order {
-    /// The first two that had stood the other way round.
+    /// Records the order of `all`, and returns the first pair that was seen in the opposite order.
     fn check(&mut self, all: &[i64]) -> Option<(i64, i64)> {
         for (at, &a) in all.iter().enumerate() {
             for &b in &all[at + 1..] {
@@ -47,10 +46,10 @@ fn exchange_all(all: &mut [Copy]) {
     }
 }
 
-/// What, who, where, and how many.
+/// The action, the replica, a position and a length.
 type Step = (u8, usize, usize, u32);
 
-/// Each number and letter is there once, and everybody knows all others.
+/// Every number and letter is unique, and the replicas sync after each step.
 fn play(people: u64, steps: Vec<Step>) -> Result<(), TestCaseError> {
     let mut all: Vec<Copy> = (1..=people).map(Copy::new).collect();
     let mut orders = [Order::default(), Order::default()];
@@ -96,14 +95,13 @@ proptest! {
     #![proptest_config(crate::testing::cases(400))]
 
     #[test]
-    fn what_comes_back_stands_where_it_stood(people in 1u64..4, steps in steps()) {
+    fn undo_and_redo_never_reorder_elements(people in 1u64..4, steps in steps()) {
         play(people, steps)?;
     }
 }
 
-/// The last one came back before what had been the last but one.
 #[test]
-fn what_two_deleted_comes_back_in_its_order() {
+fn adjacent_deletions_are_restored_in_order() {
     let (mut ada, mut bob) = pair(|e| {
         for item in ["d", "c", "b", "a"] {
             e.list("l").insert(0, item).unwrap();
@@ -119,9 +117,8 @@ fn what_two_deleted_comes_back_in_its_order() {
     assert_eq!(ada.values(), ["a", "b", "c", "d"].map(Value::from));
 }
 
-/// Theirs ended up behind mine.
 #[test]
-fn what_somebody_typed_in_my_words_comes_back_between_them() {
+fn remote_insert_is_restored_inside_own_text() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, ".").unwrap());
     ada.edit(|e| e.text("t").insert(0, "Hello").unwrap());
     exchange(&mut ada, &mut bob);
@@ -136,9 +133,8 @@ fn what_somebody_typed_in_my_words_comes_back_between_them() {
     assert_eq!(ada.text(), "Hell-o.");
 }
 
-/// Else only the rest of it, or none, came back.
 #[test]
-fn what_somebody_brought_back_a_part_of_comes_back_whole() {
+fn undo_completes_partly_restored_text() {
     for range in [0..2, 2..3, 3..5] {
         let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "Hello").unwrap());
         ada.edit(|e| e.text("t").delete(0..5).unwrap());
@@ -152,7 +148,7 @@ fn what_somebody_brought_back_a_part_of_comes_back_whole() {
 }
 
 #[test]
-fn what_others_type_on_meanwhile_stays_behind_it() {
+fn concurrent_append_stays_after_restored_text() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "Hello world").unwrap());
     ada.edit(|e| e.text("t").delete(6..11).unwrap());
     ada.undo().unwrap();
@@ -166,9 +162,9 @@ fn what_others_type_on_meanwhile_stays_behind_it() {
     assert_eq!(ada.text(), "Hello world!?");
 }
 
-/// Each element had a place of its own to say.
+/// A restored run must not encode a separate position for each element.
 #[test]
-fn what_comes_back_whole_takes_little() {
+fn restored_run_encodes_compactly() {
     let (mut ada, _) = pair(|e| (0..1_000).for_each(|n| e.list("l").push(n).unwrap()));
     ada.edit(|e| e.list("l").delete(0..1_000).unwrap());
     let version = ada.doc.version().clone();
@@ -177,9 +173,9 @@ fn what_comes_back_whole_takes_little() {
     assert!(len < 3_000, "{len} bytes");
 }
 
-/// What had been dropped came again elsewhere.
+/// Without their tombstones, the characters would be restored at the wrong position.
 #[test]
-fn what_may_come_back_is_not_dropped() {
+fn gc_roots_protect_restorable_text() {
     let (mut ada, _) = pair(|e| e.text("t").insert(0, "x").unwrap());
     ada.edit(|e| e.text("t").insert(1, "yz").unwrap());
     ada.edit(|e| e.text("t").delete(0..2).unwrap());
@@ -192,9 +188,9 @@ fn what_may_come_back_is_not_dropped() {
     }
 }
 
-/// The mark had ended beside what another had deleted, and did not come back.
+/// The mark is anchored on characters that another replica deleted.
 #[test]
-fn nor_is_where_a_mark_may_come_back() {
+fn gc_roots_protect_restorable_mark_anchors() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "abcd").unwrap());
     for gone in [0..1, 2..3] {
         ada.edit(|e| e.text("t").delete(gone).unwrap());

@@ -1,7 +1,6 @@
-//! Undo among others: it brings back what one removed oneself, takes away what one wrote, and nothing else.
+//! Undo with several replicas. It restores only what the local replica removed, and removes only what it wrote.
 //!
-//! Every write has a letter that is nowhere else, so each can be told, also where it is hidden: all that is alive is in
-//! [`Doc::canonical`].
+//! Each write uses a unique letter. [`Doc::canonical`] contains all live content, so even hidden writes can be traced.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +10,15 @@ use proptest::prelude::*;
 
 use super::copies::{bring, exchange, pair, seen, Copy};
 
-/// What, and two numbers that say where.
+/// The kind of edit and two position parameters.
 type Write = (u8, usize, usize);
 
-/// One who edits, and what became of the letters by that.
+/// A replica, and the letters that it wrote and removed.
 struct One {
     copy: Copy,
     wrote: BTreeSet<char>,
     removed: BTreeSet<char>,
-    /// What somebody erased, as far as is known here, and nobody wrote again meanwhile.
+    /// The letters that this replica knows to be erased, and that nobody has written again.
     erased: BTreeSet<char>,
 }
 
@@ -73,7 +72,7 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
             erased: BTreeSet::new(),
         })
         .collect();
-    // Who has nothing yet is told what there is, not what it was.
+    // Give every replica a first change. An empty replica would receive only the current state, without its history.
     all[0].copy.edit(|e| e.counter("c").add(1).unwrap());
     all[0].copy.undo.clear();
     let first = all[0].copy.doc.clone();
@@ -144,16 +143,16 @@ proptest! {
     #![proptest_config(crate::testing::cases(400))]
 
     #[test]
-    fn only_ones_own_is_undone(
+    fn undo_affects_only_own_changes(
         steps in prop::collection::vec((0u8..10, 0usize..3, (any::<u8>(), 0usize..9, 0usize..4)), 1..24),
     ) {
         play(steps)?;
     }
 }
 
-/// Each stood alone beside what the other deleted.
+/// The restored pieces are separated only by content that the other replica deleted.
 #[test]
-fn what_comes_back_between_deleted_text_keeps_its_order() {
+fn restored_text_between_tombstones_keeps_order() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "one two three four").unwrap());
     ada.edit(|e| e.text("t").delete(0..4).unwrap());
     ada.edit(|e| e.text("t").delete(4..10).unwrap());
@@ -189,9 +188,9 @@ fn what_comes_back_between_deleted_text_keeps_its_order() {
     assert_eq!(ada.values(), ["a", "c", "d"].map(Value::from));
 }
 
-/// A page has one id until a relay has answered, and another from then on.
+/// A browser tab changes its replica ID after a relay has answered.
 #[test]
-fn what_was_written_under_an_earlier_id_is_undone() {
+fn undo_spans_replica_id_changes() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let write = |copy: &mut Copy, text: &str| {
         copy.edit(|e| {
@@ -220,9 +219,9 @@ fn what_was_written_under_an_earlier_id_is_undone() {
     assert_eq!(b.doc.to_value(), both);
 }
 
-/// Whoever has dropped what comes back has dropped what it hangs on as well, and asks once.
+/// A replica that garbage-collected the restored elements also lacks their anchors. One request must supply them all.
 #[test]
-fn what_comes_back_can_be_merged_where_it_was_dropped() {
+fn restoration_merges_after_garbage_collection() {
     let (mut a, mut b) = pair(|e| e.list("l").push("one").unwrap());
     b.edit(|e| e.list("l").push("two").unwrap());
     b.edit(|e| _ = e.list("l").insert_child(2, Kind::Counter).unwrap());
@@ -236,10 +235,10 @@ fn what_comes_back_can_be_merged_where_it_was_dropped() {
     assert_eq!(a.values().len(), 3);
 }
 
-/// Two put two nodes into each other, and one of the moves counts. The other one counts when that node is moved away, and no more when
-/// that is undone.
+/// Two replicas move two nodes under each other, and one move wins. Moving the winner away activates the other move.
+/// Undoing that must deactivate it again.
 #[test]
-fn a_node_goes_back_into_one_that_had_come_after_it() {
+fn undo_restores_winner_of_cyclic_moves() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let mut nodes = Vec::new();
     a.edit(|e| nodes.extend((0..2).map(|i| e.tree("t").create(None, i).unwrap())));
