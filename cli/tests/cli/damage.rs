@@ -1,11 +1,11 @@
-//! Folders that are damaged, newer, or somebody else's.
+//! Data folders that are damaged, too new, or owned by a relay.
 
 use std::fs;
 
 use crate::support::{Device, Relay};
 
 #[test]
-fn a_damaged_store_is_a_clear_error() {
+fn damaged_store_gives_a_clear_error() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", &"Boots and socks. ".repeat(500)]);
     let path = device.folder().join("store/0000000000000000.log");
@@ -29,7 +29,7 @@ fn a_damaged_store_is_a_clear_error() {
     }
 }
 
-/// Changes a byte of the first record that has this in it.
+/// Flips a bit in the first occurrence of `part` in the store.
 fn damage(device: &Device, part: &[u8]) {
     let files = fs::read_dir(device.folder().join("store")).expect("the store");
     for file in files.map(|file| file.expect("readable").path()) {
@@ -45,7 +45,7 @@ fn damage(device: &Device, part: &[u8]) {
 }
 
 #[test]
-fn a_damaged_note_comes_back_from_a_relay() {
+fn damaged_note_is_refetched_from_relay() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots and socks"]);
@@ -63,7 +63,7 @@ fn a_damaged_note_comes_back_from_a_relay() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named() {
+fn error_names_the_unusable_path() {
     let device = Device::new();
     device.run(&["new", "books"]);
     let replicas = device.folder().join("replicas");
@@ -73,7 +73,7 @@ fn what_cannot_be_used_is_named() {
 }
 
 #[test]
-fn a_newer_store_is_left_alone() {
+fn newer_store_is_left_alone() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let mark = device.folder().join("store/FORMAT");
@@ -88,14 +88,14 @@ fn a_newer_store_is_left_alone() {
 }
 
 #[test]
-fn the_folder_of_a_relay_is_refused() {
+fn relay_folder_is_rejected() {
     let device = Device::new();
     fs::write(device.folder().join("FORMAT"), "driftwood-store 2\n").expect("written");
     assert!(device.fails(1, &["list"]).contains("folder of a relay"));
 }
 
 #[test]
-fn a_lost_ledger_loses_no_notes() {
+fn corrupt_ledger_loses_no_notes() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     fs::write(device.folder().join("ledger.json"), "{").expect("written");

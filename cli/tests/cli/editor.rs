@@ -29,7 +29,7 @@ fn drafts(device: &Device) -> Vec<PathBuf> {
 }
 
 #[test]
-fn what_others_write_meanwhile_survives_beside_it() {
+fn concurrent_edit_merges_with_the_draft() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots\nMap\nTent\n"]);
     // While the editor is open, another command changes the first and the last line.
@@ -48,7 +48,7 @@ fn what_others_write_meanwhile_survives_beside_it() {
 }
 
 #[test]
-fn an_edit_of_a_note_that_was_forgotten_meanwhile_stays_a_draft() {
+fn editing_forgotten_note_keeps_the_draft() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(
@@ -64,7 +64,7 @@ fn an_edit_of_a_note_that_was_forgotten_meanwhile_stays_a_draft() {
 }
 
 #[test]
-fn an_edit_writes_only_what_changed() {
+fn edit_writes_only_what_changed() {
     let device = Device::new();
     let text = "a line that stays as it is\n".repeat(200);
     device.run(&["new", "trip", "--text", &text]);
@@ -80,7 +80,7 @@ fn an_edit_writes_only_what_changed() {
 }
 
 #[test]
-fn an_editor_that_fails_changes_nothing_and_leaves_the_draft() {
+fn failed_editor_keeps_note_and_draft() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(&device, "echo 'half a thought' > \"$1\"\nexit 3\n");
@@ -99,7 +99,7 @@ fn an_editor_that_fails_changes_nothing_and_leaves_the_draft() {
 }
 
 #[test]
-fn the_line_break_that_editors_add_is_not_an_edit() {
+fn trailing_newline_is_not_an_edit() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(&device, "cat \"$1\" > \"$1.new\" && mv \"$1.new\" \"$1\"\n");
@@ -111,11 +111,11 @@ fn the_line_break_that_editors_add_is_not_an_edit() {
 }
 
 #[test]
-fn ctrl_c_is_the_editors() {
+fn ctrl_c_goes_to_the_editor() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let script = device.folder().join("editor.sh");
-    // As `ed` and `vi` do, it takes Ctrl-C for a command of its own.
+    // Like `ed` and `vi`, this editor handles Ctrl-C itself.
     let text = "trap 'echo yes > \"$FOLDER/caught\"' INT\n\
         echo yes > \"$FOLDER/ready\"\n\
         until test -e \"$FOLDER/caught\"; do sleep 0.05; done\n\
@@ -131,7 +131,7 @@ fn ctrl_c_is_the_editors() {
     until("the editor is open", || {
         device.folder().join("ready").exists()
     });
-    // The terminal sends it to all that run in front.
+    // A terminal sends SIGINT to the whole foreground process group.
     let group = format!("-{}", child.id());
     let sent = Command::new("kill").args(["-INT", "--", &group]).status();
     assert!(sent.expect("kill starts").success());
@@ -140,7 +140,7 @@ fn ctrl_c_is_the_editors() {
 }
 
 #[test]
-fn no_draft_is_promised_where_there_is_none() {
+fn deleted_draft_is_reported() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(&device, "rm \"$1\"\n");

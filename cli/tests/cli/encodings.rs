@@ -1,9 +1,9 @@
-//! Files and names as other systems save and type them.
+//! File encodings and Unicode normalization of names.
 
 use crate::support::{Device, Relay};
 
 #[test]
-fn a_text_file_may_have_a_byte_order_mark_or_be_utf16() -> std::io::Result<()> {
+fn input_may_have_bom_or_be_utf16() -> std::io::Result<()> {
     let device = Device::new();
     let path = device.folder().join("input.txt");
     let args = ["edit", "trip", "--from", path.to_str().expect("UTF-8")];
@@ -51,7 +51,7 @@ fn a_huge_file_is_refused_with_its_name_and_the_limit() -> std::io::Result<()> {
 }
 
 #[test]
-fn composed_and_decomposed_names_find_the_same_note() {
+fn names_match_across_normalization_forms() {
     for (stored, typed) in [("caf\u{e9}", "cafe\u{301}"), ("cafe\u{301}", "caf\u{e9}")] {
         let (relay, first, second) = (Relay::start(), Device::new(), Device::new());
         first.run(&["new", stored]);
@@ -65,7 +65,7 @@ fn composed_and_decomposed_names_find_the_same_note() {
 }
 
 #[test]
-fn notes_that_differ_only_in_normalization_both_stay_reachable() {
+fn differently_normalized_notes_both_stay_reachable() {
     let relay = Relay::start();
     let (names, devices) = (["caf\u{e9}", "cafe\u{301}"], [Device::new(), Device::new()]);
     for (name, device) in names.iter().zip(&devices) {

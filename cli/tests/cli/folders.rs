@@ -95,7 +95,7 @@ fn sample(number: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_folder_reaches_another_device_byte_for_byte() {
+fn folder_reaches_another_device_unchanged() {
     let (relay, here, there) = (Relay::start(), Device::new(), Device::new());
     let (source, copy) = (Files::new(), Files::new());
     for number in 0..scaled(260, 2_000) {
@@ -151,7 +151,7 @@ fn a_folder_reaches_another_device_byte_for_byte() {
 }
 
 #[test]
-fn two_devices_that_import_the_same_file_get_one_text() {
+fn same_import_on_two_devices_gives_one_text() {
     let (relay, files) = (Relay::start(), Files::new());
     files.write("trip.md", "Boots\n");
     for device in [Device::new(), Device::new()] {
@@ -182,7 +182,7 @@ fn different_content_is_replaced_only_on_request() {
 }
 
 #[test]
-fn an_unreadable_file_is_named_and_the_rest_is_imported() {
+fn import_skips_and_reports_unreadable_file() {
     let (device, files) = (Device::new(), Files::new());
     files.write("latin.md", b"ok\nCaf\xe9");
     files.write("trip.md", "Boots");
@@ -194,7 +194,7 @@ fn an_unreadable_file_is_named_and_the_rest_is_imported() {
 
 #[cfg(unix)]
 #[test]
-fn names_and_links_never_lead_outside_the_folder() {
+fn names_and_links_cannot_escape_the_folder() {
     for command in [&["export"][..], &["mirror", "--once"]] {
         let (device, files) = (Device::new(), Files::new());
         files.write("outside/private.md", "private");

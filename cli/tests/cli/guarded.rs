@@ -1,4 +1,4 @@
-//! A relay that wants a token and speaks TLS.
+//! A relay that requires a token and TLS.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("utf-8")
 }
 
-/// What a command of the relay's program prints.
+/// Runs a `driftwood-relay` subcommand and returns its output.
 pub(crate) fn relay_command(args: &[&str]) -> String {
     let args = std::iter::once("driftwood-relay").chain(args.iter().copied());
     let parsed = Args::try_parse_from(args).expect("flags parse");
@@ -48,7 +48,7 @@ fn settings(folder: &Path) -> Config {
 }
 
 #[test]
-fn a_token_and_the_certificate_are_needed_and_enough() {
+fn sync_requires_token_and_certificate() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, reader, ca) = (file("writer"), file("reader"), file("cert"));
@@ -69,7 +69,7 @@ fn a_token_and_the_certificate_are_needed_and_enough() {
     there.run(&got);
     assert_eq!(there.body("trip"), "Boots");
 
-    // Who may only read is told that nothing was taken.
+    // A read-only user is told that the relay rejected the change.
     there.write("trip", "Boots, map");
     let output = there.command(&got).output().expect("it runs");
     assert_eq!(output.status.code(), Some(1));
@@ -85,7 +85,7 @@ fn a_token_and_the_certificate_are_needed_and_enough() {
 }
 
 #[test]
-fn what_is_asked_for_counts_and_not_the_notebook() {
+fn named_sync_succeeds_without_notebook_access() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (ada, writer, ca) = (file("ada"), file("writer"), file("cert"));
@@ -111,7 +111,7 @@ fn what_is_asked_for_counts_and_not_the_notebook() {
 }
 
 #[test]
-fn a_replay_needs_a_token_for_its_note_alone() {
+fn replay_requires_access_only_to_its_note() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (ada, ca, url) = (file("ada"), file("cert"), relay.url());
@@ -135,9 +135,10 @@ fn a_replay_needs_a_token_for_its_note_alone() {
     assert!(begun.elapsed() < Duration::from_secs(25), "it waited");
 }
 
-/// The relay ended the connection, as the id was another login's, and all was typed without it.
+/// The relay closes the connection because the replica ID belongs to another principal. The replay must reconnect under
+/// a new ID instead of continuing offline.
 #[test]
-fn a_replay_with_a_new_login_is_live() {
+fn replay_stays_online_after_principal_change() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, admin, ca, url) = (file("writer"), file("admin"), file("cert"), relay.url());
@@ -154,7 +155,7 @@ fn a_replay_with_a_new_login_is_live() {
 }
 
 #[test]
-fn a_watch_says_that_a_token_is_wanted_and_goes_on_alone() {
+fn watch_without_token_continues_offline() {
     let relay = Relay::start_with(settings);
     let ca = text(&relay.folder().join("cert")).to_owned();
     let device = Device::new();
@@ -166,7 +167,7 @@ fn a_watch_says_that_a_token_is_wanted_and_goes_on_alone() {
 }
 
 #[test]
-fn a_watch_shows_the_next_token_when_it_is_in_the_file() {
+fn watch_reloads_the_token_file() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, shown, ca) = (file("writer"), file("shown"), file("cert"));
@@ -183,7 +184,7 @@ fn a_watch_shows_the_next_token_when_it_is_in_the_file() {
     here.run(&[&["sync"][..], &access(&writer)].concat());
     watch.prints("Boots");
 
-    // That of somebody else takes a new link.
+    // A token for another principal needs a new connection.
     std::fs::copy(file("admin"), &shown).expect("written");
     watch.says("connected to");
     here.write("trip", "Boots, map");
@@ -192,7 +193,7 @@ fn a_watch_shows_the_next_token_when_it_is_in_the_file() {
 }
 
 #[test]
-fn a_token_of_another_name_is_told_what_to_do() {
+fn principal_mismatch_explains_the_remedy() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (ada, writer, admin, ca) = (file("ada"), file("writer"), file("admin"), file("cert"));
@@ -222,9 +223,10 @@ fn a_token_of_another_name_is_told_what_to_do() {
     assert_eq!(code, Some(0), "{said}");
 }
 
-/// The relay ends the connection at each note that is opened under another one's id: a sync took a second for each.
+/// The relay closes the connection for each note opened under another principal's replica ID. Changing the ID one note
+/// at a time would cost a second per note.
 #[test]
-fn a_new_login_takes_a_new_id_for_all_notes_at_once() {
+fn new_principal_changes_id_for_all_notes() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, admin, ca) = (file("writer"), file("admin"), file("cert"));
@@ -246,7 +248,7 @@ fn a_new_login_takes_a_new_id_for_all_notes_at_once() {
 }
 
 #[test]
-fn notes_go_over_quic_as_well() {
+fn notes_sync_over_quic() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, ca) = (file("writer"), file("cert"));

@@ -36,7 +36,7 @@ fn assert_files(files: &Files, expected: &[(&str, &str)]) {
 }
 
 #[test]
-fn saves_renames_and_deletions_reach_another_mirror() {
+fn file_changes_reach_another_mirror() {
     let relay = Relay::start();
     let [(here, a), (there, b)] = [(); 2].map(|()| (Device::new(), Files::new()));
     let _near = here.start(&["mirror", a.root(), "--relay", &relay.url()]);
@@ -116,7 +116,7 @@ fn changes_on_both_sides_merge_after_a_pause() {
 }
 
 #[test]
-fn an_offline_edit_beats_a_deletion_on_another_device() {
+fn offline_edit_beats_remote_deletion() {
     let relay = Relay::start();
     let [(here, a), (there, b)] = [(); 2].map(|()| mirrored(&[("trip.md", "Boots\n")]));
     here.run(&["sync", "--relay", &relay.url()]);
@@ -141,7 +141,7 @@ fn an_offline_edit_beats_a_deletion_on_another_device() {
 }
 
 #[test]
-fn text_that_an_outdated_buffer_overwrites_is_kept_in_the_trash() {
+fn overwritten_text_is_kept_in_the_trash() {
     let (device, files) = mirrored(&[("trip.md", "Boots\n")]);
     device.write("trip", "Boots\nMap\n");
     mirror_once(&device, &files);
@@ -180,7 +180,7 @@ fn losing_the_notes_or_the_state_loses_no_file() {
 }
 
 #[test]
-fn a_mirror_killed_at_random_loses_and_repeats_nothing() {
+fn killed_mirror_loses_and_repeats_nothing() {
     let (device, files) = mirrored(&[("log.md", "start\n")]);
     let (mut random, mut expected) = (7u64, vec!["start".to_owned()]);
     let state = || fs::read(files.path(".driftwood/state.json")).expect("readable");

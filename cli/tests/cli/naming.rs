@@ -6,7 +6,7 @@ use crate::folders::Files;
 use crate::support::{Device, Relay};
 
 #[test]
-fn a_rename_keeps_concurrent_edits_and_frees_the_old_name() {
+fn rename_keeps_edits_and_frees_old_name() {
     let (relay, here, there) = (Relay::start(), Device::new(), Device::new());
     here.run(&["new", "draft", "--text", "Boots"]);
     for device in [&here, &there] {
@@ -32,7 +32,7 @@ fn a_rename_keeps_concurrent_edits_and_frees_the_old_name() {
 }
 
 #[test]
-fn search_finds_the_text_and_fields_of_a_note_made_from_a_file() {
+fn search_finds_imported_text_and_fields() {
     let (device, files) = (Device::new(), Files::new());
     files.write(
         "a.md",

@@ -1,4 +1,4 @@
-//! Making, reading and changing notes, without a network.
+//! Creating, reading and changing notes without a network.
 
 use std::process::{Command, Stdio};
 
@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::support::{program, Device};
 
 #[test]
-fn a_note_is_made_changed_shown_and_listed() {
+fn create_change_show_and_list_a_note() {
     let device = Device::new();
     assert!(device.run(&["list"]).contains("no notes yet"));
     device.run(&[
@@ -65,7 +65,7 @@ fn a_note_is_made_changed_shown_and_listed() {
 }
 
 #[test]
-fn the_notebook_has_what_the_demo_page_expects() {
+fn notebook_has_the_demo_page_schema() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let notebook = device.json("notebook");
@@ -74,7 +74,7 @@ fn the_notebook_has_what_the_demo_page_expects() {
 }
 
 #[test]
-fn what_cannot_be_done_is_said_and_changes_nothing() {
+fn invalid_commands_fail_and_change_nothing() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let before = device.json("trip");
@@ -119,7 +119,7 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
     assert!(device
         .fails(1, &["edit", "trip", "--from", latin])
         .contains("save the text as UTF-8"));
-    // The command before it in the pipe has failed.
+    // Empty input suggests that the previous command in the pipeline failed.
     assert!(device
         .fails(1, &["edit", "trip", "--from", "-"])
         .contains("standard input was empty"));
@@ -127,9 +127,8 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
     assert!(device.run(&["list"]).lines().count() == 2);
 }
 
-/// Only the screen could take one off, and nothing could bring it back.
 #[test]
-fn a_note_is_taken_off_the_list_and_put_back() {
+fn note_can_be_unlisted_and_relisted() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     device.run(&["set", "trip", "listed", "no"]);
@@ -146,7 +145,7 @@ fn a_note_is_taken_off_the_list_and_put_back() {
 }
 
 #[test]
-fn one_replica_id_serves_one_command_after_the_other() {
+fn sequential_commands_reuse_one_replica_id() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     for text in ["a", "b", "c"] {
@@ -157,7 +156,7 @@ fn one_replica_id_serves_one_command_after_the_other() {
 }
 
 #[test]
-fn what_others_wrote_does_not_command_the_terminal() {
+fn control_characters_in_output_are_escaped() {
     let device = Device::new();
     let evil = "evil\u{1b}[2J\u{1b}]0;pwned\u{7}\nfake  line";
     let text = "Boots\u{1b}[1m\n\tMap\n";
@@ -172,7 +171,7 @@ fn what_others_wrote_does_not_command_the_terminal() {
         !list.contains('\u{1b}') && list.contains("␛[2J"),
         "{list:?}"
     );
-    // The text is what was written, for whoever reads it from a file.
+    // Redirected output contains the body unchanged.
     let shown = device.run(&["show", "trip"]);
     let head = shown.strip_suffix(text).expect("the text ends the page");
     assert!(!head.contains(['\u{1b}', '\u{7}']), "{head:?}");
@@ -183,10 +182,10 @@ fn what_others_wrote_does_not_command_the_terminal() {
     assert!(!said.trim_end().contains(char::is_control), "{said:?}");
 }
 
-/// `script` lends a command a terminal.
+/// `script` runs a command in a pseudo-terminal.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_terminal_gets_a_text_without_control_characters() {
+fn body_is_escaped_on_a_terminal() {
     let device = Device::new();
     let text = "Boots\u{1b}[1m\u{9b}2J\n\tMap\n";
     device.run(&["new", "trip", "--text", text]);
@@ -205,18 +204,18 @@ fn a_terminal_gets_a_text_without_control_characters() {
 }
 
 #[test]
-fn columns_stand_below_each_other() {
+fn list_aligns_wide_characters() {
     let device = Device::new();
     device.run(&["new", "kyoto", "--title", "京都への旅"]);
     device.run(&["new", "skye", "--title", "Trip to Skye"]);
     let list = device.run(&["list"]);
     let kyoto = list.lines().nth(1).expect("a line");
-    // Each of the five characters is as wide as two letters.
+    // Each of the five characters is two columns wide.
     assert!(kyoto.starts_with("kyoto  京都への旅       0"), "{list}");
 }
 
 #[test]
-fn programs_are_told_in_json() {
+fn json_flag_reports_results() {
     let device = Device::new();
     let json = |args: &[&str]| -> serde_json::Value {
         serde_json::from_str(&device.run(args)).expect("JSON")
@@ -235,7 +234,7 @@ fn programs_are_told_in_json() {
 }
 
 #[test]
-fn what_is_said_is_what_is_kept() {
+fn set_prints_the_stored_value() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let said = device.run(&["set", "trip", "meta:x", "18446744073709551615"]);
@@ -243,10 +242,10 @@ fn what_is_said_is_what_is_kept() {
     assert_eq!(said, format!("trip: x is now {kept}\n"));
 }
 
-/// A change that was made is no failure, or a script would make it again.
+/// A saved change must exit with success, or a script would repeat it.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_change_that_cannot_be_told_is_made() {
+fn change_succeeds_when_stdout_fails() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full");

@@ -1,4 +1,4 @@
-//! `driftwood replay`: our own recordings everywhere, and the large public ones where they are.
+//! `driftwood replay`, with the bundled recordings and, if available, the large public editing traces.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -20,14 +20,14 @@ fn recording(path: &Path) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// Replays and compares; gives the text at the end.
+/// Replays a recording, checks the result, and returns the final text.
 fn replay(device: &Device, path: &Path, more: &[&str]) -> String {
     let mut args = vec!["replay", path.to_str().expect("UTF-8"), "typed"];
     args.extend(more);
     let said = device.run(&args);
     let body = device.body("typed");
     if said.contains("different order") {
-        // People wrote at one place at the same time; which comes first is each program's own choice.
+        // The order of concurrent insertions at one position depends on the CRDT.
         assert!(recording(path)["kind"] == "concurrent", "{said}");
     } else {
         assert!(said.contains("matches the recording"), "{said}");
@@ -37,7 +37,7 @@ fn replay(device: &Device, path: &Path, more: &[&str]) -> String {
 }
 
 #[test]
-fn our_recordings_come_out_as_they_were() {
+fn bundled_recordings_replay_exactly() {
     for name in ["one-writer.json.gz", "two-writers.json.gz"] {
         let device = Device::new();
         let body = replay(&device, &session(name), &[]);
@@ -61,7 +61,7 @@ fn our_recordings_come_out_as_they_were() {
 }
 
 #[test]
-fn a_replay_is_live_on_the_relay() {
+fn replay_streams_to_the_relay() {
     for name in ["one-writer.json.gz", "two-writers.json.gz"] {
         let relay = Relay::start();
         let (here, there) = (Device::new(), Device::new());
@@ -72,14 +72,14 @@ fn a_replay_is_live_on_the_relay() {
         let body = replay(&here, &session(name), &["--relay", &relay.url()]);
         watch.prints("body");
         drop(watch);
-        // The notebook came along, so the other device finds it by itself.
+        // The notebook was synced too, so the other device discovers the note.
         there.run(&["sync"]);
         assert_eq!(there.body("typed"), body, "{name}");
     }
 }
 
 #[test]
-fn what_others_write_meanwhile_does_not_disturb() {
+fn replay_tolerates_remote_edits() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     there.run(&["new", "typed", "--text", "There is text already.\n"]);
@@ -94,7 +94,7 @@ fn what_others_write_meanwhile_does_not_disturb() {
 }
 
 #[test]
-fn without_the_relay_it_types_all_the_same() {
+fn replay_continues_offline() {
     let relay = Relay::down();
     let device = Device::new();
     let path = session("one-writer.json.gz");
@@ -111,7 +111,7 @@ fn without_the_relay_it_types_all_the_same() {
 }
 
 #[test]
-fn a_text_that_differs_is_a_failure() {
+fn mismatched_final_text_fails() {
     let mut changed = recording(&session("one-writer.json.gz"));
     changed["endContent"] = "something else".into();
     let device = Device::new();
@@ -130,11 +130,11 @@ fn a_text_that_differs_is_a_failure() {
 }
 
 #[test]
-fn a_recording_that_does_not_fit_leaves_nothing() {
+fn invalid_recording_leaves_no_note() {
     let device = Device::new();
     let path = device.folder().join("bad.json.gz");
     let text = path.to_str().expect("UTF-8");
-    // What a concurrent one is like shows only while it is typed.
+    // A concurrent recording can only be validated during the replay.
     for (kind, patches) in [
         ("sequential", r#"[[0,0,"Boots"]]},{"patches":[[9,0,"!"]]"#),
         ("concurrent", r#"[[9,0,"Boots"]]"#),
@@ -156,7 +156,7 @@ fn a_recording_that_does_not_fit_leaves_nothing() {
 
 #[test]
 #[ignore = "needs the editing traces; set DRIFTWOOD_TRACES"]
-fn the_large_recordings_come_out_as_they_were_needs_traces() {
+fn large_recordings_replay_needs_traces() {
     let folder = traces();
     for name in [
         "automerge-paper",
@@ -172,7 +172,7 @@ fn the_large_recordings_come_out_as_they_were_needs_traces() {
 
 #[test]
 #[ignore = "needs the editing traces; set DRIFTWOOD_TRACES"]
-fn a_large_recording_comes_out_on_a_second_device_needs_traces() {
+fn large_recording_reaches_second_device_needs_traces() {
     let folder = traces();
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());

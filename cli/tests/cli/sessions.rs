@@ -1,6 +1,6 @@
-//! Our own recorded sessions in `vectors/sessions`: what made them, and that they are still that.
+//! Generates the recordings in `vectors/sessions`, and checks that the files still match.
 //!
-//! `DRIFTWOOD_RECORD=1 cargo test -p driftwood-cli sessions` writes them anew.
+//! `DRIFTWOOD_RECORD=1 cargo test -p driftwood-cli sessions` rewrites them.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -30,7 +30,7 @@ const BELOW: &str =
     "# Who comes\n- Ines, from Friday\n- Håkon and the dog 🐕\n- perhaps the neighbours\n";
 const RULE: &str = "\n----\n";
 
-/// Numbers that look random and are the same everywhere (`SplitMix64`).
+/// A deterministic random number generator (`SplitMix64`).
 struct Random(u64);
 
 impl Random {
@@ -47,7 +47,7 @@ impl Random {
     }
 }
 
-/// One person who types, with slips.
+/// A simulated typist who makes and corrects typos.
 struct Typing {
     random: Random,
     text: Vec<char>,
@@ -89,7 +89,7 @@ impl Typing {
     }
 }
 
-/// One writer: a letter, words replaced here and there, the last line moved to the top by cut and paste.
+/// One writer types a letter, rewords some phrases, and moves the last line to the top by cut and paste.
 fn sequential() -> Value {
     let mut typing = Typing::new(1);
     typing.write(0, LETTER);
@@ -118,8 +118,8 @@ fn sequential() -> Value {
     })
 }
 
-/// Two writers, one above a rule and one below, who see each other's work now and then. Nothing is ever written by both
-/// at one place, so what comes out follows from the two parts alone.
+/// Two writers, one above a horizontal rule and one below it, who sync occasionally. They never edit the same position,
+/// so the result does not depend on the CRDT.
 fn concurrent() -> Value {
     let parts = [part(ABOVE, 2), part(BELOW, 3)];
     let rule = RULE.chars().count();
@@ -127,8 +127,8 @@ fn concurrent() -> Value {
     let mut transactions = vec![json!({
         "parents": [], "agent": 0, "numChildren": 0, "time": time(0), "patches": [[0, 0, RULE]],
     })];
-    // Of each writer: how many of their patches are made, how long their part is, their last transaction; and of the
-    // other's what they have seen of it.
+    // Per writer: the number of patches made, the length of their part, and their last transaction. The `seen` arrays
+    // hold the length and the transaction that they last saw of the other writer.
     let mut made = [0, 0];
     let mut length = [0usize, 0];
     let mut last = [0, 0];
@@ -146,7 +146,7 @@ fn concurrent() -> Value {
             seen[writer] = last[other];
             seen_length[writer] = length[other];
         }
-        // What one has seen of the other's work comes after it, so it is the only parent.
+        // The other writer's transaction descends from the initial one, so it is the only parent needed.
         if parents.len() == 2 && parents[0] == 0 {
             parents.remove(0);
         }
@@ -223,7 +223,7 @@ fn check(name: &str, recording: &Value) {
 }
 
 #[test]
-fn the_recordings_are_what_is_made_here() {
+fn recordings_match_their_generator() {
     check("one-writer.json.gz", &sequential());
     check("two-writers.json.gz", &concurrent());
 }

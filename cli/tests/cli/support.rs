@@ -1,4 +1,4 @@
-//! Devices, relays, and processes that are watched line by line.
+//! Test devices, in-process relays, and child processes whose output is read line by line.
 
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use driftwood_relay::server::Server;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-/// What should happen at once may take this long on a busy machine.
+/// The timeout for every wait. It is generous because the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A data folder, as one device has it.
+/// A simulated device: a temporary data folder.
 pub(crate) struct Device {
     folder: TempDir,
 }
@@ -40,12 +40,12 @@ impl Device {
         command
     }
 
-    /// Runs a command that must succeed; gives what it printed.
+    /// Runs a command that must succeed, and returns its standard output.
     pub(crate) fn run(&self, args: &[&str]) -> String {
         succeeded(&self.command(args).output().expect("it starts"))
     }
 
-    /// Runs a command that must end with this code; gives what it complained about.
+    /// Runs a command that must exit with `code`, and returns its standard error.
     pub(crate) fn fails(&self, code: i32, args: &[&str]) -> String {
         let output = self.command(args).output().expect("it starts");
         let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -107,7 +107,7 @@ fn succeeded(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).expect("it prints UTF-8")
 }
 
-/// A command that runs; ended when dropped.
+/// A running command. Dropping it kills the process.
 pub(crate) struct Running {
     child: Child,
     output: Receiver<String>,
@@ -115,17 +115,17 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Waits for a line on standard output that has this in it.
+    /// Waits for a line on standard output that contains `part`.
     pub(crate) fn prints(&self, part: &str) -> String {
         wait_for(&self.output, part)
     }
 
-    /// Waits for a line on standard error that has this in it.
+    /// Waits for a line on standard error that contains `part`.
     pub(crate) fn says(&self, part: &str) -> String {
         wait_for(&self.errors, part)
     }
 
-    /// Ends it as Ctrl-C does; gives its exit code.
+    /// Sends SIGINT, as Ctrl-C does, and returns the exit code.
     #[cfg(unix)]
     pub(crate) fn interrupt(self) -> Option<i32> {
         let pid = self.child.id().to_string();
@@ -134,7 +134,7 @@ impl Running {
         self.ends()
     }
 
-    /// Waits until it ends by itself; gives its exit code.
+    /// Waits for the process to exit, and returns its exit code.
     pub(crate) fn ends(mut self) -> Option<i32> {
         let mut code = None;
         until("the command ends", || {
@@ -153,7 +153,7 @@ impl Drop for Running {
     }
 }
 
-/// Waits until something is so.
+/// Polls until a condition holds, and panics on timeout.
 pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let give_up = Instant::now() + PATIENCE;
     while !is_so() {
@@ -166,7 +166,7 @@ fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, receiver) = channel();
     thread::spawn(move || {
         for line in BufReader::new(output).lines().map_while(Result::ok) {
-            // Read on to the end, or the process would wait for us.
+            // Keep reading even without a receiver, or the process would block on a full pipe.
             let _ = sender.send(line);
         }
     });
@@ -185,7 +185,7 @@ fn wait_for(lines: &Receiver<String>, part: &str) -> String {
     }
 }
 
-/// A relay in this process, with a folder and a port of its own.
+/// An in-process relay with its own folder and port.
 pub(crate) struct Relay {
     data: TempDir,
     settings: Config,
@@ -199,7 +199,7 @@ impl Relay {
         Self::start_with(|_| Config::default())
     }
 
-    /// One with these settings; the folder is for whatever they need.
+    /// Starts a relay with custom settings. `settings` receives a folder for keys and certificates.
     pub(crate) fn start_with(settings: impl FnOnce(&Path) -> Config) -> Self {
         let data = tempfile::tempdir().expect("temporary folder");
         let settings = Config {
@@ -216,12 +216,12 @@ impl Relay {
         .restarted()
     }
 
-    /// The folder of all that is the relay's.
+    /// The temporary folder that holds the relay's store and other files.
     pub(crate) fn folder(&self) -> &Path {
         self.data.path()
     }
 
-    /// One that does not run, on an address where nobody listens.
+    /// A stopped relay. Nothing listens on its address.
     pub(crate) fn down() -> Self {
         let mut relay = Self::start();
         relay.stop();
@@ -244,7 +244,7 @@ impl Relay {
         }
     }
 
-    /// Starts it on the address and the data it had before.
+    /// Restarts the relay with the same address and data.
     pub(crate) fn restarted(mut self) -> Self {
         self.stop();
         let (config, options) = (self.settings.clone(), self.options.clone());
@@ -276,14 +276,14 @@ impl Drop for Relay {
     }
 }
 
-/// A recorded session of our own.
+/// The path of a bundled recording.
 pub(crate) fn session(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../vectors/sessions")
         .join(name)
 }
 
-/// The large public recordings, which a clone may lack.
+/// The folder of the large public editing traces, which are not part of the repository.
 pub(crate) fn traces() -> PathBuf {
     let folder = std::env::var_os("DRIFTWOOD_TRACES").map_or_else(
         || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/traces"),

@@ -6,7 +6,7 @@ use crate::guarded::relay_command;
 use crate::support::{until, Device, Relay};
 
 #[test]
-fn devices_converge_after_both_wrote_offline() {
+fn devices_converge_after_offline_edits() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--title", "Trip", "--text", "Boots\nMap\n"]);
@@ -64,7 +64,7 @@ fn devices_converge_after_both_wrote_offline() {
 }
 
 #[test]
-fn a_to_do_that_was_removed_while_it_was_ticked_is_gone() {
+fn todo_removal_beats_concurrent_tick() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip"]);
@@ -87,7 +87,7 @@ fn a_to_do_that_was_removed_while_it_was_ticked_is_gone() {
 }
 
 #[test]
-fn a_named_document_is_synced_with_the_notebook() {
+fn named_sync_includes_the_notebook() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "one"]);
@@ -100,7 +100,7 @@ fn a_named_document_is_synced_with_the_notebook() {
 }
 
 #[test]
-fn without_a_relay_everything_is_kept_and_said() {
+fn unreachable_relay_is_reported_and_loses_nothing() {
     let relay = Relay::down();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
@@ -119,7 +119,7 @@ fn without_a_relay_everything_is_kept_and_said() {
 }
 
 #[test]
-fn one_relay_is_not_two() {
+fn one_relay_cannot_confirm_replication() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -137,14 +137,14 @@ fn one_relay_is_not_two() {
 }
 
 #[test]
-fn a_relay_that_goes_away_midway_is_not_waited_for_forever() {
+fn sync_times_out_when_relay_stops() {
     let mut relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
     let url = relay.url();
     let wait = ["--wait", "replicated", "--timeout", "2"];
     let sync = device.start(&[&["sync", "--relay", &url][..], &wait].concat());
-    // It is remembered as soon as it is reached, whatever becomes of the sync.
+    // The relay is remembered once it is reached, even if the sync then fails.
     let ledger = device.folder().join("ledger.json");
     until("the relay is remembered", || {
         std::fs::read_to_string(&ledger).is_ok_and(|text| text.contains(&url))
@@ -155,7 +155,7 @@ fn a_relay_that_goes_away_midway_is_not_waited_for_forever() {
 }
 
 #[test]
-fn a_document_that_is_nowhere_is_not_up_to_date() {
+fn unknown_document_is_not_found() {
     let relay = Relay::start();
     let device = Device::new();
     let sync = ["sync", "--relay", &relay.url(), "nothere"];
@@ -166,10 +166,10 @@ fn a_document_that_is_nowhere_is_not_up_to_date() {
     device.run(&["sync"]);
 }
 
-/// Each sync of everything failed from then on, and there was no way to have done with it.
+/// A purged note must not make every later sync of all notes fail.
 #[cfg(unix)]
 #[test]
-fn what_was_deleted_for_good_fails_only_who_asks_for_it() {
+fn purged_note_fails_only_a_named_sync() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -187,7 +187,7 @@ fn what_was_deleted_for_good_fails_only_who_asks_for_it() {
 }
 
 #[test]
-fn a_sync_fails_also_when_nobody_reads_what_it_says() {
+fn closed_stdout_keeps_the_exit_code() {
     let relay = Relay::down();
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
@@ -197,7 +197,7 @@ fn a_sync_fails_also_when_nobody_reads_what_it_says() {
 }
 
 #[test]
-fn what_a_relay_has_can_be_deleted_here() {
+fn forget_deletes_the_local_copy() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
@@ -212,7 +212,7 @@ fn what_a_relay_has_can_be_deleted_here() {
     assert!(device.fails(1, &["show", "trip"]).contains("no note"));
     device.fails(1, &["forget", "trip"]);
 
-    // One of the same name that is made before it comes back is no other one to the relay.
+    // A new note with the same name is the same document, so it merges with the relay's copy.
     device.run(&["set", "trip", "listed", "no"]);
     device.run(&["new", "trip", "--text", "Map"]);
     device.run(&["sync"]);
@@ -227,7 +227,7 @@ fn what_a_relay_has_can_be_deleted_here() {
 }
 
 #[test]
-fn a_bad_address_is_refused() {
+fn invalid_relay_address_is_rejected() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     for bad in ["localhost", "http://localhost", "wss://"] {
@@ -242,7 +242,7 @@ fn a_bad_address_is_refused() {
 }
 
 #[test]
-fn many_documents_go_over_one_connection() {
+fn many_documents_share_one_connection() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     for number in 0..70 {
@@ -260,13 +260,13 @@ fn many_documents_go_over_one_connection() {
 }
 
 #[test]
-fn a_folder_that_was_copied_goes_on_under_an_id_of_its_own() {
+fn copied_folder_gets_a_new_replica_id() {
     let relay = Relay::start();
     let (here, copy) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
     here.run(&["sync", "--relay", &relay.url()]);
     copy_folder(here.folder(), copy.folder());
-    // Each makes one change, so that the numbers of both are the same.
+    // Both edit. Under a shared replica ID, their sequence numbers would collide.
     here.write("trip", "Boots, map");
     copy.write("trip", "Socks, Boots");
     for device in [&here, &copy, &here] {
@@ -277,18 +277,18 @@ fn a_folder_that_was_copied_goes_on_under_an_id_of_its_own() {
 }
 
 #[test]
-fn so_does_one_that_a_backup_was_written_over() {
+fn restored_backup_gets_a_new_replica_id() {
     for part in ["", "store"] {
         let relay = Relay::start();
         let (here, backup) = (Device::new(), Device::new());
         here.run(&["new", "trip", "--text", "Boots"]);
         here.run(&["new", "old", "--text", &"Tent ".repeat(100)]);
         copy_folder(here.folder(), backup.folder());
-        // So the backup has more changes than there were last.
+        // After this, the backup has more changes in total than the current folder.
         here.run(&["forget", "old", "--unsynced"]);
         here.write("trip", "Boots, map");
         here.run(&["sync", "--relay", &relay.url()]);
-        // Logs that the backup has not would stay, and with them what came since.
+        // Remove the store first. Its newer log files would otherwise survive the restore, with the later changes.
         std::fs::remove_dir_all(here.folder().join("store")).expect("removed");
         copy_folder(&backup.folder().join(part), &here.folder().join(part));
         here.write("trip", "Hat, Boots");
@@ -298,7 +298,7 @@ fn so_does_one_that_a_backup_was_written_over() {
 }
 
 #[test]
-fn a_machine_that_was_copied_gives_up_its_id_when_it_meets_the_other() {
+fn cloned_machine_changes_id_on_conflict() {
     let relay = Relay::start();
     let (here, copy) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
@@ -327,10 +327,10 @@ fn a_machine_that_was_copied_gives_up_its_id_when_it_meets_the_other() {
     );
 }
 
-/// Each made as many changes under one id: the relay took them for the same, and nobody was told.
+/// Under the old ID, both edits would have the same dots, and the relay would silently drop the second.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_disk_that_was_rolled_back_goes_on_under_a_new_id() {
+fn rolled_back_disk_gets_a_new_replica_id() {
     let relay = Relay::start();
     let (here, before) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
@@ -339,7 +339,7 @@ fn a_disk_that_was_rolled_back_goes_on_under_a_new_id() {
     here.write("trip", "Boots, map");
     here.run(&["sync"]);
 
-    // The machine starts with the disk as it was.
+    // Simulate a reboot from the old disk image by changing the recorded boot ID.
     let start = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("Linux has it");
     for id in std::fs::read_dir(before.folder().join("replicas")).expect("readable") {
         let id = id.expect("readable").path();
@@ -353,7 +353,7 @@ fn a_disk_that_was_rolled_back_goes_on_under_a_new_id() {
     }
 }
 
-/// With a disk the files that say whose the ids are stay the very same.
+/// Simulates a disk clone. Hard links preserve the identity of the replica ID files and the ledger.
 fn copy_disk(from: &Path, to: &Path) {
     copy_folder(from, to);
     let ids = std::fs::read_dir(from.join("replicas")).expect("readable");

@@ -51,7 +51,7 @@ fn after_deletion(relay: &Relay) -> [Device; 2] {
 }
 
 #[test]
-fn a_returning_device_can_write_inside_collected_text() -> Result<()> {
+fn returning_device_writes_inside_collected_text() -> Result<()> {
     let relay = Relay::start();
     let [here, away] = after_deletion(&relay);
     assert!(tombstones(&here)? > 10_000, "the grace period applies");
@@ -77,7 +77,7 @@ fn a_returning_device_can_write_inside_collected_text() -> Result<()> {
 }
 
 #[test]
-fn nothing_is_collected_while_another_command_runs() -> Result<()> {
+fn collection_waits_for_other_commands() -> Result<()> {
     let relay = Relay::start();
     let [here, _] = after_deletion(&relay);
     expire_grace_period(&here)?;

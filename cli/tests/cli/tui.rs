@@ -1,4 +1,4 @@
-//! `driftwood tui`, in a terminal without a window.
+//! `driftwood tui` in a pseudo-terminal.
 #![cfg(unix)]
 
 use std::fs;
@@ -13,7 +13,7 @@ use portable_pty::{native_pty_system, Child, CommandBuilder, PtySize};
 use crate::guarded::relay_command;
 use crate::support::{until, Device, Relay};
 
-/// A program on its screen.
+/// A running command and its emulated screen.
 struct Screen {
     child: Box<dyn Child + Send + Sync>,
     keys: Box<dyn Write + Send>,
@@ -33,7 +33,7 @@ impl Screen {
         Self::start_in(device, args, &[("TERM", "xterm-256color")])
     }
 
-    /// The same with these variables.
+    /// Starts a command in a pseudo-terminal, with extra environment variables.
     fn start_in(device: &Device, args: &[&str], variables: &[(&str, &str)]) -> Self {
         let (rows, cols) = (24, 100);
         let size = PtySize {
@@ -59,7 +59,7 @@ impl Screen {
         let is_closed = Arc::new(AtomicBool::new(false));
         let closed = Arc::clone(&is_closed);
         thread::spawn(move || {
-            // The terminal is there for as long as somebody looks at it.
+            // The terminal stays open until this thread ends.
             let _pty = pty.master;
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = output.read(&mut bytes) {
@@ -93,7 +93,7 @@ impl Screen {
         });
     }
 
-    /// Where this text is.
+    /// The row and column of `part` on the screen.
     fn find(&self, part: &str) -> (u16, u16) {
         let screen = self.shown.lock().expect("no panic");
         let rows = screen.screen().rows(0, 100).enumerate();
@@ -103,13 +103,13 @@ impl Screen {
         (row as u16, column as u16)
     }
 
-    /// What a cell looks like.
+    /// The content and style of a cell.
     fn cell(&self, (row, column): (u16, u16)) -> vt100::Cell {
         let screen = self.shown.lock().expect("no panic");
         screen.screen().cell(row, column).expect("in it").clone()
     }
 
-    /// The line of the list that is chosen.
+    /// The selected row of the note list.
     fn chosen(&self) -> String {
         let screen = self.shown.lock().expect("no panic");
         let screen = screen.screen();
@@ -119,18 +119,18 @@ impl Screen {
             .unwrap_or_default()
     }
 
-    /// Closes the window, with these as the last keys.
+    /// Sends `keys`, closes the terminal, and waits for the program to exit.
     fn close(mut self, keys: &str) {
         self.is_closed.store(true, Ordering::SeqCst);
         self.press(keys);
-        // Nobody writes there any more, nor reads as soon as the program has answered.
+        // Drop the writer. The reader thread closes the terminal after the program's next output.
         self.keys = Box::new(std::io::sink());
         until("it ends", || {
             self.child.try_wait().expect("it can be asked").is_some()
         });
     }
 
-    /// Waits until it ends, and has given the terminal back.
+    /// Waits for the program to exit with success and to restore the terminal.
     fn ends(mut self) {
         let mut status = None;
         until("it ends", || {
@@ -153,7 +153,7 @@ impl Drop for Screen {
 }
 
 #[test]
-fn a_note_is_made_and_written_in_while_others_write() {
+fn editing_merges_with_other_commands() {
     let device = Device::new();
     let mut screen = Screen::start(&device, &["tui"]);
     screen.shows("no notes yet");
@@ -178,12 +178,12 @@ fn a_note_is_made_and_written_in_while_others_write() {
 
     device.write(&name, "Tent\nBoots\nMap");
     screen.shows("Tent");
-    // The cursor is still behind the map.
+    // The cursor is still after "Map".
     screen.press("s");
     until("it is on disk", || {
         device.body(&name) == "Tent\nBoots\nMaps"
     });
-    // In one step or two, by how fast that went.
+    // The typing forms one or two undo steps, depending on timing.
     until("all of that is undone", || {
         screen.press(UNDO);
         device.body(&name) == "Tent\n"
@@ -195,13 +195,13 @@ fn a_note_is_made_and_written_in_while_others_write() {
 }
 
 #[test]
-fn two_write_one_note_through_a_relay() {
+fn two_devices_edit_through_a_relay() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--title", "Trip", "--text", "Boots"]);
     here.run(&["sync", "--relay", &relay.url()]);
     let mut near = Screen::start(&here, &["tui", "trip"]);
-    // There is nothing on that device yet.
+    // The second device has no notes yet.
     let mut far = Screen::start(&there, &["tui", "--relay", &relay.url()]);
     far.shows("Boots");
     near.shows("saved on the relay");
@@ -211,7 +211,7 @@ fn two_write_one_note_through_a_relay() {
     far.press("\rSocks ");
     near.shows("Socks");
     far.press(ESCAPE);
-    // A key right behind it would be taken for one with Alt.
+    // Wait, because a key directly after Escape would be read as Alt plus that key.
     far.shows("Enter write");
     far.press("q");
     near.press(QUIT);
@@ -221,7 +221,7 @@ fn two_write_one_note_through_a_relay() {
 }
 
 #[test]
-fn what_is_written_in_a_note_that_was_shown_before_is_sent_on() {
+fn previously_shown_note_stays_synced() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
@@ -244,7 +244,7 @@ fn what_is_written_in_a_note_that_was_shown_before_is_sent_on() {
 }
 
 #[test]
-fn to_dos_and_tags_are_those_of_the_other_commands() {
+fn todos_and_tags_match_other_commands() {
     let device = Device::new();
     device.run(&["new", "trip", "--title", "Trip"]);
     device.run(&["set", "trip", "todo:add", "buy a tent"]);
@@ -254,7 +254,7 @@ fn to_dos_and_tags_are_those_of_the_other_commands() {
     screen.shows("Space done");
     screen.press("nboots\rmap\r");
     screen.shows("[ ] map");
-    // An empty one ends it; the last one is chosen.
+    // An empty to-do ends the input and leaves the last one selected.
     screen.press("\r");
     screen.shows("Space done");
     screen.press("KK x");
@@ -291,7 +291,7 @@ fn to_dos_and_tags_are_those_of_the_other_commands() {
     screen.press(ESCAPE);
     until("it is there", || todos()[2]["text"] == "rope");
     screen.shows("Space done");
-    // What was not confirmed yet is kept too.
+    // Quitting also saves a to-do that is still being typed.
     screen.press("nsocks");
     screen.shows("socks");
     screen.press(QUIT);
@@ -300,7 +300,7 @@ fn to_dos_and_tags_are_those_of_the_other_commands() {
 }
 
 #[test]
-fn others_are_seen_where_they_write() {
+fn remote_cursors_are_shown() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--title", "Trip", "--text", "Boots\nMap"]);
@@ -309,7 +309,7 @@ fn others_are_seen_where_they_write() {
     let mut far = Screen::start(&there, &["tui", "--relay", &relay.url(), "--as", "Bo"]);
     far.shows("● Ada");
     near.shows("● Bo");
-    // Who has only looked at the note has no cursor there.
+    // A peer who only views the note has no cursor.
     let has_cursor = |screen: &Screen, before: &str| {
         let (row, column) = screen.find(before);
         screen.cell((row, column)).underline()
@@ -320,7 +320,7 @@ fn others_are_seen_where_they_write() {
     let place = near.find("Map");
     assert_ne!(near.cell(place).bgcolor(), vt100::Color::Default);
     near.press("Tent\r");
-    // It stays at its words.
+    // The remote cursor moves with its text.
     until("the cursor is seen", || {
         near.text().contains("Tent")
             && near.find("Map").0 == place.0 + 1
@@ -333,7 +333,7 @@ fn others_are_seen_where_they_write() {
 }
 
 #[test]
-fn a_relay_may_go_and_come() {
+fn reconnects_after_relay_restart() {
     let mut relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
@@ -364,7 +364,7 @@ fn a_relay_may_go_and_come() {
 }
 
 #[test]
-fn who_leaves_knows_that_the_relay_has_their_last_words() {
+fn quit_waits_for_the_relay() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -381,7 +381,7 @@ fn who_leaves_knows_that_the_relay_has_their_last_words() {
 
 #[cfg(unix)]
 #[test]
-fn what_was_purged_is_not_said_to_wait_for_the_relay() {
+fn purged_note_is_not_reported_as_waiting() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -389,7 +389,7 @@ fn what_was_purged_is_not_said_to_wait_for_the_relay() {
     let store = relay.folder().join("store");
     crate::guarded::relay_command(&["purge", "trip", "--data", store.to_str().expect("utf-8")]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
-    // A key takes away what was said.
+    // Check this first, because any key clears the message.
     screen.shows("purged");
     screen.press("Boots");
     screen.shows("Boots");
@@ -401,9 +401,9 @@ fn what_was_purged_is_not_said_to_wait_for_the_relay() {
     assert!(!left.contains("waiting for the relay"), "{left}");
 }
 
-/// A connection has room for 256.
+/// A connection can have only 256 open documents.
 #[test]
-fn all_of_many_notes_reach_the_relay() {
+fn notes_above_connection_limit_reach_the_relay() {
     const NOTES: usize = 260;
     let relay = Relay::start();
     let device = Device::new();
@@ -419,9 +419,9 @@ fn all_of_many_notes_reach_the_relay() {
     screen.shows("saved on the relay");
 }
 
-/// With the next key there was only "offline", as if it would come back.
+/// A key press must not reduce the message to "offline", which suggests a temporary problem.
 #[test]
-fn that_a_relay_wants_a_token_stays_to_be_read_until_there_is_one() {
+fn token_error_stays_until_resolved() {
     let mut token = String::new();
     let relay = Relay::start_with(|folder| {
         let key = folder.join("key");
@@ -451,9 +451,9 @@ fn that_a_relay_wants_a_token_stays_to_be_read_until_there_is_one() {
     screen.ends();
 }
 
-/// It was left unread after 1,024 letters, and took minutes.
+/// The text arrives as key presses, in far more than one 1,024-byte read.
 #[test]
-fn a_long_text_that_comes_as_keys_is_all_there() {
+fn long_typed_input_arrives_in_full() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
@@ -464,7 +464,7 @@ fn a_long_text_that_comes_as_keys_is_all_there() {
     screen.press(&lines.join("\r"));
     screen.shows("line 499 of many");
     until("it is on disk", || device.body("trip") == lines.join("\n"));
-    // Where it comes from a program.
+    // Programs send a line feed instead of a carriage return.
     screen.press("\nend");
     until("it is on disk", || {
         device.body("trip").ends_with("many\nend")
@@ -472,7 +472,7 @@ fn a_long_text_that_comes_as_keys_is_all_there() {
 }
 
 #[test]
-fn without_colours_it_is_seen_where_one_is() {
+fn selection_is_visible_without_colours() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let variables = [("NO_COLOR", "1"), ("TERM", "vt100")];
@@ -492,7 +492,7 @@ fn without_colours_it_is_seen_where_one_is() {
 }
 
 #[test]
-fn what_cannot_be_saved_is_kept_in_a_file() {
+fn unsaved_text_is_kept_as_a_draft() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
@@ -504,7 +504,7 @@ fn what_cannot_be_saved_is_kept_in_a_file() {
     screen.shows("trying again");
     screen.press(QUIT);
     screen.shows("again quits");
-    // It goes on as soon as it can.
+    // The program saves and exits as soon as the store is back.
     fs::remove_file(&store).expect("it is there");
     fs::rename(&away, &store).expect("it is there");
     screen.ends();
@@ -528,7 +528,7 @@ fn what_cannot_be_saved_is_kept_in_a_file() {
 }
 
 #[test]
-fn notes_are_found_by_what_is_in_them() {
+fn search_filters_notes_by_content() {
     let device = Device::new();
     device.run(&["new", "trip", "--title", "Trip", "--text", "Boots, map"]);
     device.run(&[
@@ -546,7 +546,7 @@ fn notes_are_found_by_what_is_in_them() {
     screen.shows("Notes with “BOOTS”");
     until("only those are listed", || !screen.text().contains("Other"));
     screen.shows("On maps");
-    // The cursor is at what was found.
+    // The cursor is at the match.
     screen.press("\rred ");
     until("it is on disk", || {
         device.body("books") == "On maps\nOn red boots"
@@ -573,7 +573,7 @@ fn notes_are_found_by_what_is_in_them() {
 }
 
 #[test]
-fn what_was_typed_is_kept_when_the_terminal_is_closed() {
+fn closing_terminal_saves_pending_todo() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
@@ -586,7 +586,7 @@ fn what_was_typed_is_kept_when_the_terminal_is_closed() {
 }
 
 #[test]
-fn so_is_the_title_of_a_new_note() {
+fn closing_terminal_saves_pending_title() {
     let device = Device::new();
     let mut screen = Screen::start(&device, &["tui"]);
     screen.shows("? help");
@@ -596,9 +596,9 @@ fn so_is_the_title_of_a_new_note() {
     assert!(device.run(&["list"]).contains("Skye!"));
 }
 
-/// With `tmux` or `ssh` in between, Escape and the next key are often one.
+/// Through `tmux` or `ssh`, Escape and the next key often arrive in one read.
 #[test]
-fn escape_may_come_with_the_next_key() {
+fn escape_can_arrive_with_next_key() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     device.run(&["new", "books", "--text", "On maps"]);
@@ -614,13 +614,13 @@ fn escape_may_come_with_the_next_key() {
 }
 
 #[test]
-fn it_wants_a_terminal() {
+fn requires_a_terminal() {
     let device = Device::new();
     assert!(device.fails(1, &["tui"]).contains("interactive terminal"));
 }
 
 #[test]
-fn a_named_note_is_fetched_on_a_new_device() {
+fn named_note_is_fetched_on_new_device() {
     let (relay, here) = (Relay::start(), Device::new());
     here.run(&["new", "draft", "--text", "Boots"]);
     here.run(&["rename", "draft", "trip"]);

@@ -1,4 +1,4 @@
-//! `driftwood watch`, while others write.
+//! `driftwood watch` with local and remote edits.
 
 use std::fs::File;
 use std::time::UNIX_EPOCH;
@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use crate::support::{Device, Relay};
 
 #[test]
-fn changes_are_printed_as_they_come_from_near_and_far() {
+fn prints_local_and_remote_changes() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--title", "Trip", "--text", "Boots\n"]);
@@ -18,7 +18,7 @@ fn changes_are_printed_as_they_come_from_near_and_far() {
     near.says("connected to");
     far.says("connected to");
 
-    // Other commands use the folder that is watched, and the watch sends on what they write.
+    // Other commands write to the watched folder, and the watch uploads their changes.
     here.write("trip", "Boots and socks\n");
     let line = near.prints("body");
     assert!(
@@ -47,7 +47,7 @@ fn changes_are_printed_as_they_come_from_near_and_far() {
 }
 
 #[test]
-fn a_watch_comes_back_after_the_relay_was_away() {
+fn reconnects_after_relay_restart() {
     let mut relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip"]);
@@ -64,7 +64,7 @@ fn a_watch_comes_back_after_the_relay_was_away() {
 }
 
 #[test]
-fn a_note_that_is_deleted_here_while_it_is_watched_comes_back_whole() {
+fn forgotten_note_is_refetched_in_full() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots\n"]);
@@ -80,9 +80,9 @@ fn a_note_that_is_deleted_here_while_it_is_watched_comes_back_whole() {
 }
 
 #[test]
-fn a_watch_needs_no_relay() {
+fn works_without_a_relay() {
     let device = Device::new();
-    // It may be misspelt, and nothing would ever come.
+    // Warn about an unknown name, which may be a typo.
     device
         .start(&["watch", "trpi"])
         .says("`trpi` is not on this device");
@@ -93,9 +93,9 @@ fn a_watch_needs_no_relay() {
     watch.prints("likes = 1");
 }
 
-/// A large note may take longer to write than others wait for the store.
+/// Writing a large note can hold the store's lock for longer than other commands wait for it.
 #[test]
-fn a_watch_outlives_a_command_that_has_the_notes_for_long() {
+fn survives_a_long_store_lock() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let watch = device.start(&["watch", "trip"]);
