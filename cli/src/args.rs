@@ -366,13 +366,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_arguments_fit_together() {
+    fn clap_definition_is_valid() {
         use clap::CommandFactory as _;
         Args::command().debug_assert();
     }
 
     #[test]
-    fn rates_and_keys_are_read() {
+    fn rates_and_keys_parse() {
         assert_eq!("20/s".parse(), Ok(Rate(20.0)));
         assert_eq!("0.5".parse(), Ok(Rate(0.5)));
         for bad in ["", "0", "-1/s", "fast", "inf", "nan"] {

@@ -251,7 +251,7 @@ mod tests {
     const WRITER: ReplicaId = ReplicaId::new(0xabcd_ef01_2345_6789);
 
     /// Merges a delta and returns its description.
-    fn told(doc: &mut Doc, delta: &Delta) -> Vec<String> {
+    fn merge_and_describe(doc: &mut Doc, delta: &Delta) -> Vec<String> {
         let event = Change {
             document: DocumentName::new("trip").expect("a name"),
             authors: vec![WRITER],
@@ -262,20 +262,20 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_shown_with_what_is_around_the_change() {
+    fn text_change_is_shown_with_context() {
         let (mut writer, mut reader) = (Doc::new(WRITER), Doc::new(ReplicaId::new(2)));
         let mut edit = writer.edit(1);
         edit.text("body")
             .insert(0, "one two three\n")
             .expect("fits");
         assert_eq!(
-            told(&mut reader, &edit.commit()),
+            merge_and_describe(&mut reader, &edit.commit()),
             ["abcdef01  body 0: …{+one two three\n+}…"]
         );
         let mut edit = writer.edit(2);
         edit.text("body").replace(4..7, "2").expect("fits");
         edit.text("body").insert(0, "🧭 ").expect("fits");
-        let mut found = told(&mut reader, &edit.commit());
+        let mut found = merge_and_describe(&mut reader, &edit.commit());
         found.sort();
         assert_eq!(found.len(), 3, "{found:?}");
         assert!(
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_said_to_have_written_what_another_wrote() {
+    fn values_are_attributed_to_their_writer() {
         let mut reader = Doc::new(ReplicaId::new(9));
         let title = |replica, now, title| {
             let mut doc = Doc::new(ReplicaId::new(replica));
@@ -321,13 +321,13 @@ mod tests {
     }
 
     #[test]
-    fn marks_and_trees_are_told() {
+    fn marks_and_trees_are_described() {
         let (mut writer, mut reader) = (Doc::new(WRITER), Doc::new(ReplicaId::new(2)));
         let mut edit = writer.edit(1);
         let root = edit.tree("outline").create(None, 0).expect("fits");
         let leaf = edit.tree("outline").create(Some(root), 0).expect("fits");
         edit.text("body").insert(0, "bold").expect("fits");
-        let first = told(&mut reader, &edit.commit()).join("\n");
+        let first = merge_and_describe(&mut reader, &edit.commit()).join("\n");
         assert!(first.contains("outline: 2 new or moved"), "{first}");
 
         let mut edit = writer.edit(2);
@@ -336,7 +336,7 @@ mod tests {
         edit.text("body")
             .mark(unit, 0..4, "bold", true, expand)
             .expect("fits");
-        let mut second = told(&mut reader, &edit.commit());
+        let mut second = merge_and_describe(&mut reader, &edit.commit());
         second.sort();
         assert_eq!(
             second,
@@ -348,14 +348,14 @@ mod tests {
     }
 
     #[test]
-    fn keys_to_dos_tags_and_likes_are_named() {
+    fn note_fields_are_described() {
         let (mut writer, mut reader) = (Doc::new(WRITER), Doc::new(ReplicaId::new(2)));
         let mut edit = writer.edit(1);
         crate::note::set_title(&mut edit, "Trip").expect("fits");
         crate::note::add_tag(&mut edit, "sea").expect("fits");
         crate::note::add_todo(&mut edit, "boots").expect("fits");
         crate::note::add_likes(&mut edit, 2).expect("fits");
-        let told = told(&mut reader, &edit.commit()).join("\n");
+        let told = merge_and_describe(&mut reader, &edit.commit()).join("\n");
         for part in [
             "meta.title = \"Trip\"",
             "tags = [\"sea\"]",

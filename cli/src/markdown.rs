@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_field_leaves_the_other_lines_alone() -> Result<()> {
+    fn changed_field_keeps_other_lines() -> Result<()> {
         let mut doc = Doc::new(ReplicaId::new(1));
         store(
             &mut doc,

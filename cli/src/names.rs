@@ -1,8 +1,8 @@
 //! Maps note names to documents.
 //!
 //! A note's name is normally its document's name. A rename records another name in the notebook and keeps the document,
-//! so concurrent edits and history survive. A typed name also matches in another Unicode normalization form, but an exact
-//! match wins.
+//! so concurrent edits and history survive. A typed name also matches in another Unicode normalization form, but an
+//! exact match wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

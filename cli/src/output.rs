@@ -31,7 +31,7 @@ impl<W: Write> Output<W> {
         writeln!(self.out, "{}", one_line(&line.to_string()))
     }
 
-    /// Prints a text of any number of lines, and nothing after it.
+    /// Prints a multi-line text without adding a final line break.
     pub(crate) fn text(&mut self, text: &str) -> io::Result<()> {
         if self.is_terminal {
             self.out.write_all(harmless(text).as_bytes())?;
@@ -77,7 +77,8 @@ pub(crate) fn complain(problem: impl Display) {
     tell(format_args!("driftwood: {problem}"));
 }
 
-/// Reports a completed change as text or JSON. An output error does not fail the command, or the caller would repeat it.
+/// Reports a completed change as text or JSON. An output error does not fail the command, or the caller would
+/// repeat it.
 pub(crate) fn confirm(as_json: bool, words: &str, facts: &Value) {
     let mut out = stdout();
     let printed = if as_json {
@@ -93,23 +94,23 @@ pub(crate) fn confirm(as_json: bool, words: &str, facts: &Value) {
     }
 }
 
-/// The text in one line, without control characters.
+/// Replaces all control characters, including line breaks, with visible symbols. Tabs become spaces.
 pub(crate) fn one_line(text: &str) -> String {
-    let sign = |c| match c {
+    let symbol = |c| match c {
         '\n' => '⏎',
         '\t' => ' ',
-        c => sign(c),
+        c => symbol(c),
     };
-    text.chars().map(sign).collect()
+    text.chars().map(symbol).collect()
 }
 
-/// The text without control characters, except for line breaks and tabs.
+/// Replaces control characters with visible symbols, except for line breaks and tabs.
 fn harmless(text: &str) -> String {
     let kept = |c| match c {
         '\n' | '\t' => c,
-        c => sign(c),
+        c => symbol(c),
     };
-    // A line break of two characters is no more than one.
+    // Convert CRLF first, so that its CR is not shown as a symbol.
     text.replace("\r\n", "\n").chars().map(kept).collect()
 }
 
@@ -127,7 +128,7 @@ fn escaped(json: &str) -> String {
 }
 
 /// Maps a control character to a visible symbol.
-fn sign(c: char) -> char {
+fn symbol(c: char) -> char {
     match c {
         '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)).expect("each has a picture"),
         '\x7f' => '␡',
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_harmless_line_everywhere() {
+    fn line_replaces_all_control_characters() {
         for is_terminal in [true, false] {
             let line = printed(is_terminal, |out| out.line(EVIL));
             assert_eq!(line, "a␛[2J�2J␇␡␍b c␍⏎d\n");
@@ -164,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_changed_for_terminals_only() {
+    fn text_is_escaped_only_on_terminals() {
         assert_eq!(printed(false, |out| out.text(EVIL)), EVIL);
         assert_eq!(printed(true, |out| out.text(EVIL)), "a␛[2J�2J␇␡␍b\tc\nd");
     }
 
     #[test]
-    fn json_means_the_same_without_control_characters() {
+    fn json_escapes_control_characters() {
         let compact = printed(true, |out| out.json(&EVIL.into()));
         let pretty = printed(true, |out| out.pretty_json(&EVIL.into()));
         for text in [compact, pretty] {

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_is_written() {
+    fn replacements_cover_only_the_changes() {
         assert_eq!(edit("same\n", "same\n"), []);
         assert_eq!(edit("", "all new\n"), [(0..0, "all new\n".into())]);
         assert_eq!(edit("gone\n", ""), [(0..5, String::new())]);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_three_way_merge_keeps_both_sides() {
+    fn three_way_merge_keeps_both_sides() {
         for (ours, theirs, merged) in [
             ("A\nb\nc\n", "a\nb\nC\n", "A\nb\nC\n"),
             ("a\nb\nc\nx\n", "a\nb\nc\ny\n", "a\nb\nc\nx\ny\n"),
@@ -175,13 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn words_that_share_letters_by_chance_are_replaced_whole() {
+    fn similar_words_are_replaced_whole() {
         let found = edit("take the ferry at nine\n", "take the train at nine\n");
         assert_eq!(found.len(), 1, "{found:?}");
     }
 
     #[test]
-    fn a_large_text_written_anew_is_done_in_time() {
+    fn large_rewrite_finishes_in_time() {
         let line = |seed: usize| {
             (0..60)
                 .map(|at| char::from(b'a' + ((seed * 7919 + at * at * 31) % 26) as u8))
@@ -201,7 +201,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_edits_make_the_new_text(old in "[ab \n🧭]{0,40}", new in "[ab \n🧭]{0,40}") {
+        fn replacements_produce_the_new_text(old in "[ab \n🧭]{0,40}", new in "[ab \n🧭]{0,40}") {
             let edits = replacements(&old, &new);
             prop_assert_eq!(carried_out(&old, &edits), new);
             let starts: Vec<usize> = edits.iter().map(|edit| edit.range.start).collect();

@@ -14,7 +14,7 @@ use serde::Deserialize;
 /// A recording that inflates to more than this is refused.
 const INFLATED_BYTES_MAX: u64 = 1 << 30;
 
-/// More writers than this are refused: each costs a copy of the document.
+/// The maximum number of writers. Each one needs its own copy of the document.
 const WRITERS_MAX: usize = 1_000;
 
 /// A recording that can be replayed.
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_are_read() {
+    fn sequential_and_concurrent_traces_parse() {
         let trace = Trace::parse(
             br#"{"startContent":"a","endContent":"ab","txns":[{"time":"","patches":[[1,0,"b"]]}]}"#,
         );
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_traces_are_rejected() {
         for bad in [
             &br#"{"txns":[]}"#[..],
             br#"{"endContent":"","txns":[{"patches":[[-1,0,""]]}]}"#,

@@ -1,6 +1,7 @@
 //! The screen of `driftwood tui`, without IO.
 //!
-//! `model` holds the state, `keys` maps keys to actions, `update` applies actions and returns effects, and `view` draws.
+//! `model` holds the state, `keys` maps keys to actions, `update` applies actions and returns effects, and `view`
+//! draws.
 
 mod draft;
 mod graphemes;

@@ -30,7 +30,7 @@ impl<'t> Typists<'t> {
     pub(crate) fn new(trace: &'t Trace, base: &Doc, replicas: &[ReplicaId], batch: usize) -> Self {
         let copies = replicas.iter().map(|&replica| {
             let mut copy = base.clone();
-            // The copy has nothing that is not committed.
+            // `base` has no uncommitted changes, so the returned delta is empty.
             let _nothing = copy.set_replica(replica);
             copy
         });

@@ -44,7 +44,7 @@ pub(super) fn run(
         }
         let edits = replacements(&old, &new);
         save(storage, name, &mut doc, &edits)?;
-        return Ok(said(name, &edits, as_json));
+        return Ok(report(name, &edits, as_json));
     }
     let draft = Draft::make(storage, name, &old)?;
     let _held = hold_interrupts().context("cannot install the Ctrl-C handler")?;
@@ -55,7 +55,7 @@ pub(super) fn run(
     match saved {
         Ok(edits) => {
             draft.discard();
-            Ok(said(name, &edits, as_json))
+            Ok(report(name, &edits, as_json))
         }
         Err(error) => {
             let kept = if draft.path.exists() {
@@ -68,7 +68,7 @@ pub(super) fn run(
     }
 }
 
-fn said(name: &NoteName, edits: &[Replacement], as_json: bool) -> Outcome {
+fn report(name: &NoteName, edits: &[Replacement], as_json: bool) -> Outcome {
     let words = if edits.is_empty() {
         format!("{name}: nothing changed")
     } else {
@@ -87,7 +87,7 @@ fn hold_interrupts() -> io::Result<impl Sized> {
         .enable_io()
         .build()?;
     let _context = runtime.enter();
-    // A handler, unlike a signal that is ignored, is not passed on to the editor.
+    // Use a handler, because the editor would inherit an ignored signal.
     Ok((
         signal(SignalKind::interrupt())?,
         signal(SignalKind::quit())?,
@@ -164,7 +164,7 @@ impl Draft {
     }
 
     fn discard(&self) {
-        // A draft that stays does no harm.
+        // A leftover draft is harmless.
         let _ = std::fs::remove_file(&self.path);
     }
 }
@@ -172,7 +172,7 @@ impl Draft {
 /// Runs the editor through the shell, because the variable may contain flags and quotes.
 #[cfg(unix)]
 fn command(editor: &OsString, path: &Path) -> Command {
-    // The shell waits for the editor as we do, whatever Ctrl-C means to it.
+    // The trap keeps the shell waiting for the editor after Ctrl-C.
     let mut script = OsString::from("trap : INT QUIT; ");
     script.push(editor);
     script.push(" \"$@\"");

@@ -27,7 +27,7 @@ struct Here {
     changed_ms: Option<u64>,
     /// Changes that no relay has confirmed.
     unsynced: u64,
-    /// Why it cannot be read.
+    /// The error if the note cannot be read.
     damage: Option<String>,
 }
 
@@ -39,7 +39,7 @@ pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome
     let stored: BTreeMap<_, _> = stored.map(|it| (it.name.clone(), it)).collect();
     let mut names: Vec<DocumentName> = index.listed.keys().cloned().collect();
     let unlisted = stored.values().filter(|document| {
-        // A damaged document is never passed over in silence.
+        // Always list a damaged document.
         document.name != notebook && (all || document.damaged)
     });
     names.extend(unlisted.map(|document| document.name.clone()));
@@ -49,7 +49,7 @@ pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome
     let mut rows = Vec::with_capacity(names.len());
     for name in names {
         let document = stored.get(&name);
-        let here = document.map(|document| look(&store, &name, &document.version));
+        let here = document.map(|document| read_local(&store, &name, &document.version));
         rows.push(Row {
             name: index.name(&name).to_owned(),
             document: name,
@@ -66,7 +66,7 @@ pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome
     Ok(Outcome::Done)
 }
 
-fn look(store: &Transaction, name: &DocumentName, version: &VersionVector) -> Here {
+fn read_local(store: &Transaction, name: &DocumentName, version: &VersionVector) -> Here {
     let (title, characters, damage) = match store.read(name) {
         Ok(doc) => (note::title(&doc), doc.text(BODY).len(), None),
         Err(error) => (String::new(), 0, Some(error.to_string())),
@@ -129,7 +129,7 @@ fn print(rows: &[Row]) -> Result<()> {
     };
     let widths = [0, 1, 2, 3].map(width);
     for row in &table {
-        // `format!` would count characters, of which some take two columns and some none.
+        // Pad by display width. `format!` counts characters, which can be zero or two columns wide.
         let [name, title, size, changed] =
             [0, 1, 2, 3].map(|column| " ".repeat(widths[column] - row[column].width()));
         let line = format!(
@@ -173,7 +173,7 @@ fn print_json(rows: &[Row]) -> Result<()> {
     Ok(())
 }
 
-/// How long ago, roughly.
+/// Formats an age, rounded down to its largest unit.
 fn ago(ms: u64) -> String {
     let seconds = ms / 1_000;
     match seconds {
@@ -189,7 +189,7 @@ mod tests {
     use super::ago;
 
     #[test]
-    fn times_are_rough() {
+    fn ago_uses_the_largest_unit() {
         let shown = [59_999, 60_000, 7_200_000, 200_000_000].map(ago);
         assert_eq!(shown, ["just now", "1 min ago", "2 h ago", "2 d ago"]);
     }

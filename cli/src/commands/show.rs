@@ -65,7 +65,7 @@ pub(super) fn page(name: &str, doc: &Doc) -> String {
             lines.extend(outline(doc, &name));
         }
     }
-    // All but the text are lines, whatever is in them.
+    // Keep each of these entries on one line. Only the body may contain line breaks.
     let mut lines: Vec<String> = lines.iter().map(|line| one_line(line)).collect();
     let body = readable(doc.text(BODY)) + &readable(doc.text(note::PAGE));
     if !body.is_empty() {

@@ -229,7 +229,7 @@ async fn event_loop(
             match app.effect.take() {
                 Some(Effect::Redraw) => terminal.clear()?,
                 Some(Effect::Copy(text)) => {
-                    // The terminal's own, also through `ssh`; one that does not know how ignores it.
+                    // OSC 52 sets the terminal's clipboard, even over `ssh`. Terminals without support ignore it.
                     execute!(out(), CopyToClipboard::to_clipboard_from(text))?;
                 }
                 _ => {}
@@ -241,7 +241,7 @@ async fn event_loop(
                 }
             });
             if let Err(error) = drawn {
-                // The last words count, also where the terminal is gone.
+                // Apply the remaining input, so that it is saved even if the terminal is gone.
                 app.on_input(typed(None, &mut events).unwrap_or_default())
                     .await?;
                 return Err(error.into());

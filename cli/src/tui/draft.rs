@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_draft_has_the_letters_of_all() {
+    fn draft_merges_remote_edits() {
         let mut draft = Draft::new("buy a tent");
         draft.area.insert_str(" and pegs");
         draft.follow("buy a large tent");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_touched_is_what_others_wrote() {
+    fn untouched_draft_follows_remote_value() {
         let mut draft = Draft::new("one\ntwo");
         assert_eq!(draft.text(), "one two");
         draft.follow("three");

@@ -19,8 +19,8 @@ pub(super) fn input(area: &mut TextArea<'_>, input: &Input) -> bool {
     for _ in 0..times.max(1) {
         is_changed |= area.input(input.clone());
     }
-    if !is_changed && !is_between(area) {
-        // From another line.
+    if !is_changed && !is_at_boundary(area) {
+        // Moving from another line can land inside a cluster. Go back to its start.
         for _ in 0..around(area).0 {
             area.move_cursor(CursorMove::Back);
         }
@@ -39,7 +39,7 @@ fn around(area: &TextArea<'_>) -> (usize, usize) {
     )
 }
 
-fn is_between(area: &TextArea<'_>) -> bool {
+fn is_at_boundary(area: &TextArea<'_>) -> bool {
     let column = area.cursor().1;
     edges(area).any(|edge| edge == column)
 }
@@ -47,8 +47,8 @@ fn is_between(area: &TextArea<'_>) -> bool {
 /// Returns the cluster boundaries of the cursor's line, in characters.
 fn edges<'a>(area: &'a TextArea<'_>) -> impl Iterator<Item = usize> + 'a {
     let line = &area.lines()[area.cursor().0];
-    let ends = line.graphemes(true).scan(0, |end, sign| {
-        *end += sign.chars().count();
+    let ends = line.graphemes(true).scan(0, |end, cluster| {
+        *end += cluster.chars().count();
         Some(*end)
     });
     std::iter::once(0).chain(ends)
@@ -72,22 +72,22 @@ mod tests {
     }
 
     #[test]
-    fn a_sign_is_gone_over_and_deleted_as_one() {
-        for sign in ["e\u{301}", "👨‍👩‍👧", "🇨🇭", "👍🏽", "a"] {
-            let (text, len) = (format!("{sign}b"), sign.chars().count());
+    fn grapheme_cluster_is_one_character() {
+        for cluster in ["e\u{301}", "👨‍👩‍👧", "🇨🇭", "👍🏽", "a"] {
+            let (text, len) = (format!("{cluster}b"), cluster.chars().count());
             assert_eq!(after(&text, &[Key::Delete]), ("b".into(), 0));
             assert_eq!(after(&text, &[Key::Right]), (text.clone(), len));
             assert_eq!(after(&text, &[Key::End, Key::Left]), (text.clone(), len));
             let deleted = after(&text, &[Key::Right, Key::Backspace]);
             assert_eq!(deleted, ("b".into(), 0));
             let from_above = after(&format!("xy\n{text}"), &[Key::Right, Key::Down]);
-            assert_eq!(from_above.1, usize::from(len == 1), "{sign}");
+            assert_eq!(from_above.1, usize::from(len == 1), "{cluster}");
         }
         assert_eq!(after("a\nb", &[Key::End, Key::Delete]), ("ab".into(), 1));
     }
 
     #[test]
-    fn what_is_selected_is_deleted_once() {
+    fn selection_is_deleted_once() {
         let mut area = TextArea::from(["🇨🇭🇨🇭ab"]);
         let shifted = Input {
             key: Key::Right,

@@ -72,7 +72,7 @@ pub(crate) fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     if model.help_scroll.is_some() {
         return match in_list(key) {
             Some(Action::Choose(by)) => Some(Action::Choose(by)),
-            // Any other key ends it.
+            // Any other key closes the help screen.
             _ => Some(Action::Help),
         };
     }
@@ -191,7 +191,7 @@ fn in_text(key: KeyEvent, letter: Option<char>) -> Action {
         (_, Some('c')) => Action::Copy,
         (_, Some('x')) => Action::Cut,
         (_, Some('v')) => plain(Key::Paste),
-        // A line break, where programs type and in some terminals.
+        // A line feed, which programs and some terminals send instead of Enter.
         (_, Some('j')) => plain(Key::Enter),
         // Deletes to the start of the line, as in a shell.
         (_, Some('u')) => to_start(),
@@ -203,7 +203,7 @@ fn in_question(question: &Prompt, key: KeyEvent, letter: Option<char>) -> Action
     match (key.code, letter) {
         (KeyCode::Esc, _) => Action::Leave,
         (_, Some('c')) => Action::Drop,
-        // It is one line.
+        // A prompt has one line, so any line break confirms it.
         (KeyCode::Enter, _) | (_, Some('j' | 'm')) => Action::Answer,
         (KeyCode::Down, _) | (_, Some('f')) if *question == Prompt::Find => Action::Answer,
         (KeyCode::Up, _) if *question == Prompt::Find => Action::Before,

@@ -96,7 +96,7 @@ impl OpenNote {
             "" => String::new(),
             words => format!("(?i){}", regex::escape(words)),
         };
-        // One that is too long for an expression is not found.
+        // A query above the regex size limit is ignored.
         let _ = self.area.set_search_pattern(pattern);
     }
 
@@ -119,7 +119,7 @@ impl OpenNote {
 
     /// Inserts text at the cursor.
     pub(crate) fn paste(&mut self, text: &str, now_ms: u64) -> Result<(), EditError> {
-        // Terminals paste line breaks as the key for them.
+        // Terminals paste line breaks as carriage returns.
         if self
             .area
             .insert_str(text.replace("\r\n", "\n").replace('\r', "\n"))
@@ -136,16 +136,16 @@ impl OpenNote {
     /// Returns whether there was a step to undo.
     pub(crate) fn undo(&mut self, now_ms: u64) -> bool {
         let undone = self.undo.undo(&mut self.doc, now_ms);
-        self.took_back(undone)
+        self.apply_undone(undone)
     }
 
     /// Returns whether there was a step to redo.
     pub(crate) fn redo(&mut self, now_ms: u64) -> bool {
         let redone = self.undo.redo(&mut self.doc, now_ms);
-        self.took_back(redone)
+        self.apply_undone(redone)
     }
 
-    fn took_back(&mut self, undone: Option<Undone>) -> bool {
+    fn apply_undone(&mut self, undone: Option<Undone>) -> bool {
         let Some(undone) = undone else {
             return false;
         };
@@ -185,7 +185,7 @@ impl OpenNote {
         drop(edit);
         if self.read_text() != new {
             // The edit was refused, or it joined a lone CR with a line break.
-            self.show_anew();
+            self.rebuild_area();
         }
         written
     }
@@ -198,7 +198,7 @@ impl OpenNote {
     }
 
     /// Applies document changes to the text area. The cursor keeps its place, or jumps to the change.
-    fn follow(&mut self, changes: &Changes, goes_there: bool) {
+    fn follow(&mut self, changes: &Changes, jump_to_change: bool) {
         let Some(ChangeKind::Text(patches)) = changes.of(&Path::root(BODY, Kind::Text)) else {
             return;
         };
@@ -213,7 +213,7 @@ impl OpenNote {
             if by_patch {
                 self.replace(patch.at.chars, patch.deleted.chars, &patch.inserted);
             }
-            if goes_there {
+            if jump_to_change {
                 (cursor, selected) = (patch.at.chars + patch.inserted.chars().count(), None);
             } else {
                 cursor = moved(cursor, patch);
@@ -221,13 +221,13 @@ impl OpenNote {
             }
         }
         if !by_patch {
-            // In the same area, which knows how far it is scrolled.
+            // Edit the existing area, which keeps its scroll position.
             let (range, text) = difference(&self.area.lines().join("\n"), &new, 0);
             self.replace(range.start, range.len(), &text);
         }
         // The area drops a lone CR at the end of an inserted line.
         if self.area.lines().join("\n") != new {
-            self.show_anew();
+            self.rebuild_area();
         }
         if let Some(end) = selected {
             self.go_to(end);
@@ -244,7 +244,7 @@ impl OpenNote {
         self.area.insert_str(text);
     }
 
-    fn show_anew(&mut self) {
+    fn rebuild_area(&mut self) {
         let cursor = self.cursor();
         let shown = self.read_text();
         let old = std::mem::replace(&mut self.area, area(&shown));
@@ -292,7 +292,7 @@ impl OpenNote {
     /// Moves the cursor to a character offset.
     fn go_to(&mut self, place: usize) {
         let (row, column) = self.line_of(place);
-        // The area's own jumps are of 16 bits.
+        // `CursorMove::Jump` takes 16-bit coordinates, so step forward for the remaining distance.
         let (row, column) = match (u16::try_from(row), u16::try_from(column)) {
             (Ok(row), Ok(column)) => (row, column),
             (Ok(row), Err(_)) => (row, u16::MAX),
@@ -310,7 +310,7 @@ fn area(text: &str) -> TextArea<'static> {
     area.set_wrap_mode(WrapMode::WordOrGlyph);
     area.set_cursor_line_style(Style::new());
     area.set_hard_tab_indent(true);
-    // To be seen without colours too.
+    // Reverse video also works without colours.
     area.set_selection_style(Style::new().add_modifier(Modifier::REVERSED));
     area.set_search_style(Style::new().add_modifier(Modifier::UNDERLINED | Modifier::BOLD));
     area.set_placeholder_text("this note is empty");
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cursor_stays_at_its_words_while_others_write() {
+    fn cursor_follows_remote_edits() {
         let mut notes = two("Boots\nMap");
         notes[0].go_to(7);
         notes[1].paste("Tent\n", 1).expect("it is short");
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn so_it_does_with_many_changes_at_once() {
+    fn cursor_and_scroll_survive_many_patches() {
         let mut notes = two(&"Map\n".repeat(3 * PATCHES_MAX));
         let top_line = |note: &OpenNote| {
             let mut lines = Buffer::empty(Rect::new(0, 0, 9, 4));
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_undone_is_ones_own() {
+    fn undo_affects_only_local_edits() {
         let mut notes = two("");
         notes[0].paste("mine ", 1).expect("it is short");
         exchange(&mut notes);
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn of_letters_that_are_alike_the_typed_one_is_written() {
+    fn cursor_disambiguates_repeated_letters() {
         assert_eq!(difference("balloon", "ballloon", 3), (2..2, "l".into()));
         assert_eq!(difference("balloon", "baloon", 3), (3..4, String::new()));
         assert_eq!(difference("🧭a", "🧭ba", 2), (1..1, "b".into()));
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn line_breaks_of_two_characters_are_left_alone() {
+    fn edits_preserve_crlf() {
         let mut notes = two("a\r\nb");
         press(&mut notes[0], Key::Char('x'));
         notes[1].go_to(4);
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cursor_follows_remote_edits_in_crlf_text() {
+    fn cursor_follows_remote_edits_in_crlf_text() {
         let mut notes = two("Boots\r\nMap");
         notes[0].go_to(8);
         notes[1].paste("Tent\nRope\n", 1).expect("it is short");
@@ -491,8 +491,8 @@ mod tests {
         );
     }
 
-    /// User input to a text area.
-    fn deed() -> impl Strategy<Value = (usize, Input)> {
+    /// A random key press for editor 0 or 1. Index 2 means a sync instead.
+    fn key_press() -> impl Strategy<Value = (usize, Input)> {
         let keys = prop::sample::select(vec![
             Key::Char('a'),
             Key::Char('🧭'),
@@ -518,9 +518,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_area_shows_the_text(deeds in prop::collection::vec(deed(), 0..60), text in "one two\r?\n\r?\nthree") {
+        fn text_area_matches_the_document(key_presses in prop::collection::vec(key_press(), 0..60), text in "one two\r?\n\r?\nthree") {
             let mut notes = two(&text);
-            for (who, input) in deeds {
+            for (who, input) in key_presses {
                 match notes.get_mut(who) {
                     Some(note) => note.input(&input, 1).expect("it is short"),
                     None => exchange(&mut notes),

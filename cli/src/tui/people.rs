@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_is_understood() {
+    fn presence_round_trips() {
         let doc = Doc::new(ReplicaId::new(1));
         let cursor = doc
             .text("body")
@@ -137,9 +137,9 @@ mod tests {
         assert_eq!(person.note.as_deref(), Some("trip"));
     }
 
-    /// As a browser sent it.
+    /// The input was captured from a browser.
     #[test]
-    fn the_page_is_understood() {
+    fn web_demo_presence_parses() {
         let said = r##"{"person":"x","name":" Quiet\n Heron ","colour":"#0F7D86","cursor":{"anchor":"AAA=","head":"AAA="}}"##;
         let person = Person::read(said.as_bytes()).expect("a person");
         assert_eq!(person.name, "Quiet Heron");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn others_may_say_what_they_like() {
+    fn malformed_presence_is_tolerated() {
         for said in ["", "null", "[]", "{}", r#"{"name":3}"#, r#"{"name":"  "}"#] {
             assert_eq!(Person::read(said.as_bytes()), None, "{said}");
         }

@@ -131,9 +131,9 @@ impl OpenNote {
             let both = merge_strings(&own.base, &own.text, &todo.text);
             self.reworded.remove(&todo.id);
             if let Ok((text, _)) = both {
-                // Too long for both, it has theirs.
+                // If the merged text exceeds the size limit, the remote text stays.
                 let _ = self.step(now_ms, |edit| note::reword(edit, &todo, &text));
-                // A third one may have done the same.
+                // Keep tracking the text, because a third user's concurrent merge may overwrite it.
                 let base = todo.text;
                 self.reworded.insert(todo.id, Reworded { base, text });
             }

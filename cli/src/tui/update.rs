@@ -18,7 +18,7 @@ const CUT: Input = Input {
     shift: false,
 };
 
-/// The text area scrolls no further.
+/// The most lines that the text area can scroll through.
 const LINES_MAX: usize = u16::MAX as usize;
 
 /// An effect that the caller must carry out.
@@ -74,7 +74,7 @@ impl Model {
             Action::Before => self.find(|open| open.area.search_back(false)),
             Action::Type(input) => self.input(&input, now_ms)?,
             Action::Copy | Action::Cut => {
-                self.divide();
+                self.start_undo_step();
                 return self.copy(action == Action::Cut, now_ms);
             }
             Action::Undo | Action::Redo => {
@@ -151,14 +151,14 @@ impl Model {
 
     /// Inserts clipboard text as its own undo step.
     pub(crate) fn paste(&mut self, text: &str, now_ms: u64) -> Result<(), EditError> {
-        self.divide();
+        self.start_undo_step();
         let put = self.put(text, now_ms);
-        self.divide();
+        self.start_undo_step();
         put
     }
 
     /// Starts a new undo step.
-    fn divide(&mut self) {
+    fn start_undo_step(&mut self) {
         if let Some(open) = &mut self.open {
             open.undo.stop_grouping();
         }

@@ -21,14 +21,14 @@ use crate::output::one_line;
 const BOTH_MIN: u16 = 64;
 const LIST_WIDTH: u16 = 28;
 /// The width of the longest save indicator.
-const TOLD_MIN: usize = " saved on two relays ".len();
+const STATUS_WIDTH_MIN: usize = " saved on two relays ".len();
 /// The most lines that the status area takes.
 const FOOT_MAX: u16 = 4;
 
 /// Draws the screen.
 pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) {
-    let told = told(model, frame.area().width);
-    let foot = (told.len() as u16).clamp(1, FOOT_MAX);
+    let status = status_lines(model, frame.area().width);
+    let foot = (status.len() as u16).clamp(1, FOOT_MAX);
     let rows = Layout::vertical([Constraint::Min(0), Constraint::Length(foot)]);
     let [main, foot] = rows.areas(frame.area());
     let is_in_note = model.focus != Focus::Notes;
@@ -44,7 +44,7 @@ pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) {
     } else {
         draw_list(model, frame, main);
     }
-    draw_foot(model, told, frame, foot);
+    draw_foot(model, status, frame, foot);
 }
 
 fn frame_of(title: &str, has_focus: bool) -> Block<'static> {
@@ -74,7 +74,7 @@ fn draw_list(model: &Model, frame: &mut Frame<'_>, place: Rect) {
         return frame.render_widget(hint, place);
     }
     let items = model.notes.iter().map(|note| {
-        // A sign for each who has it open comes first: a long title would hide it.
+        // Put the peers' dots first, because a long title would hide them.
         let here = model.visitors(&note.name);
         let signs = here.map(|person| Span::styled("●", colour(person)));
         let mut line: Vec<_> = signs.collect();
@@ -92,12 +92,12 @@ fn draw_list(model: &Model, frame: &mut Frame<'_>, place: Rect) {
 }
 
 /// Returns the lines of the status area.
-fn told(model: &Model, width: u16) -> Vec<String> {
+fn status_lines(model: &Model, width: u16) -> Vec<String> {
     if model.prompt_input.is_some() {
         return model.message.iter().map(|said| one_line(said)).collect();
     }
     let said = model.message.as_ref().or(model.trouble.as_ref());
-    let told = said.map_or_else(
+    let status = said.map_or_else(
         || {
             let saved = model.open.as_ref().map(|_| model.saved.to_string());
             let parts = saved.into_iter().chain([model.link.clone()]);
@@ -107,12 +107,12 @@ fn told(model: &Model, width: u16) -> Vec<String> {
         Clone::clone,
     );
     let width = usize::from(width).saturating_sub(2).max(1);
-    let told = one_line(&told);
-    let lines = textwrap::wrap(&told, width).into_iter();
+    let status = one_line(&status);
+    let lines = textwrap::wrap(&status, width).into_iter();
     lines.map(|line| format!(" {line} ")).collect()
 }
 
-fn draw_foot(model: &Model, told: Vec<String>, frame: &mut Frame<'_>, place: Rect) {
+fn draw_foot(model: &Model, status: Vec<String>, frame: &mut Frame<'_>, place: Rect) {
     if let Some((question, draft)) = &model.prompt_input {
         let prompt_input = Line::from(match question {
             Prompt::New => " Title of the new note: ",
@@ -124,7 +124,7 @@ fn draw_foot(model: &Model, told: Vec<String>, frame: &mut Frame<'_>, place: Rec
             Prompt::Find => " Find (↓ next, ↑ before): ",
             Prompt::Search => " Find in all notes: ",
         });
-        let said = Line::from(told.concat());
+        let said = Line::from(status.concat());
         let parts = [
             Constraint::Length(prompt_input.width() as u16),
             Constraint::Min(8),
@@ -136,11 +136,11 @@ fn draw_foot(model: &Model, told: Vec<String>, frame: &mut Frame<'_>, place: Rec
         return frame.render_widget(said.bold(), right);
     }
     // The status has priority, and key hints fill the remaining width.
-    let last = told
+    let last = status
         .last()
         .map_or(0, |line| Line::from(line.as_str()).width());
     // The hints keep their position while the save indicator changes.
-    let last = last.max(TOLD_MIN);
+    let last = last.max(STATUS_WIDTH_MIN);
     let room = usize::from(place.width).saturating_sub(last + 1);
     let mut hints = Line::default();
     for key in keys(model) {
@@ -156,7 +156,7 @@ fn draw_foot(model: &Model, told: Vec<String>, frame: &mut Frame<'_>, place: Rec
         ..place
     };
     frame.render_widget(hints.alignment(Alignment::Right).dim(), at_end);
-    for (line, row) in told.into_iter().zip(place.rows()) {
+    for (line, row) in status.into_iter().zip(place.rows()) {
         let width = row.width.min(Line::from(line.as_str()).width() as u16);
         frame.render_widget(Line::from(line), Rect { width, ..row });
     }

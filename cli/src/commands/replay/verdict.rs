@@ -12,7 +12,7 @@ pub(super) enum Verdict {
     /// All replicas agree, but order concurrent insertions differently from the recorded editor.
     OtherOrder,
     Different,
-    /// There was text before, or the replay was interrupted.
+    /// The note already had text, or the replay was interrupted.
     NotCompared,
 }
 

@@ -31,7 +31,7 @@ pub(in crate::commands) fn identity(storage: &Storage, name: Option<&str>) -> Re
             file.persist(&path)?;
             Ok(())
         };
-        // Where it cannot be kept it lasts as long as the screen.
+        // If the write fails, the identity lasts only for this run.
         let _ = write();
     }
     Ok(identity)

@@ -3,8 +3,8 @@ use driftwood_crdt::{Doc, ReplicaId};
 
 use super::*;
 
-/// Some that have the same note open, with these to-dos.
-fn some<const N: usize>(todos: &[&str]) -> [OpenNote; N] {
+/// `N` editors of the same note, which has these to-dos.
+fn editors<const N: usize>(todos: &[&str]) -> [OpenNote; N] {
     let mut base = Doc::new(ReplicaId::new(9));
     let mut edit = base.edit(1);
     for todo in todos {
@@ -19,8 +19,8 @@ fn some<const N: usize>(todos: &[&str]) -> [OpenNote; N] {
     })
 }
 
-/// Whether all have the same.
-fn is_known(notes: &[OpenNote]) -> bool {
+/// Whether all editors have the same version.
+fn is_synced(notes: &[OpenNote]) -> bool {
     let versions = notes.iter().map(|open| open.doc.version());
     versions.clone().zip(versions.skip(1)).all(|(a, b)| a == b)
 }
@@ -29,7 +29,7 @@ fn is_known(notes: &[OpenNote]) -> bool {
 fn exchange(notes: &mut [OpenNote]) {
     let mut relay = Doc::new(ReplicaId::new(99));
     // The last merge may cause another write.
-    while notes.iter().any(|open| open.doc.has_uncommitted()) || !is_known(notes) {
+    while notes.iter().any(|open| open.doc.has_uncommitted()) || !is_synced(notes) {
         for open in &mut *notes {
             let _sent = open.commits(2);
             let news = open.doc.delta_since(relay.version());
@@ -52,8 +52,8 @@ fn reword(open: &mut OpenNote, text: &str) {
 }
 
 #[test]
-fn one_rewords_what_another_one_ticks_and_moves() {
-    let mut notes: [OpenNote; 2] = some(&["tent", "boots"]);
+fn reword_merges_with_tick_and_move() {
+    let mut notes: [OpenNote; 2] = editors(&["tent", "boots"]);
     reword(&mut notes[0], "a tent");
     notes[1].tick(2).expect("it is there");
     notes[1].move_todo(1, 2).expect("it is there");
@@ -66,8 +66,8 @@ fn one_rewords_what_another_one_ticks_and_moves() {
 }
 
 #[test]
-fn of_two_who_reword_one_at_a_time_all_letters_stay() {
-    let mut notes: [OpenNote; 2] = some(&["buy a tent"]);
+fn concurrent_rewords_are_merged() {
+    let mut notes: [OpenNote; 2] = editors(&["buy a tent"]);
     reword(&mut notes[0], "buy a large tent");
     reword(&mut notes[1], "buy a tent and pegs");
     exchange(&mut notes);
@@ -77,8 +77,8 @@ fn of_two_who_reword_one_at_a_time_all_letters_stay() {
 }
 
 #[test]
-fn so_it_is_with_several_to_dos() {
-    let mut notes: [OpenNote; 2] = some(&["tent", "map"]);
+fn concurrent_rewords_merge_for_several_todos() {
+    let mut notes: [OpenNote; 2] = editors(&["tent", "map"]);
     for (open, texts) in notes
         .iter_mut()
         .zip([["a tent", "a map"], ["tents", "maps"]])
@@ -95,7 +95,7 @@ fn so_it_is_with_several_to_dos() {
 }
 
 #[test]
-fn so_it_is_with_more_of_them() {
+fn three_concurrent_rewords_are_merged() {
     let texts = ["buy a large tent", "buy a tent and pegs", "soon buy a tent"];
     for order in [
         [0, 1, 2],
@@ -105,7 +105,7 @@ fn so_it_is_with_more_of_them() {
         [2, 0, 1],
         [2, 1, 0],
     ] {
-        let mut notes: [OpenNote; 3] = some(&["buy a tent"]);
+        let mut notes: [OpenNote; 3] = editors(&["buy a tent"]);
         for (open, text) in notes.iter_mut().zip(order) {
             reword(open, texts[text]);
         }
@@ -117,8 +117,8 @@ fn so_it_is_with_more_of_them() {
 }
 
 #[test]
-fn what_is_reworded_while_somebody_deletes_it_stays() {
-    let mut notes: [OpenNote; 2] = some(&["tent"]);
+fn rewording_deleted_todo_recreates_it() {
+    let mut notes: [OpenNote; 2] = editors(&["tent"]);
     let todo = notes[0].todo().expect("there is one");
     notes[1].remove_todo(2).expect("it is there");
     exchange(&mut notes);
@@ -129,8 +129,8 @@ fn what_is_reworded_while_somebody_deletes_it_stays() {
 }
 
 #[test]
-fn each_deed_is_undone_by_itself() {
-    let [mut open] = some(&["tent", "boots"]);
+fn each_action_is_one_undo_step() {
+    let [mut open] = editors(&["tent", "boots"]);
     open.add_todo("map", 2).expect("short");
     open.remove_todo(2).expect("it is there");
     open.tick(2).expect("it is there");
@@ -147,8 +147,8 @@ fn each_deed_is_undone_by_itself() {
 }
 
 #[test]
-fn tags_that_others_add_meanwhile_stay() {
-    let mut notes: [OpenNote; 2] = some(&[]);
+fn concurrently_added_tags_are_kept() {
+    let mut notes: [OpenNote; 2] = editors(&[]);
     notes[0].set_tags("", "skye", 2).expect("short");
     exchange(&mut notes);
     notes[1].set_tags("skye", "skye, boat", 2).expect("short");

@@ -13,7 +13,7 @@ fn text(model: &Model) -> String {
 }
 
 #[test]
-fn what_was_cut_is_there_in_other_notes_and_can_be_undone_later() {
+fn clipboard_and_undo_survive_switching_notes() {
     let mut model = Model::default();
     let (trip, books) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(1)));
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");
@@ -44,7 +44,7 @@ fn what_was_cut_is_there_in_other_notes_and_can_be_undone_later() {
 }
 
 #[test]
-fn a_title_that_others_change_has_the_letters_of_all() {
+fn title_prompt_merges_remote_edits() {
     let mut model = Model::default();
     let mut doc = Doc::new(ReplicaId::new(1));
     note::set_title(&mut doc.edit(1), "Trip").expect("it is short");
@@ -66,7 +66,7 @@ fn a_title_that_others_change_has_the_letters_of_all() {
 }
 
 #[test]
-fn what_is_pasted_to_be_found_is_found() {
+fn pasted_query_is_searched() {
     let mut model = Model::default();
     model.show(open("trip", &Doc::new(ReplicaId::new(1))), 1);
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");

@@ -13,7 +13,7 @@ use crate::output::one_line;
 use crate::tui::model::{Focus, Model};
 use crate::tui::OpenNote;
 
-/// A lower pane shows either the text or the to-dos.
+/// A shorter pane shows either the text or the to-dos.
 const BOTH_MIN: u16 = 6;
 
 pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {

@@ -108,7 +108,7 @@ fn rows_of(open: &OpenNote, place: Rect) -> Vec<Row> {
             (at.0, at.1)
         };
         let cells: Vec<_> = (0..usize::from(place.width)).map(at).collect();
-        // Below the text its last line would come again.
+        // Past the end of the text, `screen_to_data` repeats the last row.
         if cells.is_empty() || rows.last().is_some_and(|last| last.cells[0] == cells[0]) {
             break;
         }
@@ -124,7 +124,7 @@ fn write_name(person: &Person, buffer: &mut Buffer, row: Rect) {
     let width = name.width() as u16 + 1;
     let is_free =
         |x: u16| buffer[(x, row.y)].symbol() == " " && buffer[(x, row.y)].modifier.is_empty();
-    // Others may have theirs there.
+    // Skip other peers' names at the end of the row.
     let taken = row.columns().rev().take_while(|cell| !is_free(cell.x));
     let taken = taken.count() as u16;
     let end = row.right().saturating_sub(taken + u16::from(taken > 0));

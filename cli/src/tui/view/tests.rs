@@ -57,7 +57,7 @@ fn model() -> Model {
 }
 
 #[test]
-fn the_list_and_the_note_stand_side_by_side() {
+fn list_and_note_are_side_by_side() {
     assert_eq!(
         drawn(&model(), 80),
         [
@@ -72,7 +72,7 @@ fn the_list_and_the_note_stand_side_by_side() {
 }
 
 #[test]
-fn where_there_is_little_room_one_of_them_is_shown() {
+fn narrow_terminal_shows_one_pane() {
     let mut model = model();
     assert_eq!(drawn(&model, 30)[0], "╭ Notes ─────────────────────╮");
     press(&mut model, Action::Write);
@@ -90,7 +90,7 @@ fn where_there_is_little_room_one_of_them_is_shown() {
 }
 
 #[test]
-fn a_title_is_asked_for_in_the_last_line() {
+fn title_prompt_uses_the_last_line() {
     let mut model = model();
     press(&mut model, Action::Ask(Prompt::Title));
     assert!(drawn(&model, 80)[5].starts_with(" Title:  Trip"));
@@ -101,7 +101,7 @@ fn a_title_is_asked_for_in_the_last_line() {
 }
 
 #[test]
-fn a_long_complaint_is_told_to_its_end() {
+fn long_error_wraps() {
     let mut model = model();
     model.trouble = Some("the disk is full, and so nothing could be written".to_owned());
     let lines = drawn(&model, 30);
@@ -109,8 +109,8 @@ fn a_long_complaint_is_told_to_its_end() {
     assert_eq!(lines[5], " nothing could be written");
 }
 
-/// A peer with this selection.
-fn says(model: &mut Model, peer: u64, name: &str, selected: [usize; 2]) {
+/// Adds a peer with this selection.
+fn add_peer(model: &mut Model, peer: u64, name: &str, selected: [usize; 2]) {
     let open = model.open.as_ref().expect("it is open");
     let text = open.doc.text(note::BODY);
     let cursor = |at| text.cursor(Unit::Chars, at, Side::Left).expect("in it");
@@ -123,10 +123,10 @@ fn says(model: &mut Model, peer: u64, name: &str, selected: [usize; 2]) {
 }
 
 #[test]
-fn others_are_seen_where_they_are() {
+fn peer_cursors_and_names_are_drawn() {
     let mut model = model();
-    says(&mut model, 1, "Ada", [12, 10]);
-    says(&mut model, 2, "Bo\x1b", [13, 13]);
+    add_peer(&mut model, 1, "Ada", [12, 10]);
+    add_peer(&mut model, 2, "Bo\x1b", [13, 13]);
     let mut terminal = Terminal::new(TestBackend::new(80, 6)).expect("a screen");
     terminal.draw(|frame| draw(&model, frame)).expect("drawn");
     let buffer = terminal.backend().buffer();
@@ -147,7 +147,7 @@ fn others_are_seen_where_they_are() {
 }
 
 #[test]
-fn at_the_end_of_a_line_that_fills_the_screen_cursors_are_seen() {
+fn cursor_is_visible_after_full_row() {
     let mut model = model();
     press(&mut model, Action::Write);
     let _ = model.paste(&"x".repeat(50), 1);
@@ -162,16 +162,16 @@ fn at_the_end_of_a_line_that_fills_the_screen_cursors_are_seen() {
     assert!(end(&model, Modifier::REVERSED));
     press(&mut model, Action::Type(only(Key::Home)));
     assert!(!end(&model, Modifier::REVERSED) && !end(&model, Modifier::UNDERLINED));
-    says(&mut model, 1, "Ada", [50, 50]);
+    add_peer(&mut model, 1, "Ada", [50, 50]);
     assert!(end(&model, Modifier::UNDERLINED));
 }
 
 #[test]
-fn any_size_will_do_for_a_crowd() {
+fn many_peers_render_at_any_size() {
     let mut model = model();
     press(&mut model, Action::Write);
     for (peer, at) in (0..).zip([0, 1, 5, 10, 11, 13, 13, 13]) {
-        says(&mut model, peer, "日本語 Somebody", [at, 13 - at]);
+        add_peer(&mut model, peer, "日本語 Somebody", [at, 13 - at]);
     }
     for width in (1..100).step_by(7) {
         for height in 1..9 {
@@ -183,7 +183,7 @@ fn any_size_will_do_for_a_crowd() {
 }
 
 #[test]
-fn help_that_does_not_fit_can_be_read_on() {
+fn help_screen_scrolls() {
     let mut model = model();
     press(&mut model, Action::Help);
     assert_eq!(
