@@ -14,6 +14,7 @@ mod payload;
 mod removals;
 mod replica_table;
 mod runs;
+mod size;
 mod snapshot;
 mod validate;
 mod value;
@@ -26,6 +27,8 @@ pub(crate) use compact::read::DecodedOp;
 pub(crate) use compact::{CompactOp, CreatedContainers, OpContent};
 pub(crate) use delta::{read_unchunked, FullDelta, KEYSTROKE_BYTES};
 pub(crate) use map_chunk::write_map_chunk;
+pub(crate) use size::SizeLimit;
+pub use size::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};
 pub(crate) use snapshot::LoadedChunk;
 pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks, ChunkBody};
 #[doc(hidden)]

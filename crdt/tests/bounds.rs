@@ -3,6 +3,7 @@
 // It measures memory and time, which needs an allocator and a clock of the system.
 #![cfg(not(target_arch = "wasm32"))]
 
+use driftwood_crdt::codec::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
 #[allow(dead_code)]
@@ -109,6 +110,7 @@ fn inhabited() -> Doc {
     ignore = "the bounds are of builds without debug assertions"
 )]
 fn hostile_deltas_stay_in_bounds() {
+    decoded_size_bounds_memory();
     pairs_stay_in_bounds();
     compressed_deltas_stay_in_bounds();
     let mut slow = Vec::new();
@@ -225,4 +227,41 @@ fn write_seeds() {
             }
         }
     }
+}
+
+/// A relay reserves four times the decoded size to build a document and encode it again.
+fn decoded_size_bounds_memory() {
+    let mut text = Doc::new(ReplicaId::new(1));
+    let prose = "All work and no play. ".repeat(100_000);
+    text.edit(0).text("t").insert(0, &prose).expect("the start");
+    let chunked = text.encode_since(&VersionVector::new());
+    let shapes = SHAPES.map(|(name, make)| (name, fitting(256 << 10, make)));
+    let texts = [("text", text.encode_whole()), ("chunked text", chunked)];
+    let mut over = Vec::new();
+    for (name, input) in shapes.into_iter().chain(texts) {
+        let within = |max| Delta::decode_within(&input, max).expect("a valid delta");
+        let (size, decode) = checks::measure(|| within(usize::MAX).expect("no limit").1);
+        let plain = Delta::uncompressed_len(&input);
+        assert!(
+            (2 * plain..=DECODED_PER_BYTE_MAX * plain).contains(&size),
+            "{name}"
+        );
+        assert!(
+            within(size).is_some() && within(size - 1).is_none(),
+            "{name}"
+        );
+        let exceeds = |max| exceeds_decoded_size(&input, max);
+        assert!(exceeds(size - 1) && !exceeds(size), "{name}");
+        let (refused, refusal) = checks::measure(|| within(size / 10).is_none());
+        assert!(refused && refusal.bytes <= size / 4, "{name}");
+        let (_, build) = checks::measure(|| {
+            let mut doc = Doc::new(ReplicaId::new(9));
+            doc.merge_without_events(&input).expect("a valid delta");
+            doc.encode_whole()
+        });
+        let [decode, build] = [decode, build].map(|cost| cost.bytes as f64 / size as f64);
+        println!("{name:23} decoded size {size:>9}: decoding x{decode:.1}, building x{build:.1}");
+        over.extend((decode.max(build) > 4.0).then_some(name));
+    }
+    assert!(over.is_empty(), "{over:?}");
 }

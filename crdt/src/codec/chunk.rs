@@ -9,6 +9,7 @@ use std::borrow::Cow;
 
 use super::compression;
 use super::runs::{place, LEFT};
+use super::size::SizeLimit;
 use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};
 use crate::container::{Chunk, CHUNK_MIN};
 use crate::model::{Dot, DotRun, ReplicaId};
@@ -90,13 +91,10 @@ impl Chunk {
 pub(crate) fn read<C: ChunkContent>(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
+    limit: &mut SizeLimit,
 ) -> Result<(Chunk, C, Vec<DotRun>), DecodeError> {
-    let unpacked = compression::unpack(bytes)?;
-    let (plain, room) = match &unpacked {
-        Some((plain, room)) => (&plain[..], *room),
-        None => (bytes, usize::MAX),
-    };
-    let mut input = Reader::with_room(plain, room);
+    let (plain, room) = limit.open(bytes)?;
+    let mut input = Reader::with_room(&plain, room);
     input.weigh(replicas.len())?;
     let checked = ChunkColumns::read(&mut input, &replicas)?.check();
     let ChunkSummary {
@@ -108,17 +106,18 @@ pub(crate) fn read<C: ChunkContent>(
         return Err(input.error("text length mismatch"));
     }
     let shown = C::read(&mut input, usize::try_from(living).unwrap_or(usize::MAX))?;
-    if !holds && sequence(plain, &replicas, &shown).is_none() {
+    if !holds && sequence(&plain, &replicas, &shown).is_none() {
         return Err(input.error("cycle in element parents"));
     }
     let weight = input.weight();
-    let chunk = match unpacked {
-        Some(_) => Chunk {
+    limit.add(plain.len(), weight, 0);
+    let chunk = match plain {
+        Cow::Owned(_) => Chunk {
             replicas,
             bytes: bytes.to_vec(),
             cost: compression::cost(plain.len(), weight),
         },
-        None => Chunk::of(replicas, bytes.to_vec(), weight),
+        Cow::Borrowed(_) => Chunk::of(replicas, bytes.to_vec(), weight),
     };
     Ok((chunk, shown, known))
 }

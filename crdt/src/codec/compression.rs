@@ -96,27 +96,48 @@ fn least(cost: usize, free: usize) -> usize {
     cost.saturating_sub(free).div_ceil(FACTOR)
 }
 
-/// The bytes of a compressed delta and what they may count; `None` for those of any other.
+/// The length of `bytes` after decompression, as their header states it.
+pub(super) fn plain_len(bytes: &[u8]) -> usize {
+    if !is_packed(bytes) {
+        return bytes.len();
+    }
+    let len = Reader::new(&bytes[1..]).varint().unwrap_or(0);
+    usize::try_from(len).unwrap_or(usize::MAX)
+}
+
+/// Decompresses a delta, and returns the weight that its reader may count. `None` if it is not compressed.
 pub(super) fn unpack(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, DecodeError> {
+    unpack_prefix(bytes, usize::MAX)
+}
+
+/// Like [`unpack`], but stops after `max` bytes of output.
+pub(super) fn unpack_prefix(
+    bytes: &[u8],
+    max: usize,
+) -> Result<Option<(Vec<u8>, usize)>, DecodeError> {
     if !is_packed(bytes) {
         return Ok(None);
     }
     let mut input = Reader::new(bytes);
-    let way = input.byte()?;
+    let format = input.byte()?;
     let len = input.varint()?;
     let len = usize::try_from(len).map_err(|_| input.over_expanded())?;
     if len <= PLAIN_MAX || bytes.len() >= len {
         return Err(input.error("unnecessary compression"));
     }
     let room = room(len, bytes.len()).ok_or_else(|| input.over_expanded())?;
-    let parts = if way == BLOCK {
+    let parts = if format == BLOCK {
         split(input.rest())
     } else {
         Some(read_parts(&mut input, len)?)
     };
-    let plain = parts.and_then(|parts| join(&parts, len));
+    let plain = match parts {
+        Some(parts) if len > max => join_prefix(&parts, max),
+        Some(parts) => join(&parts, len),
+        None => None,
+    };
     let plain = plain.ok_or_else(|| input.error("invalid compressed data"))?;
-    // One in another would not be bounded.
+    // Nested compression would multiply the expansion limit.
     if is_packed(&plain) {
         return Err(input.error("compressed twice"));
     }
@@ -224,6 +245,26 @@ pub(super) fn join(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
     (at == len && literals.is_empty() && lens.is_empty()).then_some(all)
 }
 
+/// The first `len` bytes of a longer block's output; `None` if the block is invalid.
+fn join_prefix(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
+    let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
+    let mut out = Vec::with_capacity(len);
+    for (index, &token) in tokens.iter().enumerate() {
+        let (literal, rest) = literals.split_at_checked(read_len(token >> 4, &mut lens)?)?;
+        literals = rest;
+        out.extend_from_slice(&literal[..literal.len().min(len - out.len())]);
+        if out.len() == len {
+            return Some(out);
+        }
+        let offset = usize::from(u16::from_le_bytes([*low.get(index)?, *high.get(index)?]));
+        let count = COPIED_MIN + read_len(token & 0xf, &mut lens)?;
+        for _ in 0..count.min(len - out.len()) {
+            out.push(*out.get(out.len().checked_sub(offset)?)?);
+        }
+    }
+    None
+}
+
 /// Copies the first so many bytes, and maybe some more; gives the rest. `None` if there are fewer, or there is no room.
 #[inline(always)]
 fn put<'a>(from: &'a [u8], count: usize, to: &mut [u8]) -> Option<&'a [u8]> {
@@ -304,6 +345,19 @@ mod tests {
             prop_assert!(back == plain && room >= (cost - len.min(cost)) / WEIGHT);
         }
 
+        #[test]
+        fn a_prefix_matches_the_whole(
+            words in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..300), 1..9),
+            max in 1usize..6_000,
+        ) {
+            let plain = [0].into_iter().chain(words.concat()).cycle().take(5_000);
+            let plain: Vec<u8> = plain.collect();
+            let packed = compress(&plain, 0, 0).unwrap();
+            prop_assert_eq!(plain_len(&packed), plain.len());
+            let (prefix, _) = unpack_prefix(&packed, max).unwrap().unwrap();
+            prop_assert_eq!(&prefix, &plain[..max.min(plain.len())]);
+        }
+
         /// LZ4 finds nothing in them, and makes them a little longer.
         #[test]
         fn letters_at_random_get_smaller(letters in prop::collection::vec(b'a'..=b'p', 2_000..9_000)) {
@@ -327,6 +381,7 @@ mod tests {
         fn anything_may_come(mut packed in prop::collection::vec(any::<u8>(), 30..400), way in 0x10u8..0x12) {
             packed.splice(..3, [way, 0xb8, 0x17]);
             let _ = unpack(&packed);
+            let _ = unpack_prefix(&packed, 100);
         }
     }
 }

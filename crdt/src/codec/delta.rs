@@ -5,6 +5,7 @@ use super::compact::{read, CompactOp};
 use super::containers::WIDE_MIN;
 use super::removals::DOT_RUN_BYTES;
 use super::replica_table::ReplicaTable;
+use super::size::SizeLimit;
 use super::snapshot::is_chunked;
 use super::{compact, compression, containers, payload, removals, snapshot, validate};
 use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
@@ -30,6 +31,9 @@ const ERASED: u8 = 4;
 
 /// Room for the bytes of a keystroke, or of a number at a short key.
 pub(crate) const KEYSTROKE_BYTES: usize = 40;
+
+/// An upper bound for the header of the full encoding: a replica table and two version vectors.
+const HEADER_BYTES_MAX: usize = 2 << 20;
 
 impl Delta {
     /// Encodes the delta. A single operation uses the compact encoding, and a large delta is
@@ -65,7 +69,14 @@ impl Delta {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes))?;
         }
-        match compression::unpack(bytes)? {
+        let mut unpacked = compression::unpack_prefix(bytes, HEADER_BYTES_MAX)?;
+        // The span of a compact delta depends on its content.
+        if let Some((plain, _)) = &unpacked {
+            if plain.len() == HEADER_BYTES_MAX && compact::is_compact(plain[0]) {
+                unpacked = compression::unpack(bytes)?;
+            }
+        }
+        match unpacked {
             None => read_span(&mut Reader::new(bytes)),
             Some((plain, room)) => read_span(&mut Reader::with_room(&plain, room)),
         }
@@ -88,7 +99,7 @@ impl Delta {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes)).unwrap_or_default();
         }
-        let plain = compression::unpack(bytes).unwrap_or_default();
+        let plain = compression::unpack_prefix(bytes, 1).unwrap_or_default();
         let first = plain.as_ref().map_or(bytes, |(plain, _)| plain).first();
         first.is_some_and(|&flags| is_full(flags) && flags & ERASED != 0)
     }
@@ -121,11 +132,16 @@ fn check_weight(plain: &[u8], weight: usize) {
 }
 
 /// Decodes a delta, given the indexes of the containers that are stored in chunks.
-pub(crate) fn read_unchunked(bytes: &[u8], chunked: &[u32]) -> Result<Delta, DecodeError> {
-    match compression::unpack(bytes)? {
-        None => read_all(&mut Reader::new(bytes), chunked),
-        Some((plain, room)) => read_all(&mut Reader::with_room(&plain, room), chunked),
-    }
+pub(crate) fn read_unchunked(
+    bytes: &[u8],
+    chunked: &[u32],
+    limit: &mut SizeLimit,
+) -> Result<Delta, DecodeError> {
+    let (plain, room) = limit.open(bytes)?;
+    let mut input = Reader::with_room(&plain, room);
+    let delta = read_all(&mut input, chunked)?;
+    limit.add(plain.len(), input.weight(), delta.items.table.len());
+    Ok(delta)
 }
 
 fn read_all(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {

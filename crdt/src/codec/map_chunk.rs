@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::replica_table::ReplicaTable;
+use super::size::SizeLimit;
 use super::{compression, payload};
 use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
 use crate::causal::Sibling;
@@ -62,8 +63,9 @@ impl LoadedMap {
         replicas: Vec<ReplicaId>,
         bytes: &[u8],
         version: &VersionVector,
+        limit: &mut SizeLimit,
     ) -> Result<(usize, bool), DecodeError> {
-        let (chunk, values) = read(replicas, bytes)?;
+        let (chunk, values) = read(replicas, bytes, limit)?;
         if self.last_key.as_ref() >= Some(&chunk.first) {
             return Err(Reader::new(bytes).error("entries out of order"));
         }
@@ -95,13 +97,10 @@ impl LoadedMap {
 fn read(
     replicas: Vec<ReplicaId>,
     bytes: &[u8],
+    limit: &mut SizeLimit,
 ) -> Result<(MapChunk, Vec<MapItem<KeyString, Value>>), DecodeError> {
-    let unpacked = compression::unpack(bytes)?;
-    let (plain, room) = match &unpacked {
-        Some((plain, room)) => (&plain[..], *room),
-        None => (bytes, usize::MAX),
-    };
-    let mut input = Reader::with_room(plain, room);
+    let (plain, room) = limit.open(bytes)?;
+    let mut input = Reader::with_room(&plain, room);
     input.weigh(replicas.len())?;
     if input.byte()? != CHUNK {
         return Err(input.error("unknown format"));
@@ -115,6 +114,7 @@ fn read(
     let first = values.first().map(|item| item.key.clone());
     let first = first.ok_or_else(|| input.error("no values"))?;
     let cost = compression::cost(plain.len(), input.weight());
+    limit.add(plain.len(), input.weight(), 0);
     let chunk = Chunk {
         replicas: names.replicas,
         bytes: bytes.to_vec(),

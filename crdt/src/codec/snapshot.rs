@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::compression::FREE;
 use super::delta::read_unchunked;
 use super::map_chunk::LoadedMap;
+use super::size::SizeLimit;
 use super::{chunk, compression};
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::container::{BodyPayload, Cells, Chunk, TableEntry, CHUNK_MIN};
@@ -122,8 +123,11 @@ pub(crate) fn is_chunked(bytes: &[u8]) -> bool {
 }
 
 /// Decodes a chunked delta. Only text chunks are allowed on the wire.
-pub(crate) fn read_chunked(bytes: &[u8]) -> Result<ChunkedDelta, DecodeError> {
-    read_parts(&mut Reader::new(bytes), false)
+pub(crate) fn read_chunked(
+    bytes: &[u8],
+    limit: &mut SizeLimit,
+) -> Result<ChunkedDelta, DecodeError> {
+    read_parts(&mut Reader::new(bytes), false, limit)
 }
 
 /// Returns the bytes after the chunks.
@@ -134,6 +138,12 @@ pub(super) fn skip_chunks<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], Decode
 
 /// Decodes a snapshot into its state and its optional delta of removals.
 pub(crate) fn load(saved: &[u8]) -> Result<(ChunkedDelta, Option<Delta>), LoadError> {
+    let (state, removals) = split(saved)?;
+    Ok(read_saved(state, removals, &mut SizeLimit::none())?)
+}
+
+/// Checks a snapshot's header, and returns its encoded state and removals.
+pub(super) fn split(saved: &[u8]) -> Result<(&[u8], Option<&[u8]>), LoadError> {
     let rest = saved.strip_prefix(MAGIC).ok_or(LoadError::NotADocument)?;
     let (&format, rest) = rest.split_first().ok_or(LoadError::Damaged)?;
     if format > FORMAT_REMOVALS {
@@ -150,20 +160,27 @@ pub(crate) fn load(saved: &[u8]) -> Result<(ChunkedDelta, Option<Delta>), LoadEr
         return Err(LoadError::Damaged);
     }
     let mut input = Reader::new(rest);
-    let mut removals = None;
-    if format == FORMAT_REMOVALS {
-        removals = Some(read_unchunked(input.bytes()?, &[])?);
-    }
-    let rest = input.rest();
-    let parts = if is_chunked(rest) {
-        read_parts(&mut Reader::new(rest), true)?
+    let removals = (format == FORMAT_REMOVALS).then(|| input.bytes());
+    let removals = removals.transpose()?;
+    Ok((input.rest(), removals))
+}
+
+pub(super) fn read_saved(
+    state: &[u8],
+    removals: Option<&[u8]>,
+    limit: &mut SizeLimit,
+) -> Result<(ChunkedDelta, Option<Delta>), DecodeError> {
+    let removals = removals.map(|bytes| read_unchunked(bytes, &[], limit));
+    let removals = removals.transpose()?;
+    let parts = if is_chunked(state) {
+        read_parts(&mut Reader::new(state), true, limit)?
     } else {
-        (read_unchunked(rest, &[])?, Vec::new())
+        (read_unchunked(state, &[], limit)?, Vec::new())
     };
     Ok((parts, removals))
 }
 
-fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>>, DecodeError> {
+pub(super) fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>>, DecodeError> {
     input.byte()?;
     let max = u32::MAX as usize;
     input.many(
@@ -183,14 +200,18 @@ fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>>, DecodeEr
 }
 
 /// Decodes a chunked delta. `all_kinds` allows list and map chunks.
-fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, DecodeError> {
+fn read_parts(
+    input: &mut Reader<'_>,
+    all_kinds: bool,
+    limit: &mut SizeLimit,
+) -> Result<ChunkedDelta, DecodeError> {
     let listed = list_chunks(input)?;
     if listed.is_empty() {
         return Err(input.error("empty snapshot chunk list"));
     }
     let mut containers: Vec<u32> = listed.iter().map(|&(container, ..)| container).collect();
     containers.dedup();
-    let whole = read_unchunked(input.rest(), &containers)?;
+    let whole = read_unchunked(input.rest(), &containers, limit)?;
     if !whole.from.is_empty() || !whole.removals.is_empty() {
         return Err(input.error("invalid snapshot chunk"));
     }
@@ -231,17 +252,17 @@ fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, D
         let before = before.map(|last| &mut last.chunked);
         let (excess, all_inside, chunked) = match (whole.items.kind(container), before) {
             (Kind::Map, Some(ChunkBody::Map(values))) if all_kinds => {
-                let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
+                let (excess, all_inside) = values.read(of, bytes, &whole.to, limit)?;
                 (excess, all_inside, None)
             }
             (Kind::Map, None) if all_kinds => {
                 let mut values = LoadedMap::default();
-                let (excess, all_inside) = values.read(of, bytes, &whole.to)?;
+                let (excess, all_inside) = values.read(of, bytes, &whole.to, limit)?;
                 (excess, all_inside, Some(ChunkBody::Map(values)))
             }
             (_, Some(_)) => return Err(input.error("snapshot chunks out of order")),
             (Kind::List, None) if all_kinds => {
-                let (chunk, cells, known) = chunk::read(of, bytes)?;
+                let (chunk, cells, known) = chunk::read(of, bytes, limit)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (
                     chunk.excess(),
@@ -250,7 +271,7 @@ fn read_parts(input: &mut Reader<'_>, all_kinds: bool) -> Result<ChunkedDelta, D
                 )
             }
             (Kind::Text, None) => {
-                let (chunk, chars, known) = chunk::read(of, bytes)?;
+                let (chunk, chars, known) = chunk::read(of, bytes, limit)?;
                 let all_inside = are_inside(&known, &whole.to);
                 (
                     chunk.excess(),

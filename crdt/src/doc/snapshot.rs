@@ -3,7 +3,7 @@
 use super::Doc;
 use crate::bytes::{DecodeError, Reader};
 use crate::codec;
-use crate::codec::LoadedChunk;
+use crate::codec::{LoadedChunk, SizeLimit};
 use crate::container::{BodyPayload, Changes};
 use crate::model::{Dot, DotSet, ImportError, LoadError, MergeError, ReplicaId, VersionVector};
 use crate::replica::Delta;
@@ -129,7 +129,8 @@ impl Doc {
         bytes: &[u8],
         events: EventLog,
     ) -> Result<Changes, ImportError> {
-        let (doc, changes) = Self::of_parts(self.replica(), codec::read_chunked(bytes)?, events)?;
+        let parts = codec::read_chunked(bytes, &mut SizeLimit::none())?;
+        let (doc, changes) = Self::of_parts(self.replica(), parts, events)?;
         *self = doc;
         Ok(changes)
     }
@@ -143,11 +144,48 @@ impl Delta {
     /// If the bytes are malformed, inconsistent or exceed a limit. For compressed input, the
     /// error's offset refers to the decompressed bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        if codec::is_chunked(bytes) {
-            let whole = Doc::whole_of(codec::read_chunked(bytes)?);
-            return whole.map_err(|_| Reader::new(bytes).error("invalid snapshot chunk"));
+        let decoded = Self::decode_within(bytes, usize::MAX)?;
+        let (delta, _) = decoded.ok_or_else(|| Reader::new(bytes).over_expanded())?;
+        Ok(delta)
+    }
+
+    /// Like [`Self::decode`], but also returns the *decoded size*: an estimate of the bytes of
+    /// memory that the delta's content takes in a document. Returns `None`, without taking that
+    /// memory, if the size exceeds `size_max`.
+    ///
+    /// Decoding and merging can briefly take up to four times the decoded size.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Delta, Doc, ReplicaId, Value};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// let mut edit = doc.edit(0);
+    /// edit.map("frames").set("blank", Value::Bytes(vec![0; 250_000]))?;
+    /// let bytes = edit.commit_encoded();
+    ///
+    /// assert!(bytes.len() < 1_000);
+    /// assert!(Delta::decode_within(&bytes, 100_000)?.is_none());
+    /// assert!(Delta::decode_within(&bytes, 600_000)?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn decode_within(
+        bytes: &[u8],
+        size_max: usize,
+    ) -> Result<Option<(Self, usize)>, DecodeError> {
+        let mut limit = SizeLimit::new(size_max);
+        if !codec::is_chunked(bytes) {
+            let delta = codec::read_unchunked(bytes, &[], &mut limit);
+            return limit.check(delta);
         }
-        codec::read_unchunked(bytes, &[])
+        let parts = codec::read_chunked(bytes, &mut limit);
+        let Some((parts, size)) = limit.check(parts)? else {
+            return Ok(None);
+        };
+        let whole = Doc::whole_of(parts);
+        let whole = whole.map_err(|_| Reader::new(bytes).error("invalid snapshot chunk"))?;
+        Ok(Some((whole, size)))
     }
 }
 
