@@ -8,6 +8,7 @@ pub(crate) mod error;
 pub(crate) mod hash;
 pub(crate) mod ids;
 pub(crate) mod limits;
+pub(crate) mod memory;
 pub(crate) mod purge_record;
 pub(crate) mod revocation;
 pub(crate) mod rights;

@@ -105,6 +105,7 @@ pub use base::deletion;
 pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
 pub use base::limits::{Limits, Rate, RateLimit};
+pub use base::memory::{client_decoded_limit, counted_bytes, Growth, MemoryLimits};
 pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
 pub use base::revocation::RevocationEntry;
 pub use base::rights::{Grant, Right, Rights, Scope, Token};

@@ -2,6 +2,7 @@
 
 mod connection;
 mod ingest;
+mod memory;
 mod purge;
 mod shared;
 mod subscribe;
@@ -18,6 +19,7 @@ use crate::base::capacity::Capacity;
 use crate::base::config::{Config, Role, RELAY};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId, NodeId};
+use crate::base::memory::Growth;
 use crate::base::purge_record::{PurgeRecord, RelayId};
 use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
@@ -28,12 +30,13 @@ use crate::protocol::input::{Input, LinkKind};
 use crate::protocol::output::{Level, Output};
 use crate::protocol::shared::Broadcast;
 use crate::protocol::workspace::DocumentLog;
-use crate::relay::admission::{Admission, Arrival, HeldDelta};
+use crate::relay::admission::{Admission, Arrival};
 use crate::relay::change_feed::Feed;
 use crate::relay::listings::{Listings, PrefixAccess};
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
+use crate::relay::state_budget::{StateBudget, ENTRY_BYTES};
 use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
@@ -51,6 +54,8 @@ pub struct Node {
     reassembly: Reassembly,
     rate_limiter: RateLimiter,
     admission: Admission,
+    /// Set on a relay that limits its memory.
+    state_budget: Option<Box<StateBudget>>,
     feed: Feed,
     purges: Purges,
     notices: Notices,
@@ -96,6 +101,7 @@ impl Node {
             reassembly: Reassembly::default(),
             rate_limiter: RateLimiter::default(),
             admission: Admission::default(),
+            state_budget: None,
             feed: Feed::default(),
             purges: Purges::default(),
             notices: Notices::default(),
@@ -357,25 +363,14 @@ impl Node {
         growth: u64,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        if let Some(HeldDelta {
-            link,
-            key,
-            delta,
-            waiting,
-        }) = self.admission.release(document)
-        {
-            if let Some(channel) = self.cx.peer_mut(link, key).and_then(|it| it.their_channel) {
-                // Every check runs again: access and versions may have changed meanwhile.
-                self.delta_arrived(link, channel, delta, Arrival::Measured { growth });
-            }
-            if let Some(key) = self.cx.documents.key(document) {
-                for link in waiting {
-                    if self.cx.peer_mut(link, key).is_some() {
-                        self.cx.send_gap(link, key);
-                    }
-                }
-            }
-        }
+        let (bytes, decoded_bytes) = (growth, 0);
+        self.release_held(
+            document,
+            Growth {
+                bytes,
+                decoded_bytes,
+            },
+        );
         self.finish_call()
     }
 
@@ -480,6 +475,11 @@ impl Node {
         delta: &Delta,
         growth: u64,
     ) -> Result<(), ProtocolError> {
+        let (bytes, decoded_bytes) = (growth, 0);
+        let growth = Growth {
+            bytes,
+            decoded_bytes,
+        };
         self.admission.admit(&mut self.cx, document, delta, growth)
     }
 
@@ -679,6 +679,7 @@ impl Node {
             for name in self.feed.take_changed() {
                 self.listings.document_changed(&mut self.cx, &name);
             }
+            self.settle_budgets();
         }
         self.workspaces.advance(&mut self.cx);
         self.cx.outbox.drain()
@@ -725,15 +726,7 @@ impl Node {
                 link,
                 document,
                 deltas,
-            } if self.cx.is_shared() => self.read_before_sending(link, &document, deltas),
-            Input::Loaded {
-                link,
-                document,
-                deltas,
-            } => {
-                catch_up::loaded(&mut self.cx, link, &document, &deltas);
-                anti_entropy::send_feed(&mut self.cx, &self.feed, link);
-            }
+            } => self.loaded(link, &document, deltas),
             Input::Refused {
                 document,
                 link,
@@ -752,6 +745,22 @@ impl Node {
             Input::Cleared { link, channel } => self.cleared(link, channel),
             Input::Tick => self.tick(),
         }
+    }
+
+    fn loaded(&mut self, link: LinkId, name: &DocumentName, deltas: Vec<Arc<[u8]>>) {
+        if let Some(budget) = self.cx.download_budget() {
+            budget.finish_load(link);
+        }
+        if self.cx.is_shared() {
+            self.read_before_sending(link, name, deltas);
+        } else {
+            catch_up::loaded(&mut self.cx, link, name, &deltas);
+            anti_entropy::send_feed(&mut self.cx, &self.feed, link);
+        }
+        // The peer's version has grown by at most the document's.
+        let document = self.cx.documents.by_name(name).filter(|_| RELAY);
+        let entries = document.map_or(0, |it| it.version.len());
+        self.add_state(link, ENTRY_BYTES * entries as u64);
     }
 
     fn tick(&mut self) {

@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 pub(crate) mod context;
 pub(crate) mod document;
+pub(crate) mod download_budget;
 pub(crate) mod fingerprints;
 pub(crate) mod frame_cache;
 pub(crate) mod header_compression;

@@ -32,6 +32,11 @@ impl PeerVersion {
         self.shared.as_deref().filter(|_| RELAY)
     }
 
+    /// The number of entries that are not shared.
+    pub(crate) fn own_len(&self) -> usize {
+        self.own.len()
+    }
+
     /// The highest seq of a replica.
     pub(crate) fn get(&self, replica: ReplicaId) -> u64 {
         let shared = self.shared().map_or(0, |it| it.get(replica));

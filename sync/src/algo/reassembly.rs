@@ -158,6 +158,13 @@ impl Reassembly {
         sum - exempt
     }
 
+    /// The announced lengths of the running transfers that `counts` selects by subject and link.
+    pub(crate) fn announced_bytes(&self, counts: impl Fn(&TransferId, LinkId) -> bool) -> u64 {
+        let partials = self.partials.iter();
+        let selected = partials.filter(|(id, it)| it.link.is_some_and(|link| counts(id, link)));
+        selected.map(|(id, _)| id.total).sum()
+    }
+
     /// Remembers a sender to resume later.
     pub(crate) fn wait(&mut self, link: LinkId, key: DocumentKey) {
         if !self.waiting.contains(&(link, key)) {

@@ -128,6 +128,8 @@ codes! {
     QUOTA_DOCUMENTS = 45;
     /// Too many workspaces on one connection; the value is the limit.
     LIMIT_WORKSPACES = 46;
+    /// The user, or all users together, hold too much of the relay's memory; the value is the limit in bytes.
+    LIMIT_MEMORY = 47;
 }
 
 impl ErrorCode {
@@ -253,16 +255,17 @@ impl ProtocolError {
             ErrorCode::LimitDocuments => "the limit of # open documents per connection is reached; close some",
             ErrorCode::LimitName => "a document name must be 1 to 256 bytes",
             ErrorCode::LimitPresence => "presence exceeds the limit of # bytes",
-            ErrorCode::LimitDelta => "a delta exceeds a size limit (#)",
+            ErrorCode::LimitDelta => "a delta exceeds a size limit (#), as sent or after decoding",
             ErrorCode::UNDELIVERABLE if self.value == 0 => "the relay's copy of the document is corrupt; open it on a device that has a copy, or restore a backup",
             ErrorCode::UNDELIVERABLE => "the document exceeds the # bytes that the relay can deliver; delete content from a device that has it",
             ErrorCode::ACCESS_UNAVAILABLE => "the relay cannot reach its authorization service; syncing resumes when it can",
-            ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes; delete content, or raise the relay's --max-document-bytes",
+            ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes, stored or decoded; delete content, or raise the relay's --max-document-bytes or --memory",
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
-            ErrorCode::QUOTA_DOCUMENTS => "the quota of # documents is reached; purge a document, or raise the relay's --quota",
+            ErrorCode::QUOTA_DOCUMENTS => "the quota of # documents is reached; purge a document, or raise the relay's --quota or --memory",
             ErrorCode::WORKSPACES_UNSUPPORTED => "the relay does not support workspaces; upgrade the relay",
             ErrorCode::NOT_REPLICATED => "the relay's database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
+            ErrorCode::LIMIT_MEMORY => "the relay's memory limit of # bytes is reached; close connections or documents, or raise the relay's --user-memory or --memory",
             ErrorCode::Other(_) => "unknown error code; the peer may run a newer version",
         }
     }

@@ -113,7 +113,7 @@ impl Node {
             (true, Message::Hello(_)) => self.fail(link, ErrorCode::BadFrame, 0),
             (true, message) => {
                 if self.within_rate(link, Some(&message), bytes.len()) {
-                    self.dispatch(link, message);
+                    self.dispatch_within_budget(link, message);
                 }
             }
         }
@@ -164,6 +164,9 @@ impl Node {
 
     /// Marks the link as ready and starts syncing.
     fn complete_handshake(&mut self, link: LinkId) {
+        if !self.admit_link(link) {
+            return;
+        }
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
@@ -266,13 +269,13 @@ impl Node {
         if self.cx.config.role() == Role::Client {
             return self.workspaces.receive(&mut self.cx, link, message);
         }
-        match self.listings.receive(&mut self.cx, link, message) {
+        match self.receive_listing(link, message) {
             Ok(()) => self.listings.resume(&mut self.cx, &self.purges, link),
             Err(code) => self.fail(link, code, 0),
         }
     }
 
-    fn dispatch(&mut self, link: LinkId, message: Message) {
+    pub(super) fn dispatch(&mut self, link: LinkId, message: Message) {
         match message {
             Message::Pong { number: BATCH_PING } => opens::batch_arrived(&mut self.cx, link),
             // `received` has already handled the handshake and the heartbeat.
@@ -370,10 +373,18 @@ impl Node {
             }
             self.cx.arm_link(link);
         }
+        let is_short_of_memory = self.cx.links.get_mut(&link).is_some_and(|session| {
+            session.was_short_of_memory |= code == ErrorCode::LIMIT_MEMORY;
+            session.was_short_of_memory
+        });
         let Some(key) = about else { return };
         match code {
             // This relay will receive the purge record, and reopens the document if the purge is lifted.
             ErrorCode::Purged if self.cx.mesh_link(link).is_some() => self.leave(link, key),
+            // The relay is short of memory, which the user's other connections may free.
+            ErrorCode::LimitDocuments if is_short_of_memory && self.cx.is_uplink(link) => {
+                uplink::retry_later(&mut self.cx, link, key, code);
+            }
             ErrorCode::Forbidden
             | ErrorCode::Purged
             | ErrorCode::LimitDocuments
@@ -581,6 +592,7 @@ impl Node {
     }
 
     pub(super) fn disconnected(&mut self, link: LinkId) {
+        self.release_link(link);
         let Some(session) = self.cx.links.remove(&link) else {
             return;
         };

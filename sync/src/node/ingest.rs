@@ -11,6 +11,7 @@ use crate::base::capacity::is_near_limit;
 use crate::base::config::{Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::memory::{counted_bytes, Growth};
 use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::node::Node;
@@ -18,7 +19,8 @@ use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
-use crate::relay::admission::Arrival;
+use crate::relay::admission::{Arrival, HeldDelta};
+use crate::relay::state_budget::ENTRY_BYTES;
 use crate::relay::{exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, incoming, opens, uplink};
 use crate::state::document::Unsent;
@@ -52,10 +54,14 @@ impl Node {
         let Some(key) = self.cx.key_of(link, channel) else {
             return;
         };
-        let delta = match Delta::decode(&bytes) {
-            Ok(delta) => delta,
-            Err(error) => return self.bad_delta(link, channel, &error),
+        let Some((delta, decoded_bytes)) = self.decode_delta(link, (channel, key), &bytes) else {
+            return;
         };
+        // The peer's version, its pending acknowledgements and its withheld changes.
+        self.add_state(link, 4 * ENTRY_BYTES * delta.to().len() as u64);
+        if RELAY && !self.cx.links.contains_key(&link) {
+            return;
+        }
         let (from, to) = (delta.from(), delta.to());
         // The sender has updated its header table, even if the delta is rejected below.
         if let Some(step) = LastWrite::of(&bytes, to).filter(|_| came == Arrival::Whole) {
@@ -100,9 +106,7 @@ impl Node {
             let max = replicas_max as u64;
             return self.cx.reject(link, key, ErrorCode::LimitReplicas, max);
         }
-        if !self
-            .admission
-            .has_room(&mut self.cx, link, key, (&delta, &bytes), came)
+        if !self.has_room(link, key, (&delta, &bytes, decoded_bytes), came)
             || !self.check_ownership(link, key, to)
         {
             return;
@@ -116,7 +120,74 @@ impl Node {
         );
         fork_detection::check_fork(&mut self.cx, key, to);
         fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
+        self.admission
+            .count_decoded(&mut self.cx, key, to, decoded_bytes);
         self.accept_delta(key, (from, to), bytes, Some(link));
+    }
+
+    /// Whether a peer's delta may be stored now. If not, it has been refused, held or postponed.
+    fn has_room(
+        &mut self,
+        link: LinkId,
+        key: DocumentKey,
+        (delta, bytes, decoded_bytes): (&Delta, &Arc<[u8]>, u64),
+        came: Arrival,
+    ) -> bool {
+        let document = self.cx.documents.get(key);
+        let document = document.filter(|_| RELAY && !self.cx.mesh.contains(&link));
+        let Some(name) = document.map(|it| it.name.clone()) else {
+            return true;
+        };
+        let growth = match came {
+            Arrival::Measured(growth) => growth,
+            Arrival::Whole | Arrival::InParts | Arrival::Early => Growth {
+                bytes: counted_bytes(bytes),
+                decoded_bytes,
+            },
+        };
+        let user = self.cx.user(link).flatten();
+        let Err(error) = self.admit_write(&name, delta, growth, &user) else {
+            return true;
+        };
+        if matches!(came, Arrival::Measured(_)) || error.code == ErrorCode::QUOTA_DOCUMENTS {
+            self.cx.reject_for_now(link, key, error.code, error.value);
+        } else if self.admission.wait_for_measurement(&self.cx, link, key) {
+            // The link is asked again after that measurement.
+        } else if self.admission.can_hold(&self.cx)
+            && self.has_upload_room(link, &name, bytes.len() as u64)
+        {
+            self.admission
+                .hold(&mut self.cx, (link, key), name, (bytes, growth));
+        } else {
+            self.reassembly.wait(link, key);
+        }
+        false
+    }
+
+    /// Handles the delta that was held for measurement, and asks for those that had to wait.
+    pub(super) fn release_held(&mut self, document: &DocumentName, growth: Growth) {
+        let Some(HeldDelta {
+            link,
+            key,
+            delta,
+            waiting,
+            ..
+        }) = self.admission.release(document)
+        else {
+            return;
+        };
+        if let Some(channel) = self.cx.peer_mut(link, key).and_then(|it| it.their_channel) {
+            // Every check runs again: access and versions may have changed meanwhile.
+            self.delta_arrived(link, channel, delta, Arrival::Measured(growth));
+        }
+        if let Some(key) = self.cx.documents.key(document) {
+            for link in waiting {
+                if self.cx.peer_mut(link, key).is_some() {
+                    self.cx.send_gap(link, key);
+                }
+            }
+        }
+        incoming::resume_waiting(&mut self.cx, &mut self.reassembly);
     }
 
     /// The sibling's channel for a document, if [`Node::receive_early`] accepts this delta.
@@ -164,7 +235,7 @@ impl Node {
         origin: Option<LinkId>,
     ) {
         self.admission
-            .count_stored(&mut self.cx, key, bytes.len(), origin);
+            .count_stored(&mut self.cx, key, &bytes, origin);
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
@@ -255,8 +326,13 @@ impl Node {
         // A client trusts its own encoder; a relay validates the whole delta.
         let span = match self.cx.config.role() {
             Role::Client => Delta::span(&bytes),
-            Role::Relay => Delta::decode(&bytes).map(|delta| {
+            Role::Relay => Delta::decode_within(&bytes, usize::MAX).map(|decoded| {
+                let (delta, size) = decoded.expect("the size has no limit");
                 fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
+                if !self.cx.is_shared() {
+                    self.admission
+                        .count_decoded(&mut self.cx, key, delta.to(), size as u64);
+                }
                 (delta.from().clone(), delta.to().clone())
             }),
         };
@@ -282,7 +358,7 @@ impl Node {
 
     /// Closes the link for a malformed delta or a decompression bomb. A delta over a data limit is only
     /// refused.
-    fn bad_delta(&mut self, link: LinkId, channel: Channel, error: &DecodeError) {
+    pub(super) fn bad_delta(&mut self, link: LinkId, channel: Channel, error: &DecodeError) {
         if error.is_over_expanded() {
             let max = self.cx.config.limits.delta_bytes as u64;
             return self.fail(link, ErrorCode::FrameTooLarge, max);
@@ -523,7 +599,7 @@ impl Node {
                     link,
                     key,
                     ErrorCode::LIMIT_DOCUMENT_SIZE,
-                    it.document_bytes(),
+                    it.document_bytes().min(max),
                 ),
                 None => self.cx.reject(link, key, ErrorCode::LimitDelta, max),
             };
@@ -536,6 +612,9 @@ impl Node {
         };
         if RELAY && part.offset == 0 {
             incoming::take_over(&self.cx, &mut self.reassembly, link, &subject);
+            if !self.has_upload_room(link, &subject.document, part.total) {
+                return self.reassembly.wait(link, key);
+            }
         }
         let limits = &self.cx.config.limits;
         let from = (link, RELAY && self.cx.mesh.contains(&link));

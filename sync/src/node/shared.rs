@@ -259,6 +259,9 @@ impl Node {
                 ErrorCode::LimitReplicas
             }
             (Some(document), Some(key)) if document.version.includes(from) => {
+                let decoded = Delta::decode_within(&delta, usize::MAX).ok().flatten();
+                let decoded = decoded.map_or(0, |(_, size)| size as u64);
+                self.admission.count_decoded(&mut self.cx, key, to, decoded);
                 self.accept_delta(key, (from, to), delta, None);
                 return exchanges::update(&mut self.cx, key, |tracking| {
                     if let Some(queued) = tracking.queue.back_mut() {

@@ -5,19 +5,23 @@
 //! what is stored, and the log may hold deleted content. The node then holds the delta while the
 //! shell compacts the log and test-merges it. Deltas from other relays count but are never refused:
 //! they have been acknowledged already.
+//!
+//! The limit on the decoded size works in the same way, from an estimate that only measurements lower.
 
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::Delta;
+use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::capacity::{is_near_limit, Capacity, Usage};
 use crate::base::config::{Role, RELAY};
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::base::memory::{counted_bytes, Growth, User};
 use crate::protocol::control::Control;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
+use crate::relay::index_budget::{self, IndexBudget};
 use crate::state::context::Context;
 use crate::state::document::Size;
 
@@ -33,6 +37,8 @@ pub(crate) struct HeldDelta {
     pub(crate) delta: Arc<[u8]>,
     /// Links whose deltas were dropped meanwhile and must be requested again.
     pub(crate) waiting: Vec<LinkId>,
+    growth: Growth,
+    user: User,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +46,8 @@ pub(crate) struct Admission {
     usage: Option<Usage>,
     held: BTreeMap<DocumentName, HeldDelta>,
     held_bytes: usize,
+    held_by_user: BTreeMap<User, u64>,
+    index: Option<IndexBudget>,
 }
 
 /// How a delta arrived.
@@ -51,8 +59,8 @@ pub(crate) enum Arrival {
     InParts,
     /// From a sibling tab, outside the link's message order.
     Early,
-    /// Earlier, and was held until the shell had measured how many bytes it adds.
-    Measured { growth: u64 },
+    /// Earlier, and was held until the shell had measured how much it adds.
+    Measured(Growth),
 }
 
 impl Admission {
@@ -79,7 +87,99 @@ impl Admission {
     pub(crate) fn release(&mut self, document: &DocumentName) -> Option<HeldDelta> {
         let held = self.held.remove(document)?;
         self.held_bytes -= held.delta.len();
+        let left = self.held_by_user.remove(&held.user).unwrap_or(0) - held.delta.len() as u64;
+        if left > 0 {
+            self.held_by_user.insert(held.user.clone(), left);
+        }
         Some(held)
+    }
+
+    pub(crate) fn held_growth(&self, document: &DocumentName) -> Option<Growth> {
+        Some(self.held.get(document)?.growth)
+    }
+
+    pub(crate) fn held_bytes_of(&self, user: &User) -> u64 {
+        self.held_by_user.get(user).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn set_index_limit(&mut self, bytes: u64) {
+        self.index = Some(IndexBudget::new(bytes));
+    }
+
+    pub(crate) fn index(&mut self) -> Option<&mut IndexBudget> {
+        self.index.as_mut()
+    }
+
+    /// The code and value of the first limit that `growth` would exceed.
+    pub(crate) fn exceeded(
+        &self,
+        cx: &Context,
+        name: &DocumentName,
+        growth: Growth,
+    ) -> Option<(ErrorCode, u64)> {
+        let size = cx.documents.by_name(name).map(|it| &it.size);
+        let stored = size.map_or(0, |it| it.bytes);
+        if let Some(gauge) = self
+            .usage
+            .as_ref()?
+            .exceeded(name, stored, growth.bytes)
+            .next()
+        {
+            return Some((gauge.code, gauge.limit));
+        }
+        let max = cx.memory()?.decoded_bytes;
+        let decoded = size.map_or(0, Size::decoded_bytes);
+        let is_over =
+            growth.decoded_bytes > 0 && decoded.saturating_add(growth.decoded_bytes) > max;
+        is_over.then_some((ErrorCode::LIMIT_DOCUMENT_SIZE, max))
+    }
+
+    /// Like [`Self::admit`], and also checks the index. Charges the user for an admitted write.
+    pub(crate) fn admit_write(
+        &mut self,
+        cx: &mut Context,
+        document: &DocumentName,
+        delta: &Delta,
+        growth: Growth,
+        user: &User,
+    ) -> Result<(), ProtocolError> {
+        let entries = index_budget::growth(cx, cx.documents.by_name(document), delta.to());
+        if self
+            .index()
+            .is_some_and(|it| !it.has_room(cx, user, entries))
+        {
+            return Err(ProtocolError {
+                code: ErrorCode::QUOTA_DOCUMENTS,
+                value: cx.documents.len() as u64,
+                reporter: Reporter::Here,
+            });
+        }
+        self.admit(cx, document, delta, growth)?;
+        if let Some(index) = self.index() {
+            index.charge(user, entries);
+        }
+        Ok(())
+    }
+
+    /// Counts the decoded size and the new replica IDs of a delta that is about to be accepted.
+    pub(crate) fn count_decoded(
+        &mut self,
+        cx: &mut Context,
+        key: DocumentKey,
+        to: &VersionVector,
+        bytes: u64,
+    ) {
+        let Some(index) = self.index.as_mut().filter(|_| RELAY) else {
+            return;
+        };
+        index.grow(index_budget::growth(cx, cx.documents.get(key), to));
+        if let Some(document) = cx.documents.get_mut(key) {
+            let decoded = &mut document.size.decoded;
+            if document.version.is_empty() {
+                decoded.measured = Some((0, decoded.counter));
+            }
+            decoded.counter += bytes;
+        }
     }
 
     pub(crate) fn set_capacity(&mut self, cx: &Context, capacity: Capacity) {
@@ -106,34 +206,35 @@ impl Admission {
         cx: &mut Context,
         document: &DocumentName,
         delta: &Delta,
-        growth: u64,
+        growth: Growth,
     ) -> Result<(), ProtocolError> {
-        let Some(usage) = &self.usage else {
-            return Ok(());
-        };
+        let exceeded = self.exceeded(cx, document, growth);
+        let decoded_max = cx.memory().map_or(u64::MAX, |it| it.decoded_bytes);
         let mut absent = Size::default();
         let known = cx
             .documents
             .key(document)
             .and_then(|key| cx.documents.get_mut(key));
         let size = known.map_or(&mut absent, |it| &mut it.size);
-        let Some(gauge) = usage.exceeded(document, size.bytes, growth).next() else {
-            if growth > 0 {
-                size.overdraft = 0;
+        let Some((code, value)) = exceeded else {
+            if growth.bytes > 0 {
+                (size.overdraft, size.decoded.overdraft) = (0, 0);
             }
             return Ok(());
         };
-        let overdraft = size.overdraft.saturating_add(growth);
+        let overdraft = size.overdraft.saturating_add(growth.bytes);
+        let decoded_overdraft = size.decoded.overdraft.saturating_add(growth.decoded_bytes);
         if size.bytes > 0
             && overdraft <= OVERDRAFT_BYTES_MIN.max(size.bytes / 8)
+            && decoded_overdraft <= decoded_max / 8
             && !delta.adds_content()
         {
-            size.overdraft = overdraft;
+            (size.overdraft, size.decoded.overdraft) = (overdraft, decoded_overdraft);
             return Ok(());
         }
         Err(ProtocolError {
-            code: gauge.code,
-            value: gauge.limit,
+            code,
+            value,
             reporter: Reporter::Here,
         })
     }
@@ -193,13 +294,13 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         key: DocumentKey,
-        bytes: usize,
+        delta: &[u8],
         origin: Option<LinkId>,
     ) {
         if cx.config.role() != Role::Relay {
             return;
         }
-        self.resize(cx, key, |size| size + bytes as u64);
+        self.resize(cx, key, |size| size + counted_bytes(delta));
         let Some(document) = cx.documents.get_mut(key) else {
             return;
         };
@@ -248,52 +349,36 @@ impl Admission {
         true
     }
 
-    /// Whether a peer's delta may be stored now. If not, it has been refused, held or postponed.
-    pub(crate) fn has_room(
+    pub(crate) fn can_hold(&self, cx: &Context) -> bool {
+        self.held_bytes <= cx.config.limits.assembly_bytes
+    }
+
+    /// Keeps a delta until the shell has measured it.
+    pub(crate) fn hold(
         &mut self,
         cx: &mut Context,
-        link: LinkId,
-        key: DocumentKey,
-        (delta, bytes): (&Delta, &Arc<[u8]>),
-        came: Arrival,
-    ) -> bool {
-        let document = cx
-            .documents
-            .get(key)
-            .filter(|_| RELAY && !cx.mesh.contains(&link));
-        let Some(name) = document.map(|it| it.name.clone()) else {
-            return true;
+        (link, key): (LinkId, DocumentKey),
+        document: DocumentName,
+        (delta, growth): (&Arc<[u8]>, Growth),
+    ) {
+        let user = cx.user(link).flatten();
+        self.held_bytes += delta.len();
+        *self.held_by_user.entry(user.clone()).or_default() += delta.len() as u64;
+        let held = HeldDelta {
+            link,
+            key,
+            delta: Arc::clone(delta),
+            waiting: Vec::new(),
+            growth,
+            user,
         };
-        let measured = match came {
-            Arrival::Measured { growth } => Some(growth),
-            Arrival::Whole | Arrival::InParts | Arrival::Early => None,
-        };
-        let Err(error) = self.admit(cx, &name, delta, measured.unwrap_or(bytes.len() as u64))
-        else {
-            return true;
-        };
-        let is_overloaded = self.held_bytes > cx.config.limits.assembly_bytes;
-        if measured.is_some() || error.code == ErrorCode::QUOTA_DOCUMENTS || is_overloaded {
-            cx.reject_for_now(link, key, error.code, error.value);
-        } else if !self.wait_for_measurement(cx, link, key) {
-            self.held_bytes += bytes.len();
-            let held = HeldDelta {
-                link,
-                key,
-                delta: Arc::clone(bytes),
-                waiting: Vec::new(),
-            };
-            self.held.insert(name.clone(), held);
-            cx.events.push(Event::Measure {
-                document: name,
-                delta: Arc::clone(bytes),
-            });
-        }
-        false
+        self.held.insert(document.clone(), held);
+        let delta = Arc::clone(delta);
+        cx.events.push(Event::Measure { document, delta });
     }
 
     /// The longest delta that is accepted on a link. A client may always upload a whole document that is
-    /// within the size limit or no larger than the stored one.
+    /// within the size limit or no larger than the stored one, unless the relay could not decode it.
     pub(crate) fn incoming_bytes_max(
         &self,
         cx: &Context,
@@ -309,7 +394,8 @@ impl Admission {
                 let document = self
                     .capacity()
                     .map_or(0, |it| it.document_bytes().max(cx.size(name)));
-                document.max(limits.delta_bytes as u64)
+                let decoded_max = cx.memory().map_or(u64::MAX, |it| it.decoded_bytes);
+                document.max(limits.delta_bytes as u64).min(decoded_max)
             }
         }
     }

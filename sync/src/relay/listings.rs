@@ -38,6 +38,13 @@ const ITEMS_PER_MESSAGE: usize = 16;
 /// Bounds a `Documents` message. It leaves room for documents that grew after they were listed.
 const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
 
+/// The estimated bytes of a subscription, of a shared name in its backlog, and of a name in a `Fetch`.
+const SUBSCRIPTION_BYTES: usize = 2 << 10;
+const BACKLOG_NAME_BYTES: usize = 48;
+const FETCH_NAME_BYTES: usize = 304;
+/// A backlog's growth is reported in steps of this many names.
+const GROWTH_STEP_NAMES: usize = 64;
+
 /// The shell's decision on a prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PrefixAccess {
@@ -84,6 +91,8 @@ pub(crate) struct Listings {
     by_prefix: BTreeMap<Arc<str>, BTreeSet<LinkId>>,
     /// The links that may have a subscription which waits for the catalog.
     waiting: BTreeSet<LinkId>,
+    /// The bytes by which changed documents have grown each link's backlogs.
+    growth: Vec<(LinkId, u64)>,
 }
 
 impl Subscriber {
@@ -155,6 +164,26 @@ impl Listings {
         subscriber
             .flat_map(|it| it.subscriptions.keys())
             .map(|prefix| &**prefix)
+    }
+
+    /// The estimated memory of a link's subscriptions.
+    pub(crate) fn link_bytes(&self, link: LinkId) -> u64 {
+        let subscriber = self.subscribers.get(&link).into_iter();
+        let subscriptions = subscriber.flat_map(|it| it.subscriptions.values());
+        let backlog_bytes = |it: &Backlog| {
+            BACKLOG_NAME_BYTES * it.names.len()
+                + size_of::<u64>() * it.stale.as_ref().map_or(0, Vec::len)
+                + FETCH_NAME_BYTES * it.fetches.iter().map(Vec::len).sum::<usize>()
+        };
+        let bytes = |it: &Subscription| {
+            SUBSCRIPTION_BYTES * (1 + it.scopes.len() / 8)
+                + it.backlog.as_ref().map_or(0, backlog_bytes)
+        };
+        subscriptions.map(bytes).sum::<usize>() as u64
+    }
+
+    pub(crate) fn take_growth(&mut self) -> Vec<(LinkId, u64)> {
+        std::mem::take(&mut self.growth)
     }
 
     /// The scopes of all subscriptions on a shared store.
@@ -236,10 +265,16 @@ impl Listings {
                 };
                 let subscription = subscriber.subscriptions.get_mut(prefix);
                 let permitted = subscription.filter(|it| it.access.right(cx, link, name).is_some());
-                let backlog = permitted.and_then(|it| it.backlog.as_mut());
-                if backlog.is_some_and(|it| it.names.insert(name.clone())) {
+                let Some(backlog) = permitted.and_then(|it| it.backlog.as_mut()) else {
+                    continue;
+                };
+                if backlog.names.insert(name.clone()) {
                     cx.timers
                         .set(Alarm::Listing(link), Some(subscriber.next_push.max(cx.now)));
+                    if backlog.names.len() % GROWTH_STEP_NAMES == 0 {
+                        let bytes = GROWTH_STEP_NAMES * BACKLOG_NAME_BYTES;
+                        self.growth.push((link, bytes as u64));
+                    }
                 }
             }
         }
@@ -537,7 +572,7 @@ fn take_room(room: &mut u64, bytes: u64) -> bool {
     fits
 }
 
-fn send_status(cx: &mut Context, link: LinkId, request: u64, status: ListingStatus) {
+pub(crate) fn send_status(cx: &mut Context, link: LinkId, request: u64, status: ListingStatus) {
     cx.outbox.send_workspace(
         link,
         &WorkspaceMessage::Listing {

@@ -43,12 +43,18 @@ pub(crate) fn schedule(cx: &mut Context, link: LinkId, key: DocumentKey) {
 /// Starts queued loads, up to the link's limit.
 pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
     let role = cx.config.role();
-    if transfer::has_backlog(cx, link) {
-        return;
-    }
+    let sending = transfer::held_bytes(cx, link);
     let Some(session) = cx.links.get_mut(&link) else {
         return;
     };
+    let budget = cx.download_budget.as_deref_mut().filter(|_| RELAY);
+    let mut budget = budget.and_then(|budget| Some((budget, session.user()?)));
+    if let Some((budget, user)) = &mut budget {
+        budget.set_sending(link, user.clone(), sending as u64);
+    }
+    if sending > cx.config.limits.delta_bytes {
+        return;
+    }
     while !session.is_busy() && session.loads < cx.config.limits.loads {
         let mut queue = session.queue.iter();
         let next = queue.find(|&&key| !session.is_stream_congested(key));
@@ -70,6 +76,12 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
         let Some(since) = peer.theirs.as_ref().map(PeerVersion::version) else {
             continue;
         };
+        if let Some((budget, user)) = &mut budget {
+            if !budget.start_load(link, user.clone(), session.loads, document.size.bytes) {
+                session.queue.insert(key);
+                break;
+            }
+        }
         let anchors = std::mem::take(&mut peer.anchors);
         peer.loading = Some(Loading::Fresh);
         session.loads += 1;
@@ -160,13 +172,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     // Without progress, wait for a flush. An immediate retry would loop.
     peer.stalled = !progress;
     if too_large && cx.config.role() == Role::Relay {
-        peer.undeliverable = true;
-        let code = if session.knows_control() {
-            ErrorCode::UNDELIVERABLE
-        } else {
-            ErrorCode::LimitDelta
-        };
-        cx.reject(link, key, code, max as u64);
+        undeliverable(cx, link, key, max as u64);
     } else if too_large {
         cx.outbox
             .problem(Some(name), None, ErrorCode::LimitDelta, max as u64);
@@ -179,6 +185,20 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         schedule(cx, link, key);
     }
     start_loads(cx, link);
+}
+
+/// Tells a peer that the relay cannot send it a document, and stops loading until it asks again.
+pub(crate) fn undeliverable(cx: &mut Context, link: LinkId, key: DocumentKey, limit: u64) {
+    let Some(peer) = cx.peer_mut(link, key) else {
+        return;
+    };
+    peer.undeliverable = true;
+    let code = if cx.knows_control(link) {
+        ErrorCode::UNDELIVERABLE
+    } else {
+        ErrorCode::LimitDelta
+    };
+    cx.reject(link, key, code, limit);
 }
 
 /// Releases the slot of a load whose document was closed, and returns whether there was one.

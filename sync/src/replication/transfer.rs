@@ -32,10 +32,9 @@ fn running(cx: &Context, link: LinkId) -> impl Iterator<Item = (DocumentKey, &Tr
     keys.filter_map(move |&key| Some((key, transfer(cx, link, key)?)))
 }
 
-/// Whether a link's transfers hold so much memory that loading must pause.
-pub(crate) fn has_backlog(cx: &Context, link: LinkId) -> bool {
-    let each = running(cx, link).map(|(_, it)| it.bytes.len());
-    each.sum::<usize>() > cx.config.limits.delta_bytes
+/// The memory that a link's transfers hold.
+pub(crate) fn held_bytes(cx: &Context, link: LinkId) -> usize {
+    running(cx, link).map(|(_, it)| it.bytes.len()).sum()
 }
 
 /// Sends a few parts, so that the shell can report congestion in between. Each answer calls this again.

@@ -6,6 +6,7 @@ use crate::algo::timer::{Alarm, Timers};
 use crate::base::config::{Config, Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::memory::{MemoryLimits, User};
 use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
@@ -13,6 +14,7 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::shared::Broadcast;
 use crate::state::document::Documents;
+use crate::state::download_budget::DownloadBudget;
 use crate::state::frame_cache::FrameCache;
 use crate::state::link::Link;
 use crate::state::link_access::LinkAccess;
@@ -40,6 +42,9 @@ pub(crate) struct Context {
     pub(crate) shared: Option<Box<SharedStore>>,
     /// When a relay's store was last found to be rolled back.
     pub(crate) rollback: Option<Time>,
+    /// Both are set on a relay that limits its memory.
+    pub(crate) memory: Option<MemoryLimits>,
+    pub(crate) download_budget: Option<Box<DownloadBudget>>,
 }
 
 impl Context {
@@ -57,7 +62,22 @@ impl Context {
             defers_opens: false,
             shared: None,
             rollback: None,
+            memory: None,
+            download_budget: None,
         }
+    }
+
+    pub(crate) fn memory(&self) -> Option<MemoryLimits> {
+        self.memory.filter(|_| RELAY)
+    }
+
+    pub(crate) fn download_budget(&mut self) -> Option<&mut DownloadBudget> {
+        self.download_budget.as_deref_mut().filter(|_| RELAY)
+    }
+
+    /// The user whose share of memory a link uses; `None` unless it leads to a relay's client.
+    pub(crate) fn user(&self, link: LinkId) -> Option<User> {
+        self.links.get(&link)?.user()
     }
 
     pub(crate) fn is_shared(&self) -> bool {

@@ -271,6 +271,31 @@ pub(crate) struct Size {
     pub(crate) overdraft: u64,
     /// Whether nothing was stored since `Node::take_compactable` returned the document.
     pub(crate) compacted: bool,
+    pub(crate) decoded: DecodedSize,
+}
+
+/// The assumed ratio of decoded to stored size for content that this relay has not decoded.
+pub(crate) const UNMEASURED_EXPANSION: u64 = 512;
+
+/// What a relay knows about the decoded size of a document's log. It is not stored.
+#[derive(Debug, Default)]
+pub(crate) struct DecodedSize {
+    /// The sum of the decoded sizes of all deltas accepted by this process.
+    pub(crate) counter: u64,
+    /// The last measurement, and the counter at its start.
+    pub(crate) measured: Option<(u64, u64)>,
+    /// As [`Size::overdraft`].
+    pub(crate) overdraft: u64,
+}
+
+impl Size {
+    /// An estimate from above of the decoded size. The shell measures the log before a write is refused.
+    pub(crate) fn decoded_bytes(&self) -> u64 {
+        match self.decoded.measured {
+            Some((bytes, at)) => bytes.saturating_add(self.decoded.counter.saturating_sub(at)),
+            None => self.bytes.saturating_mul(UNMEASURED_EXPANSION),
+        }
+    }
 }
 
 /// The document's entry in a relay's change feed.

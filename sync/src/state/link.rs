@@ -9,6 +9,7 @@ use crate::algo::rate_limit::{RateScope, TokenBucket};
 use crate::base::config::RELAY;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, NodeId};
 use crate::base::limits::Limits;
+use crate::base::memory::User;
 use crate::base::purge_record::RelayId;
 use crate::base::rights::{Right, Rights, Scope};
 use crate::base::time::Time;
@@ -76,12 +77,16 @@ pub(crate) struct Link {
     pub(crate) opens: Option<Box<OpenWindow>>,
     /// Whether the peer has ever answered `LIMIT_DOCUMENTS`.
     pub(crate) was_full: bool,
+    /// Whether the peer has ever sent `LIMIT_MEMORY`.
+    pub(crate) was_short_of_memory: bool,
     /// Whether the relay has answered a workspace subscription.
     pub(crate) has_listed: bool,
     /// Whether our token changed between our hello and theirs.
     pub(crate) token_is_stale: bool,
     /// The end of the last pause that the peer was asked to make.
     pub(crate) throttled_until: Time,
+    /// When the peer may be sent another `LIMIT_MEMORY`.
+    pub(crate) next_memory_error: Time,
 }
 
 impl Link {
@@ -117,10 +122,18 @@ impl Link {
             access: None,
             opens: None,
             was_full: false,
+            was_short_of_memory: false,
             has_listed: false,
             token_is_stale: false,
             throttled_until: now,
+            next_memory_error: now,
         }
+    }
+
+    /// The user whose share of memory this link uses; `None` unless it leads to a relay's client.
+    pub(crate) fn user(&self) -> Option<User> {
+        let is_client = RELAY && self.kind == LinkKind::Down;
+        is_client.then(|| self.rights.as_ref().map(|it| it.principal.clone()))
     }
 
     /// When the login expires.

@@ -53,6 +53,10 @@ impl LinkAccess {
         self.parked.len()
     }
 
+    pub(crate) fn parked_entries(&self) -> usize {
+        self.parked_entries
+    }
+
     pub(crate) fn parked_channel(&self, name: &DocumentName) -> Option<Channel> {
         Some(self.parked.get(name)?.channel)
     }

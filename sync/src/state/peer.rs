@@ -83,6 +83,16 @@ impl Peer {
         theirs.is_some_and(|theirs| !theirs.includes(sendable))
     }
 
+    /// The number of version entries and dots that this state holds.
+    pub(crate) fn entries(&self) -> usize {
+        self.theirs.as_ref().map_or(0, PeerVersion::own_len)
+            + self.target.as_ref().map_or(0, VersionVector::len)
+            + self.withheld.as_ref().map_or(0, |it| it.len())
+            + self.anchors.len()
+            + self.owed_relay.replicas.len()
+            + self.owed_replicated.replicas.len()
+    }
+
     /// Whether the peer lacks this dot.
     pub(crate) fn lacks(&self, replica: ReplicaId, seq: u64) -> bool {
         let theirs = self.theirs.as_ref();

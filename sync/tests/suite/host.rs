@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, Dot, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame, Grant, Input, Level,
-    LinkId, Mark, MarkId, Node, NodeId, Output, PeerId, ProtocolError, Reporter, Right, Rights,
-    Role, Scope, Time, Token, WorkspaceMessage,
+    counted_bytes, Capacity, Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame,
+    Grant, Input, Level, LinkId, Mark, MarkId, MemoryLimits, Node, NodeId, Output, PeerId,
+    ProtocolError, Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage,
 };
 
 use crate::devices::Device;
@@ -83,6 +83,8 @@ pub(crate) enum Job {
         since: VersionVector,
         anchors: Vec<Dot>,
     },
+    /// Measure a log for the delta that the node holds.
+    Measure(DocumentName),
     /// Nothing is to be left of these.
     Purge(Vec<MarkId>),
     /// What was loaded is on its way to the node, which may hear of other things before.
@@ -146,6 +148,11 @@ impl Host {
         }
     }
 
+    pub(crate) fn limit_memory(&mut self, limits: MemoryLimits) {
+        self.node.set_capacity(Capacity::default());
+        self.node.set_memory_limits(limits);
+    }
+
     /// Hands one input to the node and carries out what stays inside the host.
     pub(crate) fn handle(&mut self, now: Time, input: Input) -> Vec<Effect> {
         let outputs = self.node.handle(now, input).collect();
@@ -156,7 +163,15 @@ impl Host {
     pub(crate) fn drain(&mut self, now: Time, mut outputs: Vec<Output>) -> Vec<Effect> {
         let (mut effects, mut inputs) = (Vec::new(), VecDeque::new());
         loop {
-            self.events.extend(self.node.events());
+            let is_limited = self.node.memory_limits().is_some();
+            for event in self.node.events() {
+                match event {
+                    Event::Measure { document, .. } if is_limited => {
+                        self.jobs.push_back(Job::Measure(document));
+                    }
+                    event => self.events.push(event),
+                }
+            }
             for output in outputs {
                 self.carry_out(output, &mut effects, &mut inputs);
             }
@@ -365,6 +380,16 @@ impl Host {
                 }));
                 effects
             }
+            Job::Measure(document) => {
+                let log = self.disk.get(&document).map_or(&[][..], |it| &it.deltas);
+                let size = |delta| Delta::decode_within(delta, usize::MAX).unwrap().unwrap().1;
+                let decoded = log.iter().map(|delta| size(delta) as u64).sum();
+                let counter = self.node.decoded_counter(&document);
+                self.node.set_decoded_size(&document, decoded, counter);
+                let growth = self.node.held_growth(&document).unwrap_or_default();
+                let outputs = self.node.measured_growth(now, &document, growth).collect();
+                self.drain(now, outputs)
+            }
             Job::Answer(loaded) => self.handle(now, loaded),
             Job::Purge(ids) => {
                 // What was asked for before is answered before, or it does not matter.
@@ -479,7 +504,11 @@ impl Host {
         }
         let mut config = self.node.config().clone();
         config.node = NodeId(number);
+        let memory = self.node.memory_limits();
         self.node = Node::new(config);
+        if let Some(limits) = memory {
+            self.limit_memory(limits);
+        }
         self.jobs.clear();
         self.present.clear();
         let purged = |document: &DocumentName| {
@@ -510,6 +539,10 @@ impl Host {
                 }
             };
             assert!(effects.is_empty(), "there are no links yet");
+        }
+        for (document, log) in self.disk.iter().filter(|_| memory.is_some()) {
+            let bytes = log.deltas.iter().map(|it| counted_bytes(it)).sum();
+            self.node.set_size(document, bytes);
         }
         for (document, replica, principal) in self.owners.clone() {
             let input = Input::Bound {

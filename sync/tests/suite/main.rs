@@ -11,6 +11,7 @@ mod greed;
 mod host;
 mod login;
 mod lone;
+mod memory;
 mod mesh;
 mod parts;
 mod presence;

@@ -9,13 +9,14 @@ use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::base::memory::{counted_bytes, Growth};
 use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
 use crate::relay::admission::Arrival;
 use crate::relay::{access, exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, opens};
-use crate::state::document::Document;
+use crate::state::document::{Document, UNMEASURED_EXPANSION};
 use crate::state::frame_cache::FrameCache;
 use crate::state::recovery::Notes;
 use crate::state::shared::{Queued, Waiters};
@@ -130,7 +131,7 @@ impl Node {
     /// Undoes the acceptance of all queued deltas, and returns them.
     fn roll_back(&mut self, key: DocumentKey) -> Vec<Queued> {
         let queue = exchanges::dequeue(&mut self.cx, key, usize::MAX);
-        let bytes: u64 = queue.iter().map(|it| it.delta.len() as u64).sum();
+        let bytes: u64 = queue.iter().map(|it| counted_bytes(&it.delta)).sum();
         self.admission
             .resize(&mut self.cx, key, |size| size.saturating_sub(bytes));
         if let Some(document) = self.cx.documents.get_mut(key) {
@@ -156,7 +157,10 @@ impl Node {
         };
         document.open = true;
         let queue = document.tracking.iter().flat_map(|it| &it.queue);
-        document.size.bytes = outcome.bytes + queue.map(|it| it.delta.len() as u64).sum::<u64>();
+        let bytes = outcome.bytes + queue.map(|it| counted_bytes(&it.delta)).sum::<u64>();
+        let from_other_relays = bytes.saturating_sub(document.size.bytes);
+        document.size.decoded.counter += from_other_relays * UNMEASURED_EXPANSION;
+        document.size.bytes = bytes;
         if outcome.reset {
             document.authors.clear();
             if let Some(recovery) = &mut document.recovery {
@@ -246,7 +250,12 @@ impl Node {
         if let Some(link) = queued.origin {
             let channel = self.cx.peer_mut(link, key)?.their_channel?;
             // Its size has been admitted already.
-            self.delta_arrived(link, channel, queued.delta, Arrival::Measured { growth: 0 });
+            self.delta_arrived(
+                link,
+                channel,
+                queued.delta,
+                Arrival::Measured(Growth::default()),
+            );
         } else {
             let span = (&queued.from, &queued.to);
             self.commit_own(name, span, Arc::clone(&queued.delta), queued.only_at);
