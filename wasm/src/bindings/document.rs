@@ -261,9 +261,14 @@ impl RawDocument {
     /// Merges a delta from [`Self::export_changes`].
     ///
     /// # Errors
-    /// `BAD_BYTES`, `GAP`.
+    /// `BAD_BYTES`, `GAP`, `LIMIT_DELTA`.
     #[wasm_bindgen(js_name = importChanges)]
     pub fn import_changes(&self, bytes: &[u8]) -> Result<(), Failure> {
+        let max = driftwood_sync::client_decoded_limit(bytes.len());
+        if driftwood_crdt::codec::exceeds_decoded_size(bytes, max) {
+            let message = format!("the imported data expands beyond the limit of {max} bytes");
+            return Err(Failure::new("LIMIT_DELTA", message));
+        }
         memory::reserve_for(bytes.len());
         match Doc::load(self.0.replica(), bytes) {
             Err(LoadError::NotADocument) => Ok(self.0.import(bytes)?),
