@@ -1,6 +1,6 @@
 //! The CLI warns before a document reaches a limit, and names the limit when it is exceeded.
 
-use driftwood_crdt::{Doc, ReplicaId};
+use driftwood_crdt::{Doc, ReplicaId, Value};
 use driftwood_relay::store::{LogStore, Store as _};
 use driftwood_sync::DocumentName;
 
@@ -71,4 +71,28 @@ fn a_note_above_the_size_limit_is_rejected_until_content_is_deleted() {
     writer.run(&sync);
     other.run(&sync);
     assert_eq!(other.json("trip"), writer.json("trip"));
+}
+
+#[test]
+fn a_download_that_expands_beyond_the_limit_is_refused() -> anyhow::Result<()> {
+    let mut doc = Doc::new(ReplicaId::new(1));
+    for frame in 0..10 {
+        let blank = Value::Bytes(vec![0; 250_000]);
+        doc.edit(0).map("frames").set(&frame.to_string(), blank)?;
+    }
+    // A compressed delta whose header announces 300 MiB, with the padding that such a length needs.
+    let real = doc.encode_whole();
+    let mut delta = [&real[..1], &[0x80, 0x80, 0x80, 0x96, 0x01], &real[5..]].concat();
+    delta.resize(5 << 20, 0);
+    let relay = Relay::down();
+    let store = LogStore::open(&relay.folder().join("store"))?;
+    store.append(&DocumentName::new("trip")?, &delta, doc.version())?;
+    store.flush()?;
+    drop(store);
+
+    let (relay, device) = (relay.restarted(), Device::new());
+    device.run(&["new", "trip"]);
+    let errors = device.fails(1, &["sync", "--relay", &relay.url()]);
+    assert!(errors.contains("size limit (536870912)"), "{errors}");
+    Ok(())
 }
