@@ -48,6 +48,12 @@ pub(crate) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
     (long && grown) || records > CHECKPOINT_RECORDS_MAX
 }
 
+/// The size with which a record counts towards [`Stored::bytes`](crate::Stored::bytes).
+pub(crate) fn record_bytes(record: &[u8]) -> u64 {
+    let delta = CatchUp::read(record).delta;
+    (record.len() - delta.len()) as u64 + driftwood_sync::counted_bytes(delta)
+}
+
 /// Whether the record at this 1-based position erases content that earlier records may hold.
 pub(crate) fn forces_checkpoint(at: u64, delta: &[u8]) -> bool {
     at > 1 && Delta::is_erasing(delta)

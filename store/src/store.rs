@@ -35,7 +35,8 @@ pub struct Stored {
     pub name: DocumentName,
     /// The join of the versions of all appended deltas.
     pub version: VersionVector,
-    /// The size of its log, including the checkpoint.
+    /// The size of its log, including the checkpoint. Highly compressed records count more than their length; see
+    /// [`counted_bytes`](driftwood_sync::counted_bytes).
     pub bytes: u64,
     /// Whether one of its records is corrupt. Operations on the document then fail with [`StoreError::Corrupt`],
     /// except appends if [`Store::begins_anew`] is true.

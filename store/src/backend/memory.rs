@@ -11,6 +11,7 @@ use crate::base::error::StoreError;
 use crate::base::lock;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
+use crate::checkpoint::record_bytes;
 use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
 use crate::store::{Owner, Store, Stored};
 
@@ -68,7 +69,7 @@ impl MemoryStore {
         log.bytes = log
             .records
             .iter()
-            .map(|piece| piece.bytes.len() as u64)
+            .map(|piece| record_bytes(&piece.bytes))
             .sum();
         Ok(())
     }
@@ -79,7 +80,7 @@ fn stored((name, log): (&DocumentName, &Log)) -> Stored {
     Stored {
         name: name.clone(),
         version: log.version.clone(),
-        bytes: log.bytes + checkpoint.map_or(0, |it| it.bytes.len() as u64),
+        bytes: log.bytes + checkpoint.map_or(0, |it| record_bytes(&it.bytes)),
         damaged: false,
         healing: false,
     }
@@ -113,7 +114,7 @@ impl Store for MemoryStore {
         let mut logs = self.logs();
         let log = logs.entry(document.clone()).or_default();
         log.version.merge(to);
-        log.bytes += delta.len() as u64;
+        log.bytes += record_bytes(delta);
         log.records.push(StoredDelta {
             to: to.clone(),
             bytes: delta.into(),

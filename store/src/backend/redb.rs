@@ -23,6 +23,7 @@ use crate::base::folder::{self, FolderLock, Kind};
 use crate::base::lock;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
+use crate::checkpoint::record_bytes;
 use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
 use crate::store::{check_intact, Owner, Store, StoreOptions, Stored};
 
@@ -324,7 +325,7 @@ impl RedbStore {
         let count = usize::from(old > 0) + (upto - old) as usize;
         pieces.truncate(count);
         let deltas = &pieces[usize::from(old > 0)..];
-        let merged_bytes: u64 = deltas.iter().map(|piece| piece.bytes.len() as u64).sum();
+        let merged_bytes: u64 = deltas.iter().map(|piece| record_bytes(&piece.bytes)).sum();
         let state = compaction
             .merge(pieces.iter().map(|piece| &*piece.bytes))
             .map_err(|reason| self.damaged(&entry, reason))?;
@@ -341,7 +342,7 @@ impl RedbStore {
                 return Ok(());
             }
             now.head.state = upto;
-            now.head.state_bytes = state.bytes.len() as u64;
+            now.head.state_bytes = record_bytes(&state.bytes);
             now.head.bytes = now.head.bytes.saturating_sub(merged_bytes);
         }
         lock(&self.unwritten).insert(entry.number, Arc::clone(&entry));
@@ -387,7 +388,7 @@ impl Store for RedbStore {
         let mut state = lock(&entry.state);
         state.check(document)?;
         state.head.last += 1;
-        state.head.bytes += delta.len() as u64;
+        state.head.bytes += record_bytes(delta);
         state.head.version.merge(to);
         if forces_checkpoint(state.head.last, delta) {
             state.head.erasing = state.head.last;

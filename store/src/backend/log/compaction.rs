@@ -67,7 +67,7 @@ impl LogStore {
             // It was due by an estimate, and would be so with every append.
             let mut state = lock(&entry.state);
             if state.head.last == contents.at {
-                state.head.bytes = deltas.map(<[u8]>::len).sum::<usize>() as u64;
+                state.head.bytes = deltas.map(checkpoint::record_bytes).sum();
             }
             return Ok(());
         }
@@ -173,7 +173,10 @@ impl LogStore {
         state.head.rebase(place, &base);
         // Size limits need the exact figure, which `rebase` only estimates.
         let unmerged = base.pieces[usize::from(base.merged)..].iter();
-        state.head.bytes = appended_since + unmerged.map(|it| it.bytes.len() as u64).sum::<u64>();
+        state.head.bytes = appended_since
+            + unmerged
+                .map(|it| checkpoint::record_bytes(&it.bytes))
+                .sum::<u64>();
         state.changed = true;
     }
 

@@ -7,7 +7,7 @@ use driftwood_crdt::{DecodeError, VersionVector};
 use driftwood_sync::DocumentName;
 
 use super::frame::{Base, Delta, PurgeEntry};
-use crate::checkpoint::{forces_checkpoint, is_due};
+use crate::checkpoint::{forces_checkpoint, is_due, record_bytes};
 
 /// Where the log of a document stands.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Head {
     pub(super) fn append(&mut self, place: u64, delta: &Delta) {
         self.last = delta.at;
         self.last_place = place;
-        self.bytes += delta.piece.bytes.len() as u64;
+        self.bytes += record_bytes(&delta.piece.bytes);
         self.version.merge(&delta.piece.to);
         if forces_checkpoint(delta.at, &delta.piece.bytes) {
             self.erasing = delta.at;
@@ -54,11 +54,11 @@ impl Head {
         self.base_place = place;
         self.last = self.last.max(base.at);
         self.state_bytes = match &base.pieces[..] {
-            [state, ..] if base.merged => state.bytes.len() as u64,
+            [state, ..] if base.merged => record_bytes(&state.bytes),
             _ => 0,
         };
         self.base_deltas = deltas.len() as u64;
-        let bytes = deltas.iter().map(|piece| piece.bytes.len() as u64);
+        let bytes = deltas.iter().map(|piece| record_bytes(&piece.bytes));
         self.bytes = bytes.sum::<u64>() + behind_bytes;
         for piece in &base.pieces {
             self.version.merge(&piece.to);

@@ -8,10 +8,11 @@ use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::shared::{Append, Exchange};
 use driftwood_sync::{deletion, DocumentName, PurgeId, PurgeRecord};
 use tokio::runtime::Handle;
+use tokio_postgres::types::Type;
 
 use super::listing::name;
 use super::log::corrupt;
-use super::{unsigned, Database, Result, StoreError, LONG};
+use super::{unsigned, Database, Param, Result, StoreError, LONG, SHORT};
 use crate::checkpoint::job::Compaction;
 use crate::store::{Owner, Store, Stored};
 
@@ -47,6 +48,32 @@ impl PostgresStore {
             runtime,
             unflushed: Mutex::default(),
         }
+    }
+
+    /// The documents that relays have set aside, each with the text that a relay stored for it.
+    ///
+    /// # Errors
+    /// If the database is unavailable, or its schema is older than revision 2.
+    pub fn set_aside(&self) -> Result<Vec<(PurgeId, String)>> {
+        let sql = "select id, record from driftwood.set_aside";
+        let rows = self.run(self.database.query(sql, &[], SHORT))?;
+        let entries = rows.iter().filter_map(|row| {
+            let id = row.get::<_, &[u8]>("id").try_into().ok()?;
+            Some((PurgeId(id), row.get("record")))
+        });
+        Ok(entries.collect())
+    }
+
+    /// Adds, replaces or, with `None`, removes an entry of [`set_aside`](Self::set_aside).
+    ///
+    /// # Errors
+    /// As [`set_aside`](Self::set_aside).
+    pub fn write_set_aside(&self, id: PurgeId, record: Option<&str>) -> Result<()> {
+        let sql = "with removed as (delete from driftwood.set_aside where id = $1 and $2 is null)
+            insert into driftwood.set_aside select $1, $2 where $2 is not null
+            on conflict (id) do update set record = excluded.record";
+        let params: [Param<'_>; 2] = [(&&id.0[..], Type::BYTEA), (&record, Type::TEXT)];
+        self.run(self.database.query(sql, &params, SHORT)).map(drop)
     }
 
     fn unflushed(&self) -> MutexGuard<'_, BTreeMap<DocumentName, VecDeque<Record>>> {

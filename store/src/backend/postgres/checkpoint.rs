@@ -9,9 +9,9 @@ use tokio_postgres::Row;
 
 use super::listing::{bounds, names};
 use super::log::{corrupt, pack, unpack};
-use super::{signed, Database, Param, Result, LONG, SHORT};
+use super::{signed, unsigned, Database, Param, Result, LONG, SHORT};
 use crate::checkpoint::job::Compaction;
-use crate::checkpoint::StoredDelta;
+use crate::checkpoint::{record_bytes, StoredDelta};
 
 /// A merged state that is ready to replace the records up to `seq`.
 pub(super) struct Merged {
@@ -47,7 +47,7 @@ impl Database {
         document: &DocumentName,
         how: Compaction,
     ) -> Result<Option<Merged>> {
-        let sql = "select d.purges, d.checkpoints, r.seq = d.base as is_base, r.seq, r.stamp, r.deltas
+        let sql = "select d.purges, d.checkpoints, d.bytes, r.seq = d.base as is_base, r.seq, r.stamp, r.deltas
             from driftwood.documents d join driftwood.records r using (id) where id = $1 order by r.seq";
         let id = &PurgeId::of(document).0[..];
         let rows = self.query(sql, &[(&id, Type::BYTEA)], LONG).await?;
@@ -67,7 +67,7 @@ impl Database {
             (&it.stamp, Type::INT8),
             (&it.state.to.encode(), Type::BYTEA),
             (&pack(std::slice::from_ref(&it.state.bytes)), Type::BYTEA),
-            (&signed(it.state.bytes.len() as u64), Type::INT8),
+            (&signed(record_bytes(&it.state.bytes)), Type::INT8),
             (&signed(it.bytes), Type::INT8),
             (&signed(it.deltas), Type::INT8),
         ];
@@ -103,8 +103,11 @@ fn merge(document: &DocumentName, rows: &[Row], how: Compaction) -> Result<Optio
     let bases = usize::from(rows.first().is_some_and(|row| row.get("is_base")));
     // The tail stays in whole records.
     let mut tail = how.tail(records[bases..].iter().flatten().copied());
+    let mut tail_bytes = 0;
     while records.len() > bases && records.last().is_some_and(|it| it.len() <= tail) {
-        tail -= records.pop().map_or(0, |it| it.len());
+        let record = records.pop().unwrap_or_default();
+        tail -= record.len();
+        tail_bytes += record.into_iter().map(record_bytes).sum::<u64>();
     }
     let deltas = records.concat();
     let base = deltas.first().filter(|_| records.len() == bases);
@@ -125,7 +128,8 @@ fn merge(document: &DocumentName, rows: &[Row], how: Compaction) -> Result<Optio
         seq: last.get("seq"),
         stamp: last.get("stamp"),
         state: state.map_err(|reason| corrupt(document, reason))?,
-        bytes: deltas.iter().map(|it| it.len() as u64).sum(),
+        // Older relays count highly compressed records differently, so the row's total is corrected.
+        bytes: unsigned(last, "bytes").saturating_sub(tail_bytes),
         deltas: (deltas.len() - bases) as u64,
     }))
 }

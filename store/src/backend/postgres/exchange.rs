@@ -146,7 +146,11 @@ impl Database {
 }
 
 fn size(append: &Append) -> u64 {
-    append.deltas.iter().map(|delta| delta.len() as u64).sum()
+    append
+        .deltas
+        .iter()
+        .map(|delta| crate::checkpoint::record_bytes(delta))
+        .sum()
 }
 
 fn is_due(row: &Row) -> bool {

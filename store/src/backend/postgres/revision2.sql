@@ -32,3 +32,10 @@ begin
   perform pg_logical_emit_message(true, 'driftwood', ''::text);
   return true;
 end $$;
+
+-- The documents whose checkpoint is running, was interrupted or is too large. The relay defines `record`.
+-- Publications skip an unlogged table, and losing its rows costs only another attempt.
+create unlogged table if not exists driftwood.set_aside (
+  id bytea primary key,
+  record text not null
+);
