@@ -3,6 +3,7 @@
 //! A *link* is one connection as the protocol sees it. Each link gets an ID and reports [`Event`]s to the task that
 //! owns the node. That task replies through the link's [`Outbox`].
 
+mod buffers;
 pub(crate) mod outbox;
 mod outboxes;
 mod redial;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use driftwood_sync::{ErrorCode, Input, Limits, LinkId, LinkKind};
 use tokio::sync::{mpsc, OwnedSemaphorePermit, Semaphore};
 
+pub use self::buffers::{BufferBudget, BufferLimit, Charge};
 pub use self::outbox::{Close, Outbox, Transport, GOING_AWAY};
 pub use self::outboxes::Outboxes;
 use self::redial::RedialState;
@@ -66,6 +68,7 @@ pub struct Links {
     /// The protocol limits that apply to every link.
     pub limits: Arc<Limits>,
     on_close: Option<Arc<CloseObserver>>,
+    buffers: Option<BufferBudget>,
     /// Set on the copy that one of a client's relay addresses uses.
     pub(crate) redial: Option<Arc<RedialState>>,
 }
@@ -124,6 +127,7 @@ impl Links {
             incoming: Arc::new(Semaphore::new(INCOMING_BYTES_MAX)),
             limits: Arc::new(limits),
             on_close: None,
+            buffers: None,
             redial: None,
         };
         (links, receiver)
@@ -135,6 +139,21 @@ impl Links {
         observer: impl Fn(LinkId, LinkKind, Transport, Closed) + Send + Sync + 'static,
     ) {
         self.on_close = Some(Arc::new(observer));
+    }
+
+    /// Charges the buffers of accepted links to `budget`, and closes a link that exceeds it. Applies to clones made
+    /// afterwards.
+    pub fn limit_buffers(&mut self, budget: BufferBudget) {
+        self.buffers = Some(budget);
+    }
+
+    /// The send queue for a new link.
+    pub(crate) fn outbox(&self, kind: LinkKind, transport: Transport) -> Outbox {
+        let outbox = Outbox::new(self.limits.backlog_bytes, transport);
+        if let Some(budget) = self.buffers.as_ref().filter(|_| kind == LinkKind::Down) {
+            outbox.start_metering(budget.charge(None));
+        }
+        outbox
     }
 
     /// A clone for a client's connections to one relay. It renews tokens and honours the relay's retry delay.
@@ -178,10 +197,9 @@ impl Links {
         &self,
         kind: LinkKind,
         address: Option<IpAddr>,
-        transport: Transport,
+        outbox: Outbox,
     ) -> Option<(LinkId, Outbox)> {
         let link = LinkId(self.next.fetch_add(1, Ordering::Relaxed));
-        let outbox = Outbox::new(self.limits.backlog_bytes, transport);
         let up = Event::Up {
             link,
             kind,

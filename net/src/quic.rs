@@ -228,7 +228,10 @@ impl Links {
         stop: impl Future<Output = Close>,
     ) -> Closed {
         let started = Instant::now();
-        let Some((link, outbox)) = self.begin(kind, address, Transport::Quic).await else {
+        let outbox = self.outbox(kind, Transport::Quic);
+        // A peer can fill the receive window at any time.
+        outbox.reserve_incoming(WINDOW_BYTES.into());
+        let Some((link, outbox)) = self.begin(kind, address, outbox).await else {
             return Closed::immediately();
         };
         let mut close = None;
@@ -251,7 +254,7 @@ impl Links {
                 std::future::pending().await
             };
             tokio::select! {
-                () = self.read_streams(link, connection) => {}
+                () = self.read_streams(link, &outbox, connection) => {}
                 sent = write => close = Some(sent),
                 late = closing => close = Some(late),
                 () = stopped => {}

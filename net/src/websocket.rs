@@ -1,5 +1,6 @@
 //! The WebSocket transport, for both accepted and outgoing connections.
 
+mod metered;
 mod multiplex;
 
 use std::future::Future;
@@ -16,10 +17,11 @@ use tokio::net::TcpStream;
 use tokio::time::{timeout, Instant};
 use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, WebSocketConfig};
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::WebSocketStream;
 
+use self::metered::Metered;
 use self::multiplex::Sublinks;
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
 use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
@@ -60,9 +62,26 @@ impl Links {
             .max_write_buffer_size(WRITE_BUFFER_BYTES + 2 * message_bytes)
     }
 
+    /// Starts the WebSocket protocol on a connection that a server has upgraded, and returns the future that runs
+    /// its link. Unlike with [`drive`](Self::drive), incoming messages count towards [`limit_buffers`](Self::limit_buffers).
+    pub async fn accept<S>(
+        self,
+        stream: S,
+        address: IpAddr,
+        stop: impl Future<Output = Close>,
+    ) -> impl Future<Output = Closed>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let outbox = self.outbox(LinkKind::Down, Transport::WebSocket);
+        let frame_bytes = self.limits.message_bytes + SLACK_BYTES;
+        let stream = Metered::new(stream, outbox.clone(), frame_bytes);
+        let config = Some(self.socket_config());
+        let socket = WebSocketStream::from_raw_socket(stream, Role::Server, config).await;
+        self.run(socket, outbox, LinkKind::Down, Some(address), stop)
+    }
+
     /// Runs a link until either side closes it, or until `stop` yields a close frame.
-    // An `async fn` would store its arguments twice, and the socket dominates a connection's memory.
-    #[allow(clippy::manual_async_fn)]
     pub fn drive<S>(
         self,
         socket: WebSocketStream<S>,
@@ -73,10 +92,27 @@ impl Links {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let outbox = self.outbox(kind, Transport::WebSocket);
+        self.run(socket, outbox, kind, address, stop)
+    }
+
+    // An `async fn` would store its arguments twice, and the socket dominates a connection's memory.
+    #[allow(clippy::manual_async_fn)]
+    fn run<S>(
+        self,
+        socket: WebSocketStream<S>,
+        outbox: Outbox,
+        kind: LinkKind,
+        address: Option<IpAddr>,
+        stop: impl Future<Output = Close>,
+    ) -> impl Future<Output = Closed>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
         let started = Instant::now();
         let (mut sink, mut stream) = socket.split();
         async move {
-            let Some((link, outbox)) = self.begin(kind, address, Transport::WebSocket).await else {
+            let Some((link, outbox)) = self.begin(kind, address, outbox).await else {
                 return Closed::immediately();
             };
 

@@ -3,6 +3,8 @@
 //! Pushing never blocks, so a slow reader cannot stall the node. A push reports backpressure instead, and the
 //! connection reports when the queue has drained. Frames are reference-counted, so a broadcast stores its bytes
 //! once.
+//!
+//! On a relay, the queue also charges the link's buffers to its user, and closes the link if they do not fit.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -10,8 +12,19 @@ use std::future::{poll_fn, Future};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
-use driftwood_sync::{Channel, Frame};
+use driftwood_sync::{Channel, ErrorCode, Frame, Message};
 use futures_util::task::AtomicWaker;
+
+use super::buffers::{BufferLimit, Charge};
+
+/// Buffers are charged in steps of this size, rounded down, so that small messages take no shared lock.
+const CHARGE_STEP_BYTES: u64 = 8 << 10;
+
+/// The memory of a queued frame besides its bytes.
+const FRAME_OVERHEAD_BYTES: usize = 96;
+
+/// How long a client waits before it replaces a link that was closed for its buffers.
+const RETRY_MS: u64 = 5_000;
 
 /// The most frames in one write.
 const GATHER_FRAMES: usize = 64;
@@ -66,6 +79,50 @@ struct Queue {
     /// The backlog per document. Only QUIC has independent streams and uses this.
     documents: BTreeMap<Channel, ChannelBacklog>,
     close: Option<Close>,
+    charge: Option<Charge>,
+    /// The largest message and the largest write. A transport keeps buffers of these sizes.
+    read_peak: u64,
+    write_peak: usize,
+}
+
+impl Queue {
+    /// Updates the charge. If it does not fit, replaces the queued frames with an error, and returns `false`.
+    fn update_charge(&mut self) -> bool {
+        let Some(charge) = &mut self.charge else {
+            return true;
+        };
+        let queued = self.bytes + self.frames.len() * FRAME_OVERHEAD_BYTES;
+        let bytes = self.read_peak + (self.write_peak + queued) as u64;
+        let bytes = bytes - bytes % CHARGE_STEP_BYTES;
+        if bytes == charge.bytes() {
+            return true;
+        }
+        let Err(BufferLimit::User(limit) | BufferLimit::Total(limit)) = charge.resize(bytes) else {
+            return true;
+        };
+        if self.close.is_none() {
+            tracing::info!(
+                limit,
+                "closing a connection whose buffers exceed --user-memory or --memory"
+            );
+            let dropped = std::mem::take(&mut self.frames);
+            self.bytes -= dropped.iter().map(|(_, frame)| frame.len()).sum::<usize>();
+            for (code, value) in [
+                (ErrorCode::LIMIT_MEMORY, limit),
+                (ErrorCode::RateLimited, RETRY_MS),
+            ] {
+                let about = None;
+                let frame = Message::Error { code, about, value }.encode();
+                self.bytes += frame.len();
+                self.frames.push_back((None, frame));
+            }
+            self.close = Some(Close {
+                code: 4429,
+                reason: ErrorCode::RateLimited.as_str(),
+            });
+        }
+        false
+    }
 }
 
 #[derive(Default)]
@@ -141,7 +198,14 @@ impl Outbox {
         });
         let idle = queue.frames.is_empty();
         queue.bytes += frame.len();
+        let write_bytes = queue.bytes.min(GATHER_BYTES + frame.len());
         queue.frames.push_back((channel, frame));
+        queue.write_peak = queue.write_peak.max(write_bytes);
+        if !queue.update_charge() {
+            drop(queue);
+            self.wake_for_close();
+            return Backpressure::None;
+        }
         let congested = !queue.congested && queue.bytes > self.shared.backlog_bytes_max;
         queue.congested |= congested;
         drop(queue);
@@ -159,8 +223,40 @@ impl Outbox {
     /// Ends the link after what is queued. The first call wins.
     pub(crate) fn close(&self, close: Close) {
         self.queue().close.get_or_insert(close);
+        self.wake_for_close();
+    }
+
+    fn wake_for_close(&self) {
         self.shared.writer.wake();
         self.shared.closer.wake();
+    }
+
+    pub(crate) fn start_metering(&self, charge: Charge) {
+        self.queue().charge = Some(charge);
+    }
+
+    /// Moves the link's charge to a principal, or ends it for `None`.
+    pub(crate) fn charge_to(&self, principal: Option<&Arc<str>>) {
+        let mut queue = self.queue();
+        let before = queue.charge.take().zip(principal);
+        queue.charge = before.map(|(charge, principal)| charge.budget().charge(Some(principal)));
+        self.settle(queue);
+    }
+
+    /// Charges a read buffer of `bytes`. If that does not fit, closes the link and returns `false`.
+    pub(crate) fn reserve_incoming(&self, bytes: u64) -> bool {
+        let mut queue = self.queue();
+        queue.read_peak = queue.read_peak.max(bytes);
+        self.settle(queue)
+    }
+
+    fn settle(&self, mut queue: MutexGuard<'_, Queue>) -> bool {
+        let fits = queue.update_charge();
+        drop(queue);
+        if !fits {
+            self.wake_for_close();
+        }
+        fits
     }
 
     /// The queued bytes, and whether the link is congested.
@@ -205,6 +301,7 @@ impl Outbox {
         queue.bytes -= bytes;
         let drained = queue.congested && queue.bytes == 0;
         queue.congested &= !drained;
+        self.settle(queue);
         drained
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use driftwood_sync::{Channel, ErrorCode, Frame, Input, LinkId};
+use driftwood_sync::{Channel, ErrorCode, Frame, Input, LinkId, Rights};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::outbox::{Backpressure, Close, Outbox, Transport};
@@ -35,6 +35,13 @@ impl Outboxes {
                 self.addresses.remove(&link);
                 (Input::Disconnected { link }, None)
             }
+        }
+    }
+
+    /// Charges a link's buffers to the user who has logged in on it. Other relays have no limit.
+    pub fn admit(&self, link: LinkId, rights: &Rights) {
+        if let Some(outbox) = self.outboxes.get(&link) {
+            outbox.charge_to((!rights.relay).then_some(&rights.principal));
         }
     }
 

@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use quinn::{Connection, RecvStream};
 use tokio::sync::{watch, Semaphore, SemaphorePermit};
 
-use crate::connection::{Event, Links, INCOMING_BYTES_MAX};
+use crate::connection::{Event, Links, Outbox, INCOMING_BYTES_MAX};
 
 /// A message up to this length may be unfinished on every stream.
 const SHORT_BYTES_MAX: usize = 1 << 10;
@@ -45,11 +45,17 @@ struct Shared {
     link: LinkId,
     control: watch::Sender<ControlStream>,
     long: Semaphore,
+    outbox: Outbox,
 }
 
 impl Links {
     /// Converts messages to events until all streams have ended.
-    pub(super) async fn read_streams(&self, link: LinkId, connection: &Connection) {
+    pub(super) async fn read_streams(
+        &self,
+        link: LinkId,
+        outbox: &Outbox,
+        connection: &Connection,
+    ) {
         let (control, _) = watch::channel(ControlStream {
             taken: 0,
             ended: false,
@@ -58,6 +64,7 @@ impl Links {
             link,
             control,
             long: Semaphore::new(LONG_BYTES_MAX),
+            outbox: outbox.clone(),
         };
         let mut streams = FuturesUnordered::new();
         let mut is_first = true;
@@ -152,6 +159,13 @@ impl Links {
         if len > SHORT_BYTES_MAX {
             let acquired = shared.long.acquire_many(len as u32).await;
             long = Some(acquired.expect("nobody closes the semaphore"));
+            let held = (LONG_BYTES_MAX - shared.long.available_permits()) as u64;
+            if !shared
+                .outbox
+                .reserve_incoming(u64::from(super::WINDOW_BYTES) + held)
+            {
+                return Err(ReadError::Lost);
+            }
         }
         Ok(Some((stream.bytes(len).await?, long)))
     }

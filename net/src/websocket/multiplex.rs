@@ -82,7 +82,11 @@ impl Sublinks {
 
     async fn attach(&self, links: &Links, number: u16, address: Option<IpAddr>) -> Option<()> {
         // The sublink is recorded before the next await, so that it is ended even if this future is dropped.
-        let begun = links.begin(LinkKind::Down, None, Transport::WebSocket);
+        let begun = links.begin(
+            LinkKind::Down,
+            None,
+            links.outbox(LinkKind::Down, Transport::WebSocket),
+        );
         let (link, outbox) = begun.await?;
         {
             let mut state = self.state();
