@@ -8,6 +8,7 @@ pub(crate) mod inspect;
 pub(crate) mod revocations;
 #[cfg(unix)]
 mod socket;
+mod verify;
 
 use std::io::Write;
 use std::sync::atomic::AtomicBool;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
+use crate::builds::Builds;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -26,6 +28,8 @@ pub(crate) enum Request {
     Verify,
     /// List all documents, or describe one.
     Inspect { document: Option<String> },
+    /// List the names of all documents, as a JSON array.
+    Names,
     /// List the documents that are near the replica limit or this size limit.
     NearLimits { document_bytes: u64 },
     /// Purge a document or lift its purge, and wait up to `wait` seconds for other relays.
@@ -44,16 +48,25 @@ pub(crate) fn execute(
     store: &dyn Store,
     files: &AttachmentStore,
     revocations: RevocationStore<'_>,
+    builds: &Builds,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<bool> {
     match request {
         Request::Backup => backup::write(store, files, revocations, out, stop).map(|_| true),
-        Request::Verify => inspect::verify(store, files, out, stop),
+        Request::Verify => verify::run(store, files, builds, out, stop),
         Request::Inspect { document } => inspect::run(store, files, document.as_deref(), out),
+        Request::Names => names(store, out),
         Request::NearLimits { document_bytes } => near_limits(store, document_bytes, out),
         Request::Purge { .. } => unreachable!("that is for whoever owns the node"),
     }
+}
+
+fn names(store: &dyn Store, out: &mut dyn Write) -> anyhow::Result<bool> {
+    let documents = store.documents()?;
+    let names: Vec<&str> = documents.iter().map(|it| it.name.as_str()).collect();
+    serde_json::to_writer(out, &names)?;
+    Ok(true)
 }
 
 fn near_limits(store: &dyn Store, bytes_max: u64, out: &mut dyn Write) -> anyhow::Result<bool> {

@@ -340,6 +340,10 @@ impl Attachments {
             let (mut catalog, document) = (this.catalog(), &upload.file.document);
             if !upload.is_from_peer() && catalog.last_write(&upload).is_none() {
                 node.admit_attachment(document, upload.file.charge())?;
+                if reserve {
+                    let user = Some(upload.uploader.as_str().into());
+                    node.admit_attachment_entry(&user, catalog.len())?;
+                }
             }
             if reserve {
                 catalog.touch_upload(&upload, clock::system());

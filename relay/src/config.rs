@@ -307,6 +307,8 @@ struct File {
     s3_credentials: Option<String>,
     max_attachment_bytes: Option<capacity::Size>,
     max_document_bytes: Option<capacity::Size>,
+    memory: Option<capacity::Size>,
+    user_memory: Option<capacity::Size>,
     #[serde(default)]
     quota: Vec<String>,
     #[serde(default)]
@@ -435,6 +437,10 @@ impl Settings {
             max_document_bytes: flags
                 .max_document_bytes
                 .or(file.max_document_bytes.map(capacity::Size::into_text)),
+            memory: flags.memory.or(file.memory.map(capacity::Size::into_text)),
+            user_memory: flags
+                .user_memory
+                .or(file.user_memory.map(capacity::Size::into_text)),
             max_attachment_bytes: flags
                 .max_attachment_bytes
                 .or(file.max_attachment_bytes.map(capacity::Size::into_text)),

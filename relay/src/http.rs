@@ -21,22 +21,19 @@ use axum::Router;
 use driftwood_net::connection::{Links, GOING_AWAY};
 use driftwood_net::tls::Acceptor;
 use driftwood_net::websocket::prepare;
-use driftwood_sync::LinkKind;
 use hyper::server::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{watch, OwnedSemaphorePermit};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
-use tokio_tungstenite::tungstenite::protocol::Role;
-use tokio_tungstenite::WebSocketStream;
 
 use self::api::attachments::AttachmentApi;
 use self::api::Api;
-use self::connection_limit::LimitedStream;
+use self::connection_limit::{ConnectionPermits, LimitedStream};
 use self::interrupt::Interrupter;
 use self::origin::Origins;
 use self::proxy::{Remote, TrustedProxies};
@@ -114,12 +111,18 @@ impl HttpState {
     pub(crate) async fn serve(
         mut self,
         stream: TcpStream,
-        place: OwnedSemaphorePermit,
+        permits: ConnectionPermits,
         address: IpAddr,
     ) {
         prepare(&stream);
         self.interrupter = Arc::default();
-        let stream = LimitedStream::new(stream, place, Arc::downgrade(&self.interrupter));
+        let stream = LimitedStream::new(
+            stream,
+            permits.descriptor,
+            Arc::downgrade(&self.interrupter),
+        );
+        // A proxy keeps idle connections for minutes, and limits them itself.
+        let _http = (!self.proxies.contains(address)).then_some(permits.http);
         let Some(acceptor) = self.acceptor.clone() else {
             return self.serve_on(stream, address).await;
         };
@@ -404,14 +407,12 @@ async fn link(
             return;
         }
     };
-    let config = links.socket_config();
-    let socket = WebSocketStream::from_raw_socket(upgraded, Role::Server, Some(config)).await;
     let stop = Box::pin(async move {
         // An error says that the relay is gone altogether.
         let _ = ending.wait_for(|ending| *ending).await;
         GOING_AWAY
     });
-    tokio::spawn(links.drive(socket, LinkKind::Down, Some(address), stop));
+    tokio::spawn(links.accept(upgraded, address, stop).await);
 }
 
 /// A JSON error that a page of any origin may read. Browsers hide the status of a failed WebSocket

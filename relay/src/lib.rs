@@ -24,6 +24,7 @@ mod access;
 mod admin;
 mod attachments;
 mod auth;
+mod builds;
 mod compat;
 mod http;
 mod pipeline;

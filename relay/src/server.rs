@@ -20,7 +20,7 @@ use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Node, NodeId, RelayId, Role};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch as signal, Semaphore};
+use tokio::sync::{mpsc, watch as signal};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -33,11 +33,12 @@ use crate::attachments::replication::Replicator;
 pub use crate::auth::KeyError;
 use crate::http::api::attachments::AttachmentApi;
 use crate::http::api::Api;
+use crate::http::connection_limit::Permits;
 pub use crate::http::origin::OriginError;
 use crate::http::origin::Origins;
-use crate::http::{connection_limit, HttpState};
+use crate::http::HttpState;
 use crate::pipeline::committer::Done;
-use crate::pipeline::event_loop::EventLoop;
+use crate::pipeline::event_loop::{Budgets, EventLoop};
 use crate::pipeline::handle::{Handle, Request};
 use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::rollback;
@@ -68,7 +69,8 @@ const KEY_SET_WAIT_MAX: Duration = Duration::from_secs(3);
 /// A relay with bound sockets. It handles connections once [`serve`](Server::serve) is awaited.
 pub struct Server {
     listeners: Listeners,
-    permits: Arc<Semaphore>,
+    permits: Permits,
+    budgets: Budgets,
     http: HttpState,
     /// Tells connections that the relay is shutting down.
     end: signal::Sender<bool>,
@@ -140,6 +142,7 @@ impl Server {
                     store,
                     files,
                     server.http.handle.clone(),
+                    Arc::clone(&server.budgets.builds),
                 )
             }),
             ..server
@@ -179,10 +182,7 @@ impl Server {
         if sessions.is_some() && token.is_none() && !config.peers.is_empty() {
             return Err(ServeError::NoPeerToken);
         }
-        let webhook = config.webhook.as_deref();
-        let webhook =
-            webhook.map(|url| Webhook::new(url, config.webhook_key.as_deref(), &outbound));
-        let webhook = webhook.transpose()?;
+        let webhook = setup::webhook(config, &outbound)?;
         let listeners = Listeners::open(config, identity.as_ref()).await?;
         if sessions.is_none() {
             check_exposure(config, &listeners)?;
@@ -204,6 +204,9 @@ impl Server {
         links.on_close(move |link, kind, transport, ended| {
             traces.connection(link, kind, transport, ended);
         });
+        let memory = setup::memory(options)?;
+        let buffers = memory.buffers(sessions.is_some());
+        links.limit_buffers(buffers.clone());
         let (handle, requests) = Handle::new(matches!(place, Place::Database(_)));
         let report = report_source(handle.clone());
         let exporter = collector.map(|it| Exporter::new(it, relay, Arc::clone(&metrics), report));
@@ -211,16 +214,19 @@ impl Server {
         let capacity = setup::capacity(options)?;
         let document_bytes = capacity.document_bytes();
         node.set_capacity(capacity);
+        node.set_memory_limits(memory.limits);
         if options.authorize_url.is_some() {
             node.defer_opens();
         }
         let access = sessions.as_ref().map(|it| Arc::clone(&it.access));
         // Unboxed, the database's futures would take an embedding program past rustc's recursion limit.
         let opened = Box::pin(place.open(options, &mut node, access.as_deref())).await?;
-        let api = Arc::new(Api::new(opened.store(), document_bytes));
+        let budgets = opened.budgets(data, &memory, buffers).await?;
+        let api = Arc::new(Api::new(opened.store(), document_bytes, &budgets));
         let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
-        let (writer, done) = Box::pin(opened.start(options, &metrics, attachments.clone())).await?;
-        tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), "listening");
+        let (writer, done) =
+            Box::pin(opened.start(options, &budgets.builds, &metrics, attachments.clone())).await?;
+        tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), memory_mib = memory.total >> 20, "listening");
         let attachments =
             attachments.map(|it| Replicator::new(it, access.clone(), config.peer_token.clone()));
         let (end, ending) = signal::channel(false);
@@ -240,7 +246,8 @@ impl Server {
         };
         Ok(Self {
             listeners,
-            permits: connection_limit::permits(),
+            permits: Permits::new(memory.http_connections()),
+            budgets,
             http,
             end,
             peers,
@@ -289,6 +296,7 @@ impl Server {
         let mut event_loop = EventLoop::new(
             self.node,
             self.writer.into_storage(&mut tasks),
+            self.budgets,
             self.sessions,
             Arc::clone(&metrics),
             changed.clone(),
@@ -404,21 +412,22 @@ fn follow_keys(
 }
 
 /// Accepts connections until shutdown. At the connection limit, new ones wait in the listen backlog.
-async fn accept(listener: TcpListener, permits: Arc<Semaphore>, state: HttpState) {
+async fn accept(listener: TcpListener, permits: Permits, state: HttpState) {
     let mut ending = state.ending.clone();
     if let Some(set) = state.access.as_ref().and_then(|it| it.keys.published()) {
         let _ = timeout(KEY_SET_WAIT_MAX, set.first_attempt()).await;
     }
     let mut said: Option<Instant> = None;
     loop {
-        if permits.available_permits() == 0 && said.is_none_or(|at| at.elapsed() > FULL_AGAIN) {
-            tracing::warn!("connection limit reached; raise the open file limit with `ulimit -n`");
-            said = Some(Instant::now());
+        if let Some(remedy) = permits.remedy() {
+            if said.is_none_or(|at| at.elapsed() > FULL_AGAIN) {
+                tracing::warn!("connection limit reached; {remedy}");
+                said = Some(Instant::now());
+            }
         }
         let next = async {
-            let permit = Arc::clone(&permits).acquire_owned().await;
-            let accepted = listener.accept().await;
-            accepted.map(|it| (it, permit.expect("nobody closes them")))
+            let permits = permits.acquire().await;
+            listener.accept().await.map(|it| (it, permits))
         };
         let accepted = tokio::select! {
             accepted = next => accepted,

@@ -55,6 +55,8 @@ pub(crate) struct Summary {
     pub(crate) deltas: u64,
     /// Documents that are damaged in the store and not in the backup.
     pub(crate) skipped: u64,
+    /// Documents that were too large to merge, so that only their checksums were checked.
+    pub(crate) unmerged: u64,
     pub(crate) attachments: u64,
     pub(crate) skipped_attachments: u64,
     pub(crate) owners: u64,
@@ -286,18 +288,37 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
     Ok(body)
 }
 
-/// Checks that every document in a backup can be merged.
-pub(crate) fn verify(input: impl Read) -> anyhow::Result<Summary> {
-    let mut open: Option<(DocumentName, Doc)> = None;
-    read(input, None, |part| {
+/// Checks that every document in a backup can be merged. Above a decoded size of `decoded_max`, only a document's
+/// checksums are checked.
+pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summary> {
+    let mut last = None;
+    // The document so far, and the decoded size that it may still gain.
+    let mut open: Option<(Doc, usize)> = None;
+    let mut unmerged = 0;
+    let summary = read(input, None, |part| {
         let Part::Delta(name, bytes) = part else {
             return Ok(());
         };
-        if open.as_ref().is_none_or(|(last, _)| last != name) {
-            open = Some((name.clone(), empty_document()));
+        if last.replace(name.clone()).as_ref() != Some(name) {
+            let room = usize::try_from(decoded_max).unwrap_or(usize::MAX);
+            open = Some((empty_document(), room));
         }
-        let (_, doc) = open.as_mut().expect("it was just made");
+        let Some((doc, room)) = &mut open else {
+            return Ok(());
+        };
+        // The merge reports a delta that does not decode.
+        let size = Delta::decode_within(bytes, *room).map(|it| it.map(|(_, size)| size));
+        let Some(size) = size.unwrap_or(Some(0)) else {
+            open = None;
+            unmerged += 1;
+            return Ok(());
+        };
+        *room = room.saturating_sub(size);
         merge(doc, bytes).with_context(|| format!("`{name}`"))
+    })?;
+    Ok(Summary {
+        unmerged,
+        ..summary
     })
 }
 
@@ -326,8 +347,7 @@ pub(crate) fn restore(
                 return Ok(());
             }
         };
-        let delta = Delta::decode(bytes)?;
-        store.append(name, bytes, delta.to())?;
+        store.append(name, bytes, &Delta::span(bytes)?.1)?;
         unflushed += bytes.len();
         if unflushed > FLUSH_BYTES {
             unflushed = 0;
@@ -384,7 +404,7 @@ pub(crate) fn copy(
         summary.documents += u64::from(!deltas.is_empty());
         for bytes in deltas {
             summary.deltas += 1;
-            new.append(&stored.name, &bytes, Delta::decode(&bytes)?.to())?;
+            new.append(&stored.name, &bytes, &Delta::span(&bytes)?.1)?;
             unflushed += bytes.len();
         }
         if unflushed > FLUSH_BYTES {
@@ -398,41 +418,6 @@ pub(crate) fn copy(
         summary.owners += 1;
     }
     new.flush()?;
-    Ok(summary)
-}
-
-/// Merges every document of a store. Calls `damaged` for those that cannot be.
-pub(crate) fn verify_store(
-    store: &dyn Store,
-    stop: &AtomicBool,
-    mut damaged: impl FnMut(&DocumentName, &str) -> anyhow::Result<()>,
-) -> anyhow::Result<Summary> {
-    let mut summary = Summary::default();
-    for stored in store.documents()? {
-        ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
-        let found = match store.load(&stored.name) {
-            Ok(deltas) => {
-                let mut doc = empty_document();
-                let merged = deltas.iter().try_for_each(|delta| merge(&mut doc, delta));
-                summary.deltas += deltas.len() as u64;
-                merged.and_then(|()| {
-                    let whole = doc.version().includes(&stored.version);
-                    ensure!(
-                        whole,
-                        "the log ends before the version recorded in the index"
-                    );
-                    Ok(())
-                })
-            }
-            Err(error @ StoreError::Corrupt { .. }) => Err(error.into()),
-            Err(error) => return Err(error.into()),
-        };
-        summary.documents += 1;
-        if let Err(error) = found {
-            summary.skipped += 1;
-            damaged(&stored.name, &format!("{error:#}"))?;
-        }
-    }
     Ok(summary)
 }
 
@@ -514,7 +499,7 @@ mod tests {
             revocations: 1,
             ..Summary::default()
         };
-        assert_eq!(verify(&bytes[..]).expect("whole"), whole);
+        assert_eq!(verify(&bytes[..], u64::MAX).expect("whole"), whole);
         assert_eq!(
             restore(&bytes[..], &other, &target.1, revocations).expect("restored"),
             whole
@@ -542,6 +527,13 @@ mod tests {
     }
 
     #[test]
+    fn documents_above_the_decoded_limit_are_counted_and_not_merged() {
+        let bytes = backup(&store(), &files(&[]));
+        let summary = verify(&bytes[..], 100).expect("intact");
+        assert_eq!((summary.documents, summary.unmerged), (2, 2));
+    }
+
+    #[test]
     fn a_missing_frame_is_noticed() {
         let bytes = backup(&store(), &files(&[]));
         let mut rest = &bytes[MAGICS[2].len()..];
@@ -549,7 +541,7 @@ mod tests {
             let start = bytes.len() - rest.len();
             body(&mut rest).expect("a frame");
             assert!(
-                verify(&[&bytes[..start], rest].concat()[..]).is_err(),
+                verify(&[&bytes[..start], rest].concat()[..], u64::MAX).is_err(),
                 "frame at {start}"
             );
         }
@@ -559,15 +551,15 @@ mod tests {
     fn every_cut_and_every_flipped_byte_is_noticed() {
         let bytes = backup(&store(), &files(&[b"photo"]));
         for end in 0..bytes.len() {
-            assert!(verify(&bytes[..end]).is_err(), "cut at {end}");
+            assert!(verify(&bytes[..end], u64::MAX).is_err(), "cut at {end}");
         }
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x20;
-            assert!(verify(&damaged[..]).is_err(), "flipped at {at}");
+            assert!(verify(&damaged[..], u64::MAX).is_err(), "flipped at {at}");
         }
         let mut longer = bytes;
         longer.push(0);
-        assert!(verify(&longer[..]).is_err());
+        assert!(verify(&longer[..], u64::MAX).is_err());
     }
 }

@@ -1,14 +1,12 @@
-//! The reports of `inspect` and `verify`. They show names, sizes and versions, but never content.
+//! The reports of `inspect`. They show names, sizes and versions, but never content.
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context as _, Result};
 use driftwood_store::{Store, Stored};
 use driftwood_sync::{DocumentName, PurgeId};
 
-use super::{attachments, backup};
 use crate::attachments::{block_on, AttachmentStore};
 
 /// Lists all documents, or describes one. Returns `false` if one is damaged.
@@ -121,31 +119,4 @@ fn one(store: &dyn Store, document: &str, out: &mut dyn Write) -> Result<bool> {
 
 fn changes(stored: &Stored) -> u64 {
     stored.version.iter().map(|(_, seq)| seq).sum()
-}
-
-/// Merges every document and hashes every attachment. Returns `false` if any is damaged.
-pub(crate) fn verify(
-    store: &dyn Store,
-    files: &AttachmentStore,
-    out: &mut dyn Write,
-    stop: &AtomicBool,
-) -> Result<bool> {
-    let summary = backup::verify_store(store, stop, |name, why| {
-        writeln!(out, "`{}`: {why}", name.as_str().escape_debug())?;
-        Ok(())
-    })?;
-    writeln!(
-        out,
-        "{} documents in {} deltas, {} damaged",
-        summary.documents, summary.deltas, summary.skipped
-    )?;
-    let attachments::Verified { intact, damaged } = attachments::verify(store, files, stop)?;
-    for message in &damaged {
-        writeln!(out, "{message}")?;
-    }
-    let total = intact.len() + damaged.len();
-    if total > 0 {
-        writeln!(out, "{total} attachments, {} damaged", damaged.len())?;
-    }
-    Ok(summary.skipped == 0 && damaged.is_empty())
 }

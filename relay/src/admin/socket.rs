@@ -18,6 +18,7 @@ use tokio::net::UnixListener;
 use super::revocations::RevocationStore;
 use super::{execute, Request};
 use crate::attachments::AttachmentStore;
+use crate::builds::Builds;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::{warn_if_unknown, Lift};
 
@@ -53,6 +54,7 @@ pub(crate) struct AdminSocket {
     files: AttachmentStore,
     store: Arc<dyn Store>,
     handle: Handle,
+    builds: Arc<Builds>,
     stop: Arc<AtomicBool>,
 }
 
@@ -63,6 +65,7 @@ impl AdminSocket {
         store: Arc<dyn Store>,
         files: AttachmentStore,
         handle: Handle,
+        builds: Arc<Builds>,
     ) -> Option<Self> {
         let path = data.join(NAME);
         let _ = fs::remove_file(&path);
@@ -77,6 +80,7 @@ impl AdminSocket {
                 files,
                 store,
                 handle,
+                builds,
                 stop: Arc::default(),
             }),
             Err(error) => {
@@ -96,11 +100,12 @@ impl AdminSocket {
             };
             let (store, stop) = (Arc::clone(&self.store), Arc::clone(&self.stop));
             let (handle, files) = (self.handle.clone(), self.files.clone());
-            let data = self.data.clone();
+            let (data, builds) = (self.data.clone(), Arc::clone(&self.builds));
             tokio::task::spawn_blocking(move || {
                 let answered = stream.into_std().map_err(anyhow::Error::from);
-                let answered = answered
-                    .and_then(|stream| answer(&stream, (&*store, &handle), &files, &data, &stop));
+                let answered = answered.and_then(|stream| {
+                    answer(&stream, (&*store, &handle), &files, &builds, &data, &stop)
+                });
                 if let Err(error) = answered {
                     tracing::warn!(error = format!("{error:#}"), "admin command failed");
                 }
@@ -144,6 +149,7 @@ fn answer(
     stream: &UnixStream,
     (store, handle): (&dyn Store, &Handle),
     files: &AttachmentStore,
+    builds: &Builds,
     data: &Path,
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
@@ -176,6 +182,7 @@ fn answer(
             store,
             files,
             RevocationStore::Folder(data),
+            builds,
             &mut out,
             stop,
         ),

@@ -72,6 +72,11 @@ impl Catalog {
             .collect()
     }
 
+    /// The number of files and unfinished uploads.
+    pub(super) fn len(&self) -> u64 {
+        self.feed.len() as u64 + self.metrics.attachments.uploads.get()
+    }
+
     pub(super) fn usage(&self, document: &DocumentName) -> u64 {
         self.get(document).map_or(0, |document| document.usage)
     }

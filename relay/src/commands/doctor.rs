@@ -1,6 +1,7 @@
 //! `driftwood-relay doctor`: checks settings, data and connectivity, and suggests remedies.
 
 mod database;
+mod memory;
 mod peer;
 mod web;
 
@@ -15,6 +16,7 @@ use driftwood_store::Kind;
 use super::{maintenance, print_line};
 use crate::admin::Request;
 use crate::auth::{self, Keys, TokenError};
+use crate::builds::set_aside::Place;
 use crate::http::origin::Origins;
 use crate::server::setup;
 use crate::settings::{capacity, Config, Options, QUIC_OFF};
@@ -75,6 +77,7 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     if let Err(error) = setup::capacity(options).and(setup::attachment_limit(options)) {
         findings.wrong(&error.to_string())?;
     }
+    memory::settings(options, &mut findings)?;
     let outbound = setup::outbound(options).or_else(|error| {
         findings
             .wrong(&error.to_string())
@@ -107,6 +110,8 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             let kind = driftwood_store::kind_of(&config.data)?.map_or("none", Kind::name);
             findings.good(&format!("{path}: {sum}, backend `{kind}`"))?;
             near_limits(config, options, findings)?;
+            let place = Place::Folder(config.data.clone());
+            memory::set_aside(&place, config, options, findings)?;
             let is_hurt = |line: &&str| line.ends_with("DAMAGED") || line.ends_with("HEALING");
             // Its numbers say nothing without the heading.
             let column = said.find("document").unwrap_or_default();

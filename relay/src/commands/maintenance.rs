@@ -14,6 +14,9 @@ use crate::admin::drop_privileges::AsOwner;
 use crate::admin::revocations::RevocationStore;
 use crate::admin::{self, backup, Request};
 use crate::attachments::location;
+use crate::builds::set_aside::{Place, SetAside};
+use crate::builds::Builds;
+use crate::server::setup;
 use crate::settings::{Config, Options};
 
 pub(super) fn inspect(
@@ -35,7 +38,7 @@ pub(super) fn verify(
         return answer(config, options, Request::Verify, out);
     };
     let opened = File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let summary = backup::verify(BufReader::new(opened));
+    let summary = backup::verify(BufReader::new(opened), builds(options)?.merged_max());
     let summary = summary.with_context(|| format!("{} cannot be used", file.display()))?;
     print_line(out, &describe(&summary))?;
     Ok(true)
@@ -104,7 +107,7 @@ pub(super) fn restore(
 ) -> anyhow::Result<bool> {
     let open = || File::open(file).with_context(|| format!("cannot read {}", file.display()));
     // Verify first, so that a damaged backup is not partly restored.
-    let checked = backup::verify(BufReader::new(open()?));
+    let checked = backup::verify(BufReader::new(open()?), builds(options)?.merged_max());
     let checked = checked.with_context(|| format!("{} cannot be used", file.display()))?;
     let input = BufReader::new(open()?);
     if let Some(url) = &options.database_url {
@@ -142,6 +145,10 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
         (summary.owners, "ownership records"),
         (summary.purge_records, "purge records"),
         (summary.revocations, "revocations"),
+        (
+            summary.unmerged,
+            "documents too large to merge within --memory",
+        ),
         (summary.skipped, "damaged documents skipped"),
         (summary.skipped_attachments, "damaged attachments skipped"),
     ] {
@@ -152,6 +159,16 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
         text.push_str("\nwarning: an older relay wrote this backup, without revocations and replica owners; after a restore, revoke those users again");
     }
     text
+}
+
+/// The budget for merges in the command's own process, which has no set-aside records to keep.
+fn builds(options: &Options) -> anyhow::Result<Builds> {
+    let memory = setup::memory(options)?;
+    Ok(Builds::new(
+        memory.build_bytes(),
+        memory.limits.decoded_bytes,
+        SetAside::open(Place::Memory),
+    ))
 }
 
 /// Executes the request on the database, in the running relay, or on the folder if no relay is running.
@@ -169,6 +186,7 @@ pub(super) fn answer(
             &open.store,
             &files,
             open.revocations(),
+            &builds(options)?,
             out,
             &AtomicBool::new(false),
         );
@@ -195,6 +213,7 @@ pub(super) fn answer(
         &*store,
         &location::open(data, options)?,
         RevocationStore::Folder(data),
+        &builds(options)?,
         out,
         &AtomicBool::new(false),
     )

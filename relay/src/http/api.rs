@@ -6,9 +6,10 @@
 pub(crate) mod attachments;
 mod caller;
 mod change;
+mod change_memory;
+mod document_body;
 mod etag;
 mod problem;
-mod response_budget;
 pub(crate) mod revocations;
 
 use std::collections::BTreeMap;
@@ -16,28 +17,31 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use axum::body::{to_bytes, Body};
+use axum::body::{to_bytes, Body, HttpBody as _};
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::routing::{get, MethodRouter};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
+use driftwood_net::connection::{BufferBudget, Charge};
 use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store, StoreError, Stored};
 use driftwood_sync::{DocumentName, ErrorCode, Limits, PurgeId, RateLimiter, Right};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::time::timeout;
 
 use self::caller::Caller;
 use self::change::Changes;
 use self::etag::EntityTags;
 use self::problem::Problem;
-use self::response_budget::ResponseBudget;
 use super::proxy::Remote;
 use super::HttpState;
+use crate::builds::{Builds, Needs, Reservation};
+use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
+use crate::settings::memory::HTTP_CONNECTION_BYTES;
 use crate::util::keyed_lock::KeyedLock;
 use crate::util::merge;
 
@@ -47,11 +51,9 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The number of documents loaded at a time, which bounds memory.
-const READERS_MAX: usize = 2;
-
-/// The memory for unsent responses. A larger response is sent alone.
-const RESPONSE_BUDGET_BYTES: usize = 256 << 20;
+/// The requests that use the store at a time. Each user has two turns, so one user cannot take them all.
+const READERS_MAX: usize = 4;
+const USER_TURNS: usize = 2;
 
 /// The longest wait for a lock or a reader before the response is 503.
 const TURN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -73,7 +75,9 @@ pub(crate) struct Api {
     /// The last change that was made here, of each document.
     last: std::sync::Mutex<BTreeMap<PurgeId, Dot>>,
     readers: Arc<Semaphore>,
-    response_budget: ResponseBudget,
+    turns: KeyedLock<(Option<Arc<str>>, usize)>,
+    builds: Arc<Builds>,
+    buffers: BufferBudget,
     /// Serializes the writes to each document, because each needs the previous one's last dot.
     writers: KeyedLock<DocumentName>,
     meters: std::sync::Mutex<RateLimiter>,
@@ -144,20 +148,20 @@ async fn list(
     let listed = async {
         let mut caller = Caller::authenticate(&state, remote, &headers)?;
         let Query(page) = page.map_err(|bad| Problem::Bad(bad.body_text()))?;
+        let charge = state.api.charge(&caller, 0)?;
         caller.add_prefix(&state, &page.prefix).await?;
         let api = Arc::clone(&state.api);
         let limit = page.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
-        let read = api.read(move |store| {
+        let read = api.read(caller.principal().cloned(), move |store, _| {
             let mut names = page.names(store, &caller, limit + 1)?;
             let more = names.len() > limit;
             names.truncate(limit);
             let next = names.last().filter(|_| more).map(DocumentName::as_str);
             // One may have been purged since.
             let documents: Vec<_> = store.describe(&names)?.iter().map(entry).collect();
-            Ok(json_response(
-                &json!({ "documents": documents, "next": next }),
-                None,
-            ))
+            let text = format!("{}\n", json!({ "documents": documents, "next": next }));
+            let body = document_body::charged(text.into_bytes(), charge)?;
+            Ok(json_body_response(body, None))
         });
         read.await
     };
@@ -184,11 +188,12 @@ async fn read(
     let read = async {
         let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
+        let charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Read).await?;
         let api = Arc::clone(&state.api);
         let known = EntityTags::read(&headers, &header::IF_NONE_MATCH);
-        let (document, response_budget) = (name.clone(), api.response_budget.clone());
-        let read = api.read(move |store| {
+        let document = name.clone();
+        let read = api.read(caller.principal().cloned(), move |store, builds| {
             let version = store
                 .version(&document)?
                 .filter(|version| !version.is_empty());
@@ -199,10 +204,15 @@ async fn read(
                 answer.headers_mut().insert(header::ETAG, now);
                 return Ok(answer);
             }
-            let doc = open(store, &document)?.ok_or(Problem::Unknown)?;
-            let body = response_budget.hold(crate::util::json::document(&doc));
-            let body = body.ok_or(Problem::Busy)?;
-            Ok(json_body_response(body.into(), Some(tag(doc.version()))))
+            let built = open(store, builds, &document, 0)?;
+            let doc = built.doc.ok_or(Problem::Unknown)?;
+            let tag = tag(doc.version());
+            let (body, len) = document_body::of(doc, built.decoded_bytes, charge)?;
+            let mut answer = json_body_response(body, Some(tag));
+            answer
+                .headers_mut()
+                .insert(header::CONTENT_LENGTH, len.into());
+            Ok(answer)
         });
         match read.await {
             Err(Problem::Unknown) => {
@@ -231,6 +241,10 @@ async fn write(
     let written = async {
         let caller = Caller::authenticate(&state, remote, &head.headers)?;
         let name = document(&name)?;
+        let stated = body.size_hint().upper().unwrap_or(u64::MAX);
+        let charge = state
+            .api
+            .charge(&caller, 2 * stated.min(BODY_BYTES_MAX as u64))?;
         caller.require(&state, &name, Right::Write).await?;
         let kind = head.headers.get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()?.split(';').next());
@@ -247,12 +261,17 @@ async fn write(
             .count((remote.address, principal), body.len(), &state.links.limits)?;
         let body =
             driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
-        let changes: Changes =
-            serde_json::from_str(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+        let request = Write {
+            principal: principal.cloned(),
+            body: body.to_string(),
+        };
         let seen = EntityTags::read(&head.headers, &header::IF_MATCH);
         let known = EntityTags::read(&head.headers, &header::IF_NONE_MATCH);
         // A separate task completes the change even if the client disconnects.
-        let task = tokio::spawn(apply_changes(state, name, changes, (seen, known)));
+        let task = tokio::spawn(async move {
+            let _charge = charge;
+            apply_changes(state, name, request, (seen, known)).await
+        });
         task.await.map_err(|_| Problem::Busy)?
     };
     written
@@ -270,6 +289,7 @@ async fn purge(
     let purged = async {
         let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
+        let _charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Admin).await?;
         let purge = state.handle.purge(name, Some(Lift(false)), PURGE_TIME_MAX);
         let purge = purge.await.flatten().ok_or(Problem::Busy)?;
@@ -284,11 +304,17 @@ async fn purge(
         .unwrap_or_else(|problem: Problem| problem.answer())
 }
 
+/// A write request. Its body is parsed only once there is memory for that.
+struct Write {
+    principal: Option<Arc<str>>,
+    body: String,
+}
+
 /// Makes changes and waits until they are on disk.
 async fn apply_changes(
     state: HttpState,
     name: DocumentName,
-    changes: Changes,
+    Write { principal, body }: Write,
     (seen, known): (Option<EntityTags>, Option<EntityTags>),
 ) -> Result<Answer, Problem> {
     let api = Arc::clone(&state.api);
@@ -300,8 +326,11 @@ async fn apply_changes(
     let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
-        .read(move |store| {
-            let doc = open(store, &document)?;
+        .read(principal.clone(), move |store, builds| {
+            let built = open(store, builds, &document, change_memory::estimate(&body))?;
+            let changes: Changes =
+                serde_json::from_str(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+            let doc = built.doc;
             let now = doc.as_ref().map(Doc::version).map(tag);
             let now = now.as_ref();
             if seen.is_some_and(|seen| !seen.name(now))
@@ -317,15 +346,18 @@ async fn apply_changes(
             let _nothing = doc.set_replica(replica);
             let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
             let last = Dot::new(replica, doc.version().get(replica));
+            let delta = (!delta.is_empty()).then(|| delta.encode());
             Ok((delta, last, only_at, tag(doc.version())))
         })
         .await?;
-    if !delta.is_empty() {
+    let changed = delta.is_some();
+    if let Some(delta) = delta {
         // A change that fails may already have been forwarded. The next one then needs a new replica ID.
         api.last().remove(&id);
         let commit = Commit {
             document: name.clone(),
-            delta: delta.encode().into(),
+            delta: delta.into(),
+            principal,
             last,
             only_at,
         };
@@ -355,7 +387,7 @@ async fn apply_changes(
             }
         };
     }
-    let mut body = json!({ "changed": !delta.is_empty() });
+    let mut body = json!({ "changed": changed });
     // The change is stored, so a failure to measure the document must not fail the request.
     let store = api.store();
     if let Ok(Ok(Some(stored))) = tokio::task::spawn_blocking(move || store.document(&name)).await {
@@ -368,13 +400,15 @@ async fn apply_changes(
 }
 
 impl Api {
-    pub(crate) fn new(store: Arc<dyn Store>, document_bytes_max: u64) -> Self {
+    pub(crate) fn new(store: Arc<dyn Store>, document_bytes_max: u64, budgets: &Budgets) -> Self {
         Self {
             store,
             document_bytes_max,
             last: std::sync::Mutex::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
-            response_budget: ResponseBudget::new(RESPONSE_BUDGET_BYTES),
+            turns: KeyedLock::default(),
+            builds: Arc::clone(&budgets.builds),
+            buffers: budgets.buffers.clone(),
             writers: KeyedLock::default(),
             meters: std::sync::Mutex::default(),
         }
@@ -407,19 +441,33 @@ impl Api {
         turn.map_err(|_| Problem::Busy)
     }
 
-    /// Runs blocking work on the store.
+    /// Charges a request that buffers `bytes` to its caller. Other relays have no limit.
+    fn charge(&self, caller: &Caller, bytes: u64) -> Result<Charge, Problem> {
+        let mut charge = self.buffers.charge(caller.principal());
+        if !caller.0.as_ref().is_some_and(|login| login.rights.relay) {
+            charge.resize(HTTP_CONNECTION_BYTES + bytes)?;
+        }
+        Ok(charge)
+    }
+
+    /// Runs blocking work on the store, in one of the user's turns.
     async fn read<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&dyn Store) -> Result<R, Problem> + Send + 'static,
+        user: Option<Arc<str>>,
+        work: impl FnOnce(&dyn Store, &Builds) -> Result<R, Problem> + Send + 'static,
     ) -> Result<R, Problem> {
-        let turn = timeout(TURN_TIME_MAX, Arc::clone(&self.readers).acquire_owned()).await;
-        let turn: OwnedSemaphorePermit = turn
-            .map_err(|_| Problem::Busy)?
-            .expect("nobody closes the readers");
-        let store = self.store();
+        let turns = async {
+            let own = (0..USER_TURNS).map(|turn| Box::pin(self.turns.lock((user.clone(), turn))));
+            // The other futures are dropped at once, or they would take the user's other turn.
+            let own = futures_util::future::select_all(own).await.0;
+            (own, Arc::clone(&self.readers).acquire_owned().await)
+        };
+        let turns = timeout(TURN_TIME_MAX, turns).await;
+        let turns = turns.map_err(|_| Problem::Busy)?;
+        let (store, builds) = (self.store(), Arc::clone(&self.builds));
         let done = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            work(&*store)
+            let _turns = turns;
+            work(&*store, &builds)
         });
         done.await.map_err(|_| Problem::Busy)?
     }
@@ -429,17 +477,35 @@ fn document(name: &str) -> Result<DocumentName, Problem> {
     DocumentName::new(name).map_err(|error| Problem::Bad(error.to_string()))
 }
 
-/// The document as it is stored; none if it is unknown.
-fn open(store: &dyn Store, name: &DocumentName) -> Result<Option<Doc>, Problem> {
-    let deltas = store.load(name)?;
-    if deltas.is_empty() {
-        return Ok(None);
+/// A document in memory, with its part of the build budget.
+struct Built {
+    /// `None` if the document is unknown.
+    doc: Option<Doc>,
+    decoded_bytes: u64,
+    _reservation: Reservation,
+}
+
+/// Builds a stored document, with `extra_bytes` more of the budget.
+fn open(
+    store: &dyn Store,
+    builds: &Builds,
+    name: &DocumentName,
+    extra_bytes: u64,
+) -> Result<Built, Problem> {
+    let needs = Needs {
+        extra_bytes,
+        ..Needs::default()
+    };
+    let build = builds.load(store, name, needs)?;
+    let mut doc = None;
+    for delta in build.log {
+        merge(doc.get_or_insert_with(empty_document), &delta).map_err(Problem::Damaged)?;
     }
-    let mut doc = empty_document();
-    for delta in deltas {
-        merge(&mut doc, &delta).map_err(Problem::Damaged)?;
-    }
-    Ok(Some(doc))
+    Ok(Built {
+        doc,
+        decoded_bytes: build.size.merged,
+        _reservation: build.reservation,
+    })
 }
 
 fn digest(digest: u64) -> String {

@@ -1,4 +1,5 @@
-//! Limits connections to the process's file descriptor limit, minus a reserve for the store.
+//! Limits connections to the process's file descriptor limit, minus a reserve for the store, and plain HTTP
+//! connections to the memory for them.
 
 use std::io;
 use std::pin::Pin;
@@ -15,10 +16,48 @@ use super::interrupt::Interrupter;
 /// Descriptors reserved for files, up to half of the limit.
 const RESERVE: usize = 128;
 
-/// Raises the descriptor limit as far as allowed, and returns one permit per connection.
-pub(crate) fn permits() -> Arc<Semaphore> {
-    let most = raise_limit().min(Semaphore::MAX_PERMITS);
-    Arc::new(Semaphore::new(most - RESERVE.min(most / 2)))
+/// The permits for new connections.
+pub(crate) struct Permits {
+    descriptors: Arc<Semaphore>,
+    http: Arc<Semaphore>,
+}
+
+/// The permits of one connection.
+pub(crate) struct ConnectionPermits {
+    pub(super) descriptor: OwnedSemaphorePermit,
+    /// Held until the connection closes or becomes a WebSocket, whose memory counts towards its user.
+    pub(super) http: OwnedSemaphorePermit,
+}
+
+impl Permits {
+    /// Raises the descriptor limit as far as allowed.
+    pub(crate) fn new(http_connections: usize) -> Self {
+        let most = raise_limit().min(Semaphore::MAX_PERMITS);
+        Self {
+            descriptors: Arc::new(Semaphore::new(most - RESERVE.min(most / 2))),
+            http: Arc::new(Semaphore::new(http_connections.min(most))),
+        }
+    }
+
+    /// What the operator can do, if no connection can be accepted now.
+    pub(crate) fn remedy(&self) -> Option<&'static str> {
+        match [&self.descriptors, &self.http].map(|it| it.available_permits()) {
+            [0, _] => Some("raise the open file limit with `ulimit -n`"),
+            [_, 0] => Some("raise --memory for more concurrent HTTP connections"),
+            _ => None,
+        }
+    }
+
+    pub(crate) async fn acquire(&self) -> ConnectionPermits {
+        let take = async |permits: &Arc<Semaphore>| {
+            let permit = Arc::clone(permits).acquire_owned().await;
+            permit.expect("the semaphore is never closed")
+        };
+        ConnectionPermits {
+            descriptor: take(&self.descriptors).await,
+            http: take(&self.http).await,
+        }
+    }
 }
 
 #[cfg(unix)]

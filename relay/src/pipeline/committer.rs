@@ -1,7 +1,7 @@
 //! Group commit: all deltas that arrive during one fsync are appended together and share the next.
 //!
-//! The store blocks, so five threads serve it: append, load, checkpoint, purge and trial merges. A read
-//! is answered only after the group that it may have seen is durable. Otherwise readers could hold
+//! The store blocks, so separate threads append, load, find tombstones, write checkpoints, purge, measure logs and
+//! run trial merges. A read is answered only after the group that it may have seen is durable. Otherwise readers could hold
 //! changes that a power failure takes from the relay.
 
 mod append;
@@ -22,7 +22,7 @@ use driftwood_store::{Store, StoreError};
 use driftwood_sync::{DocumentLog, DocumentName, ErrorCode, LinkId, Mark, MarkId};
 use tokio::sync::mpsc;
 
-use self::append::append;
+use self::append::{append, ReadQueues};
 use self::groups::{Ending, Groups};
 use self::load::load;
 pub(crate) use self::load::{shorten, with_anchors};
@@ -31,6 +31,7 @@ use self::maintenance::{checkpoint, scrub};
 use self::recent::Recent;
 use self::trial::run_trials;
 pub(crate) use self::trial::{run_trial, Trial};
+use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 
 /// A request to the store. Requests take effect in order.
@@ -99,6 +100,11 @@ pub(crate) enum Done {
         document: DocumentName,
         deltas: Vec<Arc<[u8]>>,
     },
+    /// The document of a [`Task::Load`] cannot be built within the budget. An empty [`Done::Loaded`] follows.
+    LoadTooLarge {
+        link: LinkId,
+        document: DocumentName,
+    },
     /// No data of these documents remains, and all earlier loads were answered.
     Purged { ids: Vec<MarkId> },
     /// A checkpoint has changed the stored size of a document.
@@ -123,6 +129,9 @@ pub(crate) enum Done {
 
 type Body = Box<dyn FnOnce(&dyn Store, &Results) + Send>;
 
+/// Hands the IDs of a purge to the next thread.
+type PassOn = Box<dyn Fn(Vec<MarkId>) + Send>;
+
 type Results = mpsc::UnboundedSender<Done>;
 
 /// The threads around a store.
@@ -136,6 +145,7 @@ impl Committer {
     /// Starts the threads. The receiver yields their results and closes when they exit.
     pub(crate) fn start(
         store: &Arc<dyn Store>,
+        builds: &Arc<Builds>,
         metrics: &Arc<Metrics>,
         purge_attachments: impl Fn(&[MarkId]) -> std::io::Result<()> + Send + 'static,
     ) -> std::io::Result<(Self, mpsc::UnboundedReceiver<Done>)> {
@@ -144,7 +154,15 @@ impl Committer {
         let (loads, to_load) = blocking::channel();
         let (wake, woken) = blocking::sync_channel(1);
         let (scrubs, to_scrub) = blocking::channel();
+        let (tombstones, to_build) = blocking::channel();
+        let (measurements, to_measure) = blocking::channel();
         let (trials, to_try) = blocking::channel();
+        let queues = ReadQueues {
+            loads: loads.clone(),
+            tombstones,
+            measurements,
+            trials,
+        };
         let stopping = Arc::new(AtomicBool::new(false));
         let groups = Arc::new(Groups::default());
         let recent = Arc::new(Recent::default());
@@ -172,7 +190,7 @@ impl Committer {
                 let ended = append(
                     (store, &recent),
                     &to_append,
-                    (&loads, &trials),
+                    &queues,
                     &wake,
                     (done, &metrics, groups.0),
                 );
@@ -181,26 +199,41 @@ impl Committer {
                 }
             }),
         )?;
-        spawn(
-            "store-load",
-            Box::new(move |store, done| load((store, &known), &to_load, &synced, &scrubs, done)),
-        )?;
+        // A purge passes through both read queues, so that it completes after all earlier reads.
+        let after_tombstones: PassOn = Box::new(move |ids| drop(loads.send(Task::Purge { ids })));
+        let after_loads: PassOn = Box::new(move |ids| drop(scrubs.send(ids)));
+        for (name, tasks, pass_on) in [
+            ("store-tombstones", to_build, after_tombstones),
+            ("store-load", to_load, after_loads),
+        ] {
+            let (synced, known, builds) = (synced.clone(), known.clone(), builds.clone());
+            spawn(
+                name,
+                Box::new(move |store, done| {
+                    load((store, &known, &builds), &tasks, &synced, &pass_on, done);
+                }),
+            )?;
+        }
         spawn(
             "store-purge",
             Box::new(move |store, done| scrub(store, &to_scrub, purge_attachments, done)),
         )?;
-        let stop = Arc::clone(&stopping);
+        let (stop, budget) = (Arc::clone(&stopping), Arc::clone(builds));
         spawn(
             "store-checkpoint",
-            Box::new(move |store, done| checkpoint(store, &woken, &stop, done)),
+            Box::new(move |store, done| checkpoint((store, &budget), &woken, &stop, done)),
         )?;
-        let stop = Arc::clone(&stopping);
-        spawn(
-            "store-trial",
-            Box::new(move |store, done| {
-                run_trials(store, &to_try, done, || stop.load(Ordering::Relaxed));
-            }),
-        )?;
+        for (name, trials) in [("store-measure", to_measure), ("store-trial", to_try)] {
+            let (stop, builds) = (Arc::clone(&stopping), Arc::clone(builds));
+            spawn(
+                name,
+                Box::new(move |store, done| {
+                    run_trials((store, &builds), &trials, done, || {
+                        stop.load(Ordering::Relaxed)
+                    });
+                }),
+            )?;
+        }
         Ok((
             Self {
                 tasks: Some(tasks),

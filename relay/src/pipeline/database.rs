@@ -24,6 +24,7 @@ use self::checkpoints::Checkpoints;
 pub(crate) use self::health::Health;
 use super::committer::{self, Done, Trial};
 use super::purge_status::{Lift, PurgeStatus};
+use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 
 /// The pause before a failed request is offered again.
@@ -119,10 +120,14 @@ pub(crate) struct Executor(Arc<Inner>);
 
 struct Inner {
     connections: Connections,
+    builds: Arc<Builds>,
     checkpoints: Checkpoints,
     metrics: Arc<Metrics>,
     purge_attachments: PurgeAttachments,
     loads: Semaphore,
+    /// Slow work has its own permits, so that it does not delay ordinary loads and writes.
+    tombstones: Semaphore,
+    measurements: Semaphore,
     trials: Semaphore,
     done: mpsc::UnboundedSender<Done>,
 }
@@ -130,16 +135,20 @@ struct Inner {
 impl Executor {
     pub(crate) fn new(
         connections: Connections,
+        builds: Arc<Builds>,
         metrics: Arc<Metrics>,
         purge_attachments: PurgeAttachments,
     ) -> (Self, mpsc::UnboundedReceiver<Done>) {
         let (done, results) = mpsc::unbounded_channel();
         let inner = Inner {
             connections,
+            builds,
             checkpoints: Checkpoints::default(),
             metrics,
             purge_attachments,
             loads: Semaphore::new(LOADS_MAX),
+            tombstones: Semaphore::new(1),
+            measurements: Semaphore::new(1),
             trials: Semaphore::new(1),
             done,
         };
@@ -162,8 +171,8 @@ impl Executor {
             health.watch(database).await;
         });
         tasks.spawn(async move {
-            let database = &checkpoints.connections.database;
-            checkpoints.checkpoints.run(database).await;
+            let (connections, builds) = (&checkpoints.connections, &checkpoints.builds);
+            checkpoints.checkpoints.run(connections, builds).await;
         });
         tasks.spawn(self.clone().watch_for_rollbacks());
         heard
@@ -263,17 +272,25 @@ impl Executor {
     ) {
         let this = self.clone();
         tokio::spawn(async move {
-            let _turn = this.0.loads.acquire().await;
             let deltas = if anchors.is_empty() {
+                let _turn = this.0.loads.acquire().await;
                 let database = &this.connections().database;
-                database
-                    .load(&document, &since, Some(&upto), LOAD_BYTES)
-                    .await
+                let deltas = database.load(&document, &since, Some(&upto), LOAD_BYTES);
+                this.or_pause(deltas.await.map(Some)).await
             } else {
-                let (store, name) = (Arc::clone(&this.connections().store), document.clone());
-                blocking(move || committer::with_anchors(&*store, &name, &since, &anchors)).await
+                let _turn = this.0.tombstones.acquire().await;
+                let (inner, name) = (Arc::clone(&this.0), document.clone());
+                let deltas = blocking(move || {
+                    let (store, builds) = (&*inner.connections.store, &*inner.builds);
+                    committer::with_anchors((store, builds), &name, &since, &anchors)
+                });
+                this.or_pause(deltas.await).await
             };
-            let deltas = this.or_pause(deltas).await.unwrap_or_default();
+            if matches!(deltas, Some(None)) {
+                let document = document.clone();
+                this.send(Done::LoadTooLarge { link, document });
+            }
+            let deltas = deltas.flatten().unwrap_or_default();
             this.send(Done::Loaded {
                 link,
                 document,
@@ -289,7 +306,9 @@ impl Executor {
             let _turn = this.0.loads.acquire().await;
             let logs = async {
                 let logs = this.connections().database.load_many(&documents).await?;
-                blocking(|| Ok(logs.into_iter().filter_map(committer::shorten).collect())).await
+                let builds = Arc::clone(&this.0.builds);
+                let shorten = move |log| committer::shorten(&builds, log);
+                blocking(|| Ok(logs.into_iter().filter_map(shorten).collect())).await
             };
             let documents = this.or_pause(logs.await).await.unwrap_or_default();
             this.send(Done::Fetched { link, documents });
@@ -300,16 +319,24 @@ impl Executor {
     pub(crate) fn measure(&self, mut trial: Box<Trial>, prefix: Option<Box<str>>) {
         let this = self.clone();
         tokio::spawn(async move {
-            let _turn = this.0.trials.acquire().await;
-            if let Some(prefix) = prefix {
+            let turns = if trial.merges {
+                &this.0.trials
+            } else {
+                &this.0.measurements
+            };
+            let _turn = turns.acquire().await;
+            if let Some(prefix) = prefix.filter(|_| trial.merges) {
                 let names = this.connections().database.compactable(&prefix).await;
                 trial.compact = this.or_pause(names).await.unwrap_or_default();
             }
-            if !trial.compact.contains(&trial.document) {
+            if trial.merges && !trial.compact.contains(&trial.document) {
                 trial.compact.push(trial.document.clone());
             }
-            let (store, done) = (Arc::clone(&this.connections().store), this.0.done.clone());
-            let run = move || committer::run_trial(&*store, trial, &done, &|| done.is_closed());
+            let inner = Arc::clone(&this.0);
+            let run = move || {
+                let (store, done) = (&*inner.connections.store, &inner.done);
+                committer::run_trial((store, &inner.builds), trial, done, &|| done.is_closed());
+            };
             if spawn_blocking(run).await.is_err() {
                 this.send(Done::Broken(StoreError::Engine(
                     "a trial merge panicked".into(),

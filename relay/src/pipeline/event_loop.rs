@@ -4,18 +4,17 @@
 mod access;
 mod shared;
 mod sizes;
+mod writes;
 
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::{Delta, VersionVector};
-use driftwood_net::connection::{Event, Outboxes};
+use driftwood_net::connection::{BufferBudget, Event, Outboxes};
 use driftwood_store::StoreError;
 use driftwood_sync::{
     Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node, Output,
-    ProtocolError,
 };
 use futures_util::future::Either;
 use tokio::sync::mpsc;
@@ -25,16 +24,14 @@ pub(crate) use self::shared::Shared;
 use self::shared::Waiting;
 use self::sizes::SizeQueries;
 use super::committer::{Committer, Done, Task, Trial};
-use super::handle::{Commit, Request};
-use super::pending::{refusal, Answer, PendingCommits};
+use super::handle::Request;
+use super::pending::PendingCommits;
 use super::purge_status::{Lift, PeerStates, PurgeStatus};
 use crate::access::{Resource, Sessions};
+use crate::builds::Builds;
 use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
 use crate::webhook::{ChangeKind, Changed};
-
-/// Reading from connections pauses while this many bytes wait for the disk.
-const UNSTORED_BYTES_MAX: usize = 32 << 20;
 
 const LAST_BROADCAST_TIME: Duration = Duration::from_secs(1);
 
@@ -78,11 +75,20 @@ impl Storage {
     }
 }
 
+/// The relay's memory budgets outside the node.
+pub(crate) struct Budgets {
+    pub(crate) builds: Arc<Builds>,
+    pub(crate) buffers: BufferBudget,
+    /// Reading from connections pauses while this many bytes wait for the store.
+    pub(crate) unstored_bytes: usize,
+}
+
 /// A node with its links and its store.
 pub(crate) struct EventLoop {
     node: Node,
     links: Outboxes,
     storage: Storage,
+    budgets: Budgets,
     /// The logins of all connections; `None` when authentication is off.
     sessions: Option<Sessions>,
     metrics: Arc<Metrics>,
@@ -102,6 +108,7 @@ impl EventLoop {
     pub(crate) fn new(
         mut node: Node,
         storage: Storage,
+        budgets: Budgets,
         sessions: Option<Sessions>,
         metrics: Arc<Metrics>,
         changed: Option<Arc<Changed>>,
@@ -114,6 +121,7 @@ impl EventLoop {
             node,
             links: Outboxes::default(),
             storage,
+            budgets,
             sessions,
             open_spans: OpenSpans::new(metrics.traces().clone()),
             metrics,
@@ -143,7 +151,7 @@ impl EventLoop {
         let mut armed = None;
         loop {
             self.pump();
-            let has_room = self.unstored_bytes() < UNSTORED_BYTES_MAX;
+            let has_room = self.unstored_bytes() < self.budgets.unstored_bytes;
             let deadline = self.node.next_deadline();
             if let Some(at) = deadline.filter(|_| deadline != armed) {
                 tick.as_mut()
@@ -370,6 +378,12 @@ impl EventLoop {
                 ));
                 self.drain();
             }
+            Done::LoadTooLarge { link, document } => {
+                let now = driftwood_net::clock::now();
+                self.outputs
+                    .extend(self.node.load_too_large(now, link, &document));
+                self.drain();
+            }
             Done::Purged { ids } => self.handle(Input::Purged { ids }),
             Done::Checkpointed { document } => self.query_sizes(vec![document], None),
             Done::Tried(trial) => self.update_sizes(trial),
@@ -422,7 +436,10 @@ impl EventLoop {
 
     fn node_event(&mut self, event: NodeEvent) {
         match event {
-            NodeEvent::Measure { document, delta } => self.start_trial(document, delta, None),
+            NodeEvent::Measure { document, delta } => {
+                let growth = self.node.held_growth(&document).unwrap_or_default();
+                self.start_trial(document, delta, growth, None);
+            }
             NodeEvent::AccessRequest { link, document } => {
                 if let Some(sessions) = &mut self.sessions {
                     sessions.opened(&self.node, link, Resource::Document(document));
@@ -459,97 +476,6 @@ impl EventLoop {
             self.sizes.asked(&self.node, document);
         }
         self.ask(Task::Sizes { documents, trial });
-    }
-
-    /// Brings the node's sizes up to date after a trial's compactions, and then finishes the trial.
-    fn update_sizes(&mut self, mut trial: Box<Trial>) {
-        if let Some(shared) = self.storage.shared() {
-            let document = trial.document.clone();
-            self.node.recheck_quotas(&document, trial.growth);
-            shared.refresh(&mut self.node, &document, Waiting::Tried(trial));
-        } else {
-            self.query_sizes(std::mem::take(&mut trial.compact), Some(trial));
-        }
-    }
-
-    fn start_trial(
-        &mut self,
-        document: DocumentName,
-        delta: Arc<[u8]>,
-        request: Option<(Commit, Answer)>,
-    ) {
-        let growth = delta.len() as u64;
-        let compact = self.node.take_compactable(&document, growth);
-        self.ask(Task::Try(Box::new(Trial {
-            document,
-            delta,
-            compact,
-            growth,
-            request,
-        })));
-    }
-
-    fn finish_trial(&mut self, trial: Trial) {
-        if let Some((commit, answer)) = trial.request {
-            return self.commit(commit, answer, Some(trial.growth));
-        }
-        self.outputs.extend(self.node.measured(
-            driftwood_net::clock::now(),
-            &trial.document,
-            trial.growth,
-        ));
-        self.drain();
-    }
-
-    /// Whether a change that was made here may be stored, if it adds `growth` bytes.
-    fn check_commit(&mut self, commit: &Commit, growth: u64) -> Result<(), ProtocolError> {
-        if self.node.is_purged(&commit.document) {
-            return refusal(ErrorCode::Purged);
-        }
-        let now = self.node.version(&commit.document);
-        if commit
-            .only_at
-            .as_ref()
-            .zip(now)
-            .is_some_and(|(at, now)| !at.includes(now))
-        {
-            return refusal(ErrorCode::Gap);
-        }
-        match Delta::decode(&commit.delta) {
-            Ok(delta) => self.node.admit(&commit.document, &delta, growth),
-            Err(_) => refusal(ErrorCode::BadFrame),
-        }
-    }
-
-    /// A change that was made here, who waits for it to be on disk, and its growth if a trial measured it.
-    fn commit(&mut self, commit: Commit, answer: Answer, growth: Option<u64>) {
-        let (document, delta) = (commit.document.clone(), Arc::clone(&commit.delta));
-        if let Err(error) = self.check_commit(&commit, growth.unwrap_or(delta.len() as u64)) {
-            let is_about_bytes = matches!(
-                error.code,
-                ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
-            );
-            if is_about_bytes && growth.is_none() {
-                return self.start_trial(document, delta, Some((commit, answer)));
-            }
-            let _ = answer.send(Err(error));
-            return;
-        }
-        self.commits.wait(document.clone(), commit.last, answer);
-        if let (Some(_), Ok(delta)) = (self.storage.shared(), Delta::decode(&delta)) {
-            let now = driftwood_net::clock::now();
-            self.outputs
-                .extend(self.node.commit(now, &document, &delta, commit.only_at));
-            return self.drain();
-        }
-        if self.node.version(&document).is_none() {
-            self.handle(Input::Open {
-                document: document.clone(),
-                version: VersionVector::new(),
-                own: None,
-            });
-        }
-        self.handle(Input::Local { document, delta });
     }
 
     /// Applies an optional purge or lift, and returns the document's purge status.
@@ -589,6 +515,9 @@ impl EventLoop {
                 Storage::Own(_) => None,
                 Storage::Shared(shared) => Some(shared.report()),
             },
+            set_aside: self.budgets.builds.set_aside.count(),
+            build_bytes: self.budgets.builds.reserved(),
+            buffer_bytes: self.budgets.buffers.used(),
             gossip_lag: self.unreplicated.lag(),
         }
     }

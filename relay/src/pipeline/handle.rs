@@ -45,6 +45,8 @@ pub(crate) enum Request {
 pub(crate) struct Commit {
     pub(crate) document: DocumentName,
     pub(crate) delta: Arc<[u8]>,
+    /// The user who made the request.
+    pub(crate) principal: Option<Arc<str>>,
     /// The delta's last dot.
     pub(crate) last: Dot,
     /// The commit fails with `GAP` if the document has advanced beyond this version.

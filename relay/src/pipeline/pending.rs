@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 pub(crate) type Answer = oneshot::Sender<Result<(), ProtocolError>>;
 
 /// The answer for an error that has no value.
-pub(crate) fn refusal(code: ErrorCode) -> Result<(), ProtocolError> {
+pub(crate) fn refusal<T>(code: ErrorCode) -> Result<T, ProtocolError> {
     Err(ProtocolError {
         code,
         value: 0,

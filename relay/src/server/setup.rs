@@ -16,10 +16,12 @@ use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
 use crate::pipeline::database::Connections;
 use crate::pipeline::handle::Handle;
+use crate::settings::memory::{self, Memory};
 use crate::settings::{capacity, Config, Options};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::otlp::Collector;
 use crate::util::http_client::Outbound;
+use crate::webhook::Webhook;
 
 const AUTHORIZE_CACHE_SECONDS: u32 = 60;
 
@@ -72,6 +74,11 @@ pub(super) fn identity(config: &Config) -> Result<Option<Arc<Identity>>, ServeEr
     }
 }
 
+pub(super) fn webhook(config: &Config, outbound: &Outbound) -> Result<Option<Webhook>, ServeError> {
+    let create = |url| Webhook::new(url, config.webhook_key.as_deref(), outbound);
+    Ok(config.webhook.as_deref().map(create).transpose()?)
+}
+
 pub(crate) fn capacity(options: &Options) -> Result<Capacity, ServeError> {
     let bytes = capacity::document_bytes(options.max_document_bytes.as_deref())
         .map_err(|error| invalid("--max-document-bytes", error))?;
@@ -80,6 +87,18 @@ pub(crate) fn capacity(options: &Options) -> Result<Capacity, ServeError> {
         all = all.with_quota(capacity::quota(quota).map_err(|error| invalid("--quota", error))?);
     }
     Ok(all)
+}
+
+pub(crate) fn memory(options: &Options) -> Result<Memory, ServeError> {
+    let total = capacity::memory_bytes(options.memory.as_deref(), memory::TOTAL_BYTES_MIN)
+        .map_err(|error| invalid("--memory", error))?;
+    let user = capacity::memory_bytes(options.user_memory.as_deref(), memory::USER_BYTES_MIN)
+        .map_err(|error| invalid("--user-memory", error))?;
+    Ok(Memory::new(
+        total,
+        user,
+        capacity(options)?.document_bytes(),
+    ))
 }
 
 pub(crate) fn attachment_limit(options: &Options) -> Result<u64, ServeError> {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use driftwood_net::clock;
+use driftwood_net::connection::BufferBudget;
 use driftwood_store::Store;
 use driftwood_sync::{Node, PurgeId};
 use tokio::sync::mpsc;
@@ -12,11 +13,14 @@ use tokio::task::JoinSet;
 use super::{setup, ServeError};
 use crate::access::Access;
 use crate::attachments::{location, Attachments};
+use crate::builds::set_aside::{self, SetAside};
+use crate::builds::Builds;
 use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
-use crate::pipeline::event_loop::{Shared, Storage};
+use crate::pipeline::event_loop::{Budgets, Shared, Storage};
 use crate::pipeline::rollback;
 use crate::pipeline::startup::restore;
+use crate::settings::memory::Memory;
 use crate::settings::Options;
 use crate::telemetry::metrics::Metrics;
 
@@ -84,16 +88,43 @@ impl Opened {
         }
     }
 
+    /// Creates the memory budgets, with the documents that earlier processes have set aside.
+    pub(super) async fn budgets(
+        &self,
+        folder: Option<&Path>,
+        memory: &Memory,
+        buffers: BufferBudget,
+    ) -> Result<Budgets, ServeError> {
+        let place = match (self, folder) {
+            (Self::Database(it), _) => set_aside::Place::Database(Arc::clone(&it.store)),
+            (Self::Store(..), Some(folder)) => set_aside::Place::Folder(folder.to_owned()),
+            (Self::Store(..), None) => set_aside::Place::Memory,
+        };
+        let set_aside = tokio::task::spawn_blocking(|| SetAside::open(place)).await;
+        let set_aside = set_aside.map_err(|_panic| ServeError::Opening)?;
+        let decoded_max = memory.limits.decoded_bytes;
+        Ok(Budgets {
+            builds: Arc::new(Builds::new(memory.build_bytes(), decoded_max, set_aside)),
+            buffers,
+            unstored_bytes: memory.unstored_bytes(),
+        })
+    }
+
     pub(super) async fn start(
         self,
         options: &Options,
+        builds: &Arc<Builds>,
         metrics: &Arc<Metrics>,
         attachments: Option<Arc<Attachments>>,
     ) -> Result<(Writer, mpsc::UnboundedReceiver<Done>), ServeError> {
-        let purge = move |ids: &[PurgeId]| attachments.as_ref().map_or(Ok(()), |it| it.purge(ids));
+        let purged = Arc::clone(builds);
+        let purge = move |ids: &[PurgeId]| {
+            purged.set_aside.forget(ids);
+            attachments.as_ref().map_or(Ok(()), |it| it.purge(ids))
+        };
         match self {
             Self::Store(store, unfinished) => {
-                let started = Committer::start(&store, metrics, purge);
+                let started = Committer::start(&store, builds, metrics, purge);
                 let (committer, done) = started.map_err(ServeError::Thread)?;
                 for task in unfinished {
                     committer.ask(task);
@@ -104,8 +135,12 @@ impl Opened {
                 // The bucket has been opened by now, so a mistyped one is never recorded.
                 let checked = location::check_database(&connections.database, options, true).await;
                 checked.map_err(|error| ServeError::Attachments(format!("{error:#}")))?;
-                let (executor, done) =
-                    Executor::new(connections, Arc::clone(metrics), Arc::new(purge));
+                let (executor, done) = Executor::new(
+                    connections,
+                    Arc::clone(builds),
+                    Arc::clone(metrics),
+                    Arc::new(purge),
+                );
                 Ok((Writer::Database(executor), done))
             }
         }

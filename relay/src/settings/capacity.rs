@@ -57,6 +57,14 @@ pub(crate) fn document_bytes(text: Option<&str>) -> Result<u64, String> {
     }
 }
 
+/// Parses an optional amount of memory.
+pub(crate) fn memory_bytes(text: Option<&str>, min: u64) -> Result<Option<u64>, String> {
+    match text.map(size).transpose()? {
+        Some(bytes) if bytes < min => Err(format!("must be at least {}MiB", min >> 20)),
+        bytes => Ok(bytes),
+    }
+}
+
 pub(crate) fn attachment_bytes(text: Option<&str>) -> Result<u64, String> {
     text.map_or(Ok(1 << 30), size)
 }

@@ -128,6 +128,21 @@ pub struct Options {
     )]
     pub max_document_bytes: Option<String>,
 
+    /// Memory that the relay may use; it sets every limit on what clients can make the relay allocate [default: the
+    /// container's or the machine's]
+    #[arg(global = true, long, value_name = "SIZE", env = "DRIFTWOOD_MEMORY")]
+    pub memory: Option<String>,
+
+    /// Memory that one user may hold in each of connection state, buffers, uploads and downloads [default: a
+    /// sixteenth of --memory, up to 256 MiB]
+    #[arg(
+        global = true,
+        long,
+        value_name = "SIZE",
+        env = "DRIFTWOOD_USER_MEMORY"
+    )]
+    pub user_memory: Option<String>,
+
     /// Keep attachments in S3-compatible storage, configured by the `AWS_*` variables [default: the data folder]
     #[arg(
         global = true,

@@ -84,6 +84,11 @@ pub(crate) struct Report {
     pub(crate) unstored_bytes: usize,
     /// For how long the oldest change has been here that no other relay has yet.
     pub(crate) gossip_lag: Duration,
+    /// Documents without checkpoints; see `builds::set_aside`.
+    pub(crate) set_aside: usize,
+    /// The memory that is reserved for builds, and charged for buffers.
+    pub(crate) build_bytes: u64,
+    pub(crate) buffer_bytes: u64,
     /// Set on a shared database.
     pub(crate) database: Option<DatabaseReport>,
 }
@@ -175,6 +180,9 @@ impl Metrics {
             ("connections_over", "Open connections by transport", gauges("transport", transports)),
             ("documents", "Stored documents", gauge(report.documents as u64)),
             ("documents_near_limit", "Documents at 75 % or more of a limit", gauges("kind", limits)),
+            ("documents_set_aside", "Documents whose checkpoint is too large or was interrupted", gauge(report.set_aside as u64)),
+            ("build_bytes", "Memory reserved for building documents", gauge(report.build_bytes)),
+            ("buffer_bytes", "Memory in the buffers of connections and requests", gauge(report.buffer_bytes)),
             ("backlog_bytes", "Data queued for sending", gauge(report.backlog_bytes as u64)),
             ("congested_connections", "Connections paused by backpressure", gauge(report.congested as u64)),
             ("unstored_bytes", "Data queued for writing to disk", gauge(report.unstored_bytes as u64)),

@@ -45,18 +45,20 @@ pub fn to_value(json: &Json) -> Value {
     }
 }
 
-/// A document as one line of JSON, equal to [`from_value`] of [`Doc::to_value`].
+/// Writes a document as one line of JSON, equal to [`from_value`] of [`Doc::to_value`].
 ///
-/// It builds no JSON tree, which takes 32 bytes for each byte of a binary value. A first pass measures the output,
-/// because a growing buffer would briefly exist twice.
-pub(crate) fn document(doc: &Doc) -> String {
+/// It builds no JSON tree, which takes 32 bytes for each byte of a binary value.
+pub(crate) fn write_document(doc: &Doc, mut out: impl io::Write) -> io::Result<()> {
     let root = Borrowed(ItemRef::Container(doc.top().into(), Kind::Map));
+    serde_json::to_writer(&mut out, &root)?;
+    out.write_all(b"\n")
+}
+
+/// The length of [`write_document`]'s output.
+pub(crate) fn document_len(doc: &Doc) -> u64 {
     let mut length = ByteCount(0);
-    serde_json::to_writer(&mut length, &root).expect("all keys are strings");
-    let mut out = Vec::with_capacity(length.0 + 1);
-    serde_json::to_writer(&mut out, &root).expect("all keys are strings");
-    out.push(b'\n');
-    String::from_utf8(out).expect("JSON is UTF-8")
+    write_document(doc, &mut length).expect("all keys are strings");
+    length.0 as u64
 }
 
 /// Serializes an item in place. Only texts and trees are copied, one at a time.
@@ -118,7 +120,13 @@ mod tests {
         edit.counter("counter").add(3)?;
         edit.tree("tree").create(None, 0)?;
         drop(edit);
-        assert_eq!(document(&doc), format!("{}\n", from_value(&doc.to_value())));
+        let mut text = Vec::new();
+        write_document(&doc, &mut text)?;
+        assert_eq!(document_len(&doc), text.len() as u64);
+        assert_eq!(
+            String::from_utf8(text)?,
+            format!("{}\n", from_value(&doc.to_value()))
+        );
         Ok(())
     }
 }

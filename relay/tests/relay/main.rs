@@ -34,6 +34,8 @@ mod read_memory;
 mod reconnect;
 #[cfg(unix)]
 mod rollback;
+#[cfg(target_os = "linux")]
+mod set_aside;
 mod settings;
 mod slow_reader;
 mod staged;

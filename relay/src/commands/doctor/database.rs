@@ -1,10 +1,11 @@
 //! Checks a shared database and its notification bus, without changing either.
 
-use driftwood_store::postgres::{Bus, SchemaState};
+use driftwood_store::postgres::{Bus, PostgresStore, SchemaState};
 use driftwood_sync::NodeId;
 
 use super::Findings;
 use crate::attachments::location;
+use crate::builds::set_aside::Place;
 use crate::commands::database::OpenDatabase;
 use crate::pipeline::database::UNVERIFIED;
 use crate::settings::{Config, Options};
@@ -73,5 +74,8 @@ pub(super) fn check(
         Ok(_) => findings.good("notifications between relays arrive")?,
         Err(error) => findings.wrong(&error.to_string())?,
     }
+    let store = PostgresStore::new(database.clone(), runtime.handle().clone());
+    let place = Place::Database(store.into());
+    super::memory::set_aside(&place, config, options, findings)?;
     super::near_limits(config, options, findings)
 }

@@ -11,27 +11,28 @@ use axum::body::{to_bytes, Body};
 use axum::extract::{Extension, Query, State};
 use axum::http::{header, request, HeaderValue, Method, Request};
 use driftwood_sync::{DocumentName, RateLimiter, Right};
+use http_body_util::BodyExt as _;
 use serde::Deserialize;
 use serde_json::json;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
-use super::{json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX};
+use super::{
+    document_body, json_body_response, json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX,
+};
 use crate::attachments::replication::{Replicator, PEER_HEADER};
 use crate::attachments::{Attachment, Attachments, Sha256, Status, Upload, PART_BYTES};
 use crate::http::proxy::Remote;
 use crate::http::{HttpState, Progress};
 
-/// Upload parts held in memory at a time.
-const BUFFERS_MAX: usize = 256;
+/// The chunks of one download that are in memory at a time, here and in the client of a bucket.
+const DOWNLOAD_BUFFER_BYTES: u64 = 512 << 10;
 
 /// State shared by all attachment requests.
 pub(crate) struct AttachmentApi {
     pub(crate) replicator: Arc<Replicator>,
-    buffers: Semaphore,
     /// Separate from the other limiters, so that an upload does not delay the user's edits.
     rate_limiter: Mutex<RateLimiter>,
 }
@@ -40,7 +41,6 @@ impl AttachmentApi {
     pub(crate) fn new(replicator: Arc<Replicator>) -> Self {
         Self {
             replicator,
-            buffers: Semaphore::new(BUFFERS_MAX),
             rate_limiter: Mutex::default(),
         }
     }
@@ -126,13 +126,24 @@ async fn route(
         parameters,
         progress: head.extensions.get().cloned().unwrap_or_default(),
     };
+    let buffered = match (head.method.as_str(), &path[..]) {
+        ("PUT", _) => PART_BYTES.min(call.parameters.size.unwrap_or(0)),
+        ("GET", [_]) => DOWNLOAD_BUFFER_BYTES,
+        _ => 0,
+    };
+    let charge = state.api.charge(&call.caller, buffered)?;
     let reply = match (head.method.as_str(), &path[..]) {
         ("GET", []) => {
             limits["attachments"] = call.list().await?;
             limits
         }
         ("POST", ["exchange"]) => call.exchange(body).await?,
-        ("GET" | "HEAD", [hash]) => return download::respond(&call, parse_hash(hash)?).await,
+        ("GET" | "HEAD", [hash]) => {
+            let response = download::respond(&call, parse_hash(hash)?).await?;
+            // The body owns the charge, so that it lasts until the download ends.
+            let keep_charge = move |error| (error, &charge).0;
+            return Ok(response.map(|body| Body::new(body.map_err(keep_charge))));
+        }
         ("POST", [hash]) => {
             json!(upload::in_time(attachments.resume(&call.upload(hash).await?)).await?)
         }
@@ -142,7 +153,8 @@ async fn route(
         (_, [_]) => return Err(Rejection::Method("GET, HEAD, POST, PUT")),
         _ => return Err(Problem::NoRoute.into()),
     };
-    Ok(json_response(&reply, None))
+    let body = document_body::charged(format!("{reply}\n").into_bytes(), charge)?;
+    Ok(json_body_response(body, None))
 }
 
 impl Call<'_> {

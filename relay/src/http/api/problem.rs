@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use axum::http::{header, HeaderValue, StatusCode};
+use driftwood_net::connection::BufferLimit;
 use driftwood_store::StoreError;
 use driftwood_sync::ProtocolError;
 use serde_json::json;
 
 use super::{change, json_response, Answer, BODY_BYTES_MAX};
+use crate::builds::BuildError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
@@ -39,6 +41,12 @@ pub(super) enum Problem {
     Refused(#[from] change::Refused),
     #[error("rate limit exceeded for this user or address; retry in {} s", seconds(.0))]
     RateLimited(Duration),
+    #[error("this user's requests and connections hold its {} MiB of buffers; retry later, or raise the relay's --user-memory", .0 >> 20)]
+    UserBuffers(u64),
+    #[error("requests and connections hold all {} MiB of buffers; retry later, or raise the relay's --memory", .0 >> 20)]
+    Buffers(u64),
+    #[error("{0}")]
+    TooLarge(BuildError),
     #[error("server overloaded; retry later")]
     Busy,
     #[error("the change was not confirmed, because storage is unavailable; read the document before retrying")]
@@ -51,6 +59,24 @@ pub(super) enum Problem {
     Store(#[from] StoreError),
     #[error("the document cannot be read: {0:#}")]
     Damaged(anyhow::Error),
+}
+
+impl From<BufferLimit> for Problem {
+    fn from(limit: BufferLimit) -> Self {
+        match limit {
+            BufferLimit::User(bytes) => Self::UserBuffers(bytes),
+            BufferLimit::Total(bytes) => Self::Buffers(bytes),
+        }
+    }
+}
+
+impl From<BuildError> for Problem {
+    fn from(error: BuildError) -> Self {
+        match error {
+            BuildError::Store(error) => Self::Store(error),
+            error => Self::TooLarge(error),
+        }
+    }
 }
 
 impl Problem {
@@ -66,12 +92,13 @@ impl Problem {
             Self::Body => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::RateLimited(_) | Self::UserBuffers(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Busy
+            | Self::Buffers(_)
             | Self::Unconfirmed
             | Self::Authorizer
             | Self::Store(StoreError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::NotStored(_) | Self::TooLarge(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -92,6 +119,9 @@ impl Problem {
         if let Self::RateLimited(wait) = self {
             let headers = answer.headers_mut();
             headers.insert(header::RETRY_AFTER, seconds(wait).into());
+        }
+        if matches!(self, Self::UserBuffers(_) | Self::Buffers(_)) {
+            answer.headers_mut().insert(header::RETRY_AFTER, 1.into());
         }
         answer
     }

@@ -25,7 +25,7 @@ const SYNC_PERIOD: Duration = Duration::from_millis(5);
 pub(super) fn append(
     (store, recent): (&dyn Store, &Recent),
     tasks: &blocking::Receiver<Task>,
-    (loads, trials): (&blocking::Sender<Task>, &blocking::Sender<Box<Trial>>),
+    queues: &ReadQueues,
     wake: &blocking::SyncSender<()>,
     (done, metrics, groups): (&Results, &Metrics, &Groups),
 ) -> Result<(), StoreError> {
@@ -127,21 +127,32 @@ pub(super) fn append(
                 let _ = wake.try_send(());
             }
         }
-        hand_over(reads, loads, trials);
+        queues.hand_over(reads);
     }
     Ok(())
 }
 
-/// Passes reads to their threads, now that the appends before them are durable.
-fn hand_over(
-    reads: Vec<Task>,
-    loads: &blocking::Sender<Task>,
-    trials: &blocking::Sender<Box<Trial>>,
-) {
-    for read in reads {
-        match read {
-            Task::Try(trial) => drop(trials.send(trial)),
-            read => drop(loads.send(read)),
+/// The queues of the threads that read. Slow work has its own, so that it does not delay ordinary loads and writes.
+pub(super) struct ReadQueues {
+    pub(super) loads: blocking::Sender<Task>,
+    pub(super) tombstones: blocking::Sender<Task>,
+    pub(super) measurements: blocking::Sender<Box<Trial>>,
+    pub(super) trials: blocking::Sender<Box<Trial>>,
+}
+
+impl ReadQueues {
+    /// Passes reads to their threads, now that the appends before them are durable.
+    fn hand_over(&self, reads: Vec<Task>) {
+        for read in reads {
+            match read {
+                Task::Try(trial) if trial.merges => drop(self.trials.send(trial)),
+                Task::Try(trial) => drop(self.measurements.send(trial)),
+                Task::Load { ref anchors, .. } if !anchors.is_empty() => {
+                    drop(self.tombstones.send(read));
+                }
+                Task::Purge { .. } => drop(self.tombstones.send(read)),
+                read => drop(self.loads.send(read)),
+            }
         }
     }
 }

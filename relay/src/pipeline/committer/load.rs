@@ -1,4 +1,4 @@
-//! The thread that reads changes and documents for peers.
+//! The threads that read changes and documents for peers.
 
 use std::sync::{mpsc as blocking, Arc};
 use std::thread;
@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{DocumentLog, DocumentName, MarkId, FETCH_DELTAS_MAX};
+use driftwood_sync::{DocumentLog, DocumentName, FETCH_DELTAS_MAX};
 
 use super::groups::Groups;
 use super::recent::Recent;
-use super::{failed, Done, Results, Task};
+use super::{failed, Done, PassOn, Results, Task};
+use crate::builds::{BuildError, Builds};
 
 /// The bytes read for one load. The node requests the rest when the link has room.
 const LOAD_BYTES: usize = 128 << 10;
@@ -22,10 +23,10 @@ const READ_AGAIN: Duration = Duration::from_millis(100);
 const LOADS_BYTES: usize = 4 << 20;
 
 pub(super) fn load(
-    (store, recent): (&dyn Store, &Recent),
+    (store, recent, builds): (&dyn Store, &Recent, &Builds),
     loads: &blocking::Receiver<Task>,
     groups: &Groups,
-    scrubs: &blocking::Sender<Vec<MarkId>>,
+    pass_on: &PassOn,
     done: &Results,
 ) {
     while let Ok(first) = loads.recv() {
@@ -33,7 +34,7 @@ pub(super) fn load(
         let mut bytes_left = LOADS_BYTES;
         let mut next = Some(first);
         while let Some(task) = next {
-            match read((store, recent), task, groups, &mut answers) {
+            match read((store, recent, builds), task, groups, &mut answers) {
                 Ok(bytes) => bytes_left = bytes_left.saturating_sub(bytes),
                 Err(error) => {
                     let _ = done.send(Done::Broken(error));
@@ -50,17 +51,17 @@ pub(super) fn load(
             return;
         }
         for answer in answers {
-            let _ = match answer {
-                Done::Purged { ids } => scrubs.send(ids).map_err(drop),
-                answer => done.send(answer).map_err(drop),
-            };
+            match answer {
+                Done::Purged { ids } => pass_on(ids),
+                answer => drop(done.send(answer)),
+            }
         }
     }
 }
 
 /// Executes one task and returns the number of bytes read.
 fn read(
-    (store, recent): (&dyn Store, &Recent),
+    (store, recent, builds): (&dyn Store, &Recent, &Builds),
     task: Task,
     groups: &Groups,
     answers: &mut Vec<Done>,
@@ -73,7 +74,7 @@ fn read(
         // The client opens a document that is left out, and that load reports the error.
         let documents: Vec<_> = documents
             .into_iter()
-            .filter_map(|name| shorten((name.clone(), store.load(&name).ok()?)))
+            .filter_map(|name| shorten(builds, (name.clone(), store.load(&name).ok()?)))
             .collect();
         let bytes = documents
             .iter()
@@ -94,11 +95,11 @@ fn read(
     };
     let find = || {
         if !anchors.is_empty() {
-            return with_anchors(store, &document, &since, &anchors);
+            return with_anchors((store, builds), &document, &since, &anchors);
         }
         match recent.since(&document, &since, LOAD_BYTES) {
-            Some(deltas) => Ok(deltas),
-            None => store.load_some(&document, &since, LOAD_BYTES),
+            Some(deltas) => Ok(Some(deltas)),
+            None => store.load_some(&document, &since, LOAD_BYTES).map(Some),
         }
     };
     let mut found = find();
@@ -107,7 +108,12 @@ fn read(
         found = find();
     }
     let deltas = match found {
-        Ok(deltas) => deltas,
+        Ok(Some(deltas)) => deltas,
+        Ok(None) => {
+            let document = document.clone();
+            answers.push(Done::LoadTooLarge { link, document });
+            Vec::new()
+        }
         Err(error) => {
             let code = error.code().ok_or(error)?;
             answers.push(failed(store, recent, document.clone(), code));
@@ -123,21 +129,28 @@ fn read(
     Ok(bytes)
 }
 
-/// The missing changes as one delta, with the tombstones that the peer has collected. Reads the whole
-/// document.
+/// The missing changes as one delta, with the tombstones that the peer has collected. Builds the whole
+/// document, and returns `None` if it is too large for that.
 pub(crate) fn with_anchors(
-    store: &dyn Store,
+    (store, builds): (&dyn Store, &Builds),
     document: &DocumentName,
     since: &VersionVector,
     anchors: &[Dot],
-) -> Result<Vec<Arc<[u8]>>, StoreError> {
-    let doc = store.merged(document)?;
-    Ok(vec![doc.delta_with_anchors(since, anchors).encode().into()])
+) -> Result<Option<Vec<Arc<[u8]>>>, StoreError> {
+    // The store reads the log again, and clients may have filled the document by then.
+    let _reservation = match builds.load(store, document, builds.needs_for_any_document()) {
+        Ok(build) => build.reservation,
+        Err(BuildError::Store(error)) => return Err(error),
+        Err(BuildError::TooLarge(_) | BuildError::SetAside) => return Ok(None),
+    };
+    let delta = store.merged(document)?.delta_with_anchors(since, anchors);
+    Ok(Some(vec![delta.encode().into()]))
 }
 
-/// Merges a long log, so that the client stores few records. `None` if it cannot be merged.
-pub(crate) fn shorten((name, mut deltas): DocumentLog) -> Option<DocumentLog> {
+/// Merges a long log, so that the client stores few records. `None` if it cannot be merged now.
+pub(crate) fn shorten(builds: &Builds, (name, mut deltas): DocumentLog) -> Option<DocumentLog> {
     if deltas.len() > FETCH_DELTAS_MAX {
+        let _reservation = builds.try_reserve(&deltas)?;
         let mut doc = driftwood_store::empty_document();
         for delta in &deltas {
             doc.merge_without_events(delta).ok()?;

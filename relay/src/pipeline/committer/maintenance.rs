@@ -10,6 +10,7 @@ use driftwood_store::{Store, StoreError};
 use driftwood_sync::{DocumentName, ErrorCode, MarkId};
 
 use super::{Done, Results};
+use crate::builds::{BuildError, Builds};
 
 /// The retry delay for a purge on a full disk.
 const SCRUB_AGAIN: Duration = Duration::from_secs(10);
@@ -25,7 +26,7 @@ const REST_MAX: Duration = Duration::from_secs(30);
 const REST_FAILED: Duration = Duration::from_secs(1);
 
 pub(super) fn checkpoint(
-    store: &dyn Store,
+    (store, builds): (&dyn Store, &Builds),
     woken: &blocking::Receiver<()>,
     stopping: &AtomicBool,
     done: &Results,
@@ -39,13 +40,14 @@ pub(super) fn checkpoint(
         rests.retain(|_, until| *until > now);
         let mut due = failed.clone();
         due.extend(store.due());
+        due.retain(|document| !builds.set_aside.contains(document, builds.budget()));
         next = None;
         for document in due {
             if stopping.load(Ordering::Relaxed) {
                 return;
             }
             if !rests.contains_key(&document) {
-                let rest = make(store, &document, &mut failed);
+                let rest = make((store, builds), &document, &mut failed);
                 let _ = done.send(Done::Checkpointed {
                     document: document.clone(),
                 });
@@ -56,9 +58,7 @@ pub(super) fn checkpoint(
             }
             next = next.into_iter().chain([rests[&document]]).min();
         }
-        if let Err(error) = store.tidy() {
-            tracing::warn!(%error, "store maintenance failed");
-        }
+        builds.tidy(store);
     }
 }
 
@@ -68,14 +68,23 @@ pub(crate) fn rest_after(duration: Duration) -> Duration {
 }
 
 /// Writes a checkpoint or schedules a retry. Returns the delay before the document's next one.
-fn make(store: &dyn Store, name: &DocumentName, failed: &mut BTreeSet<DocumentName>) -> Duration {
+fn make(
+    (store, builds): (&dyn Store, &Builds),
+    name: &DocumentName,
+    failed: &mut BTreeSet<DocumentName>,
+) -> Duration {
     let begun = Instant::now();
-    let made = store.checkpoint(name);
+    let made = builds.maintain(store, name, None, |_| store.checkpoint(name));
     let rest = rest_after(begun.elapsed());
     let (document, had_failed) = (name.as_str(), failed.remove(name));
-    let Err(error) = made else {
-        tracing::debug!(document, "checkpoint written");
-        return rest;
+    let error = match made {
+        Ok(()) => {
+            tracing::debug!(document, "checkpoint written");
+            return rest;
+        }
+        Err(BuildError::Store(error)) => error,
+        // Setting a document aside has logged the reason.
+        Err(BuildError::TooLarge(_) | BuildError::SetAside) => return rest,
     };
     if !had_failed {
         tracing::warn!(document, %error, "checkpoint failed");

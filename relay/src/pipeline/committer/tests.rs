@@ -6,6 +6,11 @@ use driftwood_store::{empty_document, MemoryStore, Owner, Stored};
 
 use super::load::with_anchors;
 use super::*;
+use crate::builds::set_aside::{Place, SetAside};
+
+fn builds() -> Builds {
+    Builds::new(100 << 20, 20 << 20, SetAside::open(Place::Memory))
+}
 
 /// Shut, whoever comes waits.
 #[derive(Default)]
@@ -97,7 +102,8 @@ fn what_is_read_before_its_sync_is_handed_out_after_it() {
     let gated = Arc::new(Gated::default());
     let store: Arc<dyn Store> = Arc::clone(&gated) as Arc<dyn Store>;
     let (committer, mut results) =
-        Committer::start(&store, &Arc::default(), |_| Ok(())).expect("threads start");
+        Committer::start(&store, &Arc::new(builds()), &Arc::default(), |_| Ok(()))
+            .expect("threads start");
     let document = DocumentName::new("trip").expect("a name");
     let mut doc = Doc::new(ReplicaId::new(7));
     let mut edit = doc.edit(1_000);
@@ -176,7 +182,8 @@ fn what_somebody_wrote_where_others_erased_reaches_everybody() {
             let to = newcomer.version();
             store.append(&name, bytes, to).expect("room");
         }
-        let sent = with_anchors(&store, &name, ada.version(), &anchors).expect("readable");
+        let sent = with_anchors((&store, &builds()), &name, ada.version(), &anchors);
+        let sent = sent.expect("readable").expect("a small document");
         let mut copy = ada.clone();
         copy.merge_quietly(&sent[0]).expect("with what it hangs on");
         for doc in [&copy, &newcomer] {

@@ -2,15 +2,18 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use driftwood_store::postgres::Database;
 use driftwood_store::StoreError;
 use driftwood_sync::DocumentName;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
 use tokio::time::{timeout_at, Instant};
 
+use super::Connections;
+use crate::builds::{BuildError, Builds};
 use crate::pipeline::committer::rest_after;
 
 /// How often the database is searched for erased content that still awaits its checkpoint.
@@ -36,7 +39,8 @@ impl Checkpoints {
     }
 
     /// Never returns. A request that is skipped or fails comes again with the next append or sweep.
-    pub(super) async fn run(&self, database: &Database) {
+    pub(super) async fn run(&self, connections: &Connections, builds: &Arc<Builds>) {
+        let database = &connections.database;
         let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
         let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
         loop {
@@ -52,7 +56,7 @@ impl Checkpoints {
             let due = std::mem::take(&mut *self.due());
             for document in due {
                 if let Entry::Vacant(entry) = rests.entry(document) {
-                    let rest = write(database, entry.key()).await;
+                    let rest = write(connections, builds, entry.key()).await;
                     entry.insert(Instant::now() + rest);
                 }
             }
@@ -61,15 +65,27 @@ impl Checkpoints {
 }
 
 /// Returns the delay before the document's next checkpoint.
-async fn write(database: &Database, name: &DocumentName) -> Duration {
+async fn write(connections: &Connections, builds: &Arc<Builds>, name: &DocumentName) -> Duration {
     let (begun, document) = (Instant::now(), name.as_str());
-    match database.checkpoint(name).await {
-        Ok(won) => tracing::debug!(document, won, "checkpoint written"),
-        Err(error) => {
+    let (store, database) = (Arc::clone(&connections.store), connections.database.clone());
+    let (builds, name) = (Arc::clone(builds), name.clone());
+    let written = spawn_blocking(move || {
+        let checkpoint = |_| Handle::current().block_on(database.checkpoint(&name));
+        builds.maintain(&*store, &name, None, checkpoint)
+    });
+    match written.await {
+        Ok(Ok(won)) => tracing::debug!(document, won, "checkpoint written"),
+        // Setting a document aside has logged the reason.
+        Ok(Err(BuildError::TooLarge(_) | BuildError::SetAside)) => return SWEEP_INTERVAL,
+        Ok(Err(BuildError::Store(error))) => {
             tracing::warn!(document, %error, "checkpoint failed");
             if matches!(error, StoreError::Corrupt { .. }) {
                 return REST_CORRUPT;
             }
+        }
+        Err(error) => {
+            tracing::warn!(document, %error, "checkpoint failed");
+            return REST_CORRUPT;
         }
     }
     rest_after(begun.elapsed())

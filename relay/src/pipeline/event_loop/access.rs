@@ -26,7 +26,10 @@ impl EventLoop {
         });
         self.metrics.login(accepted);
         match verified {
-            Ok(rights) => Some(Input::Admitted { link, rights }),
+            Ok(rights) => {
+                self.links.admit(link, &rights);
+                Some(Input::Admitted { link, rights })
+            }
             Err(denial) => {
                 self.outputs
                     .extend(self.node.deny(driftwood_net::clock::now(), link, denial));

@@ -190,7 +190,9 @@ impl EventLoop {
                     self.commit(commit, answer, None);
                 }
                 Some(Waiting::Trial(trial)) => {
-                    let prefix = self.node.recheck_quotas(&trial.document, trial.growth);
+                    let prefix = self
+                        .node
+                        .recheck_quotas(&trial.document, trial.growth.bytes);
                     shared.executor.measure(trial, prefix);
                 }
                 Some(Waiting::Tried(trial)) => self.finish_trial(*trial),

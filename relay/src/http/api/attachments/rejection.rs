@@ -34,7 +34,8 @@ impl Rejection {
                     Problem::Origin => "ORIGIN_REFUSED",
                     Problem::Login(_) => "UNAUTHENTICATED",
                     Problem::Forbidden => "FORBIDDEN",
-                    Problem::Busy | Problem::Authorizer => "UNAVAILABLE",
+                    Problem::Busy | Problem::Authorizer | Problem::Buffers(_) => "UNAVAILABLE",
+                    Problem::UserBuffers(_) => "RATE_LIMITED",
                     _ => "BAD_REQUEST",
                 },
             ),
@@ -81,6 +82,7 @@ impl Rejection {
             Self::Range { size } => (header::CONTENT_RANGE, format!("bytes */{size}")),
             Self::NotStoredYet => (header::RETRY_AFTER, "1".into()),
             _ if status == 401 => (header::WWW_AUTHENTICATE, "Bearer".into()),
+            _ if status == 429 => (header::RETRY_AFTER, "1".into()),
             _ if status == 503 => (header::RETRY_AFTER, "5".into()),
             _ => return response,
         };

@@ -15,7 +15,7 @@ use super::{Call, Problem, Rejection};
 use crate::attachments::replication::OFFSET_HEADER;
 use crate::attachments::{AttachmentError, Status, Upload, PART_BYTES, POLL_TIMEOUT};
 
-/// The longest pause within a body, and the longest wait for a buffer.
+/// The longest pause within a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bounds how long a trickling sender holds a buffer.
@@ -41,9 +41,6 @@ pub(super) async fn receive(
         if !upload.is_from_peer() {
             throttle(call, length).await;
         }
-        let _buffer = timeout(IDLE_TIMEOUT, call.api.buffers.acquire())
-            .await
-            .map_err(|_| Problem::Busy)?;
         let part = timeout(PART_TIMEOUT, reader.read(length as usize))
             .await
             .map_err(|_| Rejection::IncompleteBody)??;

@@ -1,0 +1,74 @@
+//! Checks everything in a store.
+
+use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+
+use anyhow::{ensure, Result};
+use driftwood_store::{empty_document, Store, StoreError, Stored};
+
+use super::attachments;
+use crate::attachments::AttachmentStore;
+use crate::builds::{BuildError, Builds, Needs};
+use crate::util::merge;
+
+/// Merges every document and hashes every attachment. Returns `false` if any is damaged.
+pub(crate) fn run(
+    store: &dyn Store,
+    files: &AttachmentStore,
+    builds: &Builds,
+    out: &mut dyn Write,
+    stop: &AtomicBool,
+) -> Result<bool> {
+    let documents = store.documents()?;
+    let (mut deltas, mut damaged_documents) = (0, 0);
+    for stored in &documents {
+        ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
+        let name = stored.name.as_str().escape_debug();
+        let records = match builds.load(store, &stored.name, Needs::default()) {
+            Ok(build) => Ok((build.log.len(), merge_all(stored, &build.log))),
+            Err(BuildError::Store(error)) => Err(error),
+            Err(BuildError::TooLarge(_) | BuildError::SetAside) => {
+                writeln!(
+                    out,
+                    "`{name}`: too large to merge within --memory; only its checksums are checked"
+                )?;
+                store.load(&stored.name).map(|log| (log.len(), Ok(())))
+            }
+        };
+        let (count, merged) = match records {
+            Ok(records) => records,
+            Err(error @ StoreError::Corrupt { .. }) => (0, Err(error.into())),
+            Err(error) => return Err(error.into()),
+        };
+        deltas += count;
+        if let Err(error) = merged {
+            damaged_documents += 1;
+            writeln!(out, "`{name}`: {error:#}")?;
+        }
+    }
+    writeln!(
+        out,
+        "{} documents in {deltas} deltas, {damaged_documents} damaged",
+        documents.len()
+    )?;
+    let attachments::Verified { intact, damaged } = attachments::verify(store, files, stop)?;
+    for message in &damaged {
+        writeln!(out, "{message}")?;
+    }
+    let total = intact.len() + damaged.len();
+    if total > 0 {
+        writeln!(out, "{total} attachments, {} damaged", damaged.len())?;
+    }
+    Ok(damaged_documents == 0 && damaged.is_empty())
+}
+
+fn merge_all(stored: &Stored, log: &[Arc<[u8]>]) -> Result<()> {
+    let mut doc = empty_document();
+    log.iter().try_for_each(|delta| merge(&mut doc, delta))?;
+    ensure!(
+        doc.version().includes(&stored.version),
+        "the log ends before the version recorded in the index"
+    );
+    Ok(())
+}

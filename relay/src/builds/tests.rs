@@ -1,0 +1,118 @@
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use driftwood_crdt::{Doc, ReplicaId, Value};
+use driftwood_store::MemoryStore;
+use driftwood_sync::PurgeId;
+
+use super::set_aside::Place;
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+fn builds(budget: u64, place: Place) -> Builds {
+    Builds::new(budget, budget / 5, SetAside::open(place))
+}
+
+/// A store with one document of blank frames. Each adds half a megabyte to its decoded size.
+fn store(frames: usize) -> anyhow::Result<(MemoryStore, DocumentName)> {
+    let (store, name) = (MemoryStore::new(), DocumentName::new("frames")?);
+    let mut doc = Doc::new(ReplicaId::new(1));
+    for frame in 0..frames {
+        let mut edit = doc.edit(0);
+        edit.map("m")
+            .set(&frame.to_string(), Value::Bytes(vec![0; 250_000]))?;
+        let delta = edit.commit();
+        store.append(&name, &delta.encode(), delta.to())?;
+    }
+    Ok((store, name))
+}
+
+#[test]
+fn builds_that_do_not_fit_together_take_turns() -> anyhow::Result<()> {
+    let (store, name) = store(8)?;
+    let builds = builds(40 * MIB, Place::Memory);
+    let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                let build = builds.load(&store, &name, Needs::default());
+                let build = build.expect("one build fits");
+                most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                assert!((15 * MIB..16 * MIB).contains(&build.reservation.bytes()));
+                store.merged(&name).expect("the log is valid");
+                running.fetch_sub(1, Ordering::SeqCst);
+            });
+        }
+    });
+    assert!(most.into_inner() <= 2);
+    assert_eq!(builds.reserved(), 0);
+    Ok(())
+}
+
+#[test]
+fn a_document_stays_set_aside_until_the_budget_grows() -> anyhow::Result<()> {
+    let (store, name) = store(8)?;
+    let folder = tempfile::tempdir()?;
+    let start = |budget| builds(budget, Place::Folder(folder.path().to_owned()));
+    let checkpoint = |it: &Builds| it.maintain(&store, &name, None, |_| store.compact(&name));
+
+    assert!(matches!(
+        checkpoint(&start(10 * MIB)),
+        Err(BuildError::TooLarge(_))
+    ));
+    let restarted = start(10 * MIB);
+    assert!(matches!(checkpoint(&restarted), Err(BuildError::SetAside)));
+    assert_eq!(restarted.set_aside.count(), 1);
+
+    let larger = start(20 * MIB);
+    checkpoint(&larger)?;
+    assert_eq!((larger.set_aside.count(), store.load(&name)?.len()), (0, 1));
+    assert_eq!(std::fs::read_dir(folder.path())?.count(), 0);
+    Ok(())
+}
+
+#[test]
+fn an_interrupted_merge_is_retried_once() -> anyhow::Result<()> {
+    let (store, name) = store(2)?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("set-aside.json");
+    let start = |budget| builds(budget, Place::Folder(folder.path().to_owned()));
+    // Leaves the folder as it is during a merge, with its record dated `since_ms`.
+    let die_in_merge = |since_ms: Option<u64>| -> anyhow::Result<()> {
+        let during =
+            start(20 * MIB).maintain(&store, &name, None, |_| Ok(std::fs::read(&file)?))?;
+        Ok(write_record(&file, &name, &during, since_ms)?)
+    };
+    let is_blocked = |budget| start(budget).set_aside.contains(&name, budget);
+
+    die_in_merge(None)?;
+    assert!(is_blocked(20 * MIB) && start(20 * MIB).set_aside.count() == 1);
+    assert!(
+        start(20 * MIB)
+            .load(&store, &name, Needs::default())
+            .is_ok(),
+        "it stays readable"
+    );
+
+    write_record(&file, &name, &std::fs::read(&file)?, Some(0))?;
+    die_in_merge(Some(0))?;
+    assert!(is_blocked(20 * MIB), "a second interruption never expires");
+    assert!(!is_blocked(19 * MIB), "another setting retries it");
+
+    start(20 * MIB).set_aside.forget(&[PurgeId::of(&name)]);
+    assert!(!is_blocked(20 * MIB));
+    Ok(())
+}
+
+fn write_record(
+    file: &std::path::Path,
+    name: &DocumentName,
+    content: &[u8],
+    since_ms: Option<u64>,
+) -> std::io::Result<()> {
+    let mut content: serde_json::Value = serde_json::from_slice(content)?;
+    if let Some(since_ms) = since_ms {
+        content["documents"][PurgeId::of(name).to_string()]["since_ms"] = since_ms.into();
+    }
+    std::fs::write(file, content.to_string())
+}

@@ -1,0 +1,50 @@
+//! Estimates the memory of a write request from its text, before it is parsed.
+//!
+//! Three bytes of JSON can create a container of a kilobyte, so the body's length alone says little.
+
+use driftwood_crdt::limits::DEPTH_MAX;
+
+/// The bytes for an object, an array or a step of a path: parsed, in the document and in the delta.
+const CONTAINER_BYTES: u64 = 2 << 10;
+const ITEM_BYTES: u64 = 256;
+const BYTES_PER_BYTE: u64 = 8;
+
+/// The nesting depth of the `at` arrays in `{"changes": [{"at": […]}]}`.
+const PATH_DEPTH: usize = 4;
+
+pub(super) fn estimate(json: &str) -> u64 {
+    let (mut containers, mut items) = (0, 0);
+    // The steps that the innermost array can still have if it is a path.
+    let (mut depth, mut steps_left) = (0usize, 0);
+    let (mut in_string, mut is_escaped) = (false, false);
+    for byte in json.bytes() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if in_string => is_escaped = true,
+            b'"' => in_string = !in_string,
+            _ if in_string => {}
+            b'[' | b'{' => {
+                (depth, containers) = (depth + 1, containers + 1);
+                steps_left = DEPTH_MAX * usize::from(byte == b'[' && depth == PATH_DEPTH);
+            }
+            b']' | b'}' => (depth, steps_left) = (depth.saturating_sub(1), 0),
+            b',' if steps_left > 0 => (steps_left, containers) = (steps_left - 1, containers + 1),
+            b',' => items += 1,
+            _ => {}
+        }
+    }
+    containers * CONTAINER_BYTES + items * ITEM_BYTES + json.len() as u64 * BYTES_PER_BYTE
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn structure_counts_but_string_content_does_not() {
+        let beyond_length = |json: &str| estimate(json) - json.len() as u64 * BYTES_PER_BYTE;
+        assert_eq!(beyond_length(r#"["[{,\"[\\"]"#), CONTAINER_BYTES);
+        let change = r#"{"changes": [{"at": ["a", "b", "c"], "value": [[], 1]}]}"#;
+        assert_eq!(beyond_length(change), 8 * CONTAINER_BYTES + 2 * ITEM_BYTES);
+    }
+}

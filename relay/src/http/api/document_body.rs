@@ -1,0 +1,75 @@
+//! The body of a response with a whole document, charged to the reader's buffers until it has been sent.
+
+use std::io::{self, BufWriter, Write};
+
+use axum::body::Body;
+use bytes::Bytes;
+use driftwood_crdt::Doc;
+use driftwood_net::connection::Charge;
+use tokio::sync::mpsc;
+
+use super::problem::Problem;
+use crate::util::json;
+
+/// The stack and buffers of a thread that streams a document.
+const STREAM_BYTES: u64 = 4 << 20;
+
+const CHUNK_BYTES: usize = 64 << 10;
+
+struct ChargedText {
+    text: Vec<u8>,
+    _charge: Charge,
+}
+
+impl AsRef<[u8]> for ChargedText {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
+/// A body that is in memory already.
+pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem> {
+    // A request's own charge covers a small response, so the answer to a completed write cannot fail.
+    charge.resize(charge.bytes().max(text.len() as u64))?;
+    Ok(Bytes::from_owner(ChargedText {
+        text,
+        _charge: charge,
+    })
+    .into())
+}
+
+/// Returns the body and its length. Binary values and control characters make JSON up to six times as long as the
+/// document, so whichever of the two is smaller stays in memory.
+pub(super) fn of(doc: Doc, decoded_bytes: u64, mut charge: Charge) -> Result<(Body, u64), Problem> {
+    let len = json::document_len(&doc);
+    if len <= decoded_bytes + STREAM_BYTES {
+        let mut text = Vec::with_capacity(len as usize);
+        json::write_document(&doc, &mut text).expect("a vector has room");
+        return Ok((charged(text, charge)?, len));
+    }
+    charge.resize(charge.bytes() + decoded_bytes + STREAM_BYTES)?;
+    let (chunks, mut received) = mpsc::channel(2);
+    tokio::task::spawn_blocking(move || {
+        let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(chunks));
+        // An error means that the client has gone.
+        let _ = json::write_document(&doc, &mut out).and_then(|()| out.flush());
+        drop((doc, charge));
+    });
+    let stream = futures_util::stream::poll_fn(move |context| received.poll_recv(context));
+    Ok((Body::from_stream(stream), len))
+}
+
+struct ChunkSender(mpsc::Sender<io::Result<Bytes>>);
+
+impl Write for ChunkSender {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(chunk)));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! Writes from the HTTP API, and the trials that decide on any write near a limit.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_net::clock;
+use driftwood_sync::{
+    counted_bytes, DocumentName, ErrorCode, Growth, Input, ProtocolError, Reporter,
+};
+
+use super::shared::Waiting;
+use super::EventLoop;
+use crate::pipeline::committer::{Task, Trial};
+use crate::pipeline::handle::Commit;
+use crate::pipeline::pending::{refusal, Answer};
+
+impl EventLoop {
+    pub(super) fn start_trial(
+        &mut self,
+        document: DocumentName,
+        delta: Arc<[u8]>,
+        growth: Growth,
+        request: Option<(Commit, Answer)>,
+    ) {
+        self.queue_trial(Box::new(Trial {
+            merges: !self.node.fits(
+                &document,
+                Growth {
+                    decoded_bytes: 0,
+                    ..growth
+                },
+            ),
+            document,
+            delta,
+            compact: Vec::new(),
+            growth,
+            decoded_bytes: None,
+            decoded_counter: 0,
+            request,
+        }));
+    }
+
+    fn queue_trial(&mut self, mut trial: Box<Trial>) {
+        if trial.merges {
+            trial.compact = self
+                .node
+                .take_compactable(&trial.document, trial.growth.bytes);
+        }
+        trial.decoded_counter = self.node.decoded_counter(&trial.document);
+        self.ask(Task::Try(trial));
+    }
+
+    /// Brings the node's sizes up to date after a trial's compactions, and then finishes the trial.
+    pub(super) fn update_sizes(&mut self, mut trial: Box<Trial>) {
+        if let Some(shared) = self.storage.shared() {
+            let document = trial.document.clone();
+            self.node.recheck_quotas(&document, trial.growth.bytes);
+            shared.refresh(&mut self.node, &document, Waiting::Tried(trial));
+        } else {
+            self.query_sizes(std::mem::take(&mut trial.compact), Some(trial));
+        }
+    }
+
+    pub(super) fn finish_trial(&mut self, mut trial: Trial) {
+        if let Some(bytes) = trial.decoded_bytes {
+            self.node
+                .set_decoded_size(&trial.document, bytes, trial.decoded_counter);
+        }
+        if !trial.merges && !self.node.fits(&trial.document, trial.growth) {
+            trial.merges = true;
+            return self.queue_trial(Box::new(trial));
+        }
+        if let Some((commit, answer)) = trial.request {
+            return self.commit(commit, answer, Some(trial.growth));
+        }
+        let outputs = self
+            .node
+            .measured_growth(clock::now(), &trial.document, trial.growth);
+        self.outputs.extend(outputs);
+        self.drain();
+    }
+
+    /// Decodes an HTTP write that the document's state allows, and returns its full size.
+    fn decode_commit(&self, commit: &Commit) -> Result<(Delta, Growth), ProtocolError> {
+        if self.node.is_purged(&commit.document) {
+            return refusal(ErrorCode::Purged);
+        }
+        let versions = commit
+            .only_at
+            .as_ref()
+            .zip(self.node.version(&commit.document));
+        if versions.is_some_and(|(expected, current)| !expected.includes(current)) {
+            return refusal(ErrorCode::Gap);
+        }
+        let max = self.budgets.builds.decoded_max();
+        match Delta::decode_within(&commit.delta, usize::try_from(max).unwrap_or(usize::MAX)) {
+            Ok(Some((delta, decoded))) => {
+                let (bytes, decoded_bytes) = (counted_bytes(&commit.delta), decoded as u64);
+                Ok((
+                    delta,
+                    Growth {
+                        bytes,
+                        decoded_bytes,
+                    },
+                ))
+            }
+            Ok(None) => Err(ProtocolError {
+                code: ErrorCode::LIMIT_DOCUMENT_SIZE,
+                value: max,
+                reporter: Reporter::Here,
+            }),
+            Err(_) => refusal(ErrorCode::BadFrame),
+        }
+    }
+
+    /// Stores an HTTP write, and answers once it is durable or refused. `measured` is the result of its trial.
+    pub(super) fn commit(&mut self, commit: Commit, answer: Answer, measured: Option<Growth>) {
+        let (document, bytes) = (commit.document.clone(), Arc::clone(&commit.delta));
+        let (delta, full) = match self.decode_commit(&commit) {
+            Ok(decoded) => decoded,
+            Err(error) => return refuse(answer, error),
+        };
+        let growth = measured.unwrap_or(full);
+        if let Err(error) = self
+            .node
+            .admit_write(&document, &delta, growth, &commit.principal)
+        {
+            let is_about_bytes = matches!(
+                error.code,
+                ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
+            );
+            if is_about_bytes && measured.is_none() {
+                return self.start_trial(document, bytes, full, Some((commit, answer)));
+            }
+            return refuse(answer, error);
+        }
+        self.commits.wait(document.clone(), commit.last, answer);
+        if self.storage.shared().is_some() {
+            let outputs = self
+                .node
+                .commit(clock::now(), &document, &delta, commit.only_at);
+            self.outputs.extend(outputs);
+            return self.drain();
+        }
+        drop(delta);
+        if self.node.version(&document).is_none() {
+            self.handle(Input::Open {
+                document: document.clone(),
+                version: VersionVector::new(),
+                own: None,
+            });
+        }
+        self.handle(Input::Local {
+            document,
+            delta: bytes,
+        });
+    }
+}
+
+fn refuse(answer: Answer, error: ProtocolError) {
+    // The request may have timed out.
+    let _ = answer.send(Err(error));
+}

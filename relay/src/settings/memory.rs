@@ -1,0 +1,141 @@
+//! Divides `--memory` among the things that clients can make a relay allocate. `docs/relay/memory.md` lists the shares.
+
+use driftwood_net::connection::BufferBudget;
+use driftwood_sync::MemoryLimits;
+
+/// The default where the platform does not state the machine's memory.
+const FALLBACK_BYTES: u64 = 4 << 30;
+
+pub(crate) const TOTAL_BYTES_MIN: u64 = 64 << 20;
+pub(crate) const USER_BYTES_MIN: u64 = 4 << 20;
+
+/// On a large machine, a document's decoded size is limited to the greater of this and
+/// [`DECODED_PER_STORED_BYTE`] times `--max-document-bytes`, so that clients can still open it.
+const DECODED_BYTES: u64 = 384 << 20;
+const DECODED_PER_STORED_BYTE: u64 = 8;
+
+/// The memory that a plain HTTP connection may take.
+pub(crate) const HTTP_CONNECTION_BYTES: u64 = 64 << 10;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Memory {
+    pub(crate) total: u64,
+    pub(crate) limits: MemoryLimits,
+}
+
+impl Memory {
+    /// `total` defaults to the memory that the process can get.
+    pub(crate) fn new(total: Option<u64>, user: Option<u64>, document_bytes: u64) -> Self {
+        let total = total.or_else(available).unwrap_or(FALLBACK_BYTES);
+        let total = total.max(TOTAL_BYTES_MIN);
+        let mut limits = MemoryLimits::for_total(total);
+        let decoded_max = DECODED_BYTES.max(document_bytes * DECODED_PER_STORED_BYTE);
+        limits.decoded_bytes = limits.decoded_bytes.min(decoded_max);
+        limits.user_bytes = user.unwrap_or(limits.user_bytes);
+        Self { total, limits }
+    }
+
+    pub(crate) fn build_bytes(&self) -> u64 {
+        self.total / 4
+    }
+
+    /// Without authentication there are no users, so only the total applies.
+    pub(crate) fn buffers(&self, has_users: bool) -> BufferBudget {
+        let total = self.total / 4;
+        let user = if has_users {
+            self.limits.user_bytes
+        } else {
+            total
+        };
+        BufferBudget::new(user, total)
+    }
+
+    /// The changes that may wait for the store before the relay stops reading from its clients.
+    pub(crate) fn unstored_bytes(&self) -> usize {
+        (self.total / 32).min(32 << 20) as usize
+    }
+
+    /// The connections that have not been upgraded to WebSocket.
+    pub(crate) fn http_connections(&self) -> usize {
+        usize::try_from(self.total / 8 / HTTP_CONNECTION_BYTES).unwrap_or(usize::MAX)
+    }
+}
+
+/// The least of the machine's memory, the limits of the process's control groups, and its resource limits.
+#[cfg(target_os = "linux")]
+pub(crate) fn available() -> Option<u64> {
+    use rustix::process::{getrlimit, Resource};
+    let files = limit_in_files(|path| std::fs::read_to_string(path).ok());
+    let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
+    limits.into_iter().chain([files]).flatten().min()
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn available() -> Option<u64> {
+    None
+}
+
+#[cfg(any(target_os = "linux", test))]
+fn limit_in_files(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
+    let machine = read("/proc/meminfo").and_then(|text| {
+        let line = text.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
+        Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+    });
+    let mut limits = Vec::from_iter(machine);
+    for line in read("/proc/self/cgroup").unwrap_or_default().lines() {
+        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
+            [_, controllers, group] if controllers.split(',').any(|it| it == "memory") => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group)
+            }
+            _ => continue,
+        };
+        // Every ancestor's limit applies, and a container sees its own group as the root.
+        let ends = group.match_indices('/').map(|(end, _)| end);
+        for end in ends.chain([group.len()]) {
+            let text = read(&format!("{root}{}/{file}", &group[..end]));
+            limits.extend(text.and_then(|it| it.trim().parse::<u64>().ok()));
+        }
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(files: &[(&str, &str)]) -> Option<u64> {
+        let machine = [("/proc/meminfo", "MemTotal:        8388608 kB\n")];
+        limit_in_files(|path| {
+            let found = machine.iter().chain(files).find(|(it, _)| *it == path);
+            found.map(|(_, text)| (*text).to_owned())
+        })
+    }
+
+    #[test]
+    fn the_tightest_control_group_sets_the_default() {
+        assert_eq!(limit(&[]), Some(8 << 30));
+        let service = [
+            ("/proc/self/cgroup", "0::/system.slice/relay.service\n"),
+            (
+                "/sys/fs/cgroup/system.slice/relay.service/memory.max",
+                "max\n",
+            ),
+            ("/sys/fs/cgroup/system.slice/memory.max", "1073741824\n"),
+        ];
+        assert_eq!(limit(&service), Some(1 << 30));
+        let container = [
+            ("/proc/self/cgroup", "0::/\n"),
+            ("/sys/fs/cgroup/memory.max", "536870912\n"),
+        ];
+        assert_eq!(limit(&container), Some(512 << 20));
+        let version_1 = [
+            (
+                "/proc/self/cgroup",
+                "5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n",
+            ),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "268435456\n"),
+        ];
+        assert_eq!(limit(&version_1), Some(256 << 20));
+    }
+}

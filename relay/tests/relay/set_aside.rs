@@ -1,0 +1,147 @@
+//! A document that is too large for the relay's memory does not stop the relay or its other documents.
+
+use std::path::Path;
+use std::process::Command;
+
+use driftwood_crdt::{Doc, ReplicaId, Value};
+use driftwood_relay::store::{LogStore, Store as _, CHECKPOINT_RECORDS};
+use driftwood_sync::{ErrorCode, Level};
+
+use crate::loopback::http;
+use crate::operation::{command, get, metric};
+use crate::support::{name, soon, until, Guest, Program};
+
+/// The data segment limit of the relay, in KiB.
+const CAP_KIB: u32 = 192 << 10;
+
+/// Stores a log of 100 MB of blank frames, in about 200 KB, that is due for a checkpoint.
+fn store_oversized(data: &Path) -> anyhow::Result<Doc> {
+    let store = LogStore::open(data)?;
+    let mut doc = Doc::new(ReplicaId::new(1));
+    for frame in 0..CHECKPOINT_RECORDS + 6 {
+        let mut edit = doc.edit(0);
+        edit.map("frames")
+            .set(&frame.to_string(), Value::Bytes(vec![0; 100_000]))?;
+        let delta = edit.commit();
+        store.append(&name("frames"), &delta.encode(), delta.to())?;
+    }
+    store.flush()?;
+    Ok(doc)
+}
+
+fn start_capped(data: &Path, flags: &[&str]) -> Program {
+    let mut command = Command::new("sh");
+    command
+        .args([
+            "-c",
+            &format!("ulimit -c 0; ulimit -d {CAP_KIB}; exec \"$@\""),
+            "sh",
+        ])
+        .args([
+            env!("CARGO_BIN_EXE_driftwood-relay"),
+            "--listen",
+            "127.0.0.1:0",
+            "--data",
+        ])
+        .arg(data)
+        .args(flags)
+        // Thread stacks count towards the limit.
+        .env("TOKIO_WORKER_THREADS", "2");
+    Program::spawn(&mut command)
+}
+
+async fn documents_set_aside(relay: &Program, count: f64) {
+    soon("the metric counts the document", async {
+        loop {
+            let metrics = http(relay.address, &get("/metrics")).await;
+            if (metric(&metrics, "driftwood_documents_set_aside") - count).abs() < 0.5 {
+                break;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+}
+
+async fn assert_other_documents_work(relay: &Program, replica: u64) {
+    let mut writer = Guest::at(relay.address, replica, "notes");
+    writer.write("notes", "hello");
+    until("saved", [&mut writer], |[it]| {
+        it.saved("notes", Level::Relay)
+    })
+    .await;
+}
+
+fn doctor_finding(data: &Path) -> String {
+    let (is_healthy, report) = command(data, &["doctor"]).expect("doctor runs");
+    let finding = report
+        .lines()
+        .find(|it| it.contains("`frames` is set aside"));
+    assert!(!is_healthy, "{report}");
+    finding.unwrap_or_else(|| panic!("{report}")).to_owned()
+}
+
+#[tokio::test]
+async fn a_checkpoint_that_killed_the_relay_is_not_repeated() -> anyhow::Result<()> {
+    let data = tempfile::tempdir()?;
+    store_oversized(data.path())?;
+    // The relay is told of memory that it does not have, so it runs out during the checkpoint.
+    let overstated = ["--memory", "64GiB"];
+    assert!(!start_capped(data.path(), &overstated)
+        .ended()
+        .await
+        .success());
+
+    for replica in [2, 3] {
+        let relay = start_capped(data.path(), &overstated);
+        documents_set_aside(&relay, 1.0).await;
+        assert_other_documents_work(&relay, replica).await;
+        assert!(doctor_finding(data.path()).contains("stopped while it built the checkpoint"));
+        // A shutdown waits for a running checkpoint, which would have aborted.
+        assert!(relay.signal("TERM").await.success());
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_oversized_document_is_served_but_not_built() -> anyhow::Result<()> {
+    let data = tempfile::tempdir()?;
+    let stored = store_oversized(data.path())?;
+    let relay = start_capped(data.path(), &[]);
+    documents_set_aside(&relay, 1.0).await;
+    assert!(doctor_finding(data.path()).contains("needs more than the 48 MiB for builds"));
+    assert_other_documents_work(&relay, 2).await;
+
+    let request =
+        "GET /api/documents/frames HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    let answer = http(relay.address, request).await;
+    assert!(
+        answer.starts_with("HTTP/1.1 507") && answer.contains("--memory"),
+        "{answer}"
+    );
+
+    let mut reader = Guest::at(relay.address, 3, "frames");
+    until("downloaded", [&mut reader], |[it]| {
+        it.version("frames") == stored.version()
+    })
+    .await;
+    reader.write("frames", "more");
+    until("refused", [&mut reader], |[it]| {
+        it.problems() == [ErrorCode::LIMIT_DOCUMENT_SIZE]
+    })
+    .await;
+
+    let (is_intact, report) = command(data.path(), &["verify"]).expect("verify runs");
+    assert!(
+        is_intact && report.contains("`frames`: too large to merge"),
+        "{report}"
+    );
+    assert!(relay.signal("TERM").await.success());
+
+    let relay = Program::start_with(data.path(), "127.0.0.1:0", &["--memory", "8GiB"]);
+    documents_set_aside(&relay, 0.0).await;
+    assert!(relay.signal("TERM").await.success());
+    let records = LogStore::open(data.path())?.load(&name("frames"))?.len();
+    assert!(records < 100, "the checkpoint has left {records} records");
+    Ok(())
+}
