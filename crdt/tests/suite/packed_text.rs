@@ -3,8 +3,8 @@
 
 use crate::testing::test;
 use driftwood_crdt::{
-    Changes, ChangesSince, Delta, Difference, Doc, Edit, EditError, Expand, ReplicaId, Segment,
-    Undone, Unit,
+    ChangeKind, Changes, ChangesSince, Delta, Difference, Doc, Edit, EditError, Expand, Path,
+    ReplicaId, Segment, TextPatch, Undone, Unit,
 };
 use driftwood_crdt::{UndoManager, UndoOptions, VersionVector};
 use proptest::prelude::*;
@@ -140,6 +140,43 @@ fn news(doc: &Doc, since: &VersionVector) -> ChangesSince {
     news
 }
 
+type Events = Vec<(Path, ChangeKind)>;
+
+/// The change events, with adjacent text patches joined. How they are split depends on the storage layout.
+fn events(changes: &Changes) -> Events {
+    let joined = |change: &ChangeKind| match change {
+        ChangeKind::Text(patches) => ChangeKind::Text(join_patches(patches)),
+        other => other.clone(),
+    };
+    let events = changes.iter().map(|(path, change)| (path, joined(change)));
+    events.collect()
+}
+
+fn join_patches(patches: &[TextPatch]) -> Vec<TextPatch> {
+    let continues = |last: &TextPatch, next: &TextPatch| {
+        !last.is_of_marks()
+            && !next.is_of_marks()
+            && next.at.chars == last.at.chars + last.inserted.chars().count()
+            && next.at.utf16 == last.at.utf16 + last.inserted.encode_utf16().count()
+    };
+    let mut joined: Vec<TextPatch> = Vec::new();
+    for patch in patches {
+        match joined.last_mut() {
+            Some(last) if continues(last, patch) => {
+                last.deleted.chars += patch.deleted.chars;
+                last.deleted.utf16 += patch.deleted.utf16;
+                last.inserted.push_str(&patch.inserted);
+            }
+            _ => joined.push(patch.clone()),
+        }
+    }
+    joined
+}
+
+fn undone(undone: Option<Undone>) -> Option<(Delta, Events)> {
+    undone.map(|Undone { delta, changes, .. }| (delta, events(&changes)))
+}
+
 fn shown(doc: &Doc) -> Vec<(usize, Vec<Segment>)> {
     let page = doc.list("page");
     let blocks = (0..page.len()).map(|block| page.map(block).text_at("text"));
@@ -186,11 +223,11 @@ fn write(edit: &mut Edit<'_>, what: u8, (a, b, c): (usize, usize, usize)) -> Res
     }
 }
 
-fn merged(doc: &mut Doc, delta: &Delta, is_encoded: bool) -> Option<Changes> {
+fn merged(doc: &mut Doc, delta: &Delta, is_encoded: bool) -> Option<Events> {
     if is_encoded {
-        return doc.merge_encoded(&delta.encode()).ok();
+        return doc.merge_encoded(&delta.encode()).ok().as_ref().map(events);
     }
-    doc.merge(delta).ok()
+    doc.merge(delta).ok().as_ref().map(events)
 }
 
 fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &Step) {
@@ -210,10 +247,10 @@ fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &St
                     let bytes = edit.commit_encoded();
                     let delta = (!bytes.is_empty()).then(|| Delta::decode(&bytes));
                     let delta = delta.map(|delta| delta.expect("own delta"));
-                    return (written, delta, Changes::default());
+                    return (written, delta, Events::new());
                 }
                 let (delta, changes) = edit.commit_with_changes();
-                (written, Some(delta), changes)
+                (written, Some(delta), events(&changes))
             });
             deltas.extend(made.1);
         }
@@ -238,15 +275,52 @@ fn step(world: &mut [Twice], deltas: &mut Vec<Delta>, &(who, what, a, b, c): &St
             });
         }
         22 => {
-            let undone = twice.both(|doc, undo, now| undo.undo(doc, now));
-            deltas.extend(undone.map(|Undone { delta, .. }| delta));
+            let undone = twice.both(|doc, undo, now| undone(undo.undo(doc, now)));
+            deltas.extend(undone.map(|(delta, ..)| delta));
         }
         23 => {
-            let redone = twice.both(|doc, undo, now| undo.redo(doc, now));
-            deltas.extend(redone.map(|Undone { delta, .. }| delta));
+            let redone = twice.both(|doc, undo, now| undone(undo.redo(doc, now)));
+            deltas.extend(redone.map(|(delta, ..)| delta));
         }
         _ => _ = twice.both(|doc, _, now| doc.collect_garbage(now, 0, &[])),
     }
+}
+
+fn play(steps: &[Step]) {
+    let mut world = [1, 2, 3].map(Twice::new);
+    let mut deltas = Vec::new();
+    for one in steps {
+        step(&mut world, &mut deltas, one);
+    }
+}
+
+/// A redo emits one patch per stored piece of the text that it restores, and the two copies split the text differently.
+#[test]
+fn redo_of_a_long_insertion_has_equivalent_patches() {
+    play(&[
+        (1, 0, 0, 0, 0),
+        (1, 0, 20, 0, 2386),
+        (2, 11, 3, 1, 436),
+        (2, 16, 10, 2, 2208),
+        (2, 7, 14, 11, 1679),
+        (2, 22, 0, 0, 0),
+        (2, 23, 0, 0, 0),
+    ]);
+}
+
+/// The same for a text that returns with its list element.
+#[test]
+fn redo_of_a_block_has_equivalent_patches() {
+    play(&[
+        (0, 6, 130, 696, 1068),
+        (0, 3, 636, 585, 1070),
+        (0, 14, 202, 145, 1074),
+        (0, 22, 0, 0, 0),
+        (0, 2, 17, 1102, 733),
+        (0, 23, 0, 0, 0),
+        (0, 22, 0, 0, 0),
+        (0, 23, 0, 0, 0),
+    ]);
 }
 
 proptest! {
@@ -256,10 +330,6 @@ proptest! {
     fn frozen_text_behaves_like_hydrated_text(
         steps in prop::collection::vec(any::<(usize, u8, usize, usize, usize)>(), 1..40)
     ) {
-        let mut world = [1, 2, 3].map(Twice::new);
-        let mut deltas = Vec::new();
-        for one in &steps {
-            step(&mut world, &mut deltas, one);
-        }
+        play(&steps);
     }
 }
