@@ -75,12 +75,13 @@ impl MarkCache {
 
     /// Caches the mark positions of a text, unless it has no marks.
     pub(crate) fn put(&self, text: ContainerId, places: MarkPositions) {
-        // A concurrent reader may have cached the same text.
-        self.remove(text);
-        if places.is_empty() {
-            return;
-        }
         self.with(|all| {
+            // A concurrent reader may have cached the same text. It is replaced under the same lock,
+            // because a writer invalidates only one entry.
+            all.retain(|(other, _)| *other != text);
+            if places.is_empty() {
+                return;
+            }
             if all.len() == TEXTS_MAX {
                 all.remove(0);
             }
@@ -130,6 +131,30 @@ mod tests {
 
     use super::*;
     use crate::{Doc, Expand, Kind, Path, ReplicaId, Unit};
+
+    #[cfg(not(target_arch = "wasm32"))]
+    #[test]
+    fn concurrent_readers_cache_a_text_once() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut edit = doc.edit(0);
+        let mut text = edit.text("t");
+        text.insert(0, "one two").unwrap();
+        text.mark(Unit::Chars, 4..7, "bold", true, Expand::After)
+            .unwrap();
+        drop(edit);
+        let read = || {
+            for _ in 0..20_000 {
+                doc.text("t").segments_in(Unit::Chars, 0..1).unwrap();
+                assert!(doc.inner.store().mark_cache.with(|all| all.len()) <= 1);
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(read);
+            }
+        });
+        assert!(!doc.inner.store_mut().mark_cache.is_empty());
+    }
 
     #[test]
     fn cache_survives_merges_until_unused() {
