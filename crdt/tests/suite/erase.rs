@@ -1,9 +1,14 @@
 //! Erased content is in no bytes of any replica that has merged the erasure, and replicas still converge.
 
+use std::ops::RangeInclusive;
+
 use crate::docs::doc;
 use crate::support::{Step, World};
 use crate::testing::test;
+use driftwood_crdt::codec::Writer;
+use driftwood_crdt::limits::{Limit, REPLICAS_MAX};
 use driftwood_crdt::{Delta, Doc, Expand, Kind, MergeError, Path, ReplicaId, Unit, VersionVector};
+use driftwood_crdt::{Dot, DotSet, Edit, EditError, ImportError};
 use proptest::prelude::*;
 
 const NEEDLE: &str = "n33dle";
@@ -366,6 +371,103 @@ fn corrupted_erase_deltas_are_harmless() {
         }
     }
     assert_ne!(*here.version(), before);
+}
+
+/// Accepting such an erasure would make journals redact changes that are yet to be written.
+#[test]
+fn erasure_of_unknown_dots_is_refused() {
+    // A delta with dots 1 and 2 of replica 7. It has no content, and dot 2 erases `len` dots from `start` on.
+    let erasing = |start: u8, len: u8| {
+        let rest = [0, 1, 2, 1, 0, 0, 1, 2, 1, start, len];
+        [&[0x0c, 1][..], &7_u64.to_le_bytes(), &rest].concat()
+    };
+    let mut filled = doc(1);
+    filled.edit(0).map("m").set("k", 1).unwrap();
+    for mut doc in [doc(1), filled] {
+        let (before, have) = (doc.canonical(), doc.version().clone());
+        let gap = MergeError::Gap { have };
+        for bytes in [erasing(3, 1), erasing(1, 3)] {
+            assert_eq!(doc.merge(&Delta::decode(&bytes).unwrap()), Err(gap.clone()));
+            let gap = ImportError::Merge(gap.clone());
+            assert_eq!(doc.merge_encoded(&bytes), Err(gap.clone()));
+            assert_eq!(doc.merge_without_events(&bytes), Err(gap));
+            assert_eq!(doc.canonical(), before);
+        }
+        doc.merge_encoded(&erasing(1, 1)).unwrap();
+        assert_eq!(doc.version().get(ReplicaId::new(7)), 2);
+    }
+}
+
+/// An encoded delta without content, which holds one dot of each replica.
+fn changes_by(replicas: RangeInclusive<u64>) -> Vec<u8> {
+    let count = replicas.clone().count() as u64;
+    let mut out = Writer::new();
+    out.byte(0x08);
+    out.varint(count);
+    replicas.for_each(|id| out.u64_le(id));
+    // The range goes from the empty version to sequence number 1 of each replica.
+    out.byte(0);
+    out.varint(count);
+    for index in 0..count {
+        out.varint(index);
+        out.byte(1);
+    }
+    // Only the root container, and no removals.
+    out.raw(&[1, 0, 0]);
+    out.into_vec()
+}
+
+/// Erasing deleted content deletes nothing, but still takes a dot.
+#[test]
+fn erase_respects_the_replica_limit() {
+    type Erase<'a> = &'a dyn Fn(&mut Edit<'_>) -> Result<bool, EditError>;
+    let mut doc = doc(1);
+    let mut edit = doc.edit(0);
+    edit.text("t").insert(0, "abc").unwrap();
+    edit.text("t").delete(1..2).unwrap();
+    edit.map("m").text("k").insert(0, "gone").unwrap();
+    edit.map("m").delete("k").unwrap();
+    edit.list("l").push(1).unwrap();
+    let mut list = edit.list("l");
+    list.insert_map(1)
+        .unwrap()
+        .text("t")
+        .insert(0, "x")
+        .unwrap();
+    drop(edit);
+    let element = doc.list("l").id(1).unwrap();
+    let mut edit = doc.edit(0);
+    edit.list("l").delete(1..2).unwrap();
+    let node = edit.tree("n").create(None, 0).unwrap();
+    edit.tree("n").create(None, 0).unwrap();
+    edit.tree("n").delete(node).unwrap();
+    let _ = edit.commit();
+    let dots: DotSet = [Dot::new(ReplicaId::new(1), 2)].into_iter().collect();
+    let most = REPLICAS_MAX as u64;
+    doc.merge_without_events(&changes_by(2..=most)).unwrap();
+    let slot = Path::root("m", Kind::Map).key("k", Kind::Text);
+    let element = Path::root("l", Kind::List).element(element, Kind::Map);
+    let erasures: [(&str, Erase<'_>); 7] = [
+        ("dots", &|e| e.try_erase_dots(&dots)),
+        ("text", &|e| e.text("t").erase(1..1).map(|()| true)),
+        ("list", &|e| e.list("l").erase(1..1).map(|()| true)),
+        ("key", &|e| e.map("m").erase("k")),
+        ("container", &|e| e.erase(&slot)),
+        ("element", &|e| e.erase(&element)),
+        ("node", &|e| e.tree("n").erase(node)),
+    ];
+    let mut known = doc.clone();
+    let _ = known.set_replica(ReplicaId::new(most));
+    let _ = doc.set_replica(ReplicaId::new(most + 1));
+    for (what, erase) in erasures {
+        let refused = erase(&mut doc.edit(2)).map_err(|error| error.exceeded());
+        assert_eq!(refused, Err(Some(Limit::Replicas)), "{what}");
+        assert_eq!(erase(&mut known.clone().edit(2)), Ok(true), "{what}");
+    }
+    assert!(!doc.edit(2).erase_dots(&dots));
+    assert_eq!(doc.version().len(), REPLICAS_MAX);
+    assert!(known.edit(2).erase_dots(&dots));
+    Doc::load(ReplicaId::new(1), &doc.save()).unwrap();
 }
 
 /// Erases something chosen by the random parameters.

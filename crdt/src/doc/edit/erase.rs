@@ -58,7 +58,19 @@ impl Edit<'_> {
     /// Erases dots that are already deleted, such as the result of
     /// [`Journal::dots_at`](crate::Journal::dots_at). Live and unknown dots are ignored. Returns
     /// whether any dot was erased.
+    ///
+    /// Returns `false` if a limit prevents this replica from writing. Use [`Self::try_erase_dots`]
+    /// to tell that case apart.
     pub fn erase_dots(&mut self, dots: &DotSet) -> bool {
+        self.try_erase_dots(dots).unwrap_or(false)
+    }
+
+    /// Like [`Self::erase_dots`], but reports why the erasure was refused.
+    ///
+    /// # Errors
+    /// [`EditError::Limit`] if the document has reached the replica limit, or this replica has
+    /// reached the change limit. Nothing is erased in that case.
+    pub fn try_erase_dots(&mut self, dots: &DotSet) -> Result<bool, EditError> {
         let version = self.inner.version();
         let mut dead = DotSet::new();
         for mut run in dots.runs() {
@@ -78,15 +90,17 @@ impl Edit<'_> {
 impl NodeEdit<'_> {
     /// Records an erasure of `dots` and of everything that this edit removed after sequence number `first`.
     /// Returns `false` if there is nothing to erase.
-    fn erased(&mut self, first: u64, mut dots: DotSet) -> bool {
+    fn erased(&mut self, first: u64, mut dots: DotSet) -> Result<bool, EditError> {
         let removed = self.change.removed_after(0, first);
         removed.for_each(|run| dots.insert_run(run));
         if dots.is_empty() {
-            return false;
+            return Ok(false);
         }
+        // Erasing deleted content involves no other write that would check the limits.
+        self.change.check_room()?;
         let by = self.change.dot();
         self.state.erase(by, dots.runs().collect());
-        true
+        Ok(true)
     }
 
     /// Returns the live dots and tombstones of all containers under these keys or elements.
@@ -113,7 +127,7 @@ impl NodeEdit<'_> {
                 .known_in(&self.state.containers.subtree(id)),
         );
         self.delete_slot(name, kind)?;
-        Ok(self.erased(first, known))
+        self.erased(first, known)
     }
 
     /// Deletes one child container of this map. Values and containers of other kinds at the key remain.
@@ -156,7 +170,7 @@ impl MapEdit<'_> {
     pub fn erase(&mut self, key: &str) -> Result<bool, EditError> {
         let (first, known) = (self.0.change.last(), self.0.known_at([Key::from(key)]));
         self.delete(key)?;
-        Ok(self.0.erased(first, known))
+        self.0.erased(first, known)
     }
 }
 
@@ -190,7 +204,7 @@ impl ListEdit<'_> {
         let mut known = known.difference(self.0.state.erased_dots());
         // Always list the elements themselves. A restored one may already be among the erased dots.
         known.extend(&elements.into_iter().collect());
-        self.0.erased(first, known);
+        self.0.erased(first, known)?;
         Ok(())
     }
 
@@ -202,7 +216,7 @@ impl ListEdit<'_> {
             return self.erase(index..index + 1).map(|()| true);
         }
         let known = self.0.known_at([element.into()]);
-        Ok(self.0.erased(self.0.change.last(), known))
+        self.0.erased(self.0.change.last(), known)
     }
 }
 
@@ -233,7 +247,7 @@ impl TextEdit<'_> {
         let before = start.chars.checked_sub(1);
         let gap = dead_after(&text::text(&self.0).chars, before);
         self.0
-            .erased(first, gap.difference(self.0.state.erased_dots()));
+            .erased(first, gap.difference(self.0.state.erased_dots()))?;
         Ok(())
     }
 }
@@ -246,7 +260,7 @@ impl SetEdit<'_> {
     pub fn erase(&mut self, value: &Value) -> Result<bool, EditError> {
         let first = self.0.change.last();
         self.delete(value)?;
-        Ok(self.0.erased(first, DotSet::new()))
+        self.0.erased(first, DotSet::new())
     }
 }
 
@@ -269,7 +283,7 @@ impl TreeEdit<'_> {
         let mut known = self.0.known_at(nodes.into_iter().map(Key::from));
         known.extend(&own);
         self.delete(node)?;
-        Ok(self.0.erased(first, known))
+        self.0.erased(first, known)
     }
 }
 
