@@ -14,8 +14,25 @@ fn is_compact(bytes: &[u8]) -> bool {
     bytes[0] & 0xc0 != 0
 }
 
-/// Encoded deltas of one edit each, made on a document that has a text, a list, a map, a set and a counter.
+/// A document that has a text, a list, a map, a set and a counter.
+fn base() -> Doc {
+    let mut ada = doc(ADA);
+    write(&mut ada, NOW, |e| {
+        e.text("t").insert(0, "Hello").unwrap();
+        e.list("l").push(0).unwrap();
+        e.map("m").map("n").map("o").set("k", false).unwrap();
+        e.set("s").add("x").unwrap();
+        e.counter("c").add(1).unwrap();
+    });
+    ada
+}
+
+/// Encoded deltas of one edit each, which two replicas made concurrently on [`base`].
 fn steps() -> Vec<(&'static str, Vec<u8>)> {
+    steps_and_writers().0
+}
+
+fn steps_and_writers() -> (Vec<(&'static str, Vec<u8>)>, [Doc; 2]) {
     type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
     let edits: [(&str, Do); 21] = [
         ("a character at the end", |e| e.text("t").insert(5, "x")),
@@ -48,14 +65,7 @@ fn steps() -> Vec<(&'static str, Vec<u8>)> {
         }),
         ("the first of a counter", |e| e.map("m").counter("c").add(9)),
     ];
-    let mut ada = doc(ADA);
-    write(&mut ada, NOW, |e| {
-        e.text("t").insert(0, "Hello").unwrap();
-        e.list("l").push(0).unwrap();
-        e.map("m").map("n").map("o").set("k", false).unwrap();
-        e.set("s").add("x").unwrap();
-        e.counter("c").add(1).unwrap();
-    });
+    let mut ada = base();
     let mut ben = doc(BEN);
     ben.merge(&ada.whole()).unwrap();
     let mut steps = Vec::new();
@@ -67,13 +77,15 @@ fn steps() -> Vec<(&'static str, Vec<u8>)> {
             steps.push((name, delta.encode()));
         }
     }
-    steps
+    (steps, [ada, ben])
 }
 
 #[test]
 fn single_edits_encode_as_compact_deltas() {
-    let mut ada = doc(ADA);
-    for (name, bytes) in steps() {
+    let (steps, [mut ada, mut ben]) = steps_and_writers();
+    let mut reader = doc(3);
+    reader.merge(&base().whole()).unwrap();
+    for (name, bytes) in steps {
         assert!(is_compact(&bytes), "{name}");
         let delta = Delta::decode(&bytes).unwrap();
         assert_eq!(delta.canonical(), bytes, "{name}");
@@ -84,10 +96,13 @@ fn single_edits_encode_as_compact_deltas() {
             (&[1, 2][..], &bytes[..]),
             "{name}"
         );
-        // Whether or not the merge succeeds, the document stays valid.
-        let _ = ada.merge(&delta);
-        ada.assert_invariants();
+        let merged = reader.merge(&delta);
+        assert!(merged.is_ok(), "{name}: {merged:?}");
+        reader.assert_invariants();
     }
+    exchange(&mut ada, &mut ben);
+    assert_eq!(reader.canonical(), ada.canonical());
+    assert_eq!(reader.to_value(), ada.to_value());
 }
 
 #[test]

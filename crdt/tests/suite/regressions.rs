@@ -506,3 +506,15 @@ fn resurrected_key_is_reported() {
     let told = changes.of(&Path::root("todos", Kind::Map));
     assert!(matches!(told, Some(ChangeKind::Map(keys)) if keys.contains("milk")));
 }
+
+/// The generator of random edits must not hide an error, or the tests skip their checks of a refused edit.
+#[test]
+fn random_edit_reports_a_refused_move() {
+    let mut doc = doc(1);
+    doc.edit(0).tree("a").create(None, 0).unwrap();
+    // These selectors all move the only node under itself.
+    for what in (25..=u8::MAX).step_by(28) {
+        let moved = crate::support::edit(&mut doc, |doc| doc.edit(1), what, 0, 1, 1);
+        assert!(moved.is_err(), "{what}");
+    }
+}

@@ -222,7 +222,8 @@ pub(crate) fn edit<'a>(
     let nodes = doc.tree(name).nodes();
     let node = |n: usize| (!nodes.is_empty()).then(|| nodes[n % nodes.len()]);
     let mut edit = begin(doc);
-    let result = match what % 28 {
+    let what = what % 28;
+    let result = match what {
         0..=3 => edit.text(name).insert(b % (text_len + 1), word),
         4 | 5 => {
             let start = b % (text_len + 1);
@@ -286,7 +287,7 @@ pub(crate) fn edit<'a>(
     };
     match result {
         // An edit with several calls keeps the earlier ones if a later one fails, so it must be committed.
-        Err(error) if !matches!(what % 20, 13) => {
+        Err(error) if what != 13 => {
             drop(edit);
             Err(error)
         }

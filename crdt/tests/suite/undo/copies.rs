@@ -7,7 +7,9 @@ use driftwood_crdt::{UndoManager, UndoOptions, Value};
 pub(crate) type Seen = (Value, Vec<Vec<Segment>>);
 
 pub(crate) fn seen(doc: &Doc) -> Seen {
-    let mut texts: Vec<_> = ["a", "b", "c"].map(|name| doc.text(name).segments()).into();
+    let mut texts: Vec<_> = ["a", "b", "c", "t"]
+        .map(|name| doc.text(name).segments())
+        .into();
     for map in ["a", "b", "c"] {
         texts.extend(["a", "b", "c"].map(|key| doc.map(map).text_at(key).segments()));
     }

@@ -180,16 +180,15 @@ fn undo_restores_text_with_marks() {
         e.text("t").embed(Unit::Chars, 3, "img").unwrap();
     });
     let before = seen(&a.doc);
+    let segments = a.doc.text("t").segments();
     for range in [9..13, 0..13, 3..4, 11..13, 2..11] {
         a.edit(|e| e.text("t").delete(range).unwrap());
         a.undo().unwrap();
-        assert_eq!(
-            a.doc.text("t").segments().len(),
-            b.doc.text("t").segments().len()
-        );
+        assert_eq!(a.doc.text("t").segments(), segments);
         assert_eq!(seen(&a.doc), before);
     }
     exchange(&mut a, &mut b);
+    assert_eq!(b.doc.text("t").segments(), segments);
 }
 
 #[test]
