@@ -4,6 +4,8 @@
 #![cfg(not(target_arch = "wasm32"))]
 
 mod checks;
+#[path = "../../crdt/tests/instructions/mod.rs"]
+mod instructions;
 #[path = "../../crdt/tests/replay/mod.rs"]
 mod replay;
 
@@ -14,6 +16,21 @@ const TARGETS: [Target; 2] = [("message", checks::message), ("parts", checks::pa
 #[test]
 fn nothing_that_was_found_happens_again() {
     replay::all(&TARGETS);
+}
+
+/// The limit is for one file in a debug build.
+#[test]
+#[ignore = "needs valgrind"]
+fn corpus_stays_within_instruction_limit_needs_valgrind() {
+    const INSTRUCTIONS_MAX: u64 = 100_000_000;
+    instructions::counted(|counter| {
+        for (target, check) in TARGETS {
+            for (path, bytes) in replay::files(target) {
+                let what = path.display().to_string();
+                counter.limit(&what, INSTRUCTIONS_MAX, || check(&bytes));
+            }
+        }
+    });
 }
 
 /// What fuzzing begins with: the golden messages, and a delta in parts.

@@ -1,9 +1,9 @@
-//! Deltas made to take much memory or time for few bytes, each of as many things as are asked for.
+//! Builds encoded worst-case deltas, which cost much to process for their size. A shape's argument `n` is its item count.
 
 use driftwood_crdt::codec::Writer;
 use driftwood_crdt::limits::{REPLICAS_MAX, SIBLINGS_MAX};
 
-/// A delta of one replica: `seqs` dots, a table of containers, their items, and removals.
+/// A delta by replica 7 with `seqs` dots, built from an encoded container table, payloads and removals.
 fn hostile(seqs: u64, table: &[u8], bodies: &[u8], removals: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
     out.raw(&[0x0a, 0, 1]);
@@ -16,7 +16,7 @@ fn hostile(seqs: u64, table: &[u8], bodies: &[u8], removals: &[u8]) -> Vec<u8> {
     out.into_vec()
 }
 
-/// One container at the top, with these items.
+/// A delta with one root container, which holds `items`.
 fn lone(kind: u8, seqs: u64, items: &[u8]) -> Vec<u8> {
     hostile(seqs, &[2, 0, 0x10 | kind, 0, 0], items, &[0])
 }
@@ -28,7 +28,7 @@ fn repeat(count: u64, mut each: impl FnMut(&mut Writer, u64)) -> Vec<u8> {
     out.into_vec()
 }
 
-/// A number for each, without their count.
+/// Like [`repeat`], without the leading count.
 fn column(count: u64, mut each: impl FnMut(&mut Writer, u64)) -> Vec<u8> {
     let mut out = Writer::new();
     (1..=count).for_each(|number| each(&mut out, number));
@@ -39,7 +39,7 @@ fn zeros(count: u64) -> Vec<u8> {
     vec![0; count as usize]
 }
 
-/// A key of four digits, of which those are left out that it has in common with the one before.
+/// Writes `number` as a key of four hex digits, omitting the prefix that it shares with the previous key.
 fn key(out: &mut Writer, number: u64) {
     let [before, key] = [number - 1, number].map(|number| format!("{number:04x}"));
     let pairs = before.bytes().zip(key.bytes());
@@ -48,20 +48,20 @@ fn key(out: &mut Writer, number: u64) {
     out.str(&key[shared..]);
 }
 
-/// Entries with these keys and values, with dots from `first` on.
+/// Encodes `n` entries with consecutive dots, starting at sequence number `first`.
 fn entries_of(n: u64, first: u64, keys: &[u8], values: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
     out.varint(n);
     out.raw(keys);
     (0..n).for_each(|i| out.signed(if i == 0 { first.cast_signed() } else { 1 }));
-    // Times and their counters.
+    // The timestamps' milliseconds and counters.
     out.raw(&zeros(2 * n));
     out.raw(values);
     out.into_vec()
 }
 
-/// Runs of one element each, which leave out every second dot; `parents` writes what all but the first hang on,
-/// each in its place.
+/// Encodes `n` one-element runs that skip every second dot. `lives` is 1 for live runs and 0 for tombstones. `places` is
+/// the column that says how each run attaches to its Fugue parent, and `parents` identifies those parents.
 fn runs_of(n: u64, lives: u8, places: &[u8], parents: &[u8], replicas: &[u8]) -> Vec<u8> {
     let ones = vec![1; n as usize];
     let mut out = Writer::new();
@@ -69,7 +69,7 @@ fn runs_of(n: u64, lives: u8, places: &[u8], parents: &[u8], replicas: &[u8]) ->
     out.raw(&vec![2 | lives; n as usize]);
     out.raw(&ones);
     out.raw(replicas);
-    // The gaps.
+    // The gaps between the runs' dots.
     out.raw(&ones);
     out.raw(places);
     out.raw(&zeros(n));
@@ -77,7 +77,7 @@ fn runs_of(n: u64, lives: u8, places: &[u8], parents: &[u8], replicas: &[u8]) ->
     out.into_vec()
 }
 
-/// A character of each of many replicas.
+/// A text with one character from each of `n` replicas.
 fn replicas(n: u64) -> Vec<u8> {
     let n = n.clamp(2, REPLICAS_MAX as u64);
     let mut out = Writer::new();
@@ -99,10 +99,10 @@ fn replicas(n: u64) -> Vec<u8> {
     out.into_vec()
 }
 
-/// As many as fit.
+/// Builds a shape with about as many items as fit into `bytes`.
 pub(crate) fn fitting(bytes: usize, make: impl Fn(u64) -> Vec<u8>) -> Vec<u8> {
     let bytes = bytes as u64;
-    // A shape grows about as its number does.
+    // A shape's size is roughly proportional to its item count.
     let scaled = |n: u64, delta: &[u8]| (n * bytes / delta.len() as u64).clamp(1, bytes);
     let mut n = (0..3).fold(64, |n, _| scaled(n, &make(n)));
     loop {
@@ -120,7 +120,7 @@ fn nulls(n: u64) -> Vec<u8> {
 }
 
 fn nested_maps(n: u64) -> Vec<u8> {
-    // Lists of maps, 60 deep each.
+    // One list of maps, each nested 60 deep.
     let maps = repeat(n / 60 + 1, |out, _| {
         (0..60).for_each(|_| out.raw(&[8, 1, 0]));
         out.raw(&[0, 0]);
@@ -133,7 +133,7 @@ fn entries(n: u64) -> Vec<u8> {
     lone(0, n, &[&values[..], &[0]].concat())
 }
 
-/// Keys that have much in common with the one before.
+/// Keys that share a 64-byte prefix, which is encoded only once.
 fn alike_keys(n: u64) -> Vec<u8> {
     let keys = column(n, |out, i| {
         out.byte(if i == 1 { 0 } else { 64 });
@@ -152,6 +152,7 @@ fn siblings(n: u64) -> Vec<u8> {
     lone(0, n, &[&values[..], &[0]].concat())
 }
 
+/// Map entries that each mark an empty text as created. These are not formatting marks.
 fn marks(n: u64) -> Vec<u8> {
     let keys = column(n, |out, i| {
         key(out, i);
@@ -161,6 +162,7 @@ fn marks(n: u64) -> Vec<u8> {
     lone(0, n, &[&[0], &marks[..]].concat())
 }
 
+/// One run that alternates between a tombstone and a live character.
 fn pieces(n: u64) -> Vec<u8> {
     let mut out = Writer::new();
     out.byte(1);
@@ -172,13 +174,13 @@ fn pieces(n: u64) -> Vec<u8> {
     lone(2, n, &out.into_vec())
 }
 
-/// Runs of one deleted element at one gap; every second dot, so that they stay apart.
+/// One-element tombstone runs at the same position. They skip every second dot, so that they cannot be joined.
 fn dead_runs(n: u64) -> Vec<u8> {
     let runs = runs_of(n, 0, &zeros(n), &[], &[]);
     lone(2, 2 * n, &[&runs[..], &[0, 0]].concat())
 }
 
-/// Runs of one character, each to the left of the one before.
+/// One-character runs, each the left child of the previous run.
 pub(crate) fn chain(n: u64) -> Vec<u8> {
     let mut places = vec![2; n as usize];
     places[0] = 0;
@@ -201,7 +203,7 @@ fn children_of_lists(n: u64) -> Vec<u8> {
     )
 }
 
-/// Counters 64 deep, beside each other.
+/// Sibling counters at depth 64.
 fn deep(n: u64) -> Vec<u8> {
     let mut table = Writer::new();
     table.varint(63 + n + 1);
@@ -220,7 +222,7 @@ fn deep(n: u64) -> Vec<u8> {
     hostile(n, &table.into_vec(), &bodies.into_vec(), &[0])
 }
 
-/// Many containers with one thing in each.
+/// `n` root containers with one item each.
 fn small(kind: u8, n: u64, body: impl Fn(u64) -> Vec<u8>) -> Vec<u8> {
     let mut table = Writer::new();
     table.varint(n + 1);
@@ -247,7 +249,7 @@ fn small_counters(n: u64) -> Vec<u8> {
     small(4, n, |i| [vec![1], varint(i), vec![0, 1, 0]].concat())
 }
 
-/// A sequence of one living element.
+/// Encodes a sequence with one live element.
 fn one(i: u64, content: &[u8]) -> Vec<u8> {
     [&[1, 3, 1], &varint(i - 1)[..], &[0, 0], content].concat()
 }
@@ -264,7 +266,7 @@ fn small_trees(n: u64) -> Vec<u8> {
     small(5, n, |i| one(i, &[0x20, 0]))
 }
 
-/// Ways down 64 deep that have nothing in common.
+/// Container paths of depth 64 that share no ancestor but the root.
 fn ways(n: u64) -> Vec<u8> {
     let n = n / 64 + 1;
     let mut table = Writer::new();
@@ -302,7 +304,7 @@ fn removed_runs(n: u64) -> Vec<u8> {
     hostile(2 * n, &[1, 0], &[], &columns.concat())
 }
 
-/// A sequence of one run, all alive: its content is written by `content`, and what follows the runs by `rest`.
+/// A sequence with one live run. `content` writes its elements, and `rest` holds the bytes after them.
 fn one_run(kind: u8, seqs: u64, len: u64, content: impl Fn(&mut Writer), rest: &[u8]) -> Vec<u8> {
     let mut run = Writer::new();
     run.raw(&[1, 3]);
@@ -313,7 +315,7 @@ fn one_run(kind: u8, seqs: u64, len: u64, content: impl Fn(&mut Writer), rest: &
     lone(kind, seqs, &run.into_vec())
 }
 
-/// A text of one character a mark, and the marks; their names and ends are written by `span`.
+/// A text with `n` characters and `n` marks. `span` writes each mark's name and range.
 fn marked(n: u64, span: impl Fn(&mut Writer, u64)) -> Vec<u8> {
     let values = [zeros(n), vec![2; n as usize]].concat();
     marked_with(n, &values, span)
@@ -328,7 +330,7 @@ fn marked_with(n: u64, values: &[u8], span: impl Fn(&mut Writer, u64)) -> Vec<u8
     one_run(2, 2 * n, n, prose, &marks)
 }
 
-/// The level comes after the ends.
+/// Writes a mark's start and end anchors, then its level.
 fn beside(out: &mut Writer, start: u64, end: u64, level: u64) {
     for (flags, seq) in [(2, start), (3, end)] {
         out.byte(flags);
@@ -337,7 +339,7 @@ fn beside(out: &mut Writer, start: u64, end: u64, level: u64) {
     out.varint(level);
 }
 
-/// Marks of one name, each within the one before.
+/// Marks with the same name, each nested in the previous one.
 fn marks_of_one_name(n: u64) -> Vec<u8> {
     marked(n, |out, i| {
         out.str("b");
@@ -345,7 +347,7 @@ fn marks_of_one_name(n: u64) -> Vec<u8> {
     })
 }
 
-/// Marks of one name on the very same characters.
+/// Marks with the same name and the same range.
 fn marks_on_one_range(n: u64) -> Vec<u8> {
     marked(n, |out, i| {
         out.str("b");
@@ -353,7 +355,7 @@ fn marks_on_one_range(n: u64) -> Vec<u8> {
     })
 }
 
-/// What each is, then what it holds.
+/// A tree with `n` cells. `cell` returns each cell's tag and content.
 fn tree(n: u64, cell: impl Fn(u64) -> (u8, Vec<u8>)) -> Vec<u8> {
     one_run(5, n, n, |out| cells(out, n, &cell), &[])
 }
@@ -371,22 +373,23 @@ fn under_bytes(under: Option<u64>) -> Vec<u8> {
     under.map_or_else(|| vec![0], |seq| [vec![1], varint(seq)].concat())
 }
 
+/// A cell that moves the element or node `of`.
 fn place(of: u64, under: Option<u64>, millis: u64) -> (u8, Vec<u8>) {
     let parts = [under_bytes(under), varint(of), varint(millis), vec![0]];
     (0x30, parts.concat())
 }
 
-/// Nodes under each other, each under the one before.
+/// A chain of nodes, each a child of the previous node.
 fn nodes_down(n: u64) -> Vec<u8> {
     tree(n, |i| node(Some(i - 1).filter(|&above| above > 0)))
 }
 
-/// Nodes under each other, each under the one after.
+/// A chain of nodes, each a child of the next node.
 fn nodes_up(n: u64) -> Vec<u8> {
     tree(n, |i| node(Some(i + 1).filter(|&above| above <= n)))
 }
 
-/// Nodes that were moved under each other, the last one under the first; and then all under the last.
+/// Moves that put each node under the next and the last under the first, and more moves that put all under the last.
 fn cycles(n: u64) -> Vec<u8> {
     let third = n / 3 + 1;
     tree(3 * third, |i| {
@@ -421,7 +424,7 @@ fn moves_of_elements(n: u64) -> Vec<u8> {
     one_run(1, 2 * n, 2 * n, |out| cells(out, 2 * n, cell), &[])
 }
 
-/// Elements and places of them by turns, which show and hide each other.
+/// List elements that alternate with their moves, so that hidden and visible cells alternate.
 fn elements_and_places(n: u64) -> Vec<u8> {
     let cell = |i| match i % 2 {
         1 => (0, vec![0]),
@@ -430,7 +433,7 @@ fn elements_and_places(n: u64) -> Vec<u8> {
     one_run(1, 2 * n, 2 * n, |out| cells(out, 2 * n, cell), &[])
 }
 
-/// A text of one character a mark of one name, every second one with another value.
+/// Adjacent one-character marks with the same name and alternating values.
 fn marks_beside_each_other(n: u64) -> Vec<u8> {
     let values = (1..=n).map(|i| 1 + (i % 2) as u8);
     let values = [zeros(n), values.collect()].concat();
@@ -440,7 +443,7 @@ fn marks_beside_each_other(n: u64) -> Vec<u8> {
     })
 }
 
-/// Marks of different names, each within the one before.
+/// Marks with different names, each nested in the previous one.
 fn nested_names(n: u64) -> Vec<u8> {
     marked(n, |out, i| {
         out.str(&format!("{i:04x}"));
@@ -448,7 +451,7 @@ fn nested_names(n: u64) -> Vec<u8> {
     })
 }
 
-/// One change that erases every second of the dots before it.
+/// One change that erases every second earlier dot.
 fn erased_runs(n: u64) -> Vec<u8> {
     let runs = repeat(n, |out, i| {
         out.varint(2 * i);
@@ -476,11 +479,11 @@ pub(crate) fn varint(number: u64) -> Vec<u8> {
 
 fn erasing(seqs: u64, erasures: &[u8]) -> Vec<u8> {
     let timed = hostile(seqs, &[1, 0], &[], &[0]);
-    // Nothing in it has a time.
+    // The delta has no timestamps, so it drops the base minute.
     [&[0x0c], &timed[2..], erasures].concat()
 }
 
-/// What removes all of the others.
+/// A delta by replica 6 that removes the first `seqs` dots of replica 7, the author of the shapes.
 pub(crate) fn removing(seqs: u64) -> Vec<u8> {
     let mut out = Writer::new();
     out.raw(&[0x0a, 0, 2]);
@@ -532,14 +535,14 @@ pub(crate) const SHAPES: [Shape; 34] = [
     ("erasures", erasures),
 ];
 
-/// A delta of another replica whose elements hang on those of `chain`, or of a long run.
+/// A delta by another replica, whose runs have their Fugue parents in [`chain`] or [`prose`].
 fn second(replica: u64, seqs: u64, runs: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
     out.raw(&[0x0a, 0, 2]);
     out.u64_le(replica.min(7));
     out.u64_le(replica.max(7));
     let (own, other) = if replica < 7 { (0, 1) } else { (1, 0) };
-    // It builds on the first dot of the other.
+    // The delta depends on the first dot of replica 7.
     out.raw(&[1, other, 1, 1, own]);
     out.varint(seqs);
     out.raw(&[2, 0, 0x12, 0, 0]);
@@ -548,7 +551,7 @@ fn second(replica: u64, seqs: u64, runs: &[u8]) -> Vec<u8> {
     out.into_vec()
 }
 
-/// One run of characters of two bytes.
+/// One run of two-byte characters.
 pub(crate) fn prose(n: u64) -> Vec<u8> {
     let text = |out: &mut Writer| {
         out.varint(n);
@@ -557,7 +560,7 @@ pub(crate) fn prose(n: u64) -> Vec<u8> {
     one_run(2, n, n, text, &[0])
 }
 
-/// Runs of one character that hang to the left of what another replica wrote.
+/// One-character runs that are left children of replica 7's elements. `seq` gives each parent's sequence number.
 pub(crate) fn left_of(n: u64, seq: impl Fn(u64) -> u64) -> Vec<u8> {
     let parents = column(n, |out, i| {
         out.byte(1);

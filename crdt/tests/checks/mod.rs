@@ -1,11 +1,9 @@
 //! Properties that must hold for any input bytes. The targets in `fuzz/` call these checks with generated input, and
 //! `crashes.rs` calls them with the corpus and every recorded crash.
-
-// The engine never reads a clock, but these checks need one to measure how long it runs.
-#![allow(clippy::disallowed_types)]
+//!
+//! These checks limit memory. `bounds/work.rs` limits instructions, and the fuzzer has its own timeout.
 
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
 
 use driftwood_crdt::codec::{unpacked, Writer};
 use driftwood_crdt::{
@@ -38,15 +36,14 @@ const MERGE_FACTOR: usize = 80;
 /// The merge factor for compressed input.
 const MERGE_FACTOR_PACKED: usize = 160;
 const FREE: usize = 1 << 20;
-/// The time limit per 64 KiB of input.
-const DECODE_TIME: Duration = Duration::from_millis(100);
-const MERGE_TIME: Duration =
-    Duration::from_millis(if cfg!(debug_assertions) { 2_000 } else { 100 });
+/// The magic bytes and format version of a saved document and of a journal.
+pub(crate) const SAVED: &[u8] = b"DWD\x1a\x01";
+pub(crate) const JOURNAL: &[u8] = b"DWJ\x1a\x01";
 
-/// How much memory a call took at its peak, and how long it ran.
+/// What a call used.
 pub(crate) struct Cost {
+    /// The peak of the memory that it allocated.
     pub(crate) bytes: usize,
-    pub(crate) time: Duration,
 }
 
 /// The memory limit for decoding and merging 64 KiB.
@@ -55,27 +52,21 @@ pub(crate) const SMALL_BYTES_MAX: usize = DECODE_FACTOR * SMALL + FREE;
 pub(crate) fn measure<T>(call: impl FnOnce() -> T) -> (T, Cost) {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
-    let started = Instant::now();
     let result = call();
-    let time = started.elapsed();
     let bytes = MEMORY.peak_usage().saturating_sub(before);
-    (result, Cost { bytes, time })
+    (result, Cost { bytes })
 }
 
-fn bounded<T>(len: usize, factor: usize, time: Duration, call: impl Fn() -> T) -> T {
-    let (mut result, mut cost) = measure(&call);
+fn bounded<T>(len: usize, factor: usize, call: impl FnOnce() -> T) -> T {
+    let (result, cost) = measure(call);
     let max = factor * len + FREE;
     assert!(cost.bytes <= max, "{} bytes for {len}", cost.bytes);
-    // Retry a slow call, because the machine may have been busy.
-    for _ in 0..4 {
-        if cost.time <= time {
-            break;
-        }
-        (result, cost) = measure(&call);
-    }
-    let time = time * (len / SMALL + 1) as u32;
-    assert!(cost.time <= time, "{:?} for {len} bytes", cost.time);
     result
+}
+
+/// Puts a header and a valid checksum before `bytes`.
+pub(crate) fn sealed(header: &[u8], bytes: &[u8]) -> Vec<u8> {
+    [header, &crc32fast::hash(bytes).to_le_bytes(), bytes].concat()
 }
 
 fn decode(bytes: &[u8]) -> Option<Delta> {
@@ -85,7 +76,7 @@ fn decode(bytes: &[u8]) -> Option<Delta> {
         ..=SMALL => DECODE_FACTOR,
         _ => DECODE_FACTOR_LARGE,
     };
-    bounded(bytes.len(), factor, DECODE_TIME, || Delta::decode(bytes)).ok()
+    bounded(bytes.len(), factor, || Delta::decode(bytes)).ok()
 }
 
 /// Checks that a delta has only one encoding. The exceptions are compression, the full form of a compact delta that
@@ -289,7 +280,7 @@ fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
     let before = doc.canonical();
     // Allow for the memory of the cloned document.
     let len = len + 2 * before.len();
-    let (merged, changed) = bounded(len, MERGE_FACTOR, MERGE_TIME, || {
+    let (merged, changed) = bounded(len, MERGE_FACTOR, || {
         let mut doc = doc.clone();
         let changed = doc.merge(delta);
         (doc, changed.is_ok())
@@ -334,15 +325,12 @@ fn check_invariants(doc: &Doc) {
 /// Loads `bytes` as a saved document, both as is and behind a valid header and checksum.
 pub(crate) fn saved(bytes: &[u8]) {
     load(bytes);
-    let mut sealed = b"DWD\x1a\x01".to_vec();
-    sealed.extend_from_slice(&crc32fast::hash(bytes).to_le_bytes());
-    sealed.extend_from_slice(bytes);
-    load(&sealed);
+    load(&sealed(SAVED, bytes));
 }
 
 fn load(bytes: &[u8]) {
     let load = || Doc::load(ReplicaId::new(9), bytes);
-    if let Ok(doc) = bounded(bytes.len(), MERGE_FACTOR_PACKED, MERGE_TIME, load) {
+    if let Ok(doc) = bounded(bytes.len(), MERGE_FACTOR_PACKED, load) {
         check_invariants(&doc);
         let again = Doc::load(ReplicaId::new(9), &doc.save()).expect("its own save");
         assert!(again.canonical() == doc.canonical(), "saving changed it");
@@ -370,7 +358,7 @@ pub(crate) fn with_value(bytes: &[u8]) -> Vec<u8> {
 /// A version vector.
 pub(crate) fn version(bytes: &[u8]) {
     let read = || VersionVector::decode(bytes);
-    if let Ok(version) = bounded(bytes.len(), DECODE_FACTOR, DECODE_TIME, read) {
+    if let Ok(version) = bounded(bytes.len(), DECODE_FACTOR, read) {
         assert!(version.encode() == bytes, "another encoding");
         assert!(version.includes(&version));
     }
@@ -379,7 +367,7 @@ pub(crate) fn version(bytes: &[u8]) {
 /// Decodes a cursor and resolves it in a document that may not contain its element.
 pub(crate) fn cursor(bytes: &[u8]) {
     let read = || Cursor::decode(bytes);
-    if let Ok(cursor) = bounded(bytes.len(), DECODE_FACTOR, DECODE_TIME, read) {
+    if let Ok(cursor) = bounded(bytes.len(), DECODE_FACTOR, read) {
         assert!(cursor.encode() == bytes, "another encoding");
         let mut doc = filled();
         let (text, list) = (doc.text("t"), doc.list("l"));
@@ -392,15 +380,12 @@ pub(crate) fn cursor(bytes: &[u8]) {
 /// Opens `bytes` as a journal, both as is and behind a valid header and checksum.
 pub(crate) fn journal(bytes: &[u8]) {
     open_journal(bytes);
-    let mut sealed = b"DWJ\x1a\x01".to_vec();
-    sealed.extend_from_slice(&crc32fast::hash(bytes).to_le_bytes());
-    sealed.extend_from_slice(bytes);
-    open_journal(&sealed);
+    open_journal(&sealed(JOURNAL, bytes));
 }
 
 fn open_journal(bytes: &[u8]) {
     let read = || Journal::from_bytes(bytes);
-    let Ok(mut journal) = bounded(bytes.len(), DECODE_FACTOR_LARGE, DECODE_TIME, read) else {
+    let Ok(mut journal) = bounded(bytes.len(), DECODE_FACTOR_LARGE, read) else {
         return;
     };
     assert!(journal.to_bytes() == bytes, "another encoding");

@@ -12,24 +12,32 @@ fn fuzz(folder: &str, target: &str) -> PathBuf {
     fuzz.join(folder).join(target)
 }
 
+/// Returns the path and content of every corpus and crash file of a target, sorted by path.
+pub(crate) fn files(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let mut files = Vec::new();
+    for folder in ["corpus", "crashes"] {
+        let Ok(entries) = fs::read_dir(fuzz(folder, target)) else {
+            continue;
+        };
+        for entry in entries {
+            let path = entry.expect("the folder can be read").path();
+            let bytes = fs::read(&path).expect("the file can be read");
+            files.push((path, bytes));
+        }
+    }
+    assert!(!files.is_empty(), "no corpus for {target}");
+    files.sort();
+    files
+}
+
 /// Checks every file. Call this once per process, because the checks measure the memory of the whole process.
 pub(crate) fn all(targets: &[Target]) {
     for (target, check) in targets {
-        let mut count = 0;
-        for folder in ["corpus", "crashes"] {
-            let Ok(files) = fs::read_dir(fuzz(folder, target)) else {
-                continue;
-            };
-            for file in files {
-                let file = file.expect("the folder can be read").path();
-                let bytes = fs::read(&file).expect("the file can be read");
-                // Identifies the file if the check fails.
-                println!("{}", file.display());
-                check(&bytes);
-                count += 1;
-            }
+        for (path, bytes) in files(target) {
+            // Identifies the file if the check fails.
+            println!("{}", path.display());
+            check(&bytes);
         }
-        assert!(count > 0, "no corpus for {target}");
     }
 }
 

@@ -1,10 +1,7 @@
 //! What must hold whatever the bytes: the targets in `fuzz/` call this with what they make up, and
 //! `crashes.rs` with all that was ever found.
 
-// The code under test takes time as an input; how long it takes itself is what is measured here.
-#![allow(clippy::disallowed_types)]
-
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
@@ -19,27 +16,13 @@ static MEMORY: PeakAlloc = PeakAlloc;
 /// Bytes of memory that a byte of input may take, and what any input may take besides.
 const FACTOR: usize = 16;
 const FREE: usize = 1 << 20;
-const TIME: Duration = Duration::from_millis(100);
 
-fn bounded<T>(len: usize, factor: usize, call: impl Fn() -> T) -> T {
+fn bounded<T>(len: usize, factor: usize, call: impl FnOnce() -> T) -> T {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
-    let mut started = Instant::now();
-    let mut result = call();
-    let mut time = started.elapsed();
+    let result = call();
     let bytes = MEMORY.peak_usage().saturating_sub(before);
     assert!(bytes <= factor * len + FREE, "{bytes} bytes for {len}");
-    // The machine may have been busy with something else, but not every time.
-    for _ in 0..4 {
-        if time <= TIME {
-            break;
-        }
-        started = Instant::now();
-        result = call();
-        time = started.elapsed();
-    }
-    let max = TIME * (len / (64 << 10) + 1) as u32;
-    assert!(time <= max, "{time:?} for {len} bytes");
     result
 }
 

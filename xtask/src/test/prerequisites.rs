@@ -17,6 +17,7 @@ pub(super) fn met(workspace: &Workspace) -> Vec<&'static str> {
     [
         ("_needs_root", system::is_root()),
         ("_needs_traces", traces),
+        ("_needs_valgrind", process::find("valgrind").is_some()),
         ("_needs_seaweedfs", seaweedfs(workspace).is_some()),
         ("_needs_postgres", POSTGRES.find(workspace).is_ok()),
     ]

@@ -229,8 +229,8 @@ pub(super) static STEPS: &[Step] = &[
     // It keeps one core busy, and leaves the other to what is still ahead.
     Step {
         name: "bounds",
-        about: "memory and time bounds for hostile deltas (release build)",
-        run: |workspace| process::run(&mut schedules::release_test(workspace, "bounds", true)),
+        about: "memory and instruction bounds for hostile deltas (release build)",
+        run: bounds,
         suites: Some(tally::cargo),
         ..STEP
     },
@@ -367,6 +367,21 @@ fn native_tests(workspace: &Workspace) -> Result<()> {
         process::run(test().args(["--tests", "--", "--ignored"]).args(runnable))?;
     }
     result
+}
+
+/// Instruction limits need Valgrind. Outside CI, they are skipped if it cannot be installed.
+fn bounds(workspace: &Workspace) -> Result<()> {
+    if process::find("valgrind").is_none() {
+        system::try_install(workspace, &["valgrind"])?;
+    }
+    let mut test = schedules::release_test(workspace, "bounds", true);
+    if process::find("valgrind").is_some() {
+        test.args(["--", "--include-ignored", "--skip", "write_seeds"]);
+    } else {
+        ensure!(!system::is_ci(), "valgrind is missing; install it");
+        println!("The instruction limits will be skipped; install valgrind to check them.");
+    }
+    process::run(&mut test)
 }
 
 fn random_schedules(workspace: &Workspace) -> Result<()> {
