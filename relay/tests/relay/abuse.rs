@@ -378,7 +378,7 @@ async fn ten_thousand(scene: &Scene) {
     println!("{MALFORMED} malformed messages in {:?}", begun.elapsed());
 }
 
-/// Handshakes that stop somewhere are given five seconds.
+/// The relay closes handshakes that stall at any stage.
 async fn half_open(scene: &Scene) {
     let relay = scene.relay.address;
     let before = scene.relay.memory("VmRSS");
@@ -388,9 +388,8 @@ async fn half_open(scene: &Scene) {
     let door = &door;
     let one = |number: usize| async move {
         let from = address(number);
-        let turn = door.acquire().await;
-        let begun = Instant::now();
-        let hostile = match number % 3 {
+        let _turn = door.acquire().await;
+        match number % 3 {
             0 => Hostile::tcp(relay, from).await,
             1 => {
                 let mut half = Hostile::tcp(relay, from).await;
@@ -398,19 +397,23 @@ async fn half_open(scene: &Scene) {
                 half
             }
             _ => Hostile::upgraded(relay, from).await,
-        };
-        drop(turn);
-        hostile.last_words().await;
-        begun.elapsed()
+        }
     };
-    let ends = join_all((0..HALF_OPEN).map(one)).await;
-    let last = ends.into_iter().max().expect("there are some");
+    let stalled = join_all((0..HALF_OPEN).map(one)).await;
+    // The relay's own timer is the clock, so a slow machine delays both sides alike. The `sync` suite checks on a
+    // simulated clock that a link without a Hello is closed after five seconds.
+    let two_timeouts = async {
+        for _ in 0..2 {
+            let silent = Hostile::upgraded(relay, address(HALF_OPEN)).await;
+            silent.last_words().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = join_all(stalled.into_iter().map(Hostile::last_words)) => {}
+        () = two_timeouts => panic!("a stalled handshake outlived two Hello timeouts"),
+    }
     let each = scene.relay.memory("VmHWM").saturating_sub(before) / HALF_OPEN as u64;
-    println!(
-        "half-open handshakes: closed after {last:?} at most, {} KiB each",
-        each >> 10
-    );
-    // Five, and what a busy machine takes to begin with a thousand at once.
-    assert!(last < Duration::from_secs(8), "closed after {last:?}");
+    println!("half-open handshakes: {} KiB each", each >> 10);
     assert!(each <= 64 << 10, "{each} bytes each");
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
 use driftwood_sync::Level;
@@ -19,9 +19,6 @@ const WRITERS: u64 = 4;
 
 /// What they all write to. The last one gets long pieces, and so a checkpoint every round or two.
 const DOCUMENTS: [&str; 3] = ["trip", "work", "archive"];
-
-/// A relay that was killed reads what it has and serves within this time, on a busy machine too.
-const SERVES_WITHIN: Duration = Duration::from_secs(5);
 
 /// After so many rounds the documents are let be, and others begun: one that grows for ever is another
 /// test.
@@ -112,6 +109,34 @@ async fn what_is_kept(address: SocketAddr, documents: &[String], wanted: &[Versi
     stranger.client.close().await;
 }
 
+/// Starts a killed relay. On Linux, also checks that recovery reads the folder only a few times over.
+fn restart(folder: &Path, address: SocketAddr, more: &[&str]) -> Program {
+    const PASSES_MAX: u64 = 3;
+    const OTHER_BYTES_MAX: u64 = 256 << 10;
+    let stored = folder_bytes(folder);
+    let program = Program::start_with(folder, &address.to_string(), more);
+    if cfg!(target_os = "linux") {
+        let read = program.bytes_read();
+        assert!(
+            read <= PASSES_MAX * stored + OTHER_BYTES_MAX,
+            "recovery read {read} bytes for a folder of {stored}"
+        );
+    }
+    program
+}
+
+fn folder_bytes(folder: &Path) -> u64 {
+    let entries = std::fs::read_dir(folder).expect("a folder");
+    let bytes = entries.map(|entry| {
+        let entry = entry.expect("an entry");
+        match entry.metadata().expect("the relay is stopped") {
+            metadata if metadata.is_dir() => folder_bytes(&entry.path()),
+            metadata => metadata.len(),
+        }
+    });
+    bytes.sum()
+}
+
 async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
     let seed = getrandom::u64().expect("the system has randomness");
     println!("seed {seed}: {rounds} rounds");
@@ -119,7 +144,6 @@ async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
     let mut program = Program::start_with(folder, "127.0.0.1:0", more);
     let address = program.address;
     let mut writers: Vec<Writer> = Vec::new();
-    let mut slowest = Duration::ZERO;
     let mut changes = 0;
 
     for round in 0..rounds {
@@ -168,13 +192,10 @@ async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
             .flat_map(VersionVector::iter)
             .map(|(_, seq)| seq)
             .sum::<u64>();
-        let begun = Instant::now();
-        program = Program::start_with(folder, &address.to_string(), more);
-        slowest = slowest.max(begun.elapsed());
+        program = restart(folder, address, more);
         what_is_kept(address, &documents, &acknowledged).await;
     }
-    println!("slowest start {slowest:?}; looked for {changes} changes that were acknowledged");
-    assert!(slowest < SERVES_WITHIN, "a start took {slowest:?}");
+    println!("looked for {changes} changes that were acknowledged");
     assert!(changes > 0, "nothing was ever acknowledged");
 
     // In the end all have everything.

@@ -431,27 +431,26 @@ async fn a_collector_that_was_away_is_told_when_it_is_back() {
     assert_eq!(collector.named("connection").len(), 1);
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn a_collector_that_never_answers_holds_up_nobody() {
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = silent.local_addr().expect("bound");
-    let config = Config {
-        listen: "127.0.0.1:0".into(),
-        otlp_endpoint: Some(format!("http://{address}")),
-        ..Config::default()
-    };
-    let relay = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
+    let folder = TempDir::new().expect("temporary folder");
+    let mut program = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
+    // Requests time out after a month, so a relay that waited for one would never stop.
+    program
+        .args(["--listen", "127.0.0.1:0", "--log", "error", "--data"])
+        .arg(folder.path())
+        .env("DRIFTWOOD_OTLP_ENDPOINT", format!("http://{address}"))
+        .env("OTEL_EXPORTER_OTLP_TIMEOUT", "2592000000");
+    let relay = Program::spawn(&mut program);
     let connected = soon("it is asked", silent.accept()).await.expect("asked");
     let mut ann = Guest::at(relay.address, 1, "trip");
     ann.write("trip", "boots");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
-    let begun = Instant::now();
-    relay.stop().await.expect("a clean end");
-    assert!(
-        begun.elapsed() < Duration::from_secs(9),
-        "{:?}",
-        begun.elapsed()
-    );
+    let ended = relay.signal("TERM").await;
+    assert!(ended.success(), "{ended}");
     drop(connected);
 }
 

@@ -1,6 +1,7 @@
-//! Three relays, as they run in earnest, whose links are cut and which are killed and ended at random
-//! while people write. When the links are whole again, all that was acknowledged is everywhere, and soon,
-//! although those who wrote it are gone.
+//! Three relay processes whose links are cut, and which are killed or stopped at random, while clients write. Once the
+//! links heal, every relay has every acknowledged change, although the writers are gone.
+//!
+//! The `sync` suite checks on a simulated clock that healing waits for no timer.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,9 +19,6 @@ use crate::support::{name, seed, soon, Guest, Program, Random};
 
 /// Of each shape.
 const STORM_TIME: Duration = Duration::from_secs(30);
-
-/// So long after healing everything is everywhere.
-const HEAL_TIME_MAX: Duration = Duration::from_secs(5);
 
 const WRITE_EVERY: Duration = Duration::from_millis(40);
 
@@ -170,8 +168,8 @@ impl Storm {
         acknowledged
     }
 
-    /// The links are whole again. How long it takes until all three have all.
-    async fn heal(&mut self, acknowledged: &BTreeMap<DocumentName, VersionVector>) -> Duration {
+    /// Restores the links, and waits until all three relays have every acknowledged change.
+    async fn heal(&mut self, acknowledged: &BTreeMap<DocumentName, VersionVector>) {
         let reader = |(at, node): (usize, &Node)| {
             let mut guest = Guest::new(100 + at as u64);
             for document in DOCUMENTS {
@@ -184,7 +182,6 @@ impl Storm {
         for proxy in &self.proxies {
             proxy.heal();
         }
-        let healed = Instant::now();
         soon("all have all", async {
             while !is_whole(&readers, acknowledged) {
                 let steps = readers.iter_mut();
@@ -192,7 +189,6 @@ impl Storm {
             }
         })
         .await;
-        healed.elapsed()
     }
 }
 
@@ -212,18 +208,17 @@ async fn storm(what: &str, links: &[(usize, usize)]) {
     let acknowledged = storm.quiet().await;
     let changes = acknowledged.values().flat_map(VersionVector::iter);
     let changes: u64 = changes.map(|(_, seq)| seq).sum();
-    let took = storm.heal(&acknowledged).await;
-    println!("{what}: {changes} acknowledged changes, everywhere after {took:?}");
+    storm.heal(&acknowledged).await;
+    println!("{what}: {changes} acknowledged changes");
     assert!(changes > 500, "{what}: hardly anything was written");
-    assert!(took < HEAL_TIME_MAX, "{what}: healed after {took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn three_in_a_line_lose_nothing_and_heal_soon() {
+async fn three_in_a_line_lose_nothing() {
     storm("line", &[(0, 1), (1, 2)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn three_in_a_ring_lose_nothing_and_heal_soon() {
+async fn three_in_a_ring_lose_nothing() {
     storm("ring", &[(0, 1), (1, 2), (2, 0)]).await;
 }

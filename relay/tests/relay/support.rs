@@ -440,6 +440,14 @@ impl Program {
         Duration::from_millis(ticks.sum::<u64>() * 10)
     }
 
+    /// The bytes that the process has read so far, including those from the page cache. Linux only.
+    pub(crate) fn bytes_read(&self) -> u64 {
+        let counters = format!("/proc/{}/io", self.child.id());
+        let counters = std::fs::read_to_string(counters).expect("it runs");
+        let bytes = counters.lines().find_map(|it| it.strip_prefix("rchar: "));
+        bytes.and_then(|it| it.parse().ok()).expect("a number")
+    }
+
     /// The peak of memory begins anew.
     pub(crate) fn reset_peak(&self) {
         let path = format!("/proc/{}/clear_refs", self.child.id());

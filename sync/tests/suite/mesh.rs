@@ -416,6 +416,57 @@ fn two_relays_under_one_number_are_noticed_by_a_third() {
     assert!(world.closes.contains(&clash), "{:?}", world.closes);
 }
 
+/// Relays must catch up when they reconnect, instead of at the next periodic poll. No time passes after the links heal.
+#[test]
+fn relays_heal_on_reconnect_without_the_writers() {
+    const DOCUMENTS: [&str; 3] = ["plans", "notes", "trip"];
+    let (chain, ring) = ([(0, 1), (1, 2)], [(0, 1), (1, 2), (2, 0)]);
+    for seed in 0..20 {
+        let mut world = World::new(seed);
+        let relays = [(); 3].map(|()| world.relay());
+        for &(from, to) in if seed % 2 == 0 { &chain[..] } else { &ring } {
+            link(&mut world, relays[from], relays[to]);
+        }
+        let between_relays = world.routes.clone();
+        let writers = relays.map(|relay| world.client(&[relay], DOCUMENTS[0]));
+        for writer in writers {
+            world.open(writer, DOCUMENTS[1]);
+            world.open(writer, DOCUMENTS[2]);
+        }
+        world.connect_all();
+        for _ in 0..60 {
+            let (writer, document) = (*world.random.pick(&writers), *world.random.pick(&DOCUMENTS));
+            world.type_text(writer, document, "x");
+            for _ in 0..world.random.below(8) {
+                world.deliver(false);
+            }
+            let route = *world.random.pick(&between_relays);
+            match (
+                world.random.below(8),
+                world.link_between(route.from, route.to),
+            ) {
+                (0..=2, Some(open)) => world.cut(open),
+                (3, _) => world.crash(route.to),
+                (4, _) => world.connect_all(),
+                _ => world.run(Duration::from_millis(300)),
+            }
+        }
+        for writer in writers {
+            world.crash(writer);
+        }
+        world.routes = between_relays;
+        world.settle();
+        world.connect_all();
+        world.settle();
+        world.check_saved();
+        for document in DOCUMENTS.map(name) {
+            let [first, rest @ ..] = relays.map(|relay| world.hosts[relay].durable(&document));
+            assert!(!first.is_empty(), "seed {seed}: nothing in {document}");
+            assert_eq!(rest, [first.clone(), first], "seed {seed}: {document}");
+        }
+    }
+}
+
 #[test]
 fn one_relay_dies_and_the_other_brings_it_back() {
     let mut world = World::new(10);
