@@ -295,6 +295,9 @@ impl From<WaitLevel> for Level {
     }
 }
 
+/// The lowest rate, which is one edit in about 12 days.
+const RATE_MIN: f64 = 0.000_001;
+
 /// Edits per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Rate(pub(crate) f64);
@@ -305,7 +308,10 @@ impl FromStr for Rate {
     fn from_str(text: &str) -> Result<Self, String> {
         let number = text.strip_suffix("/s").unwrap_or(text);
         match number.trim().parse() {
-            Ok(rate) if rate > 0.0 && f64::is_finite(rate) => Ok(Self(rate)),
+            Ok(rate) if rate >= RATE_MIN && f64::is_finite(rate) => Ok(Self(rate)),
+            Ok(rate) if rate < RATE_MIN => Err(format!(
+                "the rate must be at least {RATE_MIN} edits per second, such as 20/s"
+            )),
             _ => Err("expected edits per second, such as 20/s".into()),
         }
     }

@@ -14,7 +14,7 @@ use driftwood_client::{
 };
 use driftwood_crdt::{Doc, ReplicaId};
 use serde_json::json;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::sleep;
 
 use self::verdict::Verdict;
 use super::{check_is_note, count, interrupted, now_ms, Outcome};
@@ -134,7 +134,13 @@ impl Replay {
     /// Waits for the relay's copy of the note, unless the relay is unreachable or refuses.
     async fn download(&mut self, relay: &str) {
         let began = Instant::now();
-        while began.elapsed() < TIMEOUT && !self.note.status().is_settled(Level::Local) {
+        while !self.note.status().is_settled(Level::Local) {
+            if began.elapsed() > TIMEOUT {
+                complain(format_args!(
+                    "the relay did not send the note within {TIMEOUT:?}; continuing with the local copy"
+                ));
+                break;
+            }
             self.read_events();
             let reason = match &self.connection {
                 Connection::Offline { reason, .. } => reason.clone(),
@@ -202,10 +208,10 @@ impl Replay {
                 self.drain_to(UNCONFIRMED_MAX).await?;
             }
             let pace = rate.or(self.is_online().then_some(LIVE_COMMITS_PER_SECOND));
-            let due = pace.map(|pace| began + Duration::from_secs_f64(commits as f64 / pace));
+            let pause = pace.map(|pace| due(commits, pace).saturating_sub(began.elapsed()));
             // Timers are too coarse for thousands of edits per second, so the rate holds on average.
-            if let Some(due) = due.filter(|&due| due > Instant::now() + Duration::from_millis(1)) {
-                sleep_until(due.into()).await;
+            if let Some(pause) = pause.filter(|&pause| pause > Duration::from_millis(1)) {
+                sleep(pause).await;
                 self.read_events();
             }
         }
@@ -226,12 +232,23 @@ impl Replay {
             if unconfirmed < least {
                 (least, advanced) = (unconfirmed, Instant::now());
             }
-            if unconfirmed <= backlog || !self.is_online() || advanced.elapsed() > TIMEOUT {
+            if unconfirmed <= backlog || !self.is_online() {
+                return Ok(());
+            }
+            if advanced.elapsed() > TIMEOUT {
+                complain(format_args!(
+                    "the relay acknowledged nothing for {TIMEOUT:?}; continuing without it"
+                ));
                 return Ok(());
             }
             sleep(POLL_PERIOD).await;
         }
     }
+}
+
+/// Returns how long this many commits take at `per_second`, saturating on overflow.
+fn due(commits: usize, per_second: f64) -> Duration {
+    Duration::try_from_secs_f64(commits as f64 / per_second).unwrap_or(Duration::MAX)
 }
 
 fn report(

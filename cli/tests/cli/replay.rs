@@ -61,6 +61,19 @@ fn bundled_recordings_replay_exactly() {
 }
 
 #[test]
+fn tiny_rate_is_a_usage_error() {
+    let (device, path) = (Device::new(), session("one-writer.json.gz"));
+    let path = path.to_str().expect("UTF-8");
+    for rate in ["1e-30", "1e-19/s", "5e-324", "0"] {
+        let said = device.fails(2, &["replay", path, "typed", "--rate", rate]);
+        assert!(said.contains("at least 0.000001 edits"), "{said}");
+    }
+    assert!(!device.run(&["list"]).contains("typed"));
+    let largest = ["--rate", "1.7e308", "--batch", "4294967295"];
+    replay(&device, Path::new(path), &largest);
+}
+
+#[test]
 fn replay_streams_to_the_relay() {
     for name in ["one-writer.json.gz", "two-writers.json.gz"] {
         let relay = Relay::start();
