@@ -25,7 +25,10 @@ pub(crate) struct Replacement {
 
 /// Returns the replacements that turn `old` into `new`, last first, so that their offsets stay valid.
 pub(crate) fn replacements(old: &str, new: &str) -> Vec<Replacement> {
-    let deadline = Instant::now() + TIME_MAX;
+    replacements_until(old, new, Instant::now() + TIME_MAX)
+}
+
+fn replacements_until(old: &str, new: &str, deadline: Instant) -> Vec<Replacement> {
     let (old_chars, new_chars): (Vec<char>, Vec<char>) =
         (old.chars().collect(), new.chars().collect());
     let lines = TextDiff::configure()
@@ -180,8 +183,21 @@ mod tests {
         assert_eq!(found.len(), 1, "{found:?}");
     }
 
+    /// If either the line diff or the character diff ignored the deadline, it would find both changes.
     #[test]
-    fn large_rewrite_finishes_in_time() {
+    fn diff_stops_at_the_deadline() {
+        let old = "Trip to Skye\nby the first ferry\nBoots\n";
+        let new = "Walk to Skye\nby the first ferry\nBoats\n";
+        let now = Instant::now();
+        let future = now + Duration::from_secs(86_400);
+        assert_eq!(replacements_until(old, new, future).len(), 2);
+        let edits = replacements_until(old, new, now.checked_sub(TIME_MAX).unwrap());
+        assert_eq!(edits.len(), 1, "{edits:?}");
+        assert_eq!(carried_out(old, &edits), new);
+    }
+
+    #[test]
+    fn large_rewrite_produces_the_new_text() {
         let line = |seed: usize| {
             (0..60)
                 .map(|at| char::from(b'a' + ((seed * 7919 + at * at * 31) % 26) as u8))
@@ -193,9 +209,7 @@ mod tests {
                 .collect::<String>()
         };
         let (old, new) = (text(0), text(1_000_000));
-        let before = Instant::now();
         let edits = replacements(&old, &new);
-        assert!(before.elapsed() < Duration::from_secs(10));
         assert_eq!(carried_out(&old, &edits), new);
     }
 

@@ -1,11 +1,11 @@
 //! A relay that requires a token and TLS.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use clap::Parser as _;
 use driftwood_relay::config::{Args, Config};
 
+use crate::proxy::Proxy;
 use crate::support::{session, Device, Relay};
 
 fn text(path: &Path) -> &str {
@@ -122,17 +122,17 @@ fn replay_requires_access_only_to_its_note() {
         let args = [&args[..], &["--token-file", &ada]].concat();
         device.command(&args).output().expect("it runs")
     };
-    let begun = Instant::now();
-    for (note, code, wanted) in [
-        ("notes/typed", 0, "notebook: skipped"),
-        ("plans", 3, "plans: skipped"),
+    for (note, code, wanted, lines) in [
+        ("notes/typed", 0, "notebook: skipped", 1),
+        ("plans", 3, "plans: skipped", 3),
     ] {
         let output = type_into(note);
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{said}");
         assert!(said.contains(wanted), "{said}");
+        // Waiting for a refused document would end in a timeout, which prints another line.
+        assert_eq!(said.lines().count(), lines, "{said}");
     }
-    assert!(begun.elapsed() < Duration::from_secs(25), "it waited");
 }
 
 /// The relay closes the connection because the replica ID belongs to another principal. The replay must reconnect under
@@ -224,27 +224,25 @@ fn principal_mismatch_explains_the_remedy() {
 }
 
 /// The relay closes the connection for each note opened under another principal's replica ID. Changing the ID one note
-/// at a time would cost a second per note.
+/// at a time would cost a connection per note.
 #[test]
 fn new_principal_changes_id_for_all_notes() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, admin, ca) = (file("writer"), file("admin"), file("cert"));
     let device = Device::new();
-    let url = relay.url();
-    let sync = ["sync", "--relay", &url, "--ca", &ca, "--token-file"];
+    let proxy = Proxy::start(&relay);
+    let sync = ["sync", "--relay", &proxy.url, "--ca", &ca, "--token-file"];
     for number in 0..20 {
         device.run(&["new", &format!("note-{number}")]);
     }
     device.run(&[&sync[..], &[&writer]].concat());
     device.write("note-1", "Boots");
-    let begun = Instant::now();
+    assert!(proxy.take_connections() > 0);
     let said = device.run(&[&sync[..], &[&admin]].concat());
     assert!(said.contains("sent"), "{said}");
-    assert!(
-        begun.elapsed() < Duration::from_secs(10),
-        "it was cut off for each"
-    );
+    let connections = proxy.take_connections();
+    assert!(connections <= 4, "{connections} connections for 20 notes");
 }
 
 #[test]

@@ -6,12 +6,14 @@
 mod damage;
 mod editor;
 mod encodings;
+mod environment;
 mod folders;
 mod guarded;
 mod limits;
 mod mirror;
 mod naming;
 mod notes;
+mod proxy;
 mod replay;
 mod sessions;
 mod support;

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use crate::support::{program, Device};
+use crate::support::{developer_variables, program, Device};
 
 #[test]
 fn create_change_show_and_list_a_note() {
@@ -194,7 +194,11 @@ fn body_is_escaped_on_a_terminal() {
         program(),
         device.folder().display()
     );
-    let output = Command::new("script")
+    let mut script = Command::new("script");
+    for variable in developer_variables() {
+        script.env_remove(variable);
+    }
+    let output = script
         .args(["--quiet", "--command", &show, "/dev/null"])
         .stdin(Stdio::null())
         .output();

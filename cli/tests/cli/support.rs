@@ -1,5 +1,6 @@
 //! Test devices, in-process relays, and child processes whose output is read line by line.
 
+use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -34,7 +35,7 @@ impl Device {
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(program());
         command.arg("--data").arg(self.folder()).args(args);
-        for variable in ["VISUAL", "EDITOR", "DRIFTWOOD_RELAY", "DRIFTWOOD_DATA"] {
+        for variable in developer_variables() {
             command.env_remove(variable);
         }
         command
@@ -95,6 +96,13 @@ impl Device {
             errors,
         }
     }
+}
+
+/// The variables in the developer's environment that would configure the command under test.
+pub(crate) fn developer_variables() -> impl Iterator<Item = OsString> {
+    let names = std::env::vars_os().map(|(name, _)| name);
+    let own = names.filter(|name| name.to_string_lossy().starts_with("DRIFTWOOD_"));
+    own.chain(["VISUAL", "EDITOR"].map(OsString::from))
 }
 
 pub(crate) fn program() -> &'static str {

@@ -11,7 +11,7 @@ use driftwood_relay::config::Config;
 use portable_pty::{native_pty_system, Child, CommandBuilder, PtySize};
 
 use crate::guarded::relay_command;
-use crate::support::{until, Device, Relay};
+use crate::support::{developer_variables, until, Device, Relay};
 
 /// A running command and its emulated screen.
 struct Screen {
@@ -46,7 +46,9 @@ impl Screen {
         let asked = device.command(args);
         let mut command = CommandBuilder::new(asked.get_program());
         command.args(asked.get_args());
-        command.env_remove("DRIFTWOOD_RELAY");
+        for variable in developer_variables() {
+            command.env_remove(variable);
+        }
         command.env_remove("NO_COLOR");
         for (name, value) in variables {
             command.env(name, value);
