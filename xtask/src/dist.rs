@@ -9,8 +9,9 @@ use anyhow::{ensure, Context, Result};
 use platform::Platform;
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
+use std::{fs, panic, thread};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 2] = ["driftwood", "driftwood-relay"];
@@ -36,9 +37,12 @@ pub(crate) struct Args {
     /// Skip the crates, which Cargo compiles again to verify them
     #[arg(long)]
     no_crates: bool,
+    /// Build only the npm tarballs of the client and the relay: no CLI, archives or crates
+    #[arg(long)]
+    npm: bool,
 }
 
-/// A folder that holds both programs for one platform.
+/// A folder that holds the programs for one platform.
 struct Binaries {
     platform: Platform,
     folder: PathBuf,
@@ -57,18 +61,35 @@ impl Binaries {
 }
 
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    let binaries = match &args.prebuilt {
-        Some(folder) => prebuilt(folder)?,
-        None => compile(workspace, &args.target)?,
+    let started = Instant::now();
+    let package = || setup::run(workspace).and_then(|()| build::package(workspace));
+    let binaries = if let Some(folder) = &args.prebuilt {
+        let binaries = prebuilt(folder)?;
+        package()?;
+        binaries
+    } else {
+        let platforms = platforms(workspace, &args.target)?;
+        // Much of the npm package's build uses one core. The builds have different profiles, so neither locks the other's folder.
+        thread::scope(|scope| {
+            let programs = scope.spawn(|| compile(workspace, platforms, args));
+            let package = package();
+            let programs = programs.join();
+            package.and(programs.unwrap_or_else(|payload| panic::resume_unwind(payload)))
+        })?
     };
-    setup::run(workspace)?;
-    build::package(workspace)?;
     let out = workspace.path("target/dist");
-    pack(workspace, &binaries, &out)?;
-    if !args.no_crates {
-        crates(workspace, &out, &[])?;
+    pack_npm(workspace, &binaries, &out)?;
+    if !args.npm {
+        for binaries in &binaries {
+            archive(workspace, binaries, &out)?;
+        }
+        if !args.no_crates {
+            crates(workspace, &out, &[])?;
+        }
     }
-    checksums(&out)
+    checksums(&out)?;
+    println!("Built in {:.1} min", started.elapsed().as_secs_f64() / 60.0);
+    Ok(())
 }
 
 /// The folder that [`for_tests`] fills.
@@ -90,31 +111,41 @@ pub(crate) fn for_tests(workspace: &Workspace) -> Result<()> {
         }
     }
     let out = test_folder(workspace);
-    pack(workspace, &[Binaries { platform, folder }], &out)?;
+    let binaries = [Binaries { platform, folder }];
+    pack_npm(workspace, &binaries, &out)?;
+    archive(workspace, &binaries[0], &out)?;
     crates(workspace, &out, &["--no-verify"])?;
     checksums(&out)
 }
 
-fn compile(workspace: &Workspace, targets: &[String]) -> Result<Vec<Binaries>> {
-    let platforms = if targets.is_empty() {
-        vec![Platform::host(workspace)?]
-    } else {
-        targets
-            .iter()
-            .map(|target| Platform::parse(target))
-            .collect::<Result<_>>()?
-    };
+fn platforms(workspace: &Workspace, targets: &[String]) -> Result<Vec<Platform>> {
+    if targets.is_empty() {
+        return Ok(vec![Platform::host(workspace)?]);
+    }
+    targets
+        .iter()
+        .map(|target| Platform::parse(target))
+        .collect()
+}
+
+fn compile(workspace: &Workspace, platforms: Vec<Platform>, args: &Args) -> Result<Vec<Binaries>> {
     let mut binaries = Vec::new();
     for platform in platforms {
+        let mut cargo = workspace.cargo("build", &["--release", "--package", "driftwood-relay"]);
+        let mut programs = "the relay";
+        if !args.npm {
+            cargo.args(["--package", "driftwood-cli"]);
+            programs = "the relay and the CLI";
+        }
         println!(
-            "Build: both programs for {} (several minutes)",
+            "Build: {programs} for {} (several minutes)",
             platform.triple
         );
-        let mut cargo = workspace.cargo("build", &["--release"]);
-        cargo.args(["--package", "driftwood-relay", "--package", "driftwood-cli"]);
+        // The concurrent build of the npm package draws its own progress bar.
+        cargo.env("CARGO_TERM_PROGRESS_WHEN", "never");
         let mut folder = workspace.target();
         // Without `--target`, the build shares its cache with `cargo build --release`.
-        if !targets.is_empty() {
+        if !args.target.is_empty() {
             cargo.args(["--target", platform.triple]);
             folder.push(platform.triple);
         }
@@ -139,13 +170,10 @@ fn prebuilt(parent: &Path) -> Result<Vec<Binaries>> {
     Ok(binaries)
 }
 
-fn pack(workspace: &Workspace, binaries: &[Binaries], out: &Path) -> Result<()> {
+fn pack_npm(workspace: &Workspace, binaries: &[Binaries], out: &Path) -> Result<()> {
     recreate(out)?;
     npm::pack_client(workspace, out)?;
-    npm::pack_relay(workspace, binaries, out)?;
-    binaries
-        .iter()
-        .try_for_each(|binaries| archive(workspace, binaries, out))
+    npm::pack_relay(workspace, binaries, out)
 }
 
 fn archive(workspace: &Workspace, binaries: &Binaries, out: &Path) -> Result<()> {
