@@ -45,6 +45,8 @@ pub(crate) fn release_test(workspace: &Workspace, test: &str, locked: bool) -> C
     command.args(["test", "--release", "--package", "driftwood-crdt"]);
     // Optimised when it is linked, the engine would be compiled once more for each test.
     command.args(["--config", "profile.release.lto=false"]);
+    // A failing test's backtrace needs function names.
+    command.args(["--config", "profile.release.strip=\"debuginfo\""]);
     command.args(locked.then_some("--locked"));
     command.args(["--test", test]);
     command
