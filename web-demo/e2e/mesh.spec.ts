@@ -1,6 +1,6 @@
 import { expect, test } from "./support/test";
 
-test("two relays hold every change, and one that was killed catches up", async ({ openNotes, startRelay }) => {
+test("two relays hold every change, and one that was killed catches up", { tag: "@smoke" }, async ({ openNotes, startRelay }) => {
   const north = await startRelay();
   const south = await startRelay({ peers: [north] });
   const one = await openNotes({ relay: north });

@@ -1,7 +1,7 @@
 import { fill } from "./support/notes-page";
 import { expect, test } from "./support/test";
 
-test("what two people edit offline comes together", async ({ openNotes, relay }) => {
+test("what two people edit offline comes together", { tag: "@smoke" }, async ({ openNotes, relay }) => {
   const one = await openNotes({ relay });
   const two = await openNotes({ relay });
   await one.newNote("Plan");

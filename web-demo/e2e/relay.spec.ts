@@ -1,7 +1,7 @@
 import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 
-test("a second browser sees the typing through the relay", async ({ openNotes, relay }) => {
+test("a second browser sees the typing through the relay", { tag: "@smoke" }, async ({ openNotes, relay }) => {
   const one = await openNotes({ relay });
   const two = await openNotes({ relay });
   await expect(one.connection).toHaveText("Connected");
@@ -50,7 +50,7 @@ test("what one tab writes while no relay is in reach waits in the other tab too"
   await expect(reader.badge).toHaveText("Saved on a relay");
 });
 
-test("nothing that was shown as saved on a relay is lost when it is killed amid typing", async ({ openNotes, relay }) => {
+test("nothing that was shown as saved on a relay is lost when it is killed amid typing", { tag: "@smoke" }, async ({ openNotes, relay }) => {
   const one = await openNotes({ relay });
   await one.newNote("Journal");
   await one.editor.focus();

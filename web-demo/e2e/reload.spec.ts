@@ -9,7 +9,7 @@ import { NotesPage } from "./support/notes-page";
 
 test.use({ serviceWorkers: "allow" });
 
-test("everything is there after a reload and a new start of the browser, with the relay down", async ({ openNotes, relay }) => {
+test("everything is there after a reload and a new start of the browser, with the relay down", { tag: "@smoke" }, async ({ openNotes, relay }) => {
   const profile = await mkdtemp(join(tmpdir(), "driftwood-profile-"));
   const start = (): Promise<BrowserContext> => browserType.launchPersistentContext(profile, launchOptions);
   let context = await start();

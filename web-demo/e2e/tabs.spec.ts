@@ -1,7 +1,7 @@
 import { expect, test } from "./support/test";
 
 test.describe("two tabs of one browser", () => {
-  test("see each other's typing without a relay", async ({ openNotes, context }) => {
+  test("see each other's typing without a relay", { tag: "@smoke" }, async ({ openNotes, context }) => {
     const one = await openNotes({ context });
     const two = await openNotes({ context });
     await expect(one.connection).toHaveText("This browser only");

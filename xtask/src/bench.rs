@@ -4,8 +4,8 @@
 //! should wait for who only builds Driftwood.
 
 mod engine;
-mod js;
-mod relay;
+pub(crate) mod js;
+pub(crate) mod relay;
 mod results;
 
 use crate::workspace::Workspace;

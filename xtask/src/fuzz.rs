@@ -20,17 +20,33 @@ const FLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-leve
     -Cllvm-args=-sanitizer-coverage-trace-compares -Cllvm-args=-simplifycfg-branch-fold-threshold=0 \
     -Ccodegen-units=1";
 
+const SECONDS: u32 = 60;
+
 /// The options of `cargo xtask fuzz`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Seconds to run each target
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = SECONDS)]
     seconds: u32,
     /// Remove corpus inputs that add no coverage
     #[arg(long)]
     minimise: bool,
     /// Targets to run [default: all]
     targets: Vec<String>,
+    /// Writes new inputs to xtask's cache instead of the committed corpus.
+    #[arg(skip)]
+    keep_corpus: bool,
+}
+
+/// Runs every target for the default time. Only a failing input changes the working tree.
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let args = Args {
+        seconds: SECONDS,
+        minimise: false,
+        targets: Vec::new(),
+        keep_corpus: true,
+    };
+    run(workspace, &args)
 }
 
 /// Runs the targets, one after the other. Fails when one of them found something.
@@ -96,6 +112,12 @@ fn fuzz(workspace: &Workspace, host: &str, target: &str, args: &Args) -> Result<
     let mut command = workspace.command(&program.to_string_lossy());
     if args.minimise {
         return minimise(command, &corpus).map(|()| true);
+    }
+    if args.keep_corpus {
+        // libFuzzer reads every corpus folder, and writes only to the first.
+        let scratch = workspace.cache().join("corpus").join(target);
+        fs::create_dir_all(&scratch).context("cannot create xtask's cache folder")?;
+        command.arg(scratch);
     }
     command
         .arg(&corpus)

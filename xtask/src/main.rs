@@ -9,6 +9,7 @@ mod build;
 mod cluster;
 mod crash;
 mod demo;
+mod deny;
 mod dist;
 mod docs;
 mod fuzz;
@@ -61,9 +62,10 @@ enum Command {
     Docs(docs::Args),
     /// Build the release artifacts into target/dist: npm tarballs, archives, crates and checksums
     Dist(dist::Args),
-    /// Run all CI checks: lints, docs, unit tests and end-to-end tests
-    #[command(alias = "ci")]
+    /// Run the lints, the type checks and the main tests; --gate and --full run more
     Test(test::Args),
+    /// Run all CI checks; the same as `test --gate`
+    Ci(test::Args),
     /// Fuzz the decoders and save failing inputs
     Fuzz(fuzz::Args),
     /// Run random schedules against the engine with fresh seeds
@@ -97,6 +99,10 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Docs(args) => docs::run(&workspace, &args),
         Command::Dist(args) => dist::run(&workspace, &args),
         Command::Test(args) => test::run(&workspace, &args),
+        Command::Ci(mut args) => {
+            args.gate = true;
+            test::run(&workspace, &args)
+        }
         Command::Fuzz(args) => fuzz::run(&workspace, &args),
         Command::Soak(args) => schedules::soak(&workspace, &args),
         Command::Crash(args) => crash::run(&workspace, &args),

@@ -11,13 +11,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+const SCHEDULES: u64 = 10_000;
+
 /// The options of `cargo xtask mutants`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Mutants to run, by file name [default: all]
     names: Vec<String>,
     /// Number of schedules after which a mutant counts as not caught
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = SCHEDULES)]
     schedules: u64,
     /// List the mutants without running them
     #[arg(long)]
@@ -74,6 +76,16 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     println!("\nmutants: {caught} of {} caught", mutants.len());
     ensure!(escaped.is_empty(), "not caught: {}", escaped.join(", "));
     copy.passes_without(workspace, slowest)
+}
+
+/// Runs all mutants with the default options.
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let args = Args {
+        names: Vec::new(),
+        schedules: SCHEDULES,
+        list: false,
+    };
+    run(workspace, &args)
 }
 
 /// The mutants of these names, or all, in order of name.

@@ -10,9 +10,16 @@ pub(crate) fn is_ci() -> bool {
     env::var("CI").is_ok_and(|value| !matches!(value.as_str(), "" | "0" | "false"))
 }
 
-/// Whether the tests run at full size, which takes too long for CI.
+const FULL_SCALE: &str = "DRIFTWOOD_FULL_SCALE";
+
+/// Whether the tests run at full size, which takes too long for the gate.
 pub(crate) fn is_full_scale() -> bool {
-    env::var_os("DRIFTWOOD_FULL_SCALE").is_some_and(|value| value == "1")
+    env::var_os(FULL_SCALE).is_some_and(|value| value == "1")
+}
+
+/// Selects full scale for this process and its children. Call it before starting a thread.
+pub(crate) fn enable_full_scale() {
+    env::set_var(FULL_SCALE, "1");
 }
 
 #[cfg(unix)]

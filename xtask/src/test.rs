@@ -1,63 +1,102 @@
-//! `cargo xtask test`: every check, step by step, on to the end even when one fails.
+//! `cargo xtask test`: runs the checks of one tier, step by step. A failed step does not stop the others.
 
+mod plan;
 mod prerequisites;
+mod record;
 mod report;
 mod steps;
 mod turns;
 
-use crate::process;
 use crate::workspace::Workspace;
-use anyhow::{ensure, Context, Result};
+use crate::{process, system};
+use anyhow::{ensure, Result};
+use plan::{Plan, Reuse};
+use record::Record;
 use report::Report;
 use std::process::Command;
-use std::time::Instant;
-use steps::{Step, STEPS};
+use steps::{Step, Tier, STEPS};
 
 /// The options of `cargo xtask test`.
 #[derive(clap::Args)]
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct Args {
+    /// Also run the steps of the gate, which CI requires
+    #[arg(long)]
+    pub(crate) gate: bool,
+    /// Run every step, at full scale; takes hours
+    #[arg(long)]
+    full: bool,
+    /// Skip the steps that passed in the previous run
+    #[arg(long)]
+    resume: bool,
+    /// Keep the previous run's results for this commit, including failures, and run only the other steps
+    #[arg(long = "continue", conflicts_with = "resume")]
+    keep_results: bool,
     /// Run this step and its dependencies; repeatable
     #[arg(long, value_name = "STEP")]
     only: Vec<String>,
     /// Run this step without its dependencies or a summary
-    #[arg(long, value_name = "STEP", conflicts_with = "only")]
+    #[arg(long, value_name = "STEP", conflicts_with_all = ["only", "resume", "keep_results"])]
     just: Option<String>,
-    /// List the steps without running them
+    /// List all steps and their tiers without running them
     #[arg(long)]
     list: bool,
 }
 
-/// Runs the steps and prints a summary. Fails when any of them did.
+impl Args {
+    fn tier(&self) -> Tier {
+        match (self.full, self.gate) {
+            (true, _) => Tier::Full,
+            (false, true) => Tier::Gate,
+            (false, false) => Tier::Quick,
+        }
+    }
+
+    fn reuse(&self) -> Reuse {
+        match (self.resume, self.keep_results) {
+            (true, _) => Reuse::Passed,
+            (false, true) => Reuse::SameCommit,
+            (false, false) => Reuse::Nothing,
+        }
+    }
+}
+
+/// Runs the steps and prints a summary. Fails if a step failed, including a step whose result was kept.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.list {
         for step in STEPS {
-            let note = if step.opt_in {
-                " (not in the default run)"
-            } else {
-                ""
-            };
-            println!("{:<12} {}{note}", step.name, step.about);
+            println!("{:<14} {:<6} {}", step.name, step.tier.name(), step.about);
         }
         return Ok(());
     }
-    if let Some(name) = &args.just {
-        return just(workspace, named(name)?);
+    if args.full {
+        system::enable_full_scale();
     }
-    let chosen = choose(&args.only)?;
-    let (mut report, started) = (Report::of(chosen.len()), Instant::now());
+    if let Some(name) = &args.just {
+        return just(workspace, plan::named(name)?);
+    }
+    let chosen = plan::choose(args.tier(), &args.only)?;
+    let record = Record::of(workspace);
+    let is_whole_tier = args.only.is_empty();
+    if is_whole_tier && args.reuse() == Reuse::Nothing {
+        record.clear()?;
+    }
+    let Plan { kept, pending } = Plan::new(&chosen, args.reuse(), &record);
+    let mut report = Report::start(record, kept, &pending)?;
     let workspace = workspace.clone();
     turns::take(
-        &chosen,
+        &pending,
+        report.failures(),
         move |step, line| apart(&workspace, step, line),
         &mut report,
     );
-    report.print(started.elapsed());
+    println!("{}", report.summary(is_whole_tier.then(|| args.tier())));
     let failures = report.failures();
     ensure!(failures.is_empty(), "{} failed", failures.join(", "));
     Ok(())
 }
 
-/// Runs a step in a process of its own, so that all it writes can be told from what others write. Tells whether it went well.
+/// Runs a step in a child process, which keeps its output separate from that of concurrent steps. Returns whether it passed.
 fn apart(workspace: &Workspace, step: &Step, line: &mut dyn FnMut(String)) -> bool {
     let mut xtask = Command::new(workspace.bin("xtask"));
     xtask.args(["test", "--just", step.name]);
@@ -72,69 +111,4 @@ fn just(workspace: &Workspace, step: &Step) -> Result<()> {
         process::give_way();
     }
     (step.run)(workspace)
-}
-
-fn named(name: &str) -> Result<&'static Step> {
-    let step = STEPS.iter().find(|step| step.name == name);
-    step.with_context(|| format!("unknown step \"{name}\"; see `cargo xtask test --list`"))
-}
-
-/// The named steps and what they need, in the order they run in; the default steps when none is named.
-fn choose(only: &[String]) -> Result<Vec<&'static Step>> {
-    for name in only {
-        named(name)?;
-    }
-    let mut chosen: Vec<&Step> = Vec::new();
-    // What a step needs stands before it, so one walk from the end finds everything.
-    for step in STEPS.iter().rev() {
-        let needed = chosen.iter().any(|later| later.needs.contains(&step.name));
-        if (only.is_empty() && !step.opt_in) || needed || only.iter().any(|name| name == step.name)
-        {
-            chosen.push(step);
-        }
-    }
-    chosen.reverse();
-    Ok(chosen)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(only: &[&str]) -> Vec<&'static str> {
-        let only: Vec<_> = only.iter().map(|&name| name.to_owned()).collect();
-        let steps = choose(&only).expect("these are names of steps");
-        steps.iter().map(|step| step.name).collect()
-    }
-
-    #[test]
-    fn a_step_brings_what_it_needs() {
-        assert_eq!(names(&["fmt"]), ["fmt"]);
-        assert_eq!(names(&["page"]), ["setup", "package", "page"]);
-        assert!(names(&[]).contains(&"install"));
-        assert!(!names(&[]).contains(&"hosts"));
-        assert!(names(&["hosts"]).ends_with(&["pack", "hosts"]));
-        assert!(choose(&["none".to_owned()]).is_err());
-    }
-
-    #[test]
-    fn nothing_runs_beside_the_tests_of_the_page() {
-        let last_ahead = STEPS.iter().rposition(|step| step.ahead).unwrap();
-        let alone = &STEPS[last_ahead + 1..];
-        for name in ["e2e", "firefox"] {
-            assert!(alone.iter().any(|step| step.name == name), "{name}");
-        }
-    }
-
-    #[test]
-    fn what_a_step_needs_stands_before_it() {
-        for (index, step) in STEPS.iter().enumerate() {
-            for need in step.needs {
-                assert!(
-                    STEPS[..index].iter().any(|earlier| earlier.name == *need),
-                    "{need}"
-                );
-            }
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::results;
 use crate::workspace::Workspace;
-use crate::{browser, build, process, setup};
+use crate::{browser, build, native, process, setup};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
@@ -50,20 +50,40 @@ pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     measure(workspace, node)
 }
 
+/// Runs both benchmarks briefly with the debug relay, and records no results.
+pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
+    install(workspace)?;
+    native::binaries(workspace)?;
+    for args in [
+        &["bench/js/run.mjs", "--quick"][..],
+        &["bench/js/first-sync.mjs", "--notes=100", "--rounds=1"],
+    ] {
+        let mut node = workspace.command("node");
+        node.env("CHROMIUM_PATH", browser::CHROMIUM.find()?)
+            .env("DRIFTWOOD_RELAY_BIN", workspace.bin("driftwood-relay"));
+        process::run(node.args(args))?;
+    }
+    Ok(())
+}
+
 /// Makes a release build of the relay, and has `node` use it.
 fn build_relay(workspace: &Workspace, node: &mut Command) -> Result<()> {
     node.env_remove("DRIFTWOOD_RELAY_BIN");
     process::run(&mut workspace.cargo("build", &["-p", "driftwood-relay", "--release"]))
 }
 
-/// Builds and installs what `script` needs, and returns the command that runs it.
-fn prepare(workspace: &Workspace, script: &str) -> Result<Command> {
+/// Builds the npm package, and installs Chromium and the other engines.
+fn install(workspace: &Workspace) -> Result<()> {
     setup::run(workspace)?;
     browser::CHROMIUM.ensure(workspace)?;
     build::package(workspace)?;
     let install = ["ci", "--prefix", "bench/js", "--no-audit", "--no-fund"];
-    process::run(&mut workspace.npm(&install)).context("cannot install the other engines")?;
+    process::run(&mut workspace.npm(&install)).context("cannot install the other engines")
+}
 
+/// Builds and installs what `script` needs, and returns the command that runs it.
+fn prepare(workspace: &Workspace, script: &str) -> Result<Command> {
+    install(workspace)?;
     let results = workspace.path(RESULTS);
     fs::create_dir_all(workspace.path("target/bench"))
         .context("cannot create xtask's cache folder")?;

@@ -194,6 +194,20 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     )
 }
 
+/// Runs each cluster row with a tiny load.
+pub(crate) fn cluster_smoke(workspace: &Workspace) -> Result<()> {
+    if !cfg!(target_os = "linux") {
+        println!("Skipped: the load generator needs Linux");
+        return Ok(());
+    }
+    let args = Args {
+        smoke: true,
+        only: vec![CLUSTER.to_owned()],
+        ..Args::default()
+    };
+    run(workspace, &args)
+}
+
 fn relay_binary(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
     if let Some(file) = &args.relay {
         let found = file.canonicalize();
@@ -274,5 +288,6 @@ mod tests {
         assert_eq!(plan(&["--only", "idle"]), [(Single, false)]);
         assert_eq!(plan(&["--peers", "raw"]), [(Single, false)]);
         assert_eq!(plan(&["--smoke"]), [(Single, false)]);
+        assert_eq!(plan(&["--smoke", "--only", "cluster"]), [(Cluster, false)]);
     }
 }

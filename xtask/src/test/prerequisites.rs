@@ -10,20 +10,17 @@ use anyhow::{ensure, Result};
 use std::env;
 use std::path::PathBuf;
 
-/// Returns the name suffixes of the ignored tests that can run here.
-pub(super) fn met(workspace: &Workspace) -> Vec<&'static str> {
+/// Returns each name suffix, and whether its prerequisite is met here.
+pub(super) fn suffixes(workspace: &Workspace) -> Vec<(&'static str, bool)> {
     let traces =
         env::var_os("DRIFTWOOD_TRACES").is_some() || workspace.path("../shared/traces").is_dir();
-    [
+    vec![
         ("_needs_root", system::is_root()),
         ("_needs_traces", traces),
         ("_needs_valgrind", process::find("valgrind").is_some()),
         ("_needs_seaweedfs", seaweedfs(workspace).is_some()),
         ("_needs_postgres", POSTGRES.find(workspace).is_ok()),
     ]
-    .into_iter()
-    .filter_map(|(suffix, met)| met.then_some(suffix))
-    .collect()
 }
 
 /// Finds the binary of the S3 server that the attachment tests use.

@@ -1,10 +1,12 @@
 //! What came of the steps, and the summary at the end.
 
-use super::steps::Step;
+use super::record::{Entry, Record};
+use super::steps::{Step, Tier, STEPS};
 use super::turns::{Audience, End};
 use crate::tally::{Suite, Tally};
+use anyhow::Result;
 use std::mem;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How the compilers and test runners mark a failure.
 const FAILURE_MARKS: [&str; 7] = [
@@ -26,6 +28,8 @@ struct Verdict {
     end: End,
     suites: Vec<Suite>,
     excerpt: Vec<String>,
+    /// The commit of the earlier run that produced this result.
+    kept_from: Option<String>,
 }
 
 /// The first lines of a step's output that mark a failure, and its last lines.
@@ -42,9 +46,6 @@ impl Verdict {
         let mut suites = Vec::new();
         if let (Some(count), End::Ran { ok, .. }) = (step.suites, &mut end) {
             suites = count(lines);
-            if suites.is_empty() {
-                println!("No test was run");
-            }
             *ok &= !suites.is_empty() && suites.iter().all(|suite| suite.tally.failed == 0);
         }
         Self {
@@ -52,6 +53,20 @@ impl Verdict {
             end,
             suites,
             excerpt: excerpt(lines),
+            kept_from: None,
+        }
+    }
+
+    fn kept(step: &Step, entry: Entry) -> Self {
+        let Entry {
+            ok,
+            took,
+            commit,
+            lines,
+        } = entry;
+        Self {
+            kept_from: Some(commit),
+            ..Self::of(step, End::Ran { ok, took }, &lines)
         }
     }
 
@@ -94,10 +109,15 @@ impl Verdict {
     }
 }
 
-/// Prints the steps as they are taken, and keeps what came of them.
+/// Prints each step's output, records its result, and builds the summary.
 pub(super) struct Report {
+    record: Record,
+    started: Instant,
+    /// The duration of the earlier runs in the record.
+    elapsed_earlier: Duration,
+    /// The number of steps, including those with a kept result.
     steps: usize,
-    /// What the present step has written.
+    /// The output of the current step.
     lines: Vec<String>,
     verdicts: Vec<Verdict>,
 }
@@ -114,7 +134,18 @@ impl Audience for Report {
     }
 
     fn end(&mut self, step: &Step, end: End) -> bool {
-        let verdict = Verdict::of(step, end, &mem::take(&mut self.lines));
+        let lines = mem::take(&mut self.lines);
+        let verdict = Verdict::of(step, end, &lines);
+        if let End::Ran { ok, took } = verdict.end {
+            if step.suites.is_some() && verdict.suites.is_empty() {
+                println!("No test was run");
+            }
+            let elapsed = self.elapsed_earlier + self.started.elapsed();
+            let written = self.record.write(step.name, ok, took, &lines);
+            if let Err(error) = written.and_then(|()| self.record.set_elapsed(elapsed)) {
+                println!("Warning: a resumed run may repeat this step: {error:#}");
+            }
+        }
         let (word, seconds, good) = (verdict.word(), verdict.seconds(), verdict.is_good());
         println!("-- {}: {word} ({seconds:.1} s)", step.name);
         self.verdicts.push(verdict);
@@ -123,12 +154,30 @@ impl Audience for Report {
 }
 
 impl Report {
-    pub(super) fn of(steps: usize) -> Self {
-        Self {
+    /// Starts from the `kept` results, and removes the outdated results of the `pending` steps from the record.
+    pub(super) fn start(
+        record: Record,
+        kept: Vec<(&Step, Entry)>,
+        pending: &[&Step],
+    ) -> Result<Self> {
+        for step in pending {
+            record.remove(step.name)?;
+        }
+        if !kept.is_empty() {
+            println!("Keeping the earlier results of {} steps", kept.len());
+        }
+        let steps = kept.len() + pending.len();
+        let kept = kept.into_iter();
+        Ok(Self {
+            started: Instant::now(),
+            elapsed_earlier: record.elapsed(),
+            record,
             steps,
             lines: Vec::new(),
-            verdicts: Vec::new(),
-        }
+            verdicts: kept
+                .map(|(step, entry)| Verdict::kept(step, entry))
+                .collect(),
+        })
     }
 
     pub(super) fn failures(&self) -> Vec<&'static str> {
@@ -136,27 +185,58 @@ impl Report {
         failed.map(|verdict| verdict.name).collect()
     }
 
-    /// Prints the summary, whose last line is the plain count that CI reads. As steps run side by side, all of them `took` less
-    /// than their sum.
-    pub(super) fn print(&self, took: Duration) {
+    /// Returns the summary, whose last line is the test count that CI reads. If a whole `tier` ran, it names what was left out.
+    ///
+    /// Steps overlap, so the total time is less than the sum of the steps.
+    pub(super) fn summary(&self, tier: Option<Tier>) -> String {
+        let mut lines = Vec::new();
         // A CI service may keep only the end of the output.
         for verdict in self.verdicts.iter().filter(|verdict| verdict.has_failed()) {
-            println!("\n== From the output of {} ==", verdict.name);
-            println!("{}", verdict.excerpt.join("\n"));
+            lines.push(format!("\n== From the output of {} ==", verdict.name));
+            lines.extend_from_slice(&verdict.excerpt);
         }
-        println!("\n== Summary ==");
+        lines.push("\n== Summary ==".to_owned());
         let mut total = Tally::default();
         for verdict in &self.verdicts {
             let (name, seconds, word) = (verdict.name, verdict.seconds(), verdict.word());
-            println!("{name:<12} {seconds:>7.1} s  {word}");
+            let origin = verdict.kept_from.as_ref();
+            let origin = origin.map_or(String::new(), |commit| {
+                format!(" (earlier run at {commit})")
+            });
+            lines.push(format!("{name:<14} {seconds:>7.1} s  {word}{origin}"));
             for suite in &verdict.suites {
-                println!("{:24} {}: {}", "", suite.name, suite.tally);
+                lines.push(format!("{:26} {}: {}", "", suite.name, suite.tally));
             }
             total.add(verdict.tally());
         }
-        println!("{:<12} {:>7.1} s", "total", took.as_secs_f64());
-        println!("\n{total}");
+        let mut took = self.started.elapsed();
+        if self.verdicts.iter().any(|it| it.kept_from.is_some()) {
+            lines.push(time_row("earlier runs", self.elapsed_earlier));
+            lines.push(time_row("this run", took));
+            took += self.elapsed_earlier;
+        }
+        lines.push(time_row("total", took));
+        lines.extend(tier.into_iter().flat_map(left_out));
+        lines.push(format!("\n{total}"));
+        lines.join("\n")
     }
+}
+
+fn time_row(label: &str, time: Duration) -> String {
+    let seconds = time.as_secs_f64();
+    format!("{label:<14} {seconds:>7.1} s  ({:.1} min)", seconds / 60.0)
+}
+
+/// Returns a paragraph for each tier above `tier`, with its command and the steps that it adds.
+fn left_out(tier: Tier) -> impl Iterator<Item = String> {
+    let higher = [(Tier::Gate, ""), (Tier::Full, "full scale, ")].into_iter();
+    let higher = higher.filter(move |(other, _)| *other > tier);
+    higher.map(|(other, extra)| {
+        let steps = STEPS.iter().filter(|step| step.tier == other);
+        let names = steps.map(|step| step.name).collect::<Vec<_>>().join(", ");
+        let flag = other.name();
+        format!("\nLeft to `cargo xtask test --{flag}`:\n  {extra}{names}")
+    })
 }
 
 #[cfg(test)]
@@ -189,5 +269,52 @@ mod tests {
         assert!(!good(false, "6 passed (12.3s)"));
         assert!(!good(true, "1 failed"));
         assert!(!good(true, "Nothing to do"));
+    }
+
+    #[test]
+    fn a_continued_run_reports_earlier_failures_counts_and_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let record = || Record::new(folder.path(), "abc");
+        let [first, second] = ["first", "second"].map(|name| Step {
+            name,
+            suites: Some(tally::playwright),
+            ..STEP
+        });
+        let finish = |report: &mut Report, step: &Step, output: &str| {
+            output.lines().for_each(|line| report.line(line.to_owned()));
+            let took = Duration::from_secs(90);
+            report.end(step, End::Ran { ok: true, took })
+        };
+        let mut report = Report::start(record(), vec![], &[&first]).unwrap();
+        report.elapsed_earlier = Duration::from_secs(600);
+        assert!(!finish(
+            &mut report,
+            &first,
+            "Error: lost\n1 failed\n2 passed"
+        ));
+
+        let kept = vec![(&first, record().read("first").unwrap())];
+        let mut report = Report::start(record(), kept, &[&second]).unwrap();
+        assert!(report.elapsed_earlier >= Duration::from_secs(600));
+        assert!(finish(&mut report, &second, "4 passed"));
+        assert_eq!(report.failures(), ["first"]);
+        let summary = report.summary(Some(Tier::Gate));
+        for part in [
+            "Error: lost",
+            "90.0 s  FAILED (earlier run at abc)",
+            "\nearlier runs",
+        ] {
+            assert!(summary.contains(part), "{summary}");
+        }
+        assert!(summary.ends_with("\n6 passed, 1 failed"), "{summary}");
+    }
+
+    #[test]
+    fn the_summary_names_the_steps_of_higher_tiers() {
+        let [quick, gate, full] =
+            [Tier::Quick, Tier::Gate, Tier::Full].map(|tier| left_out(tier).collect::<String>());
+        assert!(quick.contains("--gate") && quick.contains("firefox") && quick.ends_with(&gate));
+        assert!(gate.contains("--full") && gate.contains("mutants") && !gate.contains("firefox"));
+        assert_eq!(full, "");
     }
 }

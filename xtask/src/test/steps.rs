@@ -10,8 +10,8 @@ use crate::setup::WASM_TARGET;
 use crate::tally::{self, Suite};
 use crate::workspace::Workspace;
 use crate::{
-    bench, browser, build, dist, docs, hygiene, mutants, native, process, schedules, setup, size,
-    system,
+    bench, browser, build, deny, dist, docs, fuzz, hygiene, mutants, native, process, schedules,
+    setup, size, system,
 };
 use anyhow::{ensure, Context, Result};
 use std::process::Command;
@@ -19,6 +19,30 @@ use std::{env, fs};
 
 /// Where proptest reads from what the random cases are made.
 const CASES_FROM: &str = "PROPTEST_RNG_SEED";
+
+/// The Playwright tag of the end-to-end tests in the `smoke` step. The `e2e` step runs all others.
+const SMOKE_TAG: &str = "@smoke";
+
+/// A set of steps. Running a tier also runs the tiers before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tier {
+    /// What a contributor runs.
+    Quick,
+    /// What CI requires of every change.
+    Gate,
+    /// What a release requires.
+    Full,
+}
+
+impl Tier {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Quick => "quick",
+            Self::Gate => "gate",
+            Self::Full => "full",
+        }
+    }
+}
 
 /// A part of the run that succeeds or fails as one.
 pub(super) struct Step {
@@ -28,8 +52,8 @@ pub(super) struct Step {
     pub(super) needs: &'static [&'static str],
     /// It begins before its turn, beside other steps and on what they leave of the machine. Only for what may take its time.
     pub(super) ahead: bool,
-    /// It runs only when `--only` names it.
-    pub(super) opt_in: bool,
+    /// The lowest tier that runs this step.
+    pub(super) tier: Tier,
     pub(super) run: fn(&Workspace) -> Result<()>,
     /// For a step that runs tests: how they are counted in what it wrote.
     pub(super) suites: Option<Count>,
@@ -43,14 +67,12 @@ pub(super) const STEP: Step = Step {
     about: "",
     needs: &[],
     ahead: false,
-    opt_in: false,
+    tier: Tier::Gate,
     run: |_| Ok(()),
     suites: None,
 };
 
-/// The examples in their docs are left out: each would be a module of its own, and says nothing new. The other tests need
-/// threads, files or a clock.
-const CORE_IN_WASM: [&str; 10] = [
+const CORE_IN_WASM: [&str; 8] = [
     "--package",
     "driftwood-crdt",
     "--package",
@@ -59,8 +81,6 @@ const CORE_IN_WASM: [&str; 10] = [
     WASM_TARGET,
     "--config",
     NO_DEBUG_INFO,
-    "--test",
-    "suite",
 ];
 const WASM: [&str; 6] = [
     "--package",
@@ -73,37 +93,40 @@ const WASM: [&str; 6] = [
 /// Nine tenths of a module are debug information, which wasm-bindgen reads and writes for 20 s, module after module.
 /// Names of functions stay.
 const NO_DEBUG_INFO: &str = "profile.dev.debug=false";
-/// The tests of the wasm crate ask little of the engine, which is compiled for them alone: so, in a quarter of the time.
-const NOT_OPTIMISED: &str = "profile.dev.package.driftwood-crdt.opt-level=0";
 
 pub(super) static STEPS: &[Step] = &[
     Step {
         name: "setup",
         about: "wasm target, wasm tools, npm packages",
+        tier: Tier::Quick,
         run: setup::run,
         ..STEP
     },
     Step {
         name: "fmt",
         about: "Rust formatting",
+        tier: Tier::Quick,
         run: |workspace| process::run(workspace.command("cargo").args(["fmt", "--all", "--check"])),
         ..STEP
     },
     Step {
         name: "hygiene",
         about: "layers, absolute paths, debug leftovers, lock files, mutant patterns",
+        tier: Tier::Quick,
         run: |workspace| hygiene::check(workspace).and_then(|()| mutants::check_aims(workspace)),
         ..STEP
     },
     Step {
         name: "clippy",
         about: "clippy on the native crates",
+        tier: Tier::Quick,
         run: |workspace| clippy(workspace, &native::CRATES),
         ..STEP
     },
     Step {
         name: "clippy-wasm",
         about: "clippy on the wasm crate",
+        tier: Tier::Quick,
         needs: &["setup"],
         run: |workspace| {
             clippy(
@@ -114,15 +137,9 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
-        name: "doc",
-        about: "Rust API documentation",
-        needs: &["setup"],
-        run: documentation,
-        ..STEP
-    },
-    Step {
         name: "native",
         about: "unit, property, integration and doc tests of the native crates",
+        tier: Tier::Quick,
         run: native_tests,
         suites: Some(tally::cargo),
         ..STEP
@@ -130,20 +147,66 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "binaries",
         about: "build the relay and the CLI",
+        tier: Tier::Quick,
         run: native::binaries,
-        ..STEP
-    },
-    Step {
-        name: "bench",
-        about: "the benchmarks compile; at full scale they also run briefly",
-        run: bench::smoke,
         ..STEP
     },
     Step {
         name: "browser",
         about: "find or install Chromium",
+        tier: Tier::Quick,
         ahead: true,
         run: browser::ensure_chromium,
+        ..STEP
+    },
+    Step {
+        name: "package",
+        about: "build the npm package",
+        tier: Tier::Quick,
+        needs: &["setup"],
+        ahead: true,
+        run: build::package,
+        ..STEP
+    },
+    Step {
+        name: "size",
+        about: "size limit of the npm package",
+        tier: Tier::Quick,
+        needs: &["package"],
+        run: size::check,
+        ..STEP
+    },
+    Step {
+        name: "page",
+        about: "build the demo page",
+        tier: Tier::Quick,
+        needs: &["setup", "package"],
+        run: build::page,
+        ..STEP
+    },
+    Step {
+        name: "types",
+        about: "TypeScript type checks and publint",
+        tier: Tier::Quick,
+        needs: &["setup", "package"],
+        run: types,
+        ..STEP
+    },
+    Step {
+        name: "lint",
+        about: "oxlint, with type-aware rules",
+        tier: Tier::Quick,
+        needs: &["setup", "package"],
+        run: |workspace| process::run(&mut workspace.npm(&["run", "lint"])),
+        ..STEP
+    },
+    Step {
+        name: "vitest",
+        about: "tests of the npm package, including real editors in Chromium",
+        tier: Tier::Quick,
+        needs: &["setup", "browser", "binaries", "package"],
+        run: package_tests,
+        suites: Some(tally::vitest),
         ..STEP
     },
     Step {
@@ -160,56 +223,11 @@ pub(super) static STEPS: &[Step] = &[
         run: |workspace| browser::FIREFOX.ensure(workspace),
         ..STEP
     },
+    // The next three steps use no build folder that `wasm32` locks while it compiles in the background.
     Step {
-        name: "wasm",
-        about: "tests of the wasm crate in headless Chromium",
-        needs: &["setup", "browser", "driver"],
-        run: wasm_tests,
-        suites: Some(tally::cargo),
-        ..STEP
-    },
-    Step {
-        name: "package",
-        about: "build the npm package",
-        needs: &["setup"],
-        ahead: true,
-        run: build::package,
-        ..STEP
-    },
-    Step {
-        name: "size",
-        about: "size limit of the npm package",
-        needs: &["package"],
-        run: size::check,
-        ..STEP
-    },
-    Step {
-        name: "page",
-        about: "build the demo page",
-        needs: &["setup", "package"],
-        run: build::page,
-        ..STEP
-    },
-    Step {
-        name: "types",
-        about: "TypeScript type checks and publint",
-        needs: &["setup", "package"],
-        run: types,
-        ..STEP
-    },
-    Step {
-        name: "lint",
-        about: "oxlint, with type-aware rules",
-        needs: &["setup", "package"],
-        run: |workspace| process::run(&mut workspace.npm(&["run", "lint"])),
-        ..STEP
-    },
-    Step {
-        name: "vitest",
-        about: "tests of the npm package, including real editors in Chromium",
-        needs: &["setup", "browser", "binaries", "package"],
-        run: package_tests,
-        suites: Some(tally::vitest),
+        name: "bench",
+        about: "the benchmarks compile; at full scale they also run briefly",
+        run: bench::smoke,
         ..STEP
     },
     Step {
@@ -226,7 +244,22 @@ pub(super) static STEPS: &[Step] = &[
         run: dist::for_tests,
         ..STEP
     },
-    // It keeps one core busy, and leaves the other to what is still ahead.
+    Step {
+        name: "doc",
+        about: "Rust API documentation",
+        needs: &["setup"],
+        run: documentation,
+        ..STEP
+    },
+    Step {
+        name: "wasm",
+        about: "tests of the wasm crate in headless Chromium",
+        needs: &["setup", "browser", "driver"],
+        run: wasm_tests,
+        suites: Some(tally::cargo),
+        ..STEP
+    },
+    // This step uses one core, and leaves the other to the background steps.
     Step {
         name: "bounds",
         about: "memory and instruction bounds for hostile deltas (release build)",
@@ -238,9 +271,9 @@ pub(super) static STEPS: &[Step] = &[
         name: "wasm32",
         about: "the CRDT and protocol suites, compiled to wasm, in Node",
         needs: &["setup"],
-        run: |workspace| process::run(workspace.cargo("test", &CORE_IN_WASM).arg("--lib")),
+        ahead: true,
+        run: wasm32_suites,
         suites: Some(tally::cargo),
-        opt_in: true,
         ..STEP
     },
     Step {
@@ -251,12 +284,21 @@ pub(super) static STEPS: &[Step] = &[
         suites: Some(schedules::suites),
         ..STEP
     },
-    // From here on nothing is ahead any more: beside the schedules, even at their low priority, Firefox took twice as long.
+    // All background steps end before this one. Even at low priority, the schedules double the time of the Firefox tests.
+    Step {
+        name: "smoke",
+        about: "a few end-to-end tests in Chromium: tabs, relays, offline edits and reloads",
+        tier: Tier::Quick,
+        needs: &["setup", "browser", "binaries", "page"],
+        run: |workspace| end_to_end(workspace, "--grep"),
+        suites: Some(tally::playwright),
+        ..STEP
+    },
     Step {
         name: "e2e",
-        about: "end-to-end tests of the demo, relay and CLI in Chromium",
+        about: "the other end-to-end tests of the demo, relay and CLI in Chromium",
         needs: &["setup", "browser", "binaries", "page"],
-        run: end_to_end,
+        run: |workspace| end_to_end(workspace, "--grep-invert"),
         suites: Some(tally::playwright),
         ..STEP
     },
@@ -266,6 +308,13 @@ pub(super) static STEPS: &[Step] = &[
         needs: &["setup", "gecko", "binaries", "page"],
         run: in_firefox,
         suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
+        name: "conditional",
+        about: "Rust tests that need PostgreSQL, SeaweedFS, root or editing traces",
+        run: conditional_tests,
+        suites: Some(tally::cargo),
         ..STEP
     },
     Step {
@@ -303,19 +352,63 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "hosts",
         about: "the packed package in other bundlers and runtimes",
+        tier: Tier::Full,
         needs: &["browser", "pack"],
         run: |workspace| process::run(&mut release_tests(workspace, "hosts")?),
         suites: Some(tally::playwright),
-        opt_in: true,
         ..STEP
     },
     Step {
         name: "git-install",
         about: "npm and Cargo installs of the last commit from a git URL",
+        tier: Tier::Full,
         needs: &["setup", "browser", "binaries"],
         run: git_install,
         suites: Some(tally::playwright),
-        opt_in: true,
+        ..STEP
+    },
+    Step {
+        name: "wasm32-unit",
+        about: "the CRDT and protocol unit tests, compiled to wasm, in Node",
+        tier: Tier::Full,
+        needs: &["setup"],
+        run: |workspace| process::run(workspace.cargo("test", &CORE_IN_WASM).arg("--lib")),
+        suites: Some(tally::cargo),
+        ..STEP
+    },
+    Step {
+        name: "deny",
+        about: "licences and sources of the dependencies",
+        tier: Tier::Full,
+        run: deny::check,
+        ..STEP
+    },
+    Step {
+        name: "bench-cluster",
+        about: "a short run of the benchmark of relays on PostgreSQL",
+        tier: Tier::Full,
+        run: bench::relay::cluster_smoke,
+        ..STEP
+    },
+    Step {
+        name: "bench-js",
+        about: "a short run of the JavaScript and workspace benchmarks",
+        tier: Tier::Full,
+        run: bench::js::smoke,
+        ..STEP
+    },
+    Step {
+        name: "fuzz",
+        about: "a minute of each fuzz target",
+        tier: Tier::Full,
+        run: fuzz::check,
+        ..STEP
+    },
+    Step {
+        name: "mutants",
+        about: "the random schedules detect each known bug",
+        tier: Tier::Full,
+        run: mutants::check,
         ..STEP
     },
 ];
@@ -345,28 +438,42 @@ fn documentation(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Every run tries the same cases, so that a change is not blamed for what somebody else's luck finds; `cargo test` by
-/// itself tries new ones.
+/// Property tests get a fixed seed, so that a change does not fail on an unrelated rare case. Plain `cargo test` picks a new seed.
+fn cargo_test(workspace: &Workspace) -> Command {
+    let mut test = workspace.cargo("test", &native::CRATES);
+    if env::var_os(CASES_FROM).is_none() {
+        test.env(CASES_FROM, "1");
+    }
+    test.arg("--no-fail-fast");
+    test
+}
+
+/// Filters out the tests of the `conditional` step, so that they are not also counted as skipped.
 fn native_tests(workspace: &Workspace) -> Result<()> {
+    let suffixes = prerequisites::suffixes(workspace).into_iter();
+    let filters = suffixes.flat_map(|(suffix, _)| ["--skip", suffix]);
+    process::run(cargo_test(workspace).arg("--").args(filters))
+}
+
+/// Runs the tests whose prerequisite is met, and reports the others as skipped. It reuses the binaries of the `native` step.
+fn conditional_tests(workspace: &Workspace) -> Result<()> {
     prerequisites::install_seaweedfs(workspace)?;
     let databases = prerequisites::databases(workspace, &[POSTGRES, PGBOUNCER])?;
-    let test = || {
-        let mut test = workspace.cargo("test", &native::CRATES);
-        if env::var_os(CASES_FROM).is_none() {
-            test.env(CASES_FROM, "1");
+    let suffixes = prerequisites::suffixes(workspace);
+    let run = |met: bool| {
+        let matching = suffixes.iter().filter(|(_, is_met)| *is_met == met);
+        let filters: Vec<_> = matching.map(|(suffix, _)| suffix).collect();
+        // Without a filter, every test would run.
+        if filters.is_empty() {
+            return Ok(());
         }
+        let mut test = cargo_test(workspace);
         test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
         test.envs(databases.iter().cloned());
-        test
+        test.args(["--tests", "--"]).args(filters);
+        process::run(test.args(met.then_some("--include-ignored")))
     };
-    // The first run filters these tests out, so that they are not also counted as skipped.
-    let runnable = prerequisites::met(workspace);
-    let filters = runnable.iter().flat_map(|suffix| ["--skip", suffix]);
-    let result = process::run(test().args(["--no-fail-fast", "--"]).args(filters));
-    if !runnable.is_empty() {
-        process::run(test().args(["--tests", "--", "--ignored"]).args(runnable))?;
-    }
-    result
+    run(false).and(run(true))
 }
 
 /// Instruction limits need Valgrind. Outside CI, they are skipped if it cannot be installed.
@@ -404,16 +511,27 @@ fn types(workspace: &Workspace) -> Result<()> {
 
 fn wasm_tests(workspace: &Workspace) -> Result<()> {
     let mut test = workspace.cargo("test", &WASM);
-    test.args(["--config", NOT_OPTIMISED])
+    // The engine's default features have no effect, but with them this step and `wasm32` share one build of the engine.
+    test.args(["--features", "driftwood-crdt/default"])
         .env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
         // Seconds until a page that says nothing counts as hung; the default is short for a machine with work to do.
         .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
     process::run(&mut test)
 }
 
-fn end_to_end(workspace: &Workspace) -> Result<()> {
+/// Doctests are omitted because each would be a separate module. The other test binaries need threads, files or a clock.
+fn wasm32_suites(workspace: &Workspace) -> Result<()> {
+    let mut test = workspace.cargo("test", &CORE_IN_WASM);
+    // The wasm crate has no `suite`. Selecting it gives the dependencies the same features as in the `wasm` step.
+    test.args(["--package", "driftwood-wasm"]);
+    process::run(test.args(["--test", "suite", "--no-fail-fast"]))
+}
+
+/// `filter` is the Playwright option that selects or excludes [`SMOKE_TAG`].
+fn end_to_end(workspace: &Workspace, filter: &str) -> Result<()> {
     let mut test = end_to_end_tests(workspace);
-    test.env("CHROMIUM_PATH", browser::HEADLESS.find()?);
+    test.args(["--", filter, SMOKE_TAG])
+        .env("CHROMIUM_PATH", browser::HEADLESS.find()?);
     process::run(&mut test)
 }
 

@@ -28,14 +28,16 @@ enum Held {
 
 /// Has `perform` run each of `steps` whose needs are met. It hands on the lines that the step writes, and tells whether that went well.
 ///
-/// What a step needs must stand before it.
+/// What a step needs must stand before it. A dependency outside `steps` counts as passed unless it is in `failed_earlier`.
 pub(super) fn take(
     steps: &[&'static Step],
+    failed_earlier: Vec<&'static str>,
     perform: impl Fn(&Step, &mut dyn FnMut(String)) -> bool + Send + Sync + 'static,
     audience: &mut impl Audience,
 ) {
     let run = Arc::new(Run {
         steps: steps.iter().map(|&step| (step, OnceLock::new())).collect(),
+        failed_earlier,
         perform,
     });
     let (sender, held) = mpsc::channel();
@@ -60,6 +62,7 @@ pub(super) fn take(
 struct Run<P> {
     /// Each with whether it was good, once that is known.
     steps: Vec<(&'static Step, OnceLock<bool>)>,
+    failed_earlier: Vec<&'static str>,
     perform: P,
 }
 
@@ -75,6 +78,10 @@ impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
 
     /// Waits for what the step needs, and runs it.
     fn step(&self, step: &Step, line: &mut dyn FnMut(String)) -> End {
+        let mut needs = step.needs.iter();
+        if let Some(need) = needs.find(|need| self.failed_earlier.contains(need)) {
+            return End::Skipped { need };
+        }
         for (other, good) in &self.steps {
             if step.needs.contains(&other.name) && !good.wait() {
                 return End::Skipped { need: other.name };
@@ -132,7 +139,7 @@ mod tests {
             line(step.name.to_uppercase());
             ok && done.send(()).is_ok()
         };
-        take(&STEPS.each_ref(), perform, &mut shown);
+        take(&STEPS.each_ref(), vec![], perform, &mut shown);
         assert_eq!(shown.join(" "), "first: FIRST true. early: EARLY true.");
     }
 
@@ -146,10 +153,27 @@ mod tests {
             step("d", &["c"], false),
         ];
         let mut shown = Vec::new();
-        take(&STEPS.each_ref(), |step, _| step.name != "bad", &mut shown);
+        take(
+            &STEPS.each_ref(),
+            vec![],
+            |step, _| step.name != "bad",
+            &mut shown,
+        );
         assert_eq!(
             shown.join(" "),
             "bad: false. a: without bad. b: without a. c: true. d: true."
         );
+    }
+
+    #[test]
+    fn a_failure_in_an_earlier_run_skips_its_dependents() {
+        static STEPS: [Step; 3] = [
+            step("a", &["bad"], true),
+            step("b", &["a"], false),
+            step("c", &["good"], false),
+        ];
+        let mut shown = Vec::new();
+        take(&STEPS.each_ref(), vec!["bad"], |_, _| true, &mut shown);
+        assert_eq!(shown.join(" "), "a: without bad. b: without a. c: true.");
     }
 }
