@@ -1,4 +1,4 @@
-// Upgrades of the schema that 0.1.0 created.
+// Upgrades of the schema that 0.1.1 created.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -14,7 +14,7 @@ const CURRENT = "Driftwood schema revision 2";
 /** @param {Database} database */
 const revision = (database) => database.sql("SELECT obj_description('driftwood.meta'::regclass)");
 
-/** Creates the schema as 0.1.0 does. @param {Database} database */
+/** Creates the schema as 0.1.1 does. @param {Database} database */
 const createFirstSchema = (database) => database.sql("CREATE SCHEMA driftwood", FIRST_SCHEMA, "UPDATE driftwood.meta SET version = 1");
 
 /** Adds a user that may change rows but not the schema, and returns its flags. @param {{ port: number }} server @param {Database} database */
@@ -25,7 +25,7 @@ async function limitedUser(server, database) {
 }
 
 await suite("migration", 4, (test) => {
-  test("the statements of the first schema are those of 0.1.0", () => {
+  test("the statements of the first schema are those of 0.1.1", () => {
     const statements = FIRST_SCHEMA.replaceAll(/--.*|\s/g, "");
     assert.equal(createHash("sha256").update(statements).digest("hex"), "56aef7f7367c9a844354b84278b9402cc44224fce1cead75c954d924bc4e21bb");
   });
@@ -51,7 +51,7 @@ await suite("migration", 4, (test) => {
     await ada.save("late", 1);
     assert.equal(await revision(database), CURRENT);
     assert.doesNotMatch(running.log(), /request failed|not acknowledged/);
-    // 0.1.0 starts only if this query returns 1.
+    // 0.1.1 starts only if this query returns 1.
     assert.equal(await database.sql("SELECT version FROM driftwood.meta"), "1");
     for (const relay of [...relays, await readyRelay(t, limited)]) {
       assert.deepEqual(await content(relay, "plan"), { m: { early: 1, value: progress.value, late: 1 } });
