@@ -75,9 +75,13 @@ jobs:
           name: dist
           path: target/dist
 
+  tests:
+    if: github.ref_type == 'tag'
+    uses: ./.github/workflows/full.yml
+
   draft:
     if: github.ref_type == 'tag'
-    needs: packages
+    needs: [packages, tests]
     runs-on: ubuntu-latest
     permissions:
       contents: write
