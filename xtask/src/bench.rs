@@ -1,7 +1,6 @@
-//! `cargo xtask bench`: Driftwood beside its peers: the engine natively and in JavaScript, and the relay.
+//! `cargo xtask bench`: compares the Rust engine, the npm package and the relay with other libraries and servers.
 //!
-//! What is measured stands in `bench/`, a workspace of its own: five other engines are compiled for it, which nobody
-//! should wait for who only builds Driftwood.
+//! The benchmarks are in `bench/`. It is a separate workspace, so that building Driftwood does not compile the other engines.
 
 mod engine;
 pub(crate) mod js;
@@ -36,7 +35,7 @@ enum What {
     Workspace,
 }
 
-/// Measures, prints tables, and writes `bench/RESULTS.md` when all was measured.
+/// Runs a benchmark and prints its tables. A complete run also updates `bench/RESULTS.md`.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     match &args.what {
         What::Engine(args) => engine::run(workspace, args),
@@ -57,17 +56,17 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     relay::smoke(workspace)
 }
 
-/// How a program of `bench/` is built.
+/// The Cargo profile for a program of `bench/`.
 #[derive(Clone, Copy)]
 enum Profile {
-    /// To be measured
+    /// Optimised, for measurements.
     Release,
-    /// To be seen to work: not optimised
+    /// Unoptimised, for smoke tests.
     Smoke,
 }
 
 impl Profile {
-    /// Its name, which is that of its folder too.
+    /// The profile's name, which also names its output folder.
     fn name(self) -> &'static str {
         match self {
             Self::Release => "release",
@@ -75,7 +74,7 @@ impl Profile {
         }
     }
 
-    /// `cargo VERB` for what is in `bench/`.
+    /// Returns `cargo VERB` for the `bench/` workspace.
     fn cargo(self, workspace: &Workspace, verb: &str) -> Command {
         let mut cargo = workspace.cargo(verb, &["--profile", self.name()]);
         cargo.args(["--manifest-path", "bench/Cargo.toml"]);
@@ -83,7 +82,7 @@ impl Profile {
         cargo
     }
 
-    /// A program that was built so.
+    /// Returns the command for a program built with this profile.
     fn program(self, workspace: &Workspace, name: &str) -> Command {
         let program = workspace.path(TARGET).join(self.name()).join(name);
         let program = program.with_extension(std::env::consts::EXE_EXTENSION);
@@ -91,10 +90,10 @@ impl Profile {
     }
 }
 
-/// The folder with traces: the one that was named, or the one where they are when nobody says.
+/// Returns the folder of editing traces: `named`, or the default folder if it exists.
 fn traces(workspace: &Workspace, named: Option<&PathBuf>) -> Option<PathBuf> {
     let found = || Some(workspace.path("../shared/traces")).filter(|folder| folder.is_dir());
     let folder = named.cloned().or_else(found)?;
-    // Programs that run elsewhere are given it too.
+    // The path must be absolute, because some programs run in another working directory.
     Some(folder.canonicalize().unwrap_or(folder))
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask build`: Rust to wasm, wasm to npm package, package to demo page.
+//! `cargo xtask build`: builds the wasm module, the npm package and the demo page.
 
 use crate::setup::{self, WASM_TARGET};
 use crate::workspace::Workspace;
@@ -10,15 +10,14 @@ use std::path::Path;
 /// The module that wasm-bindgen writes.
 const MODULE: &str = "wasm/pkg/driftwood_wasm_bg.wasm";
 
-/// How wasm-opt makes the module small *as gzip sends it*, which is not the same as small.
+/// The wasm-opt options. They minimise the gzipped size, not the raw size.
 ///
-/// It inlines only what is tiny: more would save 5 % of the bytes and cost 16 % of the packed ones, as what was alike is so no more. What is
-/// worth it the compiler has inlined already. So it is with functions that are merged because they are nearly alike, and with
-/// values that are kept for later instead of being computed again: each costs about 1 %. The names stay until
-/// `size` has said what takes the space. A second round, for which branches and loops are laid out anew, finds another percent.
+/// Only tiny functions are inlined: more inlining saves 5 % of the raw size but adds 16 % after gzip, because it removes repetition.
+/// Merging similar functions and eliminating common subexpressions each add about 1 %, so both passes are skipped.
+/// A second `-O3` after rebuilding the control flow saves 1 %. `-g` keeps the function names for the size report.
 ///
-/// Low memory is unused: the stack is there, from 1 MiB downwards, and nothing reaches its last KiB. So an address with a field's
-/// offset never wraps around, and the addition becomes part of the load.
+/// `--low-memory-unused` is safe because the stack grows down from 1 MiB and never reaches the lowest KiB. It lets wasm-opt
+/// fold a field's offset into the load instruction.
 const SMALL: [&str; 11] = [
     "-O3",
     "--flatten",
@@ -33,7 +32,7 @@ const SMALL: [&str; 11] = [
     "--skip-pass=local-cse",
 ];
 
-/// How wasm-opt puts functions into the order of their names.
+/// The wasm-opt options that sort functions by name.
 const SORT: [&str; 2] = ["--reorder-functions-by-name", "-g"];
 
 /// The options of `cargo xtask build`.
@@ -47,7 +46,7 @@ pub(crate) struct Args {
     no_opt: bool,
 }
 
-/// Sets up, then builds the package and the page.
+/// Installs the tools, then builds the package and the page.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     setup::run(workspace)?;
     if args.no_opt {
@@ -88,19 +87,18 @@ fn bundle(workspace: &Workspace) -> Result<()> {
     process::run(&mut workspace.npm(&["run", "build", "--workspace", "wasm"]))
 }
 
-/// Builds the demo page into `web-demo/dist`. The package must be there.
+/// Builds the demo page into `web-demo/dist`. The npm package must have been built.
 pub(crate) fn page(workspace: &Workspace) -> Result<()> {
     println!("Build: the demo page");
     process::run(&mut workspace.npm(&["run", "build", "--workspace", "web-demo"]))
 }
 
-/// Runs npm's wasm-opt over the module, unless the same bytes went through it before in the same way: it is slow for what it is,
-/// being wasm itself.
+/// Optimises the module with wasm-opt. The result is cached by input and options, because npm's wasm-opt is slow.
 ///
-/// No features are named, and above all not `--all-features`: with that, wasm-opt writes what no browser loads. Left
-/// alone it keeps to what the module itself declares.
+/// Do not pass `--all-features`: wasm-opt would emit instructions that no browser loads. By default it uses only the features
+/// that the module declares.
 ///
-/// Gives the module with the names of its functions, which the package is without.
+/// Returns the optimised module with its function names. The packaged module has none.
 fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
     let module = workspace.path(MODULE);
     let cache = workspace.cache().join(WASM_TARGET);
@@ -121,7 +119,7 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
         let bytes = fs::read(&small).context("cannot read wasm-opt's output")?;
         fs::write(&small, order::by_names(&bytes)?).context("writing to cargo's target folder")?;
         wasm_opt(&small, &SORT, &optimised)?;
-        // Only now, so that a wasm-opt cut short is not taken for done.
+        // Write the cache key last, so that an interrupted run is not taken as complete.
         fs::write(&raw, &of).context("writing to cargo's target folder")?;
     }
     let named = fs::read(&optimised).context("cannot read wasm-opt's output")?;

@@ -1,4 +1,4 @@
-//! `cargo xtask crash`: the relay's crash test, as often as one likes.
+//! `cargo xtask crash`: runs the relay's crash test for a chosen number of rounds.
 
 use crate::process;
 use crate::workspace::Workspace;
@@ -12,7 +12,7 @@ pub(crate) struct Args {
     rounds: u64,
 }
 
-/// Runs the test in release, where a relay does the most between two kills.
+/// Runs the test in a release build, where the relay writes the most between two kills.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let mut command = workspace.command("cargo");
     command.args([

@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: one command from a clone to a page in the browser, with a relay behind it.
+//! `cargo xtask demo`: builds and serves the demo page and a relay.
 
 use crate::build;
 use crate::process;
@@ -27,14 +27,14 @@ pub(crate) struct Args {
     relays: u16,
 }
 
-/// Builds everything, runs it until Ctrl-C, and ends it in good order.
+/// Builds everything, serves it until Ctrl-C, and then stops the child processes.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let second_port = args
         .relay_port
         .checked_add(1)
         .context("--relay-port must be below 65535")?;
     let relay_ports = &[args.relay_port, second_port][..usize::from(args.relays)];
-    // Said before the build rather than minutes later.
+    // Check the ports first, because the build takes minutes.
     must_be_free(args.port, "the page", "--port")?;
     for &port in relay_ports {
         must_be_free(port, "a relay", "--relay-port")?;

@@ -1,20 +1,20 @@
-//! `cargo xtask fuzz`: lets libFuzzer look for bytes that a decoder stumbles over.
+//! `cargo xtask fuzz`: fuzzes the decoders with libFuzzer.
 //!
-//! The targets are a workspace of their own, `fuzz/`. They are built by the same cargo and rustc as everything else:
-//! what cargo-fuzz would add is the coverage that libFuzzer is led by, and that is a few flags.
+//! The targets are in the separate workspace `fuzz/`. They build with stable Rust and without cargo-fuzz, because [`FLAGS`]
+//! adds the coverage instrumentation.
 
 use crate::process;
 use crate::workspace::Workspace;
 use anyhow::{bail, ensure, Context, Result};
 use std::fs;
 
-/// Every target, one a decoder.
+/// The fuzz targets, one for each decoder.
 const TARGETS: [&str; 9] = [
     "delta", "merge", "saved", "value", "version", "cursor", "journal", "message", "parts",
 ];
 
-/// Coverage as libFuzzer reads it: counters at edges, and what is compared with what. Without an address sanitizer,
-/// since there is no unsafe code to watch.
+/// The instrumentation that libFuzzer needs: edge counters and comparison tracing. There is no address sanitizer, because
+/// the decoders have no unsafe code.
 const FLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Cllvm-args=-simplifycfg-branch-fold-threshold=0 \
@@ -49,7 +49,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     run(workspace, &args)
 }
 
-/// Runs the targets, one after the other. Fails when one of them found something.
+/// Runs the targets in sequence. Fails if any of them finds a failing input.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     for target in &args.targets {
         let known = TARGETS.contains(&target.as_str());
@@ -79,7 +79,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Builds all targets and gives the name of the platform they run on: named, so that build scripts are spared the flags.
+/// Builds all targets and returns the host triple. An explicit `--target` keeps the flags away from build scripts.
 fn build(workspace: &Workspace) -> Result<String> {
     let version =
         process::read(workspace.command("rustc").arg("-vV")).context("`rustc -vV` failed")?;
@@ -96,7 +96,7 @@ fn build(workspace: &Workspace) -> Result<String> {
     Ok(host.to_owned())
 }
 
-/// Runs one target; whether it found nothing. What it learns is added to its corpus.
+/// Runs one target, and returns `true` if no input failed. New inputs join the corpus unless `args.keep_corpus` is set.
 fn fuzz(workspace: &Workspace, host: &str, target: &str, args: &Args) -> Result<bool> {
     let corpus = workspace.path("fuzz/corpus").join(target);
     let crashes = workspace.path("fuzz/crashes").join(target);
@@ -132,7 +132,7 @@ fn fuzz(workspace: &Workspace, host: &str, target: &str, args: &Args) -> Result<
     Ok(process::run(&mut command).is_ok())
 }
 
-/// Keeps as few files as reach all that is reached.
+/// Replaces the corpus with a minimal subset that has the same coverage.
 fn minimise(mut command: std::process::Command, corpus: &std::path::Path) -> Result<()> {
     let smaller = corpus.with_extension("new");
     fs::create_dir_all(&smaller).context("cannot create the minimised corpus")?;

@@ -14,16 +14,16 @@ const LONG_FILE: usize = 700;
 const LAYERED: [&str; 7] = ["crdt", "sync", "net", "store", "client", "relay", "wasm"];
 const SOURCES: [&str; 7] = ["rs", "ts", "tsx", "js", "mjs", "css", "html"];
 const TEXTS: [&str; 7] = ["md", "toml", "json", "yml", "yaml", "sh", "svg"];
-/// Files that other programs write.
+/// Generated files.
 const GENERATED: [&str; 2] = ["package-lock.json", "Cargo.lock"];
-/// This file, which has to name what it looks for.
+/// This file is exempt, because it contains the forbidden strings.
 const THIS: &str = "xtask/src/hygiene.rs";
 
-/// Folders that are found on one machine and not on the next.
+/// Prefixes of machine-specific paths.
 const MACHINE_FOLDERS: [&str; 4] = ["/root/", "/home/", "/Users/", "/tmp/"];
 const LEFTOVERS: [&str; 6] = ["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(", "dbg!("];
 
-/// Looks through every file that git knows or would take.
+/// Checks every file that git tracks or does not ignore.
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let listed = process::read(workspace.command("git").args([
         "ls-files",
@@ -101,7 +101,7 @@ fn look_at(name: &str, text: &str) -> Vec<String> {
     complaints
 }
 
-/// The lines of a file without its tests.
+/// Counts a file's lines, excluding tests.
 fn lines_that_count(name: &str, text: &str) -> usize {
     let is_test = name.split('/').any(|part| {
         matches!(part, "tests" | "e2e" | "tests.rs")
@@ -115,7 +115,7 @@ fn lines_that_count(name: &str, text: &str) -> usize {
     text[..tests.unwrap_or(text.len())].lines().count()
 }
 
-/// Whether a line holds a path that begins with this folder, rather than a longer one that runs through it.
+/// Whether the line contains a path that starts with `folder`. A match in the middle of a path does not count.
 fn starts_a_path(line: &str, folder: &str) -> bool {
     let in_a_path = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-' | '}' | '*' | '~');
     line.match_indices(folder)
@@ -131,7 +131,7 @@ fn stands_alone(line: &str, word: &str) -> bool {
     })
 }
 
-/// `npm ci` refuses a lock file that does not fit the manifests; better here than on somebody's first try.
+/// `npm ci` refuses a lock file that does not match the manifests, which would break every fresh clone.
 fn lock_files_are_current(workspace: &Workspace) -> Result<()> {
     process::read(&mut workspace.npm(&["ci", "--dry-run", "--no-audit", "--no-fund"]))
         .map(|_| println!("package-lock.json matches the manifests"))
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_folders_are_told_from_folders_that_share_their_name() {
+    fn machine_paths_match_only_at_the_start_of_a_path() {
         assert!(starts_a_path("cd /root/project", "/root/"));
         assert!(starts_a_path("\"/home/ada/notes\"", "/home/"));
         assert!(!starts_a_path("https://example.org/home/page", "/home/"));
@@ -151,14 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn leftovers_are_whole_words() {
+    fn leftover_markers_match_whole_words() {
         assert!(stands_alone("// TODO: later", "TODO"));
         assert!(stands_alone("    dbg!(x)", "dbg!("));
         assert!(!stands_alone("const TODOS: &str", "TODO"));
     }
 
     #[test]
-    fn tests_do_not_count_as_lines() {
+    fn line_count_excludes_tests() {
         let text = "fn a() {}\n\n#[cfg(test)]\nmod tests {\n}\n";
         assert_eq!(lines_that_count("crdt/src/a.rs", text), 1);
         assert_eq!(lines_that_count("crdt/tests/a.rs", text), 0);

@@ -1,7 +1,6 @@
-//! `cargo xtask …`: set up, build, show and test Driftwood.
+//! `cargo xtask …`: sets up, builds, runs and tests Driftwood.
 //!
-//! These are the very commands that the README names and that CI runs. They need Rust, Node and nothing else of ours:
-//! whatever is missing they install from the package registries, and say what they do while they do it.
+//! The README and CI use these same commands. They require only Rust and Node, and install other tools from package registries.
 
 mod bench;
 mod browser;
@@ -81,7 +80,7 @@ enum Command {
 fn main() -> ExitCode {
     match run(Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
-        // One line for a person; where in xtask an error arose would not help them.
+        // Print only the error chain: a backtrace into xtask would not help the user.
         Err(error) => {
             eprintln!("Error: {error:#}");
             ExitCode::FAILURE

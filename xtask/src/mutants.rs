@@ -1,8 +1,7 @@
-//! `cargo xtask mutants`: does the proof harness notice when the engine is wrong?
+//! `cargo xtask mutants`: checks that the random schedules detect known bugs in the engine.
 //!
-//! `mutants/*.toml` are known bugs: a file, a text that is found in it exactly once, what stands there instead, and what
-//! that breaks. Each is put into a copy of the crate, and the random schedules must fail. A schedule test that every
-//! engine passes proves nothing.
+//! Each `mutants/*.toml` names a file, a string that occurs in it exactly once, its replacement, and the property that this
+//! breaks. The replacement is applied to a copy of the crate, and the schedules must then fail.
 
 use crate::schedules;
 use crate::workspace::Workspace;
@@ -35,14 +34,14 @@ struct Mutant {
     breaks: String,
 }
 
-/// What the schedules said of an engine.
+/// The result of running the schedules against one build of the engine.
 enum Verdict {
     Caught { after: u64, by: String },
     Passed,
     DoesNotBuild,
 }
 
-/// Puts in the mutants one by one and prints what came of each. Fails when one is not caught.
+/// Tests each mutant in turn and prints the result. Fails if a mutant is not caught.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let mutants = load(workspace, &args.names)?;
     if args.list {
@@ -88,7 +87,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     run(workspace, &args)
 }
 
-/// The mutants of these names, or all, in order of name.
+/// Loads the named mutants, or all if `names` is empty, sorted by name.
 fn load(workspace: &Workspace, names: &[String]) -> Result<Vec<Mutant>> {
     let mut mutants = Vec::new();
     for file in fs::read_dir(workspace.path("mutants")).context("cannot read the mutants folder")? {
@@ -127,12 +126,12 @@ fn read(path: &Path) -> Result<Mutant> {
     })
 }
 
-/// Whether each mutant means one place of the source as it is now.
+/// Runs [`check_aim`] on all mutants.
 pub(crate) fn check_aims(workspace: &Workspace) -> Result<()> {
     check_aim(workspace, &load(workspace, &[])?)
 }
 
-/// Every mutant must mean one place of the source as it is now.
+/// Fails unless each mutant's `find` string occurs exactly once in its file.
 fn check_aim(workspace: &Workspace, mutants: &[Mutant]) -> Result<()> {
     let mut complaints = Vec::new();
     for mutant in mutants {
@@ -153,7 +152,7 @@ fn check_aim(workspace: &Workspace, mutants: &[Mutant]) -> Result<()> {
     Ok(())
 }
 
-/// A copy of the engine and its schedules, a workspace of its own, in cargo's target folder.
+/// A copy of the engine and its tests, as a separate workspace in Cargo's target folder.
 struct Copy {
     root: PathBuf,
     target: PathBuf,
@@ -181,15 +180,15 @@ impl Copy {
                 .context("no workspace")?;
             workspace.remove("default-members");
             workspace.extend(only);
-            // Built once and run for a moment: what is quick to build is quick in all. With the invariants, which no schedule
-            // of a reader's view shows each time.
+            // Each mutant is built once and runs briefly, so build time dominates and optimisation is off. Debug assertions
+            // catch broken invariants that a schedule's visible result may not reveal.
             let quick = "[release]\nincremental = true\nopt-level = 0\ndebug-assertions = true";
             let quick: toml::Table = quick.parse()?;
             manifest.insert("profile".to_owned(), quick.into());
             Ok(())
         })?;
         copy.write_manifest("crdt/Cargo.toml", workspace, |manifest| {
-            // Only one test is run, and it needs nothing.
+            // The schedules test needs no dev-dependencies.
             manifest.remove("dev-dependencies");
             Ok(())
         })?;
@@ -208,7 +207,7 @@ impl Copy {
         Ok(())
     }
 
-    /// Tests the engine with one mutant in it.
+    /// Applies one mutant, runs the schedules and restores the file.
     fn with(&self, workspace: &Workspace, mutant: &Mutant, schedules: u64) -> Result<Verdict> {
         let file = self.root.join(&mutant.file);
         let source =
@@ -219,7 +218,7 @@ impl Copy {
         verdict
     }
 
-    /// What caught the mutants says something only if the engine as it is passes it.
+    /// Checks that the unmodified engine passes. Otherwise a failure would not show that a mutant was caught.
     fn passes_without(&self, workspace: &Workspace, schedules: u64) -> Result<()> {
         match self.test(workspace, schedules)? {
             Verdict::Passed => {
@@ -234,7 +233,7 @@ impl Copy {
     }
 
     fn test(&self, workspace: &Workspace, schedules: u64) -> Result<Verdict> {
-        // Cargo drops from the copied lock file what the copy does not need.
+        // No `--locked`: Cargo must remove unused packages from the copied lock file.
         let mut command = schedules::command(workspace, false);
         let output = command
             .current_dir(&self.root)

@@ -1,10 +1,10 @@
-//! The native crates as the tests build them.
+//! The Cargo arguments and binaries that the native test steps share.
 
 use crate::process;
 use crate::workspace::Workspace;
 use anyhow::Result;
 
-/// All of them, as arguments of cargo: whoever names the same packages and flags finds built what others have built.
+/// Selects all native crates. Commands that use the same selection resolve the same features and share build output.
 pub(crate) const CRATES: [&str; 7] = [
     "--workspace",
     "--exclude",
@@ -15,8 +15,8 @@ pub(crate) const CRATES: [&str; 7] = [
     "driftwood-crdt/serde",
 ];
 
-/// Builds `driftwood-relay` and `driftwood` as their own integration tests start them. `cargo build` would compile all
-/// that is below them once more: without tests their dependencies have other features.
+/// Builds `driftwood-relay` and `driftwood` through their integration tests. `cargo build` would recompile their
+/// dependencies, whose features differ without dev-dependencies.
 pub(crate) fn binaries(workspace: &Workspace) -> Result<()> {
     let mut cargo = workspace.cargo("test", &CRATES);
     // xtask links `proc-macro2`, which changes how cargo builds every procedural macro. Without xtask's own tests,

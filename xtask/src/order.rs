@@ -1,34 +1,33 @@
-//! An order of functions that gzip likes: each stands near those that are most like it.
+//! Orders the functions of a wasm module so that similar ones are adjacent, which improves gzip compression.
 //!
-//! gzip finds again what it saw within 32 KiB. Copies of generic code for several types are alike and lie far from each
-//! other, wherever they were made.
+//! gzip finds repetitions only within 32 KiB. Instances of one generic function are similar, but the linker places them far apart.
 
 use crate::wasm::{self, Function};
 use anyhow::Result;
 use std::collections::BTreeSet;
 
-/// Bytes of code that are looked at together, and how many kinds of them are told apart.
+/// Functions are compared by their n-grams of `PIECE` bytes, which are hashed into `KINDS` buckets.
 const PIECE: usize = 5;
 const KINDS: u32 = 1 << 20;
 
-/// What so many functions have tells nothing apart, and takes long to count.
+/// An n-gram that occurs in this many functions is ignored: it does not distinguish them, and is slow to count.
 const COMMON: usize = 1_500;
 
-/// How much what came before the last function counts, for each step back; and after how many bytes a third of that.
+/// The influence of a placed function decays by `FADE` for each later function, and by a factor of e for each `FADE_BYTES` of later code.
 const FADE: f32 = 0.98;
 const FADE_BYTES: f32 = 12_000.0;
 
-/// What two have in common counts the less, the more there is of the first and of the second: by these powers.
+/// The similarity of two functions is divided by each one's total n-gram weight, raised to these powers.
 const OF_FIRST: f32 = 0.1;
 const OF_SECOND: f32 = 0.7;
 
-/// And the less, the more the second has in common with those that have no place yet.
+/// A candidate's score is divided by its similarity to the unplaced functions, raised to this power.
 const OF_LEFT: f32 = 0.7;
 
-/// The module with the place of each function put before its name.
+/// Returns the module with each function's new position prefixed to its name, so that wasm-opt can sort by name.
 ///
 /// # Errors
-/// It is no module.
+/// The input is not a valid module.
 pub(crate) fn by_names(module: &[u8]) -> Result<Vec<u8>> {
     let functions = wasm::functions(module)?;
     let mut names = vec![String::new(); functions.len()];
@@ -38,8 +37,8 @@ pub(crate) fn by_names(module: &[u8]) -> Result<Vec<u8>> {
     wasm::renamed(module, &names)
 }
 
-/// Which function is to come at each place: from the largest on, always the one that is most like the last ones. Who has few
-/// others left that are like it comes first, or it would end up among strangers.
+/// Returns the function indices in their new order. It starts with the largest function, and greedily appends the one most similar
+/// to the recently placed ones. It prefers a function with few similar ones left, which would otherwise end up among unrelated code.
 fn by_likeness(functions: &[Function]) -> Vec<usize> {
     let shared = Shared::of(functions);
     let mut to_left = shared.with_all();
@@ -65,13 +64,13 @@ fn by_likeness(functions: &[Function]) -> Vec<usize> {
     order
 }
 
-/// What functions have in common.
+/// An index of the n-grams that functions share.
 struct Shared {
-    /// The kinds of pieces that each function has.
+    /// The n-gram buckets of each function.
     kinds: Vec<Vec<usize>>,
-    /// Who has each kind, and how much that says.
+    /// For each bucket, the functions that contain it and its weight.
     users: Vec<(Vec<usize>, f32)>,
-    /// What counts of each function's share as the first of two, and as the second.
+    /// Each function's normalisation factors as the first and as the second function of a pair.
     parts: Vec<[f32; 2]>,
 }
 
@@ -84,7 +83,7 @@ impl Shared {
                 users[kind].0.push(function);
             }
         }
-        // What everyone has says nothing, and what few have says most.
+        // Rare n-grams get the highest weight, as in inverse document frequency.
         for (users, weight) in &mut users {
             if users.len() >= COMMON {
                 users.clear();
@@ -105,7 +104,7 @@ impl Shared {
         }
     }
 
-    /// Tells, piece by piece, who is like this function and how much.
+    /// Calls `each` with a function and a similarity score, for every n-gram that the function shares with `first`.
     fn each_with(&self, first: usize, mut each: impl FnMut(usize, f32)) {
         for &kind in &self.kinds[first] {
             let (users, weight) = &self.users[kind];
@@ -116,7 +115,7 @@ impl Shared {
         }
     }
 
-    /// The sum of what [`Self::each_with`] tells of each function, but with itself.
+    /// Returns each function's total similarity to all other functions.
     fn with_all(&self) -> Vec<f32> {
         let mut sums = vec![0.0; self.kinds.len()];
         for (users, weight) in &self.users {
@@ -130,7 +129,7 @@ impl Shared {
     }
 }
 
-/// The kinds of pieces that a function's code has.
+/// Returns the distinct n-gram buckets of a function body.
 fn kinds_of(code: &[u8]) -> Vec<usize> {
     let kinds: BTreeSet<usize> = code
         .windows(PIECE)
@@ -149,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_alike_stands_together() {
+    fn similar_functions_are_adjacent() {
         let sources: [&[u8]; 6] = [
             b"one thing is this, and there it ends, at last",
             b"nobody knows 0123456789 of those numbers",

@@ -1,4 +1,4 @@
-//! Running other programs: shown as they are called, with errors that name them.
+//! Runs other programs. Commands are echoed, and errors name the command.
 
 use anyhow::{bail, Context, Result};
 use std::env;
@@ -7,7 +7,7 @@ use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// Runs a command with its output going straight to ours. Fails when it fails.
+/// Runs a command with inherited output. Fails if it exits with an error.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let shown = describe(command);
     println!("$ {shown}");
@@ -21,7 +21,7 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command, and hands on the lines that it writes to either stream, in order. Tells whether it was content.
+/// Runs a command and calls `each` with every line of its stdout and stderr, in order. Returns whether it succeeded.
 pub(crate) fn watch(mut command: Command, each: &mut dyn FnMut(String)) -> Result<bool> {
     let (reader, writer) = io::pipe().context("cannot create a pipe")?;
     let errors = writer.try_clone().context("cannot duplicate a pipe")?;
@@ -31,7 +31,7 @@ pub(crate) fn watch(mut command: Command, each: &mut dyn FnMut(String)) -> Resul
         .stderr(errors)
         .spawn()
         .with_context(|| cannot_start(&command))?;
-    // The command holds our copies of the writing end: as long as they live, the reading below does not end.
+    // `command` owns this process's write ends of the pipe. The loop below ends only after they are closed.
     drop(command);
     for line in BufReader::new(reader).split(b'\n') {
         let line = line.context("reading a program's output")?;
@@ -41,14 +41,14 @@ pub(crate) fn watch(mut command: Command, each: &mut dyn FnMut(String)) -> Resul
     Ok(status.success())
 }
 
-/// From now on this process, and what it starts, gets a tenth of a core that another wants too.
+/// Lowers the priority of this process and its children, to about a tenth of a contended core.
 pub(crate) fn give_way() {
-    // Where that is refused, it only takes a larger share.
+    // A failure only leaves the priority unchanged.
     #[cfg(unix)]
     let _ = rustix::process::nice(10);
 }
 
-/// What a command prints, when it succeeds.
+/// Returns a command's trimmed stdout, or `None` if it fails.
 pub(crate) fn read(command: &mut Command) -> Option<String> {
     let output = command.stdin(Stdio::null()).output().ok()?;
     output

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long a program may take until it answers for the first time.
+/// How long a program may take to become ready.
 const START_LIMIT: Duration = Duration::from_secs(30);
-/// How long a program may take to end after it was asked to. The relay flushes what it holds.
+/// How long a program may take to exit after SIGTERM. The relay flushes its pending writes first.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -92,7 +92,7 @@ impl Program {
         Ok(())
     }
 
-    /// Asks the program to end, and insists if it does not.
+    /// Asks the program to exit, and kills it after [`STOP_LIMIT`].
     pub(crate) fn end(&mut self) {
         // The process ID of a child that was already reaped may belong to another process by now.
         if matches!(self.child.try_wait(), Ok(None)) {
@@ -100,7 +100,7 @@ impl Program {
         }
         let asked = Instant::now();
         while asked.elapsed() < STOP_LIMIT {
-            // An error here says that there is no such child any more.
+            // An error means that the child no longer exists.
             if !matches!(self.child.try_wait(), Ok(None)) {
                 return;
             }
@@ -112,7 +112,7 @@ impl Program {
     }
 }
 
-/// A terminal sends Ctrl-C to its whole process group. The programs get one of their own: we end them, in order.
+/// A terminal sends Ctrl-C to its whole process group. Each child gets its own group, so that xtask can stop them in order.
 #[cfg(unix)]
 fn keep_from_ctrl_c(command: &mut Command) {
     use std::os::unix::process::CommandExt;
@@ -125,16 +125,16 @@ fn keep_from_ctrl_c(_command: &mut Command) {}
 #[cfg(unix)]
 fn ask_to_end(child: &Child) {
     use rustix::process::{kill_process, Pid, Signal};
-    // An error says that it has ended already.
+    // An error means that the child has already exited.
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
 }
 
 #[cfg(not(unix))]
 fn ask_to_end(_child: &Child) {
-    // Ctrl-C reached every program of the console, and there is no other way to ask.
+    // The child has already received the console's Ctrl-C, and Windows has no SIGTERM.
 }
 
-/// Whether something on a port of this machine answers a GET with a 200.
+/// Whether a server on this loopback port answers a GET of `path` with status 200.
 pub(crate) fn answers(port: u16, path: &str) -> bool {
     let ask = || -> std::io::Result<bool> {
         let address = (Ipv4Addr::LOCALHOST, port).into();

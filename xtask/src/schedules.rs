@@ -1,4 +1,4 @@
-//! `cargo xtask soak`, and how the engine's random schedules are run at all.
+//! `cargo xtask soak`, and the commands that run the engine's random schedules.
 
 use crate::process;
 use crate::tally::{self, Suite};
@@ -18,7 +18,7 @@ pub(crate) struct Args {
     seed: Option<u64>,
 }
 
-/// Runs schedules until the time is over or one fails, which is then shortened and printed.
+/// Runs schedules until the time is up or one fails. A failing schedule is shrunk and printed.
 pub(crate) fn soak(workspace: &Workspace, args: &Args) -> Result<()> {
     let seed = args.seed.map_or_else(fresh_seed, Ok)?;
     println!("Soak: {} minutes from seed {seed}", args.minutes);
@@ -29,7 +29,7 @@ pub(crate) fn soak(workspace: &Workspace, args: &Args) -> Result<()> {
     process::run(&mut command)
 }
 
-/// The test that runs the schedules, in release; its numbers come by environment variables.
+/// Returns the command that runs the schedules in a release build. Environment variables set the seed and the count.
 pub(crate) fn command(workspace: &Workspace, locked: bool) -> Command {
     let mut command = release_test(workspace, "schedules", locked);
     command.args(["--", "--nocapture"]);
@@ -39,11 +39,11 @@ pub(crate) fn command(workspace: &Workspace, locked: bool) -> Command {
     command
 }
 
-/// A test of the engine, in release.
+/// Returns the command that runs one of the engine's test binaries in a release build.
 pub(crate) fn release_test(workspace: &Workspace, test: &str, locked: bool) -> Command {
     let mut command = workspace.command("cargo");
     command.args(["test", "--release", "--package", "driftwood-crdt"]);
-    // Optimised when it is linked, the engine would be compiled once more for each test.
+    // With LTO, the engine would be optimised again for each test binary.
     command.args(["--config", "profile.release.lto=false"]);
     // A failing test's backtrace needs function names.
     command.args(["--config", "profile.release.strip=\"debuginfo\""]);
@@ -52,7 +52,7 @@ pub(crate) fn release_test(workspace: &Workspace, test: &str, locked: bool) -> C
     command
 }
 
-/// The suite in what the schedules wrote, called by how they ended.
+/// Parses the test counts from the schedules' output, and names the suite after their result line.
 pub(crate) fn suites(lines: &[String]) -> Vec<Suite> {
     let mut suites = tally::cargo(lines);
     if let (Some(suite), Some(said)) = (suites.first_mut(), closing(lines)) {
@@ -61,15 +61,15 @@ pub(crate) fn suites(lines: &[String]) -> Vec<Suite> {
     suites
 }
 
-/// The line with which the schedules say how they ended.
+/// Finds the result line in the schedules' output.
 pub(crate) fn closing(lines: &[String]) -> Option<&str> {
     let ends = |line: &&String| line.contains(" passed, seeds ") || line.contains("FAILED after ");
     let line = lines.iter().find(ends)?;
-    // The test runner does not always end its own line before.
+    // The test runner's own output may precede it on the same line.
     line.find("schedules: ").map(|at| &line[at..])
 }
 
-/// The seconds of now, apart by more than a soak can use up.
+/// Derives a seed from the clock. Each second gets 100,000 seeds, so successive soak runs do not overlap.
 fn fresh_seed() -> Result<u64> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let seconds = now

@@ -1,4 +1,4 @@
-//! `cargo xtask setup`: what a build needs beyond Rust and Node. Does nothing twice.
+//! `cargo xtask setup`: installs what a build needs besides Rust and Node, and skips what is already installed.
 
 use crate::process;
 use crate::workspace::Workspace;
@@ -12,7 +12,7 @@ pub(crate) const WASM_TARGET: &str = "wasm32-unknown-unknown";
 /// The binaries of the `tools` crate.
 const TOOLS: [&str; 2] = ["wasm-bindgen", "wasm-bindgen-test-runner"];
 
-/// Installs the wasm target, the wasm tools and the npm packages, each where it is missing.
+/// Installs the wasm target, the wasm tools and the npm packages if they are missing.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     wasm_target(workspace)?;
     tools(workspace)?;
@@ -45,7 +45,7 @@ fn tools(workspace: &Workspace) -> Result<()> {
     if TOOLS.iter().any(|tool| !workspace.bin(tool).is_file()) {
         println!("Setup: wasm-bindgen from Cargo.lock (about a minute the first time)");
     }
-    // What wasm-bindgen's test server depends on will not please some Rust to come. That is not news for our users.
+    // A dependency of wasm-bindgen's test server causes a future-incompatibility warning that users cannot act on.
     let quiet = "future-incompat-report.frequency=\"never\"";
     process::run(&mut workspace.cargo("build", &["--package", "tools", "--config", quiet]))
 }
@@ -60,13 +60,13 @@ pub(crate) fn npm_packages(workspace: &Workspace, folder: &Path) -> Result<()> {
         workspace
             .npm(&["ci", "--no-audit", "--no-fund"])
             .current_dir(folder)
-            // The tests use the system's browser; none is to be fetched.
+            // The tests use the system's browser, so Playwright must not download one.
             .env("PLAYWRIGHT_SKIP_BROWSER_DOWNLOAD", "1"),
     )
     .context("cannot install the npm dependencies; Node 20.19 or later is required")
 }
 
-/// npm notes what it installed in a file of its own, at about the moment it writes package-lock.json.
+/// npm writes `node_modules/.package-lock.json` on each install, at about the same time as `package-lock.json`.
 fn npm_packages_are_current(folder: &Path) -> bool {
     const SLACK: Duration = Duration::from_secs(10);
     let installed = modified(&folder.join("node_modules/.package-lock.json"));

@@ -1,4 +1,4 @@
-//! How much of the npm package a browser has to load, and that it stays so.
+//! Reports and limits the download size of the npm package.
 
 use crate::wasm::{self, Function};
 use crate::workspace::Workspace;
@@ -17,7 +17,7 @@ const GZIP_MAX: usize = 598_000;
 /// The files that every browser app loads. All others belong to optional entry points.
 const CORE: [&str; 3] = ["core.wasm", "driftwood.js", "index.js"];
 
-/// Modules that are named one by one.
+/// How many Rust modules the report lists separately.
 const NAMED: usize = 25;
 
 /// Prints the size of each file of the package, and of the Rust modules in `named`, the wasm module with function names.
@@ -60,7 +60,7 @@ fn print_files(workspace: &Workspace) -> Result<usize> {
     Ok(total)
 }
 
-/// Prints which modules of ours, and of the libraries, the code of the WebAssembly module comes from.
+/// Prints how much of the wasm code comes from each Rust module, including those of dependencies.
 fn print_modules(named: &[u8]) -> Result<()> {
     let functions = wasm::functions(named)?;
     let mut modules: BTreeMap<String, Vec<&Function>> = BTreeMap::new();
@@ -83,9 +83,9 @@ fn print_modules(named: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// `crate::module` of a function's name: `driftwood_crdt::codec` of `<driftwood_crdt::codec::varint::Reader>::str`.
+/// Extracts `crate::module` from a function name: `<driftwood_crdt::codec::varint::Reader>::str` gives `driftwood_crdt::codec`.
 fn module_of(name: &str) -> String {
-    // The place that `order` put before it.
+    // Remove the position prefix that `order` added.
     let name = name.trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ');
     let name = name.trim_start_matches(['<', '&', '(', '[', '*']);
     let name = ["dyn ", "mut ", "const "]
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_function_is_of_a_module() {
+    fn module_is_parsed_from_function_name() {
         for (name, module) in [
             (
                 "driftwood_crdt::codec::delta::read",

@@ -1,8 +1,8 @@
-//! Reads the closing lines of the test runners: cargo's, wasm-bindgen's, Node's, Vitest's and Playwright's.
+//! Parses the test counts in the output of Cargo, wasm-bindgen, Node, Vitest and Playwright.
 
 use std::fmt;
 
-/// How many tests went which way.
+/// The numbers of passed, failed and skipped tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) passed: u64,
@@ -39,13 +39,13 @@ pub(crate) struct Suite {
     pub(crate) tally: Tally,
 }
 
-/// The suites in what `cargo test` wrote, for either target; those without a test are left out.
+/// Parses the output of `cargo test`, native or wasm. Suites without tests are omitted.
 pub(crate) fn cargo(lines: &[String]) -> Vec<Suite> {
     let mut name = String::new();
     let mut suites = Vec::new();
     for line in lines {
         let line = plain(line);
-        // wasm-bindgen's runner says "Running headless tests in …" too, without a binary.
+        // wasm-bindgen's runner also prints "Running headless tests in …", which names no binary.
         if let Some((source, binary)) = line
             .strip_prefix("Running ")
             .and_then(|rest| rest.split_once(" ("))
@@ -68,7 +68,7 @@ pub(crate) fn cargo(lines: &[String]) -> Vec<Suite> {
     suites
 }
 
-/// The one suite in what Vitest wrote: `Tests  1 failed | 11 passed | 2 skipped (14)`.
+/// Parses Vitest's summary: `Tests  1 failed | 11 passed | 2 skipped (14)`.
 pub(crate) fn vitest(lines: &[String]) -> Vec<Suite> {
     let mut closing = lines.iter().rev().map(|line| plain(line));
     let found = closing.find_map(|line| line.strip_prefix("Tests ").map(str::to_owned));
@@ -80,7 +80,7 @@ pub(crate) fn vitest(lines: &[String]) -> Vec<Suite> {
     suite("vitest", tally)
 }
 
-/// The one suite in what Playwright wrote: lines of their own at the end, such as `1 failed` and `6 passed (12.3s)`.
+/// Parses Playwright's summary, which has one line per count, such as `1 failed` and `6 passed (12.3s)`.
 pub(crate) fn playwright(lines: &[String]) -> Vec<Suite> {
     let mut tally = Tally::default();
     for line in lines {
@@ -132,7 +132,7 @@ fn suite(name: &str, tally: Option<Tally>) -> Vec<Suite> {
         .collect()
 }
 
-/// The number before a word, however the runner separates its counts.
+/// Returns the number that precedes `word`, ignoring punctuation, or 0.
 fn count(line: &str, word: &str) -> u64 {
     let words: Vec<_> = line
         .split(|c: char| !c.is_alphanumeric())
@@ -145,7 +145,7 @@ fn count(line: &str, word: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// `unittests src/lib.rs` and `target/debug/deps/driftwood_crdt-0123456789abcdef)` make `driftwood_crdt src/lib.rs`.
+/// Names a suite: `unittests src/lib.rs` and `target/debug/deps/driftwood_crdt-0123456789abcdef)` give `driftwood_crdt src/lib.rs`.
 fn binary_name(source: &str, path: &str) -> String {
     let source = source.strip_prefix("unittests ").unwrap_or(source);
     let file = path
@@ -157,13 +157,13 @@ fn binary_name(source: &str, path: &str) -> String {
     format!("{stem} {source}")
 }
 
-/// A line without blanks around it and without the escape sequences that colour it.
+/// Removes ANSI colour sequences and surrounding whitespace.
 fn plain(line: &str) -> String {
     let mut plain = String::with_capacity(line.len());
     let mut chars = line.chars();
     while let Some(c) = chars.next() {
         if c == '\u{1b}' {
-            // A colour goes from the escape to the next letter.
+            // An escape sequence ends at the next letter.
             chars.by_ref().find(char::is_ascii_alphabetic);
         } else {
             plain.push(c);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn playwright_closes_with_a_line_for_each_count() {
+    fn playwright_counts_come_from_summary_lines() {
         let output = lines(
             "Running 9 tests using 1 worker\n\
              \x20 ✓  1 e2e/tabs.spec.ts:9:1 › 3 passed through the relay (1.2s)\n\
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_total_names_what_was_skipped_only_if_anything_was() {
+    fn skipped_count_is_shown_only_if_nonzero() {
         let mut total = tally(3, 0, 0);
         assert_eq!(total.to_string(), "3 passed, 0 failed");
         total.add(tally(1, 1, 2));

@@ -1,13 +1,13 @@
-//! What is inside a WebAssembly module.
+//! Reads and rewrites the sections of a WebAssembly module.
 
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use wasmparser::{BinaryReader, Name, NameSectionReader, Parser, Payload, TypeRef};
 
-/// The module without sections that only tools read.
+/// Returns the module without the custom sections that only tools read.
 ///
 /// # Errors
-/// It is no module.
+/// The input is not a valid module.
 pub(crate) fn bare(module: &[u8]) -> Result<Vec<u8>> {
     without(module, &["name", "producers", "target_features"])
 }
@@ -33,7 +33,7 @@ fn without(module: &[u8], unwanted: &[&str]) -> Result<Vec<u8>> {
     Ok(new)
 }
 
-/// Appends a number as modules have it.
+/// Appends an unsigned LEB128 number.
 fn leb128(to: &mut Vec<u8>, mut number: usize) {
     while number > 0x7f {
         to.push(number as u8 | 0x80);
@@ -42,10 +42,10 @@ fn leb128(to: &mut Vec<u8>, mut number: usize) {
     to.push(number as u8);
 }
 
-/// The module with other names for its functions, in its order.
+/// Returns the module with its functions renamed. `names` follows the order of the code section.
 ///
 /// # Errors
-/// It is no module.
+/// The input is not a valid module.
 pub(crate) fn renamed(module: &[u8], names: &[String]) -> Result<Vec<u8>> {
     let imported = imports(module)?;
     let mut entries = Vec::new();
@@ -56,7 +56,7 @@ pub(crate) fn renamed(module: &[u8], names: &[String]) -> Result<Vec<u8>> {
     }
     let mut section = Vec::new();
     string(&mut section, "name");
-    // The part that names functions.
+    // Subsection 1 holds the function names.
     section.push(1);
     leb128(&mut section, entries.len());
     section.append(&mut entries);
@@ -72,7 +72,7 @@ fn string(to: &mut Vec<u8>, string: &str) {
     to.extend_from_slice(string.as_bytes());
 }
 
-/// How many functions a module imports: those come first in its numbers.
+/// Counts the imported functions, which take the lowest function indices.
 fn imports(module: &[u8]) -> Result<u32> {
     let mut count = 0;
     for payload in Parser::new(0).parse_all(module) {
@@ -94,10 +94,10 @@ pub(crate) struct Function<'a> {
     pub(crate) code: &'a [u8],
 }
 
-/// The functions of a module, in its order.
+/// Returns the module's functions in the order of the code section.
 ///
 /// # Errors
-/// It is no module.
+/// The input is not a valid module.
 pub(crate) fn functions(module: &[u8]) -> Result<Vec<Function<'_>>> {
     let imported = imports(module)?;
     let (mut code, mut names) = (Vec::new(), BTreeMap::new());
@@ -129,7 +129,7 @@ pub(crate) fn functions(module: &[u8]) -> Result<Vec<Function<'_>>> {
 mod tests {
     use super::*;
 
-    /// A function, an export of it, and a name for it.
+    /// A module with one exported, named function.
     const MODULE: &[u8] = b"\0asm\x01\0\0\0\
         \x01\x04\x01\x60\0\0\
         \x03\x02\x01\0\
@@ -138,7 +138,7 @@ mod tests {
         \0\x0f\x04name\x01\x08\x01\0\x05a::bc";
 
     #[test]
-    fn names_are_read_and_taken_away() {
+    fn function_names_can_be_read_stripped_and_restored() {
         let functions = functions(MODULE).unwrap();
         assert_eq!(functions.len(), 1);
         assert_eq!(functions[0].name, "a::bc");

@@ -1,4 +1,4 @@
-//! Where things are, and the one way in which xtask starts other programs.
+//! Locates files in the repository and the target folder, and builds the commands that xtask runs.
 
 use crate::process;
 use anyhow::{Context, Result};
@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The work tree and the folder that cargo puts its binaries into.
+/// The repository's root and Cargo's output folder for binaries.
 #[derive(Clone)]
 pub(crate) struct Workspace {
     root: PathBuf,
@@ -15,7 +15,7 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    /// Finds the tree that this very binary was built from.
+    /// Finds the repository that this xtask binary was built from.
     pub(crate) fn locate() -> Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .parent()
@@ -39,7 +39,7 @@ impl Workspace {
         self.root.join(relative)
     }
 
-    /// A binary of this workspace. It stands beside xtask, which was built with the same profile into the same folder.
+    /// The path of a workspace binary. It is next to xtask, which is built with the same profile.
     pub(crate) fn bin(&self, name: &str) -> PathBuf {
         self.bins
             .join(name)
@@ -51,12 +51,12 @@ impl Workspace {
         self.bins.parent().unwrap_or(&self.bins).to_owned()
     }
 
-    /// A folder of xtask's own in cargo's target folder. Losing it costs time and nothing else.
+    /// xtask's cache inside Cargo's target folder. It is safe to delete.
     pub(crate) fn cache(&self) -> PathBuf {
         self.bins.join("xtask-cache")
     }
 
-    /// A command at the top of the repository that finds our wasm tools and npm's before any others.
+    /// Returns a command that runs in the repository's root, with the workspace's and npm's tools first on PATH.
     pub(crate) fn command(&self, program: &str) -> Command {
         let path = self.search_path();
         // On Windows, `Command` by itself finds only `.exe` files.
@@ -64,8 +64,7 @@ impl Workspace {
             cfg!(windows).then(|| process::find_in(&path, program, process::WINDOWS_SUFFIXES));
         let mut command = Command::new(resolved.flatten().unwrap_or_else(|| program.into()));
         command.current_dir(&self.root).env("PATH", path);
-        // `cargo run` describes xtask to us in these. Build scripts watch some of them, so handing them on would have
-        // cargo build their crates again, once for every way of calling it.
+        // `cargo run` sets these variables to describe xtask. Some build scripts watch them, so passing them on would cause rebuilds.
         for (name, _) in env::vars_os() {
             let name = name.to_string_lossy();
             if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
@@ -82,7 +81,7 @@ impl Workspace {
         command
     }
 
-    /// `npm ARGS`, without colours, since its output is read as well as shown.
+    /// `npm ARGS`, without colours, because xtask parses the output.
     pub(crate) fn npm(&self, args: &[&str]) -> Command {
         let mut command = self.command("npm");
         command
@@ -97,7 +96,7 @@ impl Workspace {
         let ours = [self.bins.clone(), self.path("node_modules/.bin")];
         let theirs = env::var_os("PATH").unwrap_or_default();
         let joined = env::join_paths(ours.into_iter().chain(env::split_paths(&theirs)));
-        // A folder with the separator in its name cannot be put on PATH at all.
+        // Joining fails if a folder's name contains the PATH separator.
         joined.unwrap_or(theirs)
     }
 }

@@ -41,13 +41,13 @@ impl Args {
     }
 }
 
-/// Builds what is needed and measures.
+/// Builds and runs the benchmark.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let alone = args.alone || args.smoke || args.profile_loop.is_some();
     let profile = args.profile();
     build(workspace, profile, alone)?;
     let results = workspace.path(TARGET).join("engine.md");
-    // What an earlier run has left is not what this one found.
+    // Remove the results of an earlier run, so that they are not taken for new ones.
     let _ = fs::remove_file(&results);
     let mut bench = profile.program(workspace, "driftwood-bench");
     tell(workspace, args, &mut bench);
@@ -57,12 +57,12 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     process::run(&mut bench)?;
     match fs::read_to_string(&results) {
         Ok(part) => results::keep(workspace, &part),
-        // Only a run of everything leaves any.
+        // Only a complete run writes a results file.
         Err(_) => Ok(()),
     }
 }
 
-/// The tests of the bench, and one small run of it.
+/// Runs the benchmark's unit tests, then the benchmark on a tiny input.
 pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     process::run(&mut Profile::Smoke.cargo(workspace, "test"))?;
     run(
@@ -87,7 +87,7 @@ fn build(workspace: &Workspace, profile: Profile, alone: bool) -> Result<()> {
     process::run(&mut cargo).context("cannot build the benchmark")
 }
 
-/// Hands on what was asked for.
+/// Passes the options on to the benchmark program.
 fn tell(workspace: &Workspace, args: &Args, bench: &mut Command) {
     if let Some(traces) = super::traces(workspace, args.traces.as_ref()) {
         bench.arg("--traces").arg(traces);

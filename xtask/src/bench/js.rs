@@ -24,7 +24,7 @@ pub(crate) struct Args {
     only: Vec<String>,
 }
 
-/// Builds the package, installs the peers, and measures.
+/// Builds the package, installs the other engines, and runs the benchmark.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let mut node = prepare(workspace, "bench/js/run.mjs")?;
     if let Some(traces) = super::traces(workspace, args.traces.as_ref()) {
@@ -87,7 +87,7 @@ fn prepare(workspace: &Workspace, script: &str) -> Result<Command> {
     let results = workspace.path(RESULTS);
     fs::create_dir_all(workspace.path("target/bench"))
         .context("cannot create xtask's cache folder")?;
-    // What an earlier run has left is not what this one found.
+    // Remove the results of an earlier run, so that they are not taken for new ones.
     let _ = fs::remove_file(&results);
     let found = browser::CHROMIUM.find()?;
     let mut node = workspace.command("node");
@@ -100,7 +100,7 @@ fn measure(workspace: &Workspace, mut node: Command) -> Result<()> {
     process::run(&mut node)?;
     match fs::read_to_string(workspace.path(RESULTS)) {
         Ok(part) => results::keep(workspace, &part),
-        // Only a run of everything leaves any.
+        // Only a complete run writes a results file.
         Err(_) => Ok(()),
     }
 }

@@ -174,9 +174,9 @@ fn measure(workspace: &Workspace, args: &Args, suite: Suite, mut bench: Command)
     results::keep(workspace, &part)
 }
 
-/// The tests of the load generator, and one small run of it. No time fails it.
+/// Runs the load generator's unit tests, then the benchmark with a tiny load. Timings cannot fail it.
 pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
-    // The generator needs Linux: it says on which core who runs, and asks the kernel what that took.
+    // The generator needs Linux to pin processes to cores and to read their CPU time.
     if !cfg!(target_os = "linux") {
         return Ok(());
     }

@@ -1,14 +1,14 @@
-//! `bench/RESULTS.md`: a part for each of the benches, each replaced by the last full run of it.
+//! `bench/RESULTS.md` has one section for each benchmark. A complete run of a benchmark replaces its section.
 
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};
 use std::fs;
 
 const FILE: &str = "bench/RESULTS.md";
-/// What every part begins with.
+/// The start of every section's heading.
 const HEADING: &str = "# Results of ";
 
-/// Puts a part in the place of the one with the same heading.
+/// Replaces the section that has the same heading as `part`, or adds it.
 pub(super) fn keep(workspace: &Workspace, part: &str) -> Result<()> {
     let file = workspace.path(FILE);
     let old = fs::read_to_string(&file).unwrap_or_default();
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_takes_the_place_of_the_older_one() {
+    fn new_section_replaces_the_one_with_its_heading() {
         let engine = |said| format!("# Results of `engine`\n\n## table\n{said}\n");
         let js = "# Results of `js`\n\nnumbers\n";
         let first = replaced("", js);

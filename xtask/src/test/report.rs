@@ -1,4 +1,4 @@
-//! What came of the steps, and the summary at the end.
+//! Collects the results of the steps and prints the summary.
 
 use super::record::{Entry, Record};
 use super::steps::{Step, Tier, STEPS};
@@ -19,10 +19,10 @@ const FAILURE_MARKS: [&str; 7] = [
     "error[",
 ];
 
-/// The most marked lines of a failed step that are repeated, and the number of its last lines.
+/// An excerpt has at most this many failure lines, followed by this many final lines.
 const EXCERPT_LINES: usize = 20;
 
-/// What came of one step.
+/// The result of one step.
 struct Verdict {
     name: &'static str,
     end: End,
@@ -41,7 +41,7 @@ fn excerpt(lines: &[String]) -> Vec<String> {
 }
 
 impl Verdict {
-    /// A test runner that is content, but closes with no test at all or with one that failed, is not believed.
+    /// A test step fails if its output reports no tests or a failed test, even if the runner exited successfully.
     fn of(step: &Step, mut end: End, lines: &[String]) -> Self {
         let mut suites = Vec::new();
         if let (Some(count), End::Ran { ok, .. }) = (step.suites, &mut end) {
@@ -93,7 +93,7 @@ impl Verdict {
         }
     }
 
-    /// The tests of the step. A step that failed without a failing test, a lint say, counts as one itself, as does a skipped step.
+    /// The step's test counts. A skipped step counts as one skipped test, and a failed step as at least one failed test.
     fn tally(&self) -> Tally {
         let mut tally = Tally::default();
         for suite in &self.suites {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runner_is_believed_only_with_tests_that_passed() {
+    fn step_fails_if_no_test_ran_or_one_failed() {
         let step = Step {
             suites: Some(tally::playwright),
             ..STEP

@@ -1,8 +1,7 @@
-//! The steps of `cargo xtask test`, in their order: the quick ones first, and nothing built twice. Those that begin ahead
-//! stand as late as they can, since there they are waited for.
+//! The steps of `cargo xtask test`, in order. Fast steps come first. A background step comes as late as possible, because the run
+//! waits for it at its position.
 //!
-//! All native steps name the same packages with the same flags, so that cargo resolves the same features for them and
-//! what one step has built serves the next.
+//! All native steps select the same packages and flags, so that Cargo resolves the same features and they share build output.
 
 use super::prerequisites;
 use crate::servers::{PGBOUNCER, POSTGRES, RECENT_POSTGRES};
@@ -17,7 +16,7 @@ use anyhow::{ensure, Context, Result};
 use std::process::Command;
 use std::{env, fs};
 
-/// Where proptest reads from what the random cases are made.
+/// The environment variable that sets proptest's seed.
 const CASES_FROM: &str = "PROPTEST_RNG_SEED";
 
 /// The Playwright tag of the end-to-end tests in the `smoke` step. The `e2e` step runs all others.
@@ -48,20 +47,20 @@ impl Tier {
 pub(super) struct Step {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
-    /// Steps without which this one cannot run.
+    /// The steps that must pass before this one runs.
     pub(super) needs: &'static [&'static str],
-    /// It begins before its turn, beside other steps and on what they leave of the machine. Only for what may take its time.
+    /// Whether it starts early, in the background at low priority. Only for steps without time limits.
     pub(super) ahead: bool,
     /// The lowest tier that runs this step.
     pub(super) tier: Tier,
     pub(super) run: fn(&Workspace) -> Result<()>,
-    /// For a step that runs tests: how they are counted in what it wrote.
+    /// For a step that runs tests, the parser of the test counts in its output.
     pub(super) suites: Option<Count>,
 }
 
 type Count = fn(&[String]) -> Vec<Suite>;
 
-/// What a step is unless it says otherwise.
+/// The defaults of a step.
 pub(super) const STEP: Step = Step {
     name: "",
     about: "",
@@ -90,8 +89,7 @@ const WASM: [&str; 6] = [
     "--config",
     NO_DEBUG_INFO,
 ];
-/// Nine tenths of a module are debug information, which wasm-bindgen reads and writes for 20 s, module after module.
-/// Names of functions stay.
+/// Debug information is nine tenths of a test module, and costs wasm-bindgen 20 s for each. Function names are kept without it.
 const NO_DEBUG_INFO: &str = "profile.dev.debug=false";
 
 pub(super) static STEPS: &[Step] = &[
@@ -514,7 +512,7 @@ fn wasm_tests(workspace: &Workspace) -> Result<()> {
     // The engine's default features have no effect, but with them this step and `wasm32` share one build of the engine.
     test.args(["--features", "driftwood-crdt/default"])
         .env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
-        // Seconds until a page that says nothing counts as hung; the default is short for a machine with work to do.
+        // Seconds until a silent page counts as hung. The default is too short for a busy machine.
         .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
     process::run(&mut test)
 }

@@ -1,5 +1,5 @@
-//! Whose turn it is. Steps are shown one after the other, but some begin ahead of their turn, one at a time, and what
-//! they write is held until then: no step keeps two cores busy from its start to its end.
+//! Schedules the steps. No step keeps two cores busy throughout, so steps marked `ahead` run in the background, one at a time.
+//! Their output is buffered, so that all output appears in step order.
 
 use super::steps::Step;
 use std::sync::mpsc::{self, Sender};
@@ -13,11 +13,11 @@ pub(super) enum End {
     Skipped { need: &'static str },
 }
 
-/// Who is told of the steps, in their order.
+/// Receives the output and the result of each step, in step order.
 pub(super) trait Audience {
     fn begin(&mut self, step: &Step);
     fn line(&mut self, line: String);
-    /// Tells whether what needs this step may run.
+    /// Returns whether the steps that depend on this one may run.
     fn end(&mut self, step: &Step, end: End) -> bool;
 }
 
@@ -26,9 +26,9 @@ enum Held {
     End(End),
 }
 
-/// Has `perform` run each of `steps` whose needs are met. It hands on the lines that the step writes, and tells whether that went well.
+/// Calls `perform` for each step whose dependencies passed. `perform` forwards the step's output and returns whether it passed.
 ///
-/// What a step needs must stand before it. A dependency outside `steps` counts as passed unless it is in `failed_earlier`.
+/// Dependencies must precede their dependents. A dependency outside `steps` counts as passed unless it is in `failed_earlier`.
 pub(super) fn take(
     steps: &[&'static Step],
     failed_earlier: Vec<&'static str>,
@@ -60,7 +60,7 @@ pub(super) fn take(
 }
 
 struct Run<P> {
-    /// Each with whether it was good, once that is known.
+    /// Each step, and whether it passed once it has been reported.
     steps: Vec<(&'static Step, OnceLock<bool>)>,
     failed_earlier: Vec<&'static str>,
     perform: P,
@@ -68,7 +68,7 @@ struct Run<P> {
 
 impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
     fn ahead(&self, sender: &Sender<Held>) {
-        // Nobody listens only where the program is about to end.
+        // Sending fails only if the main thread is exiting.
         let hold = |what| drop(sender.send(what));
         for (step, _) in self.steps.iter().filter(|(step, _)| step.ahead) {
             let end = self.step(step, &mut |line| hold(Held::Line(line)));
@@ -76,7 +76,7 @@ impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
         }
     }
 
-    /// Waits for what the step needs, and runs it.
+    /// Waits for the step's dependencies, and runs it if they passed.
     fn step(&self, step: &Step, line: &mut dyn FnMut(String)) -> End {
         let mut needs = step.needs.iter();
         if let Some(need) = needs.find(|need| self.failed_earlier.contains(need)) {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_runs_ahead_and_is_shown_in_its_turn() {
+    fn background_step_runs_early_but_prints_in_order() {
         static STEPS: [Step; 2] = [step("first", &[], false), step("early", &[], true)];
         let (done, wait) = mpsc::channel();
         let wait = Mutex::new(wait);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_runs_without_what_it_needs_and_all_else_does() {
+    fn failed_step_skips_only_its_dependents() {
         static STEPS: [Step; 5] = [
             step("bad", &[], false),
             step("a", &["bad"], true),
