@@ -1,7 +1,7 @@
 //! Turns client errors and events into messages with remedies.
 
 use driftwood_client::storage::StoreError;
-use driftwood_client::{Connection, Error, ErrorCode, Event, ProtocolError};
+use driftwood_client::{Connection, Error, ErrorCode, Event, ProtocolError, Reporter};
 
 use crate::output::{complain, tell};
 
@@ -24,6 +24,14 @@ pub(crate) fn explain(error: ProtocolError) -> String {
         _ => &error.explanation(),
     };
     format!("{words} ({})", error.code)
+}
+
+/// The side that refused a document's changes.
+pub(crate) fn refuser(error: ProtocolError) -> &'static str {
+    match (error.code, error.reporter) {
+        (ErrorCode::LimitDelta, Reporter::Here) => "this device",
+        _ => "the relay",
+    }
 }
 
 /// Describes a client error, with its remedy.
@@ -87,7 +95,8 @@ pub(crate) fn log_event(relay: &str, event: &Event) {
         )),
         Event::Error { document, error } => match (document, error) {
             (Some(name), Error::Protocol(error)) => complain(format_args!(
-                "the relay rejected `{name}`: {}",
+                "{} rejected `{name}`: {}",
+                refuser(*error),
                 explain(*error)
             )),
             (None, Error::Protocol(error)) => tell(format_args!("the relay: {}", explain(*error))),

@@ -14,7 +14,9 @@ pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
 pub use driftwood_net::text;
 pub use driftwood_net::tls::{TlsError, Trust};
-pub use driftwood_sync::{ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId, ProtocolError};
+pub use driftwood_sync::{
+    ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId, ProtocolError, Reporter,
+};
 pub use error::{Error, Result};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};

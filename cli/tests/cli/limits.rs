@@ -92,7 +92,8 @@ fn a_download_that_expands_beyond_the_limit_is_refused() -> anyhow::Result<()> {
 
     let (relay, device) = (relay.restarted(), Device::new());
     device.run(&["new", "trip"]);
-    let errors = device.fails(1, &["sync", "--relay", &relay.url()]);
-    assert!(errors.contains("size limit (536870912)"), "{errors}");
+    let sync = device.start(&["sync", "--relay", &relay.url()]);
+    sync.prints("rejected by this device: a delta exceeds a size limit (536870912)");
+    assert_eq!(sync.ends(), Some(1));
     Ok(())
 }

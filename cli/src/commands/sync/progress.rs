@@ -8,7 +8,7 @@ use driftwood_client::{DocumentName, DocumentStatus, Error, ErrorCode, Level, Re
 use super::summary::{State, Summary};
 use crate::names::NoteName;
 use crate::note::{listed, notebook};
-use crate::problem::explain;
+use crate::problem::{explain, refuser};
 
 pub(super) struct Progress {
     /// The names on the command line. Empty means all documents.
@@ -118,7 +118,7 @@ impl Progress {
                 }
                 // A purged document must not fail every later sync of all documents.
                 if requested || (self.requested.is_empty() && error.code != ErrorCode::Purged) {
-                    State::Failed(format!("rejected by the relay: {reason}"))
+                    State::Failed(format!("rejected by {}: {reason}", refuser(*error)))
                 } else {
                     State::Skipped(reason)
                 }
