@@ -69,7 +69,7 @@ pub struct Links {
     pub limits: Arc<Limits>,
     on_close: Option<Arc<CloseObserver>>,
     buffers: Option<BufferBudget>,
-    /// Set on the copy that one of a client's relay addresses uses.
+    /// The reconnect state for one relay. Set only on a clone from [`Self::for_relay`].
     pub(crate) redial: Option<Arc<RedialState>>,
 }
 

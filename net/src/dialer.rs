@@ -182,7 +182,7 @@ pub struct DialOptions {
     pub quic_pause: Duration,
 }
 
-/// A connection that was dialled.
+/// An established outgoing connection.
 enum Connection {
     Socket(Box<Socket>),
     Quic(OutgoingConnection),
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_get_the_path_when_they_have_none() {
+    fn parse_adds_the_default_path_and_rejects_invalid_urls() {
         for (text, wanted) in [
             ("ws://localhost:4455", "ws://localhost:4455/sync"),
             ("ws://localhost:4455/", "ws://localhost:4455/sync"),
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_and_ports_are_taken_apart() {
+    fn parse_extracts_host_port_and_tls() {
         for (text, host, port, secure) in [
             ("ws://localhost", "localhost", 80, false),
             ("ws://[::1]:4455", "::1", 4455, false),

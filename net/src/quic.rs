@@ -145,7 +145,7 @@ async fn serve(incoming: Incoming, links: Links, mut ending: watch::Receiver<boo
         .await;
 }
 
-/// A connection that was dialled, and the socket that it runs on.
+/// An outgoing connection and its UDP endpoint.
 pub(crate) struct OutgoingConnection {
     connection: Connection,
     endpoint: Endpoint,

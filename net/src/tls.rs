@@ -328,13 +328,13 @@ impl Trust {
         }
     }
 
-    /// For QUIC.
+    /// The client settings for QUIC.
     #[cfg(feature = "quic")]
     pub(crate) fn quic(&self) -> Arc<QuicClientConfig> {
         Arc::clone(&self.quic)
     }
 
-    /// The handshake with the host of that name.
+    /// Performs a client handshake, and verifies the certificate against `host`.
     pub(crate) async fn connect<S>(
         &self,
         host: &str,

@@ -6,7 +6,7 @@ pub mod text;
 
 use std::net::IpAddr;
 
-/// A random number for a node's id or a seed.
+/// A random number for a node ID or a seed.
 pub fn random() -> u64 {
     getrandom::u64().expect("the operating system has randomness")
 }

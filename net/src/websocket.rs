@@ -32,10 +32,10 @@ pub const MULTIPLEX_SUFFIX: &str = " multiplex/1";
 /// A margin above the protocol's message limit, so that the node reports a slightly oversized message.
 const SLACK_BYTES: usize = 4 << 10;
 
-/// The library's default is 128 KiB, for each connection.
+/// The initial read buffer of each connection. The library's default is 128 KiB.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
-/// Frames are gathered here before they are written.
+/// The size of the buffer in which outgoing frames are batched.
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
 
 /// Caps unsent data in the kernel, which would otherwise buffer up to 4 MiB per connection.
@@ -254,7 +254,7 @@ impl Links {
                         code: CloseCode::from(close.code),
                         reason: close.reason.into(),
                     };
-                    // A socket that fails here is as closed as it can be.
+                    // A write error is ignored, because the socket is closing anyway.
                     let _ = sink.send(Message::Close(Some(frame))).await;
                     return Some(close);
                 }
@@ -284,7 +284,7 @@ where
 {
     let farewell = async {
         if !sent_close {
-            // Completes the answer to the other side's close frame.
+            // Flushes the reply to the peer's close frame.
             let _ = socket.close(None).await;
         }
         let raw = socket.get_mut();

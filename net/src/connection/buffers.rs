@@ -77,8 +77,8 @@ impl Charge {
         self.bytes
     }
 
-    /// Changes the charged bytes. A charge takes at most half of its user's limit, so a single buffer that
-    /// is larger than that limit is still possible.
+    /// Changes the charged bytes. A charge counts towards its user's limit with at most half of that limit,
+    /// so a single buffer may be larger than the limit.
     ///
     /// # Errors
     /// If growth would exceed a limit. The charge is then unchanged.

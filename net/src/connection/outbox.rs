@@ -23,7 +23,7 @@ const CHARGE_STEP_BYTES: u64 = 8 << 10;
 /// The memory of a queued frame besides its bytes.
 const FRAME_OVERHEAD_BYTES: usize = 96;
 
-/// How long a client waits before it replaces a link that was closed for its buffers.
+/// How long a client must wait before it reconnects after its buffers have exceeded the memory limit.
 const RETRY_MS: u64 = 5_000;
 
 /// The most frames in one write.
@@ -32,7 +32,7 @@ const GATHER_FRAMES: usize = 64;
 /// The most bytes in one write, unless a single frame is longer.
 const GATHER_BYTES: usize = 64 << 10;
 
-/// One document may use the link's backlog limit divided by this.
+/// A document's stream is congested above the link's backlog limit divided by this.
 const DOCUMENT_PART: usize = 4;
 
 /// The transport of a link.
@@ -159,7 +159,7 @@ pub const GOING_AWAY: Close = Close {
 
 /// The next write of a connection.
 pub(crate) enum Next {
-    /// These frames, in one go; then [`Outbox::sent`] with their bytes.
+    /// Frames to write as one batch. Afterwards, call [`Outbox::sent`] with their total length.
     Frames(Vec<Queued>),
     /// A close frame; nothing follows.
     Close(Close),
@@ -209,7 +209,7 @@ impl Outbox {
         let congested = !queue.congested && queue.bytes > self.shared.backlog_bytes_max;
         queue.congested |= congested;
         drop(queue);
-        // Otherwise an earlier frame has woken the writer.
+        // If the queue was not empty, an earlier push has already woken the writer.
         if idle {
             self.shared.writer.wake();
         }
@@ -220,7 +220,7 @@ impl Outbox {
         }
     }
 
-    /// Ends the link after what is queued. The first call wins.
+    /// Closes the link once the queued frames are written. Later calls have no effect.
     pub(crate) fn close(&self, close: Close) {
         self.queue().close.get_or_insert(close);
         self.wake_for_close();
@@ -235,7 +235,7 @@ impl Outbox {
         self.queue().charge = Some(charge);
     }
 
-    /// Moves the link's charge to a principal, or ends it for `None`.
+    /// Charges the link's buffers to a principal from now on. `None` stops charging them.
     pub(crate) fn charge_to(&self, principal: Option<&Arc<str>>) {
         let mut queue = self.queue();
         let before = queue.charge.take().zip(principal);
@@ -295,7 +295,7 @@ impl Outbox {
         })
     }
 
-    /// Counts bytes as written. `true` when the link was congested and is empty now.
+    /// Counts bytes as written. Returns `true` if the link was congested and its queue is now empty.
     pub(crate) fn sent(&self, bytes: usize) -> bool {
         let mut queue = self.queue();
         queue.bytes -= bytes;
@@ -378,27 +378,45 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_says_once_that_it_is_congested_and_once_that_it_is_empty() {
+    async fn congestion_and_draining_are_each_reported_once() {
         let outbox = outbox(100);
         assert_eq!(outbox.push(frame(60)), Backpressure::None);
         assert_eq!(outbox.push(frame(40)), Backpressure::None);
-        assert_eq!(outbox.push(frame(1)), Backpressure::Congested, "too much");
-        assert_eq!(outbox.push(frame(1)), Backpressure::None, "known by now");
+        assert_eq!(
+            outbox.push(frame(1)),
+            Backpressure::Congested,
+            "over the limit"
+        );
+        assert_eq!(
+            outbox.push(frame(1)),
+            Backpressure::None,
+            "already reported"
+        );
         assert_eq!(frames(&outbox).await, 4);
-        assert!(!outbox.sent(60), "what is being written still counts");
+        assert!(
+            !outbox.sent(60),
+            "frames that are being written still count"
+        );
         assert!(outbox.sent(42));
         assert_eq!(outbox.push(frame(100)), Backpressure::None);
         assert_eq!(frames(&outbox).await, 1);
-        assert!(!outbox.sent(100), "it was not congested again");
+        assert!(
+            !outbox.sent(100),
+            "the link was not congested a second time"
+        );
     }
 
     #[test]
-    fn where_documents_do_not_wait_for_each_other_one_may_be_crowded() {
+    fn quic_reports_congestion_per_document() {
         let outbox = Outbox::new(100, Transport::Quic);
         let about = |channel, bytes| (Some(channel), frame(bytes).1);
         assert_eq!(outbox.push(about(1, 25)), Backpressure::None);
         assert_eq!(outbox.push(about(1, 1)), Backpressure::ChannelCongested(1));
-        assert_eq!(outbox.push(about(1, 1)), Backpressure::None, "known by now");
+        assert_eq!(
+            outbox.push(about(1, 1)),
+            Backpressure::None,
+            "already reported"
+        );
         assert_eq!(outbox.push(about(2, 20)), Backpressure::None);
         assert_eq!(outbox.push(about(2, 54)), Backpressure::Congested);
         assert!(outbox.sent_on_channels(&[(1, 26), (2, 20)]).is_empty());
@@ -406,14 +424,18 @@ mod tests {
         assert_eq!(
             outbox.push(about(1, 20)),
             Backpressure::None,
-            "from the start"
+            "a drained channel counts from zero"
         );
-        assert_eq!(outbox.push(frame(5)), Backpressure::None, "about none");
+        assert_eq!(
+            outbox.push(frame(5)),
+            Backpressure::None,
+            "a frame without a channel"
+        );
         assert!(outbox.sent_on_channels(&[(1, 20)]).is_empty());
     }
 
     #[tokio::test]
-    async fn writes_are_gathered_up_to_a_bound() {
+    async fn write_batches_are_limited_in_frames_and_bytes() {
         let outbox = outbox(usize::MAX);
         for _ in 0..100 {
             outbox.push(frame(1));
@@ -423,13 +445,13 @@ mod tests {
         for bytes in [GATHER_BYTES * 3, GATHER_BYTES - 1, 1, 1] {
             outbox.push(frame(bytes));
         }
-        assert_eq!(frames(&outbox).await, 1, "a long frame goes alone");
+        assert_eq!(frames(&outbox).await, 1, "a long frame is written alone");
         assert_eq!(frames(&outbox).await, 2);
         assert_eq!(frames(&outbox).await, 1);
     }
 
     #[tokio::test]
-    async fn closing_comes_after_what_was_queued_and_nothing_follows() {
+    async fn close_frame_follows_queued_frames_and_later_pushes_are_dropped() {
         let outbox = outbox(100);
         outbox.push(frame(1));
         let close = Close {
@@ -448,7 +470,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_is_woken() {
+    async fn push_and_close_wake_waiting_tasks() {
         let outbox = outbox(100);
         let (writer, closer) = (outbox.clone(), outbox.clone());
         let writer = tokio::spawn(async move { frames(&writer).await });

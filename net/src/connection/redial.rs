@@ -25,8 +25,8 @@ impl RedialState {
         }
     }
 
-    /// Remembers the wait in a `RATE_LIMITED` error. The connection reads it itself, because it may
-    /// redial before the program lets the node see the message.
+    /// Records the retry delay if `frame` is a `RATE_LIMITED` error. The transport decodes this error itself,
+    /// because the dialer may reconnect before the node has processed the message.
     pub(crate) fn observe(&self, frame: &[u8]) {
         if frame.first() != Some(&ERROR_TAG) {
             return;

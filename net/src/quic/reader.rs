@@ -14,19 +14,19 @@ use tokio::sync::{watch, Semaphore, SemaphorePermit};
 
 use crate::connection::{Event, Links, Outbox, INCOMING_BYTES_MAX};
 
-/// A message up to this length may be unfinished on every stream.
+/// Messages up to this length do not count towards [`LONG_BYTES_MAX`], so every stream can always read one.
 const SHORT_BYTES_MAX: usize = 1 << 10;
 
 /// The budget for partly read long messages. The largest message fits.
 const LONG_BYTES_MAX: usize = 1 << 20;
 
-/// As much is taken from a stream at once.
+/// The most bytes in one read from a stream.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Progress on the control stream.
 #[derive(Clone, Copy)]
 struct ControlStream {
-    /// Messages of it that were handed to the node.
+    /// The number of control messages passed to the node.
     taken: u64,
     ended: bool,
 }
@@ -36,11 +36,11 @@ enum ReadError {
     Lost,
     /// Invalid framing.
     Malformed,
-    /// It is too long.
+    /// The message exceeds the length limit.
     TooLong,
 }
 
-/// What all streams of a connection share.
+/// The state that all streams of a connection share.
 struct Shared {
     link: LinkId,
     control: watch::Sender<ControlStream>,
@@ -129,7 +129,7 @@ impl Links {
         }
     }
 
-    /// The next message of a stream; none where it ends.
+    /// Reads a stream's next message. Returns `None` at the end of the stream.
     async fn message<'a>(
         &self,
         shared: &'a Shared,
@@ -203,7 +203,7 @@ impl Stream {
         }
     }
 
-    /// A number, in as few bytes as it takes.
+    /// Reads a LEB128 varint. An overlong encoding is malformed.
     async fn varint(&mut self) -> Result<u64, ReadError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {

@@ -17,7 +17,7 @@ use crate::connection::{Event, Links};
 /// The size up to which short messages for one stream are batched.
 const GATHER_BYTES: usize = 16 << 10;
 
-/// A message of this length is not copied.
+/// Messages of at least this length are written without copying.
 const SHARED_BYTES_MIN: usize = 4 << 10;
 
 /// The tag of the message that closes a channel.
@@ -26,7 +26,7 @@ const SHUT: u8 = 0x03;
 /// Assigns documents to streams.
 ///
 /// A document owns a stream from its first message to its `Shut`, and the next owner's messages follow that `Shut`.
-/// A sender that respects the limit of 256 open documents therefore never appears to exceed it, however streams are
+/// A sender with at most 256 open documents therefore never appears to have more, however streams are
 /// reordered. Further documents share streams.
 #[derive(Debug)]
 struct Lanes {
@@ -74,7 +74,7 @@ struct Lane {
     stream: Option<SendStream>,
     /// Queued frames, each with the number of control messages that precede it.
     queue: VecDeque<(u64, Channel, Frame)>,
-    /// How many went before the last one that was written.
+    /// The number of control messages that precede the last frame written to this stream.
     after: u64,
 }
 
@@ -92,7 +92,8 @@ struct Writer<'a> {
 }
 
 impl Links {
-    /// Sends what is queued, until the queue says how to close; none if the connection breaks.
+    /// Writes queued frames until the outbox yields a close frame, and returns that frame. Returns `None` if
+    /// a write fails or the node has stopped.
     pub(super) async fn write_streams(
         &self,
         link: LinkId,
@@ -108,7 +109,7 @@ impl Links {
             turns: VecDeque::new(),
             assigned: Lanes::default(),
         };
-        // When all is under way at once, pings are not to wait for documents.
+        // The control stream has priority, so that pings do not wait behind document data.
         let _ = writer.control.set_priority(1);
         loop {
             if writer.is_idle() {
@@ -120,7 +121,7 @@ impl Links {
                     }
                 }
             }
-            // All of it, so that what is for another stream does not wait behind what goes before.
+            // Drain the whole outbox, so that one stream's frames do not wait behind earlier frames for another.
             while let Some(frames) = outbox.ready() {
                 writer.take(frames);
             }
@@ -150,7 +151,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Into the queue of its stream.
+    /// Appends a frame to the queue of its stream.
     fn put(&mut self, (channel, frame): Queued) {
         let Some(channel) = channel else {
             self.given += 1;
@@ -210,7 +211,7 @@ impl Writer<'_> {
             .filter_map(|lane| lane.stream.as_mut());
         let streams = lanes.chain([&mut self.control]);
         let arrived = streams.map(|stream| {
-            // A stream that the other side has stopped needs no end.
+            // The error is ignored: a stream that is already closed need not be finished.
             let _ = stream.finish();
             stream.stopped()
         });
@@ -226,11 +227,11 @@ struct WriteBatch {
     written: Written,
 }
 
-/// Bytes of messages, without what frames them.
+/// The message bytes in a write, excluding framing.
 #[derive(Default)]
 struct Written {
     bytes: usize,
-    /// Those of them that are about documents.
+    /// The channel and length of each document message.
     documents: Vec<(Channel, usize)>,
 }
 
@@ -270,13 +271,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_has_a_stream_to_itself_until_it_is_shut() {
+    fn a_document_owns_its_stream_until_it_is_closed() {
         let mut lanes = Lanes::default();
         let max = u64::from(LANES);
         for channel in 0..max {
             assert_eq!(lanes.of(channel * 1_000, &[2]), channel as usize);
         }
-        // The one that is opened when another was shut comes after that on its stream.
+        // The next document reuses the closed document's stream, so its messages follow that `Shut`.
         assert_eq!(lanes.of(7_000, &[SHUT, 7]), 7);
         assert_eq!(lanes.of(1, &[2]), 7);
         assert_eq!(lanes.of(1, &[4]), 7);
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn when_there_are_no_more_streams_they_are_shared_and_nobody_moves() {
+    fn excess_documents_share_streams_and_are_never_reassigned() {
         let mut lanes = Lanes::default();
         let max = u64::from(LANES);
         for channel in 1..=max {
@@ -293,7 +294,11 @@ mod tests {
         let late = max + 9;
         assert_eq!(lanes.of(late, &[2]), 9);
         assert_eq!(lanes.of(5, &[SHUT, 5]), 4);
-        assert_eq!(lanes.of(late, &[4]), 9, "although one is free now");
+        assert_eq!(
+            lanes.of(late, &[4]),
+            9,
+            "the document keeps its shared stream although another is free"
+        );
         assert_eq!(lanes.of(6, &[4]), 5);
     }
 }

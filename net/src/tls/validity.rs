@@ -9,7 +9,7 @@ pub(super) fn validity(certificate: &[u8]) -> Option<(i64, i64)> {
     if rest.first() == Some(&0xa0) {
         rest = element(rest)?.2;
     }
-    // The serial number, the algorithm and the issuer.
+    // Skip the serial number, the algorithm and the issuer.
     for _ in 0..3 {
         rest = element(rest)?.2;
     }
@@ -36,7 +36,7 @@ fn element(input: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((kind, inner, after))
 }
 
-/// `YYMMDDHHMMSSZ`, or with four digits of the year.
+/// Parses a `UTCTime` (`YYMMDDHHMMSSZ`) or a `GeneralizedTime` (four-digit year) into Unix seconds.
 fn time(kind: u8, text: &[u8]) -> Option<i64> {
     let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<i64>().ok();
     let (year, rest) = match kind {
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_read_in_both_ways() {
+    fn parses_utc_time_and_generalized_time() {
         assert_eq!(time(0x17, b"700101000000Z"), Some(0));
         assert_eq!(time(0x17, b"000229120000Z"), Some(951_825_600));
         assert_eq!(time(0x18, b"20991231235959Z"), Some(4_102_444_799));
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_how_long_it_is_good() {
+    fn reads_the_validity_period_of_a_certificate() {
         let mut params = rcgen::CertificateParams::new(vec!["localhost".into()]).expect("a name");
         params.not_before = rcgen::date_time_ymd(2020, 2, 29);
         params.not_after = rcgen::date_time_ymd(2061, 3, 1);
@@ -91,7 +91,7 @@ mod tests {
         let der = certificate.der();
         assert_eq!(validity(der), Some((1_582_934_400, 2_876_860_800)));
         for end in 0..120 {
-            assert_eq!(validity(&der[..end]), None, "cut off");
+            assert_eq!(validity(&der[..end]), None, "a truncated certificate");
         }
     }
 }

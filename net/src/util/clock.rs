@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_goes_on_when_the_clock_is_set_back_and_meets_it_again() {
+    fn time_keeps_advancing_and_converges_after_the_clock_is_set_back() {
         let hour = Duration::from_secs(3_600);
         let mut clock = hour * 100;
         let mut time = advance(clock, hour, clock + hour);
@@ -60,7 +60,7 @@ mod tests {
         for _ in 0..16 {
             clock += hour;
             let next = advance(time, hour, clock);
-            assert!(next >= time + hour / 2, "it does not wait for the clock");
+            assert!(next >= time + hour / 2, "time must not stall");
             time = next;
         }
         assert_eq!(time, clock);

@@ -65,7 +65,8 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&fs::read(path)?)?.into_owned())
 }
 
-/// Like [`read`], for settings, keys, tokens and certificates. It refuses a file above 16 MiB, which is the wrong file.
+/// Like [`read`], for settings, keys, tokens and certificates. It refuses a file above 16 MiB, because such a
+/// file was named by mistake.
 ///
 /// # Errors
 /// As [`read`] and [`read_file_within`].
