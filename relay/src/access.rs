@@ -1,4 +1,4 @@
-//! Authorization: what an authenticated user may do, and how that is taken away.
+//! Authorization: the rights of an authenticated user, and their revocation.
 //!
 //! A user's right to a document is the highest of three: the token's `docs` claim, the
 //! [`rules`] in the settings, and the answer of the app's endpoint ([`authorizer`]). HTTP requests
@@ -42,7 +42,7 @@ const REVOCATION_POLL_OVERLAP: Duration = Duration::from_secs(60);
 /// A user with an accepted token.
 #[derive(Clone)]
 pub(crate) struct Login {
-    /// From the token and the rules.
+    /// The rights that the token and the rules grant.
     pub(crate) rights: Rights,
     token: Fingerprint,
     key: Fingerprint,
@@ -129,7 +129,7 @@ impl Access {
         Ok(login)
     }
 
-    /// Subjects an HTTP request to revocations until it is dropped.
+    /// Registers an HTTP request, so that revocations can interrupt it until it is dropped.
     pub(crate) fn watch(
         &self,
         request: &Arc<RunningRequest>,

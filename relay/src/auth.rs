@@ -82,10 +82,10 @@ pub(crate) struct Verified {
     pub(crate) token: Fingerprint,
 }
 
-/// The keys that a relay believes, and where they came from.
+/// The keys that a relay trusts, and their sources.
 pub(crate) struct Keys {
     paths: Vec<PathBuf>,
-    /// Those of each file.
+    /// The keys of each file in `paths`.
     from_files: RwLock<Vec<Vec<Key>>>,
     published: Option<KeySet>,
     /// This relay's name in the claim `aud`.
@@ -110,7 +110,7 @@ impl Keys {
         }))
     }
 
-    /// The same for a relay that goes by this name in the claim `aud`.
+    /// Sets the audience that the claim `aud` must name, and whether a token may omit the claim.
     pub(crate) fn named(self, audience: Option<String>, is_audience_optional: bool) -> Self {
         Self {
             audience,
@@ -141,17 +141,17 @@ impl Keys {
         tracing::info!(keys = self.len(), "reloaded the key files");
     }
 
-    /// What to look at for changes.
+    /// The key files to watch for changes.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         self.paths.clone()
     }
 
-    /// The keys in files.
+    /// The fingerprints of the keys from files.
     pub(crate) fn local_fingerprints(&self) -> BTreeSet<Fingerprint> {
         self.keys().iter().flatten().map(Key::fingerprint).collect()
     }
 
-    /// The keys in the provider's set.
+    /// The fingerprints of the keys in the provider's set.
     pub(crate) fn published_fingerprints(&self) -> BTreeSet<Fingerprint> {
         let of = |set: &KeySet| set.keys().iter().map(Key::fingerprint).collect();
         self.published().map(of).unwrap_or_default()
@@ -292,7 +292,7 @@ impl Signer {
         signed.expect("the key is for this algorithm")
     }
 
-    /// A token with these claims.
+    /// Signs a token with these claims.
     pub(crate) fn token(&self, claims: &Claims) -> anyhow::Result<String> {
         let mut header = Header::new(self.key.algorithm);
         header.kid.clone_from(&self.key.id);
@@ -300,7 +300,7 @@ impl Signer {
     }
 }
 
-/// Makes a token with the first key of a file.
+/// Signs a token with the first signing key in a file.
 pub(crate) fn sign(path: &Path, claims: &Claims) -> anyhow::Result<String> {
     Signer::read(path)?.token(claims)
 }

@@ -387,7 +387,7 @@ fn invalid(source: &str, problem: String) -> ConfigError {
 }
 
 impl Settings {
-    /// Dropping options silently could leave a relay without authentication.
+    /// Fails if any of [`Options`] is set, because ignoring it could leave a relay without authentication.
     fn into_config(self) -> Result<Config, ConfigError> {
         let (config, options) = self.resolve(None, true)?;
         if let Some((name, _)) = options.to_toml().split_once(' ') {
@@ -410,7 +410,7 @@ impl Settings {
         };
         let default = Config::default();
         let listed = |mut flags: Vec<String>, file| {
-            // There may be a comma too many.
+            // A stray comma produces an empty value.
             flags.retain(|value| !value.is_empty());
             if flags.is_empty() {
                 file
@@ -520,12 +520,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_said_means_the_defaults() {
+    fn no_arguments_give_the_defaults() {
         assert_eq!(config(&[]).expect("defaults"), Config::default());
     }
 
     #[test]
-    fn flags_come_before_the_file() {
+    fn flags_override_the_file() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         let text =
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_can_be_read_back() {
+    fn printed_config_round_trips() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         let args = [
@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_came_with_pasted_settings_is_named() {
+    fn errors_name_stray_characters_from_pasted_text() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         for (text, expected) in [

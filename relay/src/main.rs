@@ -65,7 +65,7 @@ async fn run(config: Config, options: Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Resolves at the first SIGINT or SIGTERM after this call, or SIGHUP, which says that the terminal is closed.
+/// Resolves at the first SIGINT or SIGTERM after this call, or at SIGHUP (terminal closed) unless that is ignored.
 #[cfg(unix)]
 fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{signal, SignalKind};
@@ -90,7 +90,8 @@ fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Whether SIGHUP is to be ignored, as `nohup` wants it. Only Linux says so; elsewhere it stays as it was set.
+/// Whether SIGHUP is ignored, as under `nohup`. Only Linux reports this. Elsewhere it returns `true`, so the
+/// inherited disposition is left unchanged.
 #[cfg(unix)]
 fn outlives_terminal() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

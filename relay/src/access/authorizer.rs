@@ -1,7 +1,7 @@
 //! Asks the app's endpoint (`--authorize-url`) for a user's right, and caches the answers.
 //!
 //! The cache is keyed by token, because two tokens of one user may carry different claims. Concurrent
-//! questions share one request. An answer requested before a revocation is never cached after it.
+//! lookups share one request. An answer requested before a revocation is never cached after it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -24,13 +24,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 const REQUESTS_MAX: usize = 64;
 
-/// Leaves room for other users while one opens many documents.
+/// Leaves request slots for other users while one user opens many documents.
 const REQUESTS_PER_TOKEN_MAX: usize = 16;
 
 const ANSWERS_PER_TOKEN_MAX: usize = 16_384;
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
-/// What a question is about.
+/// The document or prefix that an authorization request is about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Target {
@@ -224,7 +224,7 @@ impl Authorizer {
         }
     }
 
-    /// The right, and the prefix that it holds for if the app names one.
+    /// Requests the user's right. Also returns the prefix that the right applies to, if the app names one.
     async fn request(
         &self,
         login: &Login,

@@ -92,7 +92,7 @@ impl RunningRequest {
             if granted.and_then(|name| self.login().rights.to(&name)) >= Some(right) {
                 continue;
             }
-            // The task must not keep a finished request alive, or it would close a connection that has moved on.
+            // The task must not keep a finished request alive, or it could close the connection during a later request.
             let (request, login, access) = (
                 Arc::downgrade(self),
                 self.login().clone(),

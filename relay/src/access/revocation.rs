@@ -102,7 +102,7 @@ pub(super) enum Notice {
 #[serde(rename_all = "kebab-case")]
 enum Subject {
     User(String),
-    /// With its expiry in milliseconds.
+    /// A token's expiry in milliseconds, and its fingerprint.
     Token(u64, Fingerprint),
 }
 
@@ -124,7 +124,7 @@ impl Subject {
 pub(crate) struct Denylist {
     /// For each revoked user, the last second whose tokens are refused.
     users: BTreeMap<String, u64>,
-    /// Tokens that were in use at a revocation, after their expiry in milliseconds.
+    /// Tokens that were in use at a revocation, as (expiry in milliseconds, fingerprint).
     tokens: BTreeSet<(u64, Fingerprint)>,
     /// The latest change of each key on any relay: its time, and whether it was a removal.
     #[serde(skip)]
@@ -225,14 +225,14 @@ impl Denylist {
         Subject::User(user.to_owned()).entry(time_s)
     }
 
-    /// Covers tokens without `iat`, and those of an issuer whose clock is ahead.
+    /// Denies one token. This covers tokens without `iat`, and those of an issuer whose clock is ahead.
     pub(super) fn add_token(&mut self, login: &Login) -> RevocationEntry {
         let (expires_ms, token) = entry(login);
         self.revision += u64::from(self.tokens.insert((expires_ms, token)));
         Subject::Token(expires_ms, token).entry(0)
     }
 
-    /// Notices can be replayed out of order, so the later change wins.
+    /// Records a key change. Notices can be replayed out of order, so the later change wins.
     pub(super) fn note_key(&mut self, key: Fingerprint, removed: bool, time_ms: u64) {
         let latest = self.keys.entry(key).or_default();
         *latest = (time_ms, removed).max(*latest);

@@ -13,7 +13,7 @@ const GRANTS_MAX: usize = 1_024;
 
 /// One `--auth-rule`.
 pub(crate) struct Rule {
-    /// Each placeholder's claim name, after the literal text that precedes it.
+    /// For each placeholder, the literal text that precedes it and its claim name.
     parts: Vec<(String, String)>,
     tail: String,
     is_prefix: bool,

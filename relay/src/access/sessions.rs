@@ -25,7 +25,7 @@ use crate::auth::{Fingerprint, TokenError};
 /// Access is suspended when a routine check, queueing included, takes longer than this.
 const CHECK_GRACE: Duration = Duration::from_secs(10);
 
-/// The same for a recheck, which must take effect within two seconds.
+/// The grace period of a recheck, which must take effect within two seconds.
 const RECHECK_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What background tasks report to [`Sessions`].
@@ -246,7 +246,7 @@ impl Sessions {
         effects
     }
 
-    /// Adds the tokens that were presented up to the time of their user's revocation.
+    /// Denies the tokens in use that were presented no later than their user's revocation.
     fn deny_tokens_in_use(&self, revoked_s: &BTreeMap<String, u64>) -> Vec<RevocationEntry> {
         let requests = self.access.requests.running();
         let logins = self.logins().map(|(_, login)| login);
@@ -317,7 +317,7 @@ impl Sessions {
             .filter_map(|(&link, session)| Some((link, session.login.as_deref()?)))
     }
 
-    /// Returns the number of matching connections too.
+    /// Applies a revocation. Returns the number of matching connections, and the effects.
     fn revoke(
         &mut self,
         node: &Node,
@@ -390,7 +390,8 @@ impl Sessions {
         (links.len(), effects)
     }
 
-    /// Notices go out first, because a peer link may itself depend on a removed key.
+    /// Announces key changes and ends invalid logins. Notices go out first, because a peer link may itself
+    /// depend on a removed key.
     fn keys_reloaded(&mut self) -> Vec<Effect> {
         let keys = &self.access.keys;
         let (local, published) = (keys.local_fingerprints(), keys.published_fingerprints());

@@ -62,7 +62,7 @@ pub(crate) struct Summary {
     pub(crate) owners: u64,
     pub(crate) purge_records: u64,
     pub(crate) revocations: u64,
-    /// Whether the backup's format has no room for owners and revocations.
+    /// Whether the backup's format is too old to hold owners and revocations.
     pub(crate) predates_revocations: bool,
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn write(
             frame(out, &body.into_vec())?;
         }
     }
-    // Attachments and owners are listed after the documents, to include all that those refer to.
+    // Attachments and owners are listed after the documents, to include all that the documents refer to.
     let verified = attachments::verify(store, files, stop)?;
     summary.add_attachments(&verified);
     for file in verified.intact {
@@ -166,7 +166,7 @@ pub(crate) fn write(
 }
 
 fn frame(out: &mut dyn Write, body: &[u8]) -> std::io::Result<()> {
-    // A state may be larger than any delta that is sent.
+    // A document's full state may exceed the size limit for a delta on the wire.
     let length = u32::try_from(body.len()).map_err(std::io::Error::other)?;
     out.write_all(&length.to_le_bytes())?;
     out.write_all(&crc32fast::hash(body).to_le_bytes())?;
@@ -278,7 +278,7 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
     let [a, b, c, d, crc @ ..] = head;
     let length = u32::from_le_bytes([a, b, c, d]);
     let mut body = Vec::new();
-    // Allocates for what is there and not for what is announced.
+    // The buffer grows with the bytes read, because the declared length is not trusted.
     let read = input.take(u64::from(length)).read_to_end(&mut body)?;
     ensure!(read == length as usize, "the backup is truncated");
     ensure!(
@@ -292,7 +292,7 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
 /// checksums are checked.
 pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summary> {
     let mut last = None;
-    // The document so far, and the decoded size that it may still gain.
+    // The partly merged document, and its remaining budget of decoded bytes.
     let mut open: Option<(Doc, usize)> = None;
     let mut unmerged = 0;
     let summary = read(input, None, |part| {
@@ -322,7 +322,7 @@ pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summa
     })
 }
 
-/// Puts everything in a backup into an empty store, and returns when it is on disk.
+/// Restores a backup into an empty store, and returns when it is durable.
 pub(crate) fn restore(
     input: impl Read,
     store: &dyn Store,
@@ -356,7 +356,7 @@ pub(crate) fn restore(
         Ok(())
     })?;
     revocations.add(&revoked)?;
-    // It may have been purged while the backup was made.
+    // A document may have been purged while the backup was written.
     remove_purged(store, &purged)?;
     for id in purged {
         files.remove_document(id)?;
@@ -365,7 +365,7 @@ pub(crate) fn restore(
     Ok(summary)
 }
 
-/// Deletes what was purged.
+/// Deletes the purged documents from the store.
 fn remove_purged(store: &dyn Store, purged: &BTreeSet<PurgeId>) -> anyhow::Result<()> {
     if !purged.is_empty() {
         store.purge(purged)?;
@@ -375,7 +375,7 @@ fn remove_purged(store: &dyn Store, purged: &BTreeSet<PurgeId>) -> anyhow::Resul
     Ok(())
 }
 
-/// Puts everything in a store into an empty one, and returns when it is on disk. Calls `damaged` for
+/// Copies a store into an empty one, and returns when the copy is durable. Calls `damaged` for
 /// documents that are left out.
 pub(crate) fn copy(
     old: &dyn Store,
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_backed_up_comes_back_byte_for_byte() {
+    fn backup_and_restore_round_trip_exactly() {
         let (store, other) = (store(), MemoryStore::new());
         let bytes = backup(&store, &files(&[b"", b"photo"]));
         assert!(bytes.starts_with(b"driftwood-backup 3\n"));
@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_frame_is_noticed() {
+    fn verify_detects_a_missing_frame() {
         let bytes = backup(&store(), &files(&[]));
         let mut rest = &bytes[MAGICS[2].len()..];
         while !rest.is_empty() {
@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_byte_is_noticed() {
+    fn verify_detects_every_truncation_and_flipped_byte() {
         let bytes = backup(&store(), &files(&[b"photo"]));
         for end in 0..bytes.len() {
             assert!(verify(&bytes[..end], u64::MAX).is_err(), "cut at {end}");

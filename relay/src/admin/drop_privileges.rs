@@ -21,9 +21,9 @@ mod thread {
 
     /// While this guard lives, the current thread and the threads that it starts run as the store's owner.
     pub(crate) struct AsOwner {
-        /// The group from before, if anything was changed.
+        /// The original group ID; `None` if the user was not switched.
         before: Option<Gid>,
-        /// It is this thread's alone.
+        /// Makes the guard `!Send`, because the IDs are set per thread.
         _here: PhantomData<*const ()>,
     }
 
@@ -44,7 +44,7 @@ mod thread {
             owner.before = Some(getegid());
             set_thread_res_gid(None, Gid::from_raw(group), None)?;
             set_thread_res_uid(None, Uid::from_raw(user), None)?;
-            // The way to the folder may lead through some that only root may pass, as to a container's volume.
+            // Only root may be able to traverse the folder's ancestors, as with a container's volume.
             let mut sets = capabilities(None)?;
             sets.effective |= sets.permitted & CapabilitySet::DAC_READ_SEARCH;
             set_capabilities(None, sets)?;
@@ -55,7 +55,7 @@ mod thread {
     impl Drop for AsOwner {
         fn drop(&mut self) {
             if let Some(group) = self.before {
-                // Both were this thread's before, so that nobody can refuse them.
+                // The thread had both IDs before, so restoring them cannot be refused.
                 let _ = set_thread_res_uid(None, Uid::ROOT, None);
                 let _ = set_thread_res_gid(None, group, None);
             }
@@ -87,7 +87,7 @@ mod thread {
 
     /// The user and group that own a store; `None` for root.
     fn non_root_owner(folder: &Path) -> Option<(u32, u32)> {
-        // A relay may run as root on a folder that is somebody else's.
+        // The format file's owner takes precedence, because a relay may run as root in another user's folder.
         let meta = fs::metadata(folder.join(FORMAT_FILE)).or_else(|_| {
             let mut folders = folder.ancestors();
             let there = folders.find(|it| exists(it)).unwrap_or(folder);
@@ -97,7 +97,7 @@ mod thread {
         (meta.uid() != 0).then_some((meta.uid(), meta.gid()))
     }
 
-    /// The last of the folders above a relative path has no name: it is the one that we are in.
+    /// Whether a folder exists. The last ancestor of a relative path is empty, and means the current directory.
     fn exists(folder: &Path) -> bool {
         folder.as_os_str().is_empty() || folder.exists()
     }

@@ -47,7 +47,7 @@ fn at<T>(data: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T>
     done
 }
 
-/// The socket of a relay that runs.
+/// The admin socket of a running relay.
 pub(crate) struct AdminSocket {
     listener: UnixListener,
     data: PathBuf,
@@ -91,7 +91,7 @@ impl AdminSocket {
         }
     }
 
-    /// Answers until it is dropped.
+    /// Serves requests until the future is dropped.
     pub(crate) async fn serve(self) {
         loop {
             let Ok((stream, _)) = self.listener.accept().await else {
@@ -121,7 +121,7 @@ impl Drop for AdminSocket {
     }
 }
 
-/// Purges a document or lifts that.
+/// Purges a document or lifts its purge.
 fn purge(
     (store, handle): (&dyn Store, &Handle),
     document: &str,
@@ -199,7 +199,7 @@ fn answer(
     done.map(drop)
 }
 
-/// Asks the relay that runs on this folder; `None` if none does.
+/// Sends a request to the relay that runs on this folder. Returns `None` if no relay is running.
 pub(crate) fn ask(
     data: &Path,
     request: &Request,

@@ -10,10 +10,10 @@ use super::TokenError;
 /// The tolerated clock skew for `nbf`.
 const SKEW_MS: u64 = 60_000;
 
-/// The longest name of a principal, in bytes: it is stored beside every replica it writes under.
+/// The maximum length of a user ID in bytes. The ID is stored with every replica ID that the user owns.
 const PRINCIPAL_BYTES_MAX: usize = 256;
 
-/// The claims of a token that mean something here; all others are left alone.
+/// The token claims that the relay uses. All others are ignored.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Claims {
     /// The user ID.
@@ -23,7 +23,7 @@ pub(crate) struct Claims {
     /// The start of validity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) nbf: Option<Seconds>,
-    /// When it was issued.
+    /// The time of issue.
     #[serde(
         default,
         deserialize_with = "lenient",
@@ -55,7 +55,7 @@ where
     Ok(serde_json::from_value(value).ok())
 }
 
-/// Seconds since 1970, which may come with a fraction (RFC 7519, section 2).
+/// Seconds since the Unix epoch. The JSON value may be fractional (RFC 7519, section 2).
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(from = "f64")]
 pub(crate) struct Seconds(pub(crate) u64);
@@ -74,7 +74,7 @@ impl Seconds {
     }
 }
 
-/// A right to a document, or to all whose names begin alike.
+/// A right to one document, or to all documents with a name prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DocClaim {
@@ -147,7 +147,7 @@ pub(crate) fn is_global_admin(rights: &Rights) -> bool {
 }
 
 impl DocClaim {
-    /// Everything, for a relay.
+    /// The claim of a peer token: `admin` on every document.
     pub(crate) fn everything() -> Self {
         Self {
             name: None,

@@ -17,13 +17,13 @@ static RING: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Has to be called before tokens are made or read; again does no harm.
+/// Installs the provider. Call it before signing or verifying a token. It is idempotent.
 pub(super) fn install() {
-    // Fails when it is done already.
+    // This fails only if a provider is already installed.
     let _ = RING.install_default();
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // as the provider's type has it
+#[allow(clippy::trivially_copy_pass_by_ref)] // jsonwebtoken fixes the signature.
 fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>, Error> {
     match algorithm {
         Algorithm::HS256 => Ok(Box::new(Secret::new(key.as_bytes()))),
@@ -77,7 +77,7 @@ impl JwtVerifier for Secret {
     }
 }
 
-/// An Ed25519 key with its private half.
+/// An Ed25519 key pair.
 struct Pair(Ed25519KeyPair);
 
 impl Signer<Vec<u8>> for Pair {

@@ -69,7 +69,7 @@ impl<'a> Jwt<'a> {
         decode(self.payload).map(Value::Object)
     }
 
-    /// Leaves out the signature, because an ECDSA signature has a second valid form.
+    /// Identifies the token. Omits the signature, because an ECDSA signature has a second valid form.
     pub(super) fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(self.signed.as_bytes())
     }

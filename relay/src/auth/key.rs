@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::Fingerprint;
 use crate::util::syntax;
 
-/// A shared secret may not be shorter than what it makes (RFC 7518 §3.2).
+/// An HMAC secret must be at least as long as the hash output (RFC 7518 §3.2).
 const SECRET_BYTES_MIN: usize = 32;
 
 const SEED_BYTES: usize = 32;
@@ -207,7 +207,7 @@ pub(super) fn public_set(text: &[u8]) -> Result<Vec<Key>, &'static str> {
     struct Set {
         keys: Vec<serde_json::Value>,
     }
-    // What serde says may quote it.
+    // serde's own message could quote the response.
     let set: Set =
         serde_json::from_slice(text).map_err(|_| "response is not a JSON Web Key Set")?;
     let jwks = set.keys.into_iter().filter_map(|key| {
@@ -218,7 +218,7 @@ pub(super) fn public_set(text: &[u8]) -> Result<Vec<Key>, &'static str> {
     Ok(jwks.filter_map(|jwk| jwk.key().ok()).collect())
 }
 
-/// Makes a key and puts it into a new file that only its owner can read.
+/// Generates a key and writes it to a new file that only its owner can read.
 pub(crate) fn make(kind: KeyKind, path: &Path) -> Result<(), KeyError> {
     let id = Some(format!("{:016x}", driftwood_net::random()));
     let mut bytes = [0; SEED_BYTES];
@@ -246,7 +246,7 @@ pub(crate) fn make(kind: KeyKind, path: &Path) -> Result<(), KeyError> {
     })
 }
 
-/// The public half of the first key of a file, as JSON.
+/// The public key of the first Ed25519 key in a file, as JSON.
 pub(crate) fn public_key(path: &Path) -> Result<String, KeyError> {
     let keys = read(path)?;
     let public = keys.iter().find(|key| key.algorithm == Algorithm::EdDSA);
@@ -286,7 +286,7 @@ fn warn_if_open(path: &Path) {
 fn warn_if_open(_path: &Path) {}
 
 impl Jwk {
-    /// Whether tokens can be made with it.
+    /// Whether the key contains material that can sign tokens.
     fn is_secret(&self) -> bool {
         matches!(self, Self::Secret { .. } | Self::Pair { d: Some(_), .. })
     }

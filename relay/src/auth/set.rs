@@ -14,7 +14,7 @@ use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
 const REFRESH_PERIOD: Duration = Duration::from_secs(5 * 60);
 
-/// The least time between fetches that unknown keys trigger. Anyone can send such a token.
+/// The minimum interval between fetches triggered by tokens with unknown keys, which anyone can send.
 const COOLDOWN: Duration = Duration::from_secs(10);
 
 pub(super) const NO_KEY: &str = "key set has no RS256, PS256, ES256 or Ed25519 signing key";
@@ -38,7 +38,7 @@ pub(crate) struct KeySet {
 }
 
 impl KeySet {
-    /// `url` takes the place of discovery. `None` if neither it nor `issuer` is given.
+    /// Uses `url` if given, and otherwise discovery at `issuer`. Returns `None` if both are missing.
     pub(crate) fn new(
         url: Option<&str>,
         issuer: Option<&str>,

@@ -1,4 +1,4 @@
-//! Every rule for keys, tokens and claims.
+//! Tests of key loading, token verification and claims.
 
 use std::path::PathBuf;
 
@@ -51,7 +51,7 @@ fn with(change: impl FnOnce(&mut Value)) -> Value {
     claims
 }
 
-/// What becomes of claims that were signed well.
+/// Signs these claims with a trusted key, and returns the result of verifying the token.
 fn outcome(value: &Value) -> Result<Rights, TokenError> {
     let ring = Ring::new();
     let path = ring.key(KeyKind::Hs256, "key");
@@ -65,7 +65,7 @@ fn outcome(value: &Value) -> Result<Rights, TokenError> {
 }
 
 #[test]
-fn a_good_token_of_either_kind_gives_its_rights() {
+fn valid_hs256_and_eddsa_tokens_grant_their_rights() {
     let ring = Ring::new();
     for kind in [KeyKind::Hs256, KeyKind::Eddsa] {
         let path = ring.key(kind, &format!("{kind:?}"));
@@ -80,7 +80,7 @@ fn a_good_token_of_either_kind_gives_its_rights() {
 }
 
 #[test]
-fn keys_that_are_gone_open_nothing_and_without_any_nobody_is_let_in() {
+fn deleting_a_key_file_invalidates_its_tokens() {
     let ring = Ring::new();
     let paths = ["a", "b"].map(|name| ring.key(KeyKind::Eddsa, name));
     let tokens = [0, 1].map(|at| sign(&paths[at], &claims(good())).expect("signed"));
@@ -95,7 +95,7 @@ fn keys_that_are_gone_open_nothing_and_without_any_nobody_is_let_in() {
 }
 
 #[test]
-fn a_broken_file_keeps_no_other_key_alive() {
+fn invalid_key_file_does_not_block_removal_of_another_key() {
     let ring = Ring::new();
     let paths = ["a", "b"].map(|name| ring.key(KeyKind::Eddsa, name));
     let tokens = [0, 1].map(|at| sign(&paths[at], &claims(good())).expect("signed"));
@@ -108,7 +108,7 @@ fn a_broken_file_keeps_no_other_key_alive() {
 }
 
 #[test]
-fn the_key_id_chooses_and_a_strangers_key_is_unknown() {
+fn kid_selects_the_key_and_unknown_kid_is_refused() {
     let ring = Ring::new();
     let paths = [
         ring.key(KeyKind::Hs256, "a"),
@@ -141,7 +141,7 @@ fn a_token_without_kid_is_tried_against_each_key() {
 }
 
 #[test]
-fn keys_are_read_anew_and_a_broken_file_changes_nothing() {
+fn reload_replaces_keys_unless_the_file_is_invalid() {
     let ring = Ring::new();
     let (path, other) = (ring.key(KeyKind::Eddsa, "a"), ring.key(KeyKind::Hs256, "b"));
     let old = sign(&path, &claims(good())).expect("signed");
@@ -157,27 +157,27 @@ fn keys_are_read_anew_and_a_broken_file_changes_nothing() {
 }
 
 #[test]
-fn a_relay_needs_only_the_public_half() {
+fn public_key_verifies_but_cannot_sign() {
     let ring = Ring::new();
     let private = ring.key(KeyKind::Eddsa, "private");
     crypto::install();
-    let public = ring.file("public", &public_key(&private).expect("it has one"));
+    let public = ring.file("public", &public_key(&private).expect("a public key"));
     let token = sign(&private, &claims(good())).expect("signed");
     let relay = keys(std::slice::from_ref(&public));
     assert!(relay.verify(token.as_bytes(), NOW).is_ok());
-    let error = sign(&public, &claims(good())).expect_err("no private half");
+    let error = sign(&public, &claims(good())).expect_err("no private key");
     assert!(error.to_string().contains("private key"), "{error}");
     assert!(public_key(&ring.key(KeyKind::Hs256, "secret")).is_err());
 }
 
 #[test]
-fn every_changed_character_of_a_token_is_noticed() {
+fn token_with_any_character_changed_is_refused() {
     let ring = Ring::new();
     for kind in [KeyKind::Hs256, KeyKind::Eddsa] {
         let path = ring.key(kind, &format!("{kind:?}"));
         let token = sign(&path, &claims(good())).expect("signed");
         let keys = keys(&[path]);
-        // The very last character has bits that mean nothing.
+        // The last base64 character is skipped, because it has unused bits.
         for at in 0..token.len() - 1 {
             let mut changed = token.clone().into_bytes();
             changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
@@ -202,14 +202,14 @@ fn unsigned_tokens_and_garbage_are_refused() {
 }
 
 #[test]
-fn a_public_key_is_no_secret() {
-    // The oldest trick: HS256 with the public key as the secret.
+fn public_key_is_not_accepted_as_hmac_secret() {
+    // Algorithm confusion: an HS256 token signed with the public key as the secret.
     let ring = Ring::new();
     let path = ring.key(KeyKind::Eddsa, "a");
     crypto::install();
     let key = key::read(&path).expect("a key").remove(0);
     let jsonwebtoken::DecodingKeyKind::SecretOrDer(public) = key.checks.kind() else {
-        unreachable!("it was made from bytes");
+        unreachable!("an Ed25519 key is stored as bytes");
     };
     let mut header = Header::new(jsonwebtoken::Algorithm::HS256);
     header.kid.clone_from(&key.id);
@@ -222,7 +222,7 @@ fn a_public_key_is_no_secret() {
 }
 
 #[test]
-fn a_token_is_good_for_its_time() {
+fn exp_and_nbf_are_enforced() {
     let at = |exp: u64, nbf: Option<u64>| {
         outcome(&with(|claims| {
             claims["exp"] = exp.into();
@@ -240,7 +240,7 @@ fn a_token_is_good_for_its_time() {
     assert_eq!(
         at(1_700_000_100, Some(1_700_000_060)),
         Ok(()),
-        "a clock that is ahead"
+        "clock skew is tolerated"
     );
     assert_eq!(
         at(1_700_000_100, Some(1_700_000_061)),
@@ -249,7 +249,7 @@ fn a_token_is_good_for_its_time() {
 }
 
 #[test]
-fn claims_that_say_too_little_or_nonsense_are_refused() {
+fn missing_or_invalid_claims_are_refused() {
     let refused = |value: Value| matches!(outcome(&value), Err(TokenError::Claims(_)));
     assert!(!refused(good()));
     for missing in ["sub", "exp"] {
@@ -279,12 +279,12 @@ fn claims_that_say_too_little_or_nonsense_are_refused() {
         let claims = with(|claims| claims["docs"] = json!([doc.clone()]));
         assert!(refused(claims), "{doc}");
     }
-    // Other claims are none of our business.
+    // Unknown claims are ignored.
     assert!(!refused(with(|claims| claims["iss"] = "login".into())));
 }
 
 #[test]
-fn a_token_for_somebody_else_is_refused() {
+fn token_for_another_audience_is_refused() {
     let ring = Ring::new();
     let path = ring.key(KeyKind::Hs256, "key");
     let signer = Signer::read(&path).expect("a key");
@@ -311,7 +311,7 @@ fn a_token_for_somebody_else_is_refused() {
 }
 
 #[test]
-fn the_most_that_any_claim_gives_counts() {
+fn highest_matching_grant_applies() {
     let docs = json!([
         {"prefix": "notes/", "right": "read"},
         {"name": "notes/mine", "right": "admin"},
@@ -323,12 +323,12 @@ fn the_most_that_any_claim_gives_counts() {
     assert_eq!(to("notes/m"), Some(Right::Write));
     assert_eq!(to("notes/mine2"), Some(Right::Read));
     assert_eq!(to("other"), None);
-    let rights = outcome(&with(|claims| claims["docs"] = json!([]))).expect("good for nothing");
+    let rights = outcome(&with(|claims| claims["docs"] = json!([]))).expect("valid without grants");
     assert_eq!(rights.to(&DocumentName::new("a").expect("a name")), None);
 }
 
 #[test]
-fn a_relay_stands_for_everybody() {
+fn peer_token_requires_global_admin() {
     let relay = |docs: Value| {
         outcome(&with(|claims| {
             claims["role"] = "relay".into();
@@ -347,7 +347,7 @@ fn a_relay_stands_for_everybody() {
 }
 
 #[test]
-fn rights_are_written_as_name_and_right() {
+fn doc_claim_parses_from_name_and_right() {
     let parsed = |text: &str| text.parse::<DocClaim>().map(|claim| json!(claim));
     assert_eq!(
         parsed("notes/*:write"),
@@ -364,7 +364,7 @@ fn rights_are_written_as_name_and_right() {
 }
 
 #[test]
-fn keys_that_cannot_be_used_are_said_to_be_so_and_not_shown() {
+fn invalid_key_errors_name_the_problem_without_key_material() {
     let ring = Ring::new();
     let short = "{\"kty\":\"oct\",\"alg\":\"HS256\",\"k\":\"c2VzYW1l\"}";
     for (text, wanted) in [
@@ -420,15 +420,15 @@ fn keys_that_cannot_be_used_are_said_to_be_so_and_not_shown() {
 }
 
 #[test]
-fn of_a_published_set_only_public_keys_of_our_kind_are_taken() {
+fn published_set_yields_only_supported_public_keys() {
     let ring = Ring::new();
     let public = public_key(&ring.key(KeyKind::Eddsa, "a")).expect("a pair");
     let secret = std::fs::read_to_string(ring.key(KeyKind::Hs256, "b")).expect("a secret");
     let rsa = "{\"kty\":\"RSA\",\"n\":\"c2VzYW1l\",\"e\":\"AQAB\"}";
     let set = format!("{{\"keys\":[{rsa},{secret},{public}]}}");
-    let keys = super::key::public_set(set.as_bytes()).expect("one is of use");
+    let keys = super::key::public_set(set.as_bytes()).expect("a valid key set");
     assert_eq!(keys.len(), 1);
-    // That is an answer too: the last key was withdrawn.
+    // A set without usable keys is valid: the provider has withdrawn its last key.
     let none = super::key::public_set(format!("{{\"keys\":[{rsa},{secret}]}}").as_bytes());
     assert!(none.is_ok_and(|keys| keys.is_empty()));
     let error = super::key::public_set(b"<html>sesame</html>").err();
@@ -439,18 +439,18 @@ fn of_a_published_set_only_public_keys_of_our_kind_are_taken() {
         &crate::util::http_client::Outbound::default(),
     )
     .err()
-    .expect("no address");
+    .expect("an invalid URL");
     assert!(error.to_string().contains("https://"), "{error}");
 }
 
 #[cfg(unix)]
 #[test]
-fn a_new_key_is_for_its_owner_only_and_never_takes_the_place_of_another() {
+fn new_key_file_is_owner_only_and_never_overwrites() {
     use std::os::unix::fs::PermissionsExt as _;
     let ring = Ring::new();
     let path = ring.key(KeyKind::Eddsa, "a");
     let mode = std::fs::metadata(&path)
-        .expect("there")
+        .expect("the key file exists")
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);

@@ -28,7 +28,8 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 
-/// A certificate that should have been renewed: they are good for 90 days, or soon 47, and renewed at a third.
+/// A certificate this close to expiry has missed its renewal. Certificates typically last 90 days (soon 47), and are
+/// renewed with a third of that left.
 const EXPIRES_SOON: i64 = 7 * DAY_SECONDS;
 
 /// Prints findings and tracks the exit status.
@@ -113,7 +114,7 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             let place = Place::Folder(config.data.clone());
             memory::set_aside(&place, config, options, findings)?;
             let is_hurt = |line: &&str| line.ends_with("DAMAGED") || line.ends_with("HEALING");
-            // Its numbers say nothing without the heading.
+            // Print only the name and state, because the numeric columns are unclear without their headings.
             let column = said.find("document").unwrap_or_default();
             for line in said.lines().filter(is_hurt).filter(|_| !whole) {
                 findings.wrong(&format!(
@@ -285,7 +286,7 @@ fn tls(config: &Config, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     }
 }
 
-/// How long a certificate is good.
+/// Checks a certificate's validity period. `left` holds the seconds until its start and until its end.
 fn valid(what: &str, left: Option<(i64, i64)>, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     let Some((until, left)) = left else {
         return findings.wrong(&format!("{what}: cannot read the validity period"));

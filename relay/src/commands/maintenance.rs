@@ -82,7 +82,7 @@ pub(super) fn backup(
     Ok(summary.is_complete())
 }
 
-/// Writes a backup and reads it again.
+/// Writes a backup, then reads it back to check that it is complete.
 fn write_backup(
     config: &Config,
     options: &Options,

@@ -69,7 +69,7 @@ pub(super) fn run(
     Ok(summary.is_complete())
 }
 
-/// The URL that an argument is or names with `env:NAME`; `None` for a folder.
+/// The database URL in an argument, given directly or as `env:NAME`; `None` for a folder.
 fn database_url(argument: &Path) -> anyhow::Result<Option<String>> {
     let text = argument.to_string_lossy();
     if let Some(name) = text.strip_prefix("env:").filter(|_| !argument.exists()) {

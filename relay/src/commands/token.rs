@@ -10,7 +10,7 @@ use super::print_line;
 use crate::auth::{self, Claims, DocClaim, KeyKind, Seconds};
 use crate::settings::Config;
 
-/// A token that is good for longer than this was meant otherwise.
+/// The maximum lifetime of a token. A longer one is probably a mistake.
 const EXPIRES_MAX: Duration = Duration::from_secs(3650 * 24 * 3600);
 
 #[derive(Debug, clap::Args)]
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_units_and_bounds() {
+    fn durations_require_a_unit_and_are_bounded() {
         assert_eq!(duration("45s"), Ok(Duration::from_secs(45)));
         assert_eq!(duration("30d"), Ok(Duration::from_secs(2_592_000)));
         for bad in [

@@ -50,12 +50,12 @@ impl Memory {
         BufferBudget::new(user, total)
     }
 
-    /// The changes that may wait for the store before the relay stops reading from its clients.
+    /// The bytes that may wait for the store before the relay stops reading from its clients.
     pub(crate) fn unstored_bytes(&self) -> usize {
         (self.total / 32).min(32 << 20) as usize
     }
 
-    /// The connections that have not been upgraded to WebSocket.
+    /// The limit on connections that have not been upgraded to WebSocket.
     pub(crate) fn http_connections(&self) -> usize {
         usize::try_from(self.total / 8 / HTTP_CONNECTION_BYTES).unwrap_or(usize::MAX)
     }

@@ -23,7 +23,7 @@ pub(super) fn wait<T: Send>(future: impl Future<Output = T> + Send) -> anyhow::R
     })
 }
 
-/// The keys that a login service publishes.
+/// Checks that the identity provider's key set can be fetched and has usable keys.
 pub(super) fn key_set(
     keys: &Keys,
     config: &Config,
