@@ -56,7 +56,7 @@ const ASSEMBLIES_MAX: usize = 4;
 pub(crate) struct Status {
     /// The file is verified and durable.
     pub(crate) stored: bool,
-    /// It survives the loss of this relay: it is on a peer or in a bucket.
+    /// The file survives the loss of this relay: it is on a peer or in a bucket.
     pub(crate) replicated: bool,
     /// The number of durable bytes.
     pub(crate) offset: u64,
@@ -154,7 +154,7 @@ impl Attachments {
     ) -> Result<Status> {
         let mut status = self.status(document, sha256).await?;
         if self.store.is_bucket() {
-            // Nothing announces another relay's uploads.
+            // There is no notification for another relay's uploads, so the bucket is polled.
             let deadline = tokio::time::Instant::now() + POLL_TIMEOUT;
             while !done(status) && tokio::time::Instant::now() < deadline {
                 sleep(BUCKET_POLL_INTERVAL).await;
@@ -465,7 +465,7 @@ impl Attachments {
         .await;
     }
 
-    /// The document's lock. A step owns it, so that a dropped request cannot release it while a write is in flight.
+    /// Locks the upload's document. A step owns the guard, so that a dropped request cannot release it during a write.
     async fn lock(&self, upload: &Upload) -> OwnedMutexGuard<()> {
         self.locks.lock(PurgeId::of(&upload.file.document)).await
     }

@@ -51,10 +51,10 @@ const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 const USE_TIME: Duration = Duration::from_secs(120);
 
 /// How long a trusted proxy's connection may stay idle. The proxy must be the one to close it, or a
-/// request can cross our close and fail with 502. Load balancers keep connections for 60 to 600 s.
+/// request can race with the relay's close and fail with 502. Load balancers keep connections for 60 to 600 s.
 const PROXY_IDLE_TIME: Duration = Duration::from_secs(620);
 
-/// The longest head of a request.
+/// The maximum size of a request line and its headers.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Counts a connection's attachment bytes, so that a long transfer can outlast [`USE_TIME`].
@@ -88,9 +88,9 @@ pub(crate) struct HttpState {
     pub(crate) attachments: Option<Arc<AttachmentApi>>,
     /// `None` without TLS.
     pub(crate) acceptor: Option<Acceptor>,
-    /// Becomes true when the relay ends.
+    /// Becomes true when the relay shuts down.
     pub(crate) ending: watch::Receiver<bool>,
-    /// Each connection has its own.
+    /// Interrupts requests that lose access. Each connection has its own.
     pub(crate) interrupter: Arc<Interrupter>,
 }
 
@@ -240,7 +240,7 @@ async fn trace_request(
         path if path.starts_with("/api/attachments") => "/api/attachments",
         _ => "",
     };
-    // Clients can invent methods, so the rest share one value.
+    // Clients can send arbitrary methods, so all unlisted ones are recorded as `_OTHER`.
     let methods = [
         Method::GET,
         Method::HEAD,
@@ -408,7 +408,7 @@ async fn link(
         }
     };
     let stop = Box::pin(async move {
-        // An error says that the relay is gone altogether.
+        // An error means that the server was dropped, which also closes the link.
         let _ = ending.wait_for(|ending| *ending).await;
         GOING_AWAY
     });
@@ -437,7 +437,7 @@ fn refuse(status: StatusCode, why: impl Into<Body>) -> Response<Body> {
     response
 }
 
-/// Whether a comma-separated header names a token.
+/// Whether a comma-separated header contains `token`, ignoring case.
 fn lists(headers: &HeaderMap, name: &header::HeaderName, token: &str) -> bool {
     headers
         .get_all(name)

@@ -54,7 +54,7 @@ use crate::webhook::{Changed, Webhook};
 /// The time that connections get to close during shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// How long the last packets of QUIC may take.
+/// The time that QUIC gets to send its close packets during shutdown.
 const GOODBYE_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The pause after a failed accept, which usually means a lack of file descriptors or memory.
@@ -359,7 +359,7 @@ impl Server {
             let _ = timeout(GOODBYE_TIME_MAX, endpoint.wait_idle()).await;
         }
         if let Some(folder) = self.folder.filter(|_| served.is_ok()) {
-            // This outdates the copies that were made while the relay ran.
+            // Renews the folder's identity, so that a copy made while the relay ran is detected as a rollback.
             rollback::check_folder(&folder);
         }
         // Closing the store blocks, so a committer thread must hold the last reference.

@@ -36,9 +36,9 @@ type Batch = Vec<(DocumentName, ChangeKind)>;
 /// A document's latest event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangeKind {
-    /// It has changed.
+    /// The document has changed.
     New,
-    /// It was purged.
+    /// The document was purged.
     Purged,
 }
 
@@ -75,7 +75,7 @@ impl Changed {
         batch
     }
 
-    /// Returns an undelivered batch. An event that was noted meanwhile is newer, and stays.
+    /// Requeues an undelivered batch. An event that was queued meanwhile is newer, and takes precedence.
     fn put_back(&self, batch: Batch) {
         let mut names = self.names();
         for (name, became) in batch {
@@ -84,7 +84,7 @@ impl Changed {
     }
 
     fn names(&self) -> MutexGuard<'_, BTreeMap<DocumentName, ChangeKind>> {
-        // Nothing panics between two writes.
+        // A panic cannot leave the data half updated, so poisoning is ignored.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -270,7 +270,7 @@ impl Webhook {
                 Err(error) => error.to_string(),
             };
             metrics.webhook(false);
-            // It may be away for days.
+            // The endpoint may be down for days, so a failure is logged only when its reason changes.
             if said.as_ref() != Some(&reason) {
                 tracing::warn!(reason, "webhook delivery failed; retrying");
                 said = Some(reason);
@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_name_is_told_once_and_batches_are_bounded() {
+    fn names_are_deduplicated_and_batches_are_bounded() {
         let changed = Changed::default();
         for number in (0..2_500).chain(0..2_500) {
             let name = DocumentName::new(&format!("{number:04}")).expect("a name");
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_waits_for_those_that_change_again_and_again() {
+    fn busy_documents_do_not_starve_others() {
         let changed = Changed::default();
         let name = |number: usize| DocumentName::new(&format!("{number:04}")).expect("a name");
         let note =

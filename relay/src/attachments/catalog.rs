@@ -53,7 +53,7 @@ impl Catalog {
         }
     }
 
-    /// The documents that have unfinished uploads, or another number of objects than `counts` says.
+    /// The documents that have unfinished uploads, or whose number of files differs from `counts`.
     pub(super) fn outdated(&self, mut counts: BTreeMap<PurgeId, usize>) -> Vec<PurgeId> {
         let mut outdated = Vec::new();
         for (id, document) in &self.documents {

@@ -24,7 +24,7 @@ impl Folder {
         Ok(Self(path))
     }
 
-    /// Also fails if the folder was deleted, which a write would silently undo.
+    /// Checks that `bytes` fit on the disk. Also fails if the folder was deleted, which a write would silently recreate.
     pub(super) fn check_space(&self, bytes: u64) -> Result<()> {
         if fs4::available_space(&self.0)? < bytes.saturating_add(FREE_BYTES_MIN) {
             return Err(AttachmentError::Full);

@@ -12,7 +12,7 @@ use super::AttachmentError;
 /// The unit of resumption. It equals nginx's default limit for a request body.
 pub(crate) const PART_BYTES: u64 = 1 << 20;
 
-/// The least that a file counts towards a quota, so that a quota also bounds the number of files.
+/// The minimum quota charge of a file, so that a quota also bounds the number of files.
 const CHARGE_MIN: u64 = 4096;
 
 const PEER: &str = "peer";

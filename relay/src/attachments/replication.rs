@@ -44,7 +44,7 @@ pub(crate) struct Reply {
     token: Option<String>,
     /// The offered files that the responder lacks.
     missing: Vec<Attachment>,
-    /// The responder also dials the caller and will pull them, so pushing would send them twice.
+    /// Whether the responder also dials the caller and will pull the missing files, so a push would duplicate them.
     pulling: bool,
     feed: Page,
 }
@@ -114,7 +114,7 @@ impl Replicator {
         page
     }
 
-    /// Read on each use, because the file can be replaced. Its watcher logs read errors.
+    /// Reads the peer token on each use, because the file can be replaced. Its watcher logs read errors.
     fn token(&self) -> Option<String> {
         secret::read(self.token_file.as_ref()?).ok()
     }

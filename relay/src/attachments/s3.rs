@@ -95,7 +95,7 @@ fn prepend_bucket(endpoint: &mut Url, bucket: &str) -> anyhow::Result<()> {
         "AWS_VIRTUAL_HOSTED_STYLE_REQUEST needs a host name in AWS_ENDPOINT_URL, not an IP address",
     )?;
     let host = format!("{bucket}.{service}");
-    // A URL lowers the case of its host, which would name another bucket.
+    // URL parsing lowercases the host, which could then name another bucket.
     ensure!(
         endpoint.set_host(Some(&host)).is_ok() && endpoint.host_str() == Some(&host),
         "the bucket {bucket} cannot be part of a host name; unset AWS_VIRTUAL_HOSTED_STYLE_REQUEST"

@@ -68,7 +68,7 @@ impl Step {
         receiver.await.unwrap_or(Err(AttachmentError::Unavailable))
     }
 
-    /// Keeps the failures that the next request would not meet by itself.
+    /// Saves a failure for the next request, if that request would not encounter it again.
     fn keep(&self, error: AttachmentError) {
         match &error {
             AttachmentError::HashMismatch => {}

@@ -51,7 +51,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The requests that use the store at a time. Each user has two turns, so one user cannot take them all.
+/// The maximum number of concurrent store requests. Each user gets `USER_TURNS` of them, so one user cannot take all.
 const READERS_MAX: usize = 4;
 const USER_TURNS: usize = 2;
 
@@ -68,11 +68,11 @@ const PAGE_MAX: usize = 10_000;
 
 type Answer = Response<Body>;
 
-/// What all requests share.
+/// State shared by all API requests.
 pub(crate) struct Api {
     store: Arc<dyn Store>,
     document_bytes_max: u64,
-    /// The last change that was made here, of each document.
+    /// For each document, the last dot that this API wrote.
     last: std::sync::Mutex<BTreeMap<PurgeId, Dot>>,
     readers: Arc<Semaphore>,
     turns: KeyedLock<(Option<Arc<str>>, usize)>,
@@ -110,7 +110,8 @@ struct ListQuery {
 }
 
 impl ListQuery {
-    /// The first `max` names on it that the caller may read. What there is before and behind them is not looked at.
+    /// The first `max` names that match the query and that the caller may read. Seeks to the start of the range, and
+    /// stops at its end.
     fn names(
         &self,
         store: &dyn Store,
@@ -157,7 +158,7 @@ async fn list(
             let more = names.len() > limit;
             names.truncate(limit);
             let next = names.last().filter(|_| more).map(DocumentName::as_str);
-            // One may have been purged since.
+            // `describe` omits any document that was purged after the names were listed.
             let documents: Vec<_> = store.describe(&names)?.iter().map(entry).collect();
             let text = format!("{}\n", json!({ "documents": documents, "next": next }));
             let body = document_body::charged(text.into_bytes(), charge)?;
@@ -304,13 +305,13 @@ async fn purge(
         .unwrap_or_else(|problem: Problem| problem.answer())
 }
 
-/// A write request. Its body is parsed only once there is memory for that.
+/// A write request. Its body is parsed only after the memory for it is reserved.
 struct Write {
     principal: Option<Arc<str>>,
     body: String,
 }
 
-/// Makes changes and waits until they are on disk.
+/// Applies a request's changes and waits until they are durable.
 async fn apply_changes(
     state: HttpState,
     name: DocumentName,
@@ -322,7 +323,7 @@ async fn apply_changes(
     let document = name.clone();
     let id = PurgeId::of(&name);
     let before = api.last().get(&id).copied();
-    // Clients and other relays do not wait for their turn.
+    // Sync clients and other relays bypass the document lock, so the commit must check the precondition again.
     let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
@@ -419,7 +420,7 @@ impl Api {
     }
 
     fn last(&self) -> std::sync::MutexGuard<'_, BTreeMap<PurgeId, Dot>> {
-        // Nothing panics between two writes.
+        // A panic cannot leave the data half updated, so poisoning is ignored.
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -430,7 +431,7 @@ impl Api {
         bytes: usize,
         limits: &Limits,
     ) -> Result<(), Problem> {
-        // Nothing panics between two writes.
+        // A panic cannot leave the data half updated, so poisoning is ignored.
         let mut meters = self.meters.lock().unwrap_or_else(PoisonError::into_inner);
         let admitted = meters.admit(who, (1, bytes as u64), clock::now(), limits);
         admitted.map_err(Problem::RateLimited)
@@ -450,7 +451,7 @@ impl Api {
         Ok(charge)
     }
 
-    /// Runs blocking work on the store, in one of the user's turns.
+    /// Runs blocking work on the store, within the per-user and total concurrency limits.
     async fn read<R: Send + 'static>(
         &self,
         user: Option<Arc<str>>,
@@ -458,7 +459,7 @@ impl Api {
     ) -> Result<R, Problem> {
         let turns = async {
             let own = (0..USER_TURNS).map(|turn| Box::pin(self.turns.lock((user.clone(), turn))));
-            // The other futures are dropped at once, or they would take the user's other turn.
+            // The other futures are dropped at once, or they would acquire the user's other slot.
             let own = futures_util::future::select_all(own).await.0;
             (own, Arc::clone(&self.readers).acquire_owned().await)
         };
@@ -485,7 +486,7 @@ struct Built {
     _reservation: Reservation,
 }
 
-/// Builds a stored document, with `extra_bytes` more of the budget.
+/// Merges a stored document in memory, and reserves `extra_bytes` of the build budget in addition.
 fn open(
     store: &dyn Store,
     builds: &Builds,

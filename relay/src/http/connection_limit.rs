@@ -1,5 +1,5 @@
 //! Limits connections to the process's file descriptor limit, minus a reserve for the store, and plain HTTP
-//! connections to the memory for them.
+//! connections to their memory budget.
 
 use std::io;
 use std::pin::Pin;
@@ -39,7 +39,7 @@ impl Permits {
         }
     }
 
-    /// What the operator can do, if no connection can be accepted now.
+    /// Advice for the operator if a connection limit is reached; otherwise `None`.
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match [&self.descriptors, &self.http].map(|it| it.available_permits()) {
             [0, _] => Some("raise the open file limit with `ulimit -n`"),

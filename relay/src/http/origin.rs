@@ -10,7 +10,7 @@ pub(crate) enum Origins {
     Loopback,
     /// Any page.
     Any,
-    /// These, such as `https://app.example`.
+    /// Only the listed origins, such as `https://app.example`.
     Listed(Vec<String>),
 }
 
@@ -22,7 +22,7 @@ pub(crate) enum Origins {
 pub struct OriginError(String);
 
 impl Origins {
-    /// From the configured list: empty means loopback only, and `*` anyone.
+    /// Parses the configured list. An empty list allows only loopback origins, and `*` allows any.
     pub(crate) fn new(allowed: &[String]) -> Result<Self, OriginError> {
         if allowed.is_empty() {
             return Ok(Self::Loopback);
@@ -67,7 +67,7 @@ impl Origins {
     }
 }
 
-/// Whether a browser could send this: `null` is what it says of a page from a file.
+/// Whether a browser could send `text` as an origin. Browsers send `null` for a page loaded from a file.
 fn is_origin(text: &str) -> bool {
     let never = |letter: char| letter.is_whitespace() || "/?#@*".contains(letter);
     let named = text.split_once("://").is_some_and(|(scheme, rest)| {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_takes_the_place_of_the_default() {
+    fn a_list_replaces_the_default() {
         let origins = Origins::new(&["https://App.example/".into()]).expect("an origin");
         assert!(origins.allow("https://app.example"));
         assert!(!origins.allow("https://app.example:8443"));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_is_asked_under_its_names_and_those_of_listed_pages() {
+    fn host_header_must_be_loopback_or_a_listed_origin() {
         let listed = Origins::new(&["https://App.example:8443".into()]).expect("an origin");
         let default = Origins::new(&[]).expect("the default");
         for named in ["localhost:4455", "127.0.0.1", "[::1]:4455"] {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_page_has_is_refused() {
+    fn invalid_origins_are_refused() {
         for good in [
             "http://[::1]:3000",
             "null",

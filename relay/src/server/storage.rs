@@ -24,22 +24,22 @@ use crate::settings::memory::Memory;
 use crate::settings::Options;
 use crate::telemetry::metrics::Metrics;
 
-/// Where the documents are.
+/// Where the documents are stored.
 pub(super) enum Place<'a> {
-    /// With its data folder, if it has one.
+    /// A store, with its data folder if it has one.
     Store(Arc<dyn Store>, Option<&'a Path>),
     /// The URL of a shared database.
     Database(&'a str),
 }
 
-/// A place whose state the node has loaded.
+/// A store or database whose state the node has loaded.
 pub(super) enum Opened {
-    /// With the tasks that the last process left unfinished.
+    /// A store, with the tasks that the previous process left unfinished.
     Store(Arc<dyn Store>, Vec<Task>),
     Database(Connections),
 }
 
-/// What executes the node's requests.
+/// Executes the node's storage requests.
 pub(super) enum Writer {
     Store(Committer),
     Database(Executor),

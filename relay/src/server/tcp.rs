@@ -8,7 +8,7 @@ use tokio::net::{lookup_host, TcpListener, TcpSocket};
 /// The listen backlog. In a reconnect storm, clients beyond it wait a second for a retransmission.
 const BACKLOG: u32 = 4096;
 
-/// Listens on the first of the addresses of `host:port` that can be listened on.
+/// Resolves `host:port`, and listens on the first address that can be bound.
 pub(crate) async fn listen(at: &str) -> io::Result<TcpListener> {
     let mut refused = io::Error::new(io::ErrorKind::InvalidInput, "host has no IP address");
     for address in lookup_host(at).await? {
@@ -36,7 +36,7 @@ fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    // Else a relay that ended could not be started again for a while. On Windows it means something else.
+    // Lets a restarted relay bind while old connections are in TIME_WAIT. The option has another meaning on Windows.
     #[cfg(unix)]
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
@@ -49,7 +49,7 @@ mod tests {
     use std::net::TcpStream;
     use std::time::Duration;
 
-    /// As many as the system lets wait for any program.
+    /// The system's limit on a listen backlog.
     fn system_max() -> usize {
         let file = std::fs::read_to_string("/proc/sys/net/core/somaxconn");
         let number = file.ok().and_then(|text| text.trim().parse().ok());
@@ -57,17 +57,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_crowd_waits_at_the_door() {
+    async fn backlog_holds_a_burst_of_connections() {
         let listener = listen("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it has one");
+        let address = listener.local_addr().expect("a local address");
         let crowd = 512.min(system_max());
         let connect = |_| TcpStream::connect_timeout(&address, Duration::from_millis(900));
         let waiting: Result<Vec<_>, _> = (0..crowd).map(connect).collect();
-        assert_eq!(waiting.expect("nobody is turned away").len(), crowd);
+        assert_eq!(waiting.expect("all clients connect").len(), crowd);
     }
 
     #[tokio::test]
-    async fn what_is_no_address_is_refused() {
+    async fn invalid_addresses_are_refused() {
         assert!(listen("nowhere").await.is_err());
         assert!(listen("127.0.0.1:99999").await.is_err());
     }

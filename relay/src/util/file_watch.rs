@@ -48,7 +48,7 @@ pub(crate) async fn watch(files: Vec<PathBuf>, mut changed: impl AsyncFnMut()) {
     }
 }
 
-/// Resolves when the store is no longer where it was opened, also if nothing is written to it.
+/// Resolves when the store's folder is deleted or moved, even if the store is idle.
 pub(crate) async fn folder_removed(store: &dyn Store) -> StoreError {
     let mut look = poll_timer();
     loop {

@@ -42,7 +42,7 @@ pub(crate) fn json_problem(text: &str) -> Option<String> {
     })
 }
 
-/// Names a character that came with pasted text, if one precedes the end of a TOML error on its line.
+/// Describes a stray character from pasted text, if the line of a TOML error has one before the error's end.
 pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let before = text.get(..span.start)?;
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_and_its_line_are_named_and_the_text_is_not_quoted() {
+    fn json_errors_name_cause_and_line_without_quoting_the_text() {
         for (text, expected) in [
             ("", "the file is empty"),
             (" \r\n", "the file is empty"),

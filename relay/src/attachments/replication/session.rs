@@ -24,7 +24,7 @@ const TRANSFERS_MAX: usize = 4;
 /// A feed is not read further while this many of its files await a transfer or a retry.
 const PENDING_MAX: usize = 2_000;
 
-/// Sessions restart this often, which compares the whole lists again.
+/// Sessions restart at this interval, to compare the full file lists again.
 const SESSION_LIFETIME: Duration = Duration::from_secs(60 * 60);
 
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);

@@ -161,7 +161,7 @@ impl Source {
     }
 }
 
-/// ECS sets a path on its agent, and EKS Pod Identity a whole URL.
+/// The URL of the credentials agent. ECS provides only a path, and EKS Pod Identity a full URL.
 fn container_url(path: Option<&str>, url: Option<Url>) -> Result<Url> {
     if let Some(path) = path {
         ensure!(
@@ -188,7 +188,7 @@ fn protects_secrets(url: &Url) -> bool {
     url.scheme() == "https" || is_agent || driftwood_net::is_loopback(host)
 }
 
-/// Tells a failure to get credentials from a failure of the bucket.
+/// Adds context to credential errors, to distinguish them from errors of the bucket.
 #[derive(Debug)]
 struct Explained {
     provider: AwsCredentialProvider,

@@ -27,7 +27,7 @@ use crate::attachments::{Attachment, Attachments, Sha256, Status, Upload, PART_B
 use crate::http::proxy::Remote;
 use crate::http::{HttpState, Progress};
 
-/// The chunks of one download that are in memory at a time, here and in the client of a bucket.
+/// The bytes that one download buffers at a time, including those in the bucket's client.
 const DOWNLOAD_BUFFER_BYTES: u64 = 512 << 10;
 
 /// State shared by all attachment requests.

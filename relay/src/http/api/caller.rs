@@ -110,7 +110,7 @@ impl Caller {
     }
 }
 
-/// Lets a revocation that selects `target` reach the running request.
+/// Records that the running request depends on `target`, so that a matching revocation interrupts it.
 fn rely_on(state: &HttpState, target: &Target, right: Right) {
     if let Some(request) = state.interrupter.request() {
         request.needs(target.clone(), right);

@@ -46,11 +46,11 @@ enum Change {
     },
     /// Adds a value to a set.
     Add { at: ContainerPath, value: Json },
-    /// Takes a value out of a set.
+    /// Removes a value from a set.
     Remove { at: ContainerPath, value: Json },
     /// Adds to a counter.
     Count { at: ContainerPath, by: i64 },
-    /// Makes a container equal to this, writing only what differs.
+    /// Makes a container equal to `value`, writing only the differences.
     Assign {
         at: ContainerPath,
         kind: KindName,
@@ -83,11 +83,11 @@ enum PathSegment {
     Index(usize),
 }
 
-/// Why nothing was changed.
+/// The change that failed, and its error. The whole request is then refused.
 #[derive(Debug, thiserror::Error)]
 #[error("change {number}: {error}")]
 pub(super) struct Refused {
-    /// Which change it was, from 0.
+    /// The zero-based index of the change.
     pub(super) number: usize,
     #[source]
     error: AssignError,
@@ -112,8 +112,8 @@ impl TryFrom<Vec<PathSegment>> for ContainerPath {
 }
 
 impl Changes {
-    /// Makes all changes; gives one delta, which is empty if nothing differs. After an error the document
-    /// may have some of them.
+    /// Applies all changes and returns one delta, which is empty if nothing changed. After an error the document
+    /// may contain some of the changes.
     ///
     /// # Errors
     /// The first change that the document refuses.
@@ -187,10 +187,10 @@ impl Change {
 type Then<'t> = &'t mut dyn FnMut(NodeEdit<'_>) -> Result<(), AssignError>;
 
 impl ContainerPath {
-    /// Calls back with the container, which is of this kind; those on the way are what the steps say.
+    /// Calls `then` with the container at this path, of kind `kind`. Each step implies the kind of its parent.
     fn find(&self, target: &mut Target<'_>, kind: Kind, then: Then<'_>) -> Result<(), AssignError> {
         self.check(target.doc, kind)?;
-        // One that is not committed stays in the document, for the one that is.
+        // The edit is not committed here. Its changes stay pending until `Changes::apply` commits them all.
         let mut edit = target.doc.edit(target.now_ms);
         let first = Path::root(&self.root, kind_before(&self.steps, kind));
         within(edit.at(&first), &self.steps, kind, then)
@@ -218,7 +218,8 @@ impl ContainerPath {
             .map(drop)
     }
 
-    /// Whether there is what is wanted after so many steps, or nothing yet.
+    /// Checks the item after `steps` steps. Returns `true` for a container of kind `wanted`, `false` if there is
+    /// no item, and an error for anything else.
     fn is_there(
         &self,
         steps: usize,

@@ -27,7 +27,7 @@ impl AsRef<[u8]> for ChargedText {
     }
 }
 
-/// A body that is in memory already.
+/// Wraps `text` in a body that holds `charge` until it is dropped.
 pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem> {
     // A request's own charge covers a small response, so the answer to a completed write cannot fail.
     charge.resize(charge.bytes().max(text.len() as u64))?;

@@ -1,16 +1,16 @@
-//! Versions that a request names, by their `ETag` (RFC 9110 §13.1).
+//! The entity tags in `If-Match` and `If-None-Match` headers (RFC 9110 §13.1).
 //!
 //! Weak tags match too, even in `If-Match`: a compressing proxy weakens our tags, which still
 //! identify one exact version.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
-/// What such a header names: any version, or some.
+/// The value of a conditional header: `*` or a list of entity tags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct EntityTags(Vec<String>);
 
 impl EntityTags {
-    /// All headers of this name together; none if there is none.
+    /// Combines all headers with this name. Returns `None` if there are none.
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Option<Self> {
         let values = headers.get_all(name).iter();
         let values: Vec<&str> = values.map(|it| it.to_str().unwrap_or_default()).collect();
@@ -20,12 +20,12 @@ impl EntityTags {
         (!values.is_empty()).then_some(Self(tags))
     }
 
-    /// Whether any version is meant.
+    /// Whether the header contains `*`, which matches any version.
     pub(super) fn is_wildcard(&self) -> bool {
         self.0.iter().any(|named| named == "*")
     }
 
-    /// Whether the version with this tag is among them; `None` stands for a document that is not there.
+    /// Whether `tag` matches. `None` stands for a document that does not exist, and never matches.
     pub(super) fn name(&self, tag: Option<&HeaderValue>) -> bool {
         let Some(tag) = tag else {
             return false;
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_weak_tags_and_any_are_understood() {
+    fn lists_weak_tags_and_wildcard_match() {
         let tag = HeaderValue::from_static("\"b1\"");
         for (lines, matches) in [
             (&["\"b1\""][..], true),

@@ -56,7 +56,7 @@ async fn revoke(
             "`recheck` needs --authorize-url; use `revoke` to refuse a user's tokens".into(),
         ));
     }
-    // A task of its own, so that a caller who hangs up cannot leave a revocation unsaved.
+    // A separate task saves the revocation even if the caller disconnects.
     let done = tokio::spawn(apply(access, revocation)).await;
     done.unwrap_or(Err(Problem::Busy))
 }
@@ -67,7 +67,7 @@ async fn apply(access: Arc<Access>, revocation: Revocation) -> Result<Answer, Pr
     if action == Action::Revoke {
         let saved = tokio::task::spawn_blocking(move || access.save_denylist()).await;
         saved.map_err(|_| Problem::Busy)??;
-        // `iat` counts whole seconds. Let this one pass, so that tokens issued after our response work.
+        // `iat` counts whole seconds. Wait for the next second, so that tokens issued after the response are valid.
         sleep(Duration::from_millis(
             1_000 - clock::system().as_millis() % 1_000,
         ))

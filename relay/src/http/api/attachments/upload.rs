@@ -63,7 +63,7 @@ pub(super) async fn receive(
     }
 }
 
-/// Answers before a proxy gives up on the request. A step that has started continues.
+/// Limits the wait for a step, to respond before a proxy times out. A step that has started continues.
 pub(super) async fn in_time(
     step: impl Future<Output = Result<Status, AttachmentError>>,
 ) -> Result<Status, Rejection> {
