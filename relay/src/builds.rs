@@ -20,10 +20,10 @@ use self::set_aside::SetAside;
 /// A build's peak memory as a multiple of the decoded size. `crdt/tests/bounds.rs` checks it.
 const BUILD_FACTOR: u64 = 4;
 
-/// A log is decoded to find its size only if the upper bound asks for more than this.
+/// A log is decoded to measure it if the upper bound on its memory exceeds this.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
 
-/// A merge of at least this many uncompressed bytes is recorded while it runs.
+/// A merge of at least this many uncompressed bytes has a set-aside record while it runs, to detect a crash.
 const RECORDED_BYTES_MIN: u64 = 256 << 10;
 
 /// The bytes of one permit.
@@ -44,7 +44,7 @@ pub(crate) struct Builds {
     budget: u64,
     /// The limit on the decoded size of a document that clients write to.
     decoded_max: u64,
-    /// Serializes checkpoints and trial merges, which share one record per document.
+    /// Serializes checkpoints and trial merges, which share one set-aside record per document.
     maintenance: Mutex<()>,
     pub(crate) set_aside: SetAside,
 }
@@ -64,7 +64,7 @@ pub(crate) struct Build {
 pub(crate) struct DecodedSize {
     /// The sum over the log's records.
     pub(crate) log: u64,
-    /// What a merge holds at once. It is less if a whole state repeats earlier records.
+    /// The peak decoded size during a merge. It is lower than `log` if a full state repeats earlier records.
     pub(crate) merged: u64,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Needs<'a> {
     /// A delta that is merged after the log.
     pub(crate) delta: Option<&'a [u8]>,
     pub(crate) extra_bytes: u64,
-    /// The least that stays reserved.
+    /// The minimum number of bytes that stay reserved.
     pub(crate) bytes_min: u64,
     /// Whether to measure even a small log.
     pub(crate) exact: bool,
@@ -95,7 +95,7 @@ fn uncompressed_bytes<'a>(records: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     lengths.fold(0, |sum, len| sum.saturating_add(len as u64))
 }
 
-/// The most that a merge of so many uncompressed bytes can need.
+/// An upper bound on the memory needed to merge this many uncompressed bytes.
 fn upper_bound(uncompressed: u64) -> u64 {
     uncompressed.saturating_mul(DECODED_PER_BYTE_MAX as u64 * BUILD_FACTOR)
 }
@@ -222,7 +222,7 @@ impl Builds {
         }
     }
 
-    /// The decoded size of a document's log. For one that is set aside it is only a lower bound.
+    /// The decoded size of a document's log. For a document that is set aside, it is only a lower bound.
     pub(crate) fn decoded_size(
         &self,
         store: &dyn Store,
@@ -301,7 +301,7 @@ fn measure(log: &[Arc<[u8]>], delta: Option<&[u8]>, max: u64) -> Option<DecodedS
             Ok(decoded) => {
                 let (delta, bytes) = decoded?;
                 if delta.from().is_empty() && delta.to().includes(&version) {
-                    // The earlier content is held once more, but is not decoded or encoded again.
+                    // A full state repeats the earlier content, which stays in memory but is not decoded or encoded again.
                     size.merged /= BUILD_FACTOR;
                 }
                 version.merge(delta.to());

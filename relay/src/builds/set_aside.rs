@@ -1,4 +1,4 @@
-//! The documents that the relay does not merge by itself, because that needs too much memory or has ended a process.
+//! The documents that the relay does not merge automatically, because the merge needs too much memory or killed a process.
 //!
 //! A record is written before each large merge and removed after it, so a record that remains shows that the process
 //! died. Records are kept in `set-aside.json` in a data folder, or in a table of a shared database. They hold the
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 const FILE: &str = "set-aside.json";
 const FORMAT: u32 = 1;
 
-/// A single interruption may have had another cause, such as a deploy, so the merge is tried once more after this.
+/// The delay before an interrupted merge is retried once. The interruption may have had another cause, such as a deploy.
 const RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// A merge that has not finished after this long is reported as interrupted.
@@ -95,7 +95,7 @@ impl Record {
 
 /// Where the records are kept.
 pub(crate) enum Place {
-    /// They last only as long as the process.
+    /// The records last only as long as the process.
     Memory,
     Folder(PathBuf),
     Database(Arc<PostgresStore>),
@@ -137,7 +137,7 @@ fn read_file(path: &Path) -> anyhow::Result<Records> {
     Ok(documents)
 }
 
-/// The file needs no fsync: it survives the end of the process, and a power cut is not a document's fault.
+/// Replaces the file without an fsync. It must survive a process crash, but a power cut is not caused by a document.
 fn write_file(folder: &Path, documents: Records) -> anyhow::Result<()> {
     let (path, new) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
     if documents.is_empty() {
@@ -152,7 +152,7 @@ fn write_file(folder: &Path, documents: Records) -> anyhow::Result<()> {
 pub(crate) struct SetAside {
     place: Place,
     copy: Mutex<(Records, Instant)>,
-    /// Held while the place is read or written. The event loop reads `copy`, and must not wait for that.
+    /// Held during I/O on `place`. It is separate from the lock on `copy`, so that the event loop never waits for I/O.
     io: Mutex<()>,
 }
 

@@ -28,7 +28,7 @@ fn store(frames: usize) -> anyhow::Result<(MemoryStore, DocumentName)> {
 }
 
 #[test]
-fn builds_that_do_not_fit_together_take_turns() -> anyhow::Result<()> {
+fn concurrent_builds_stay_within_the_budget() -> anyhow::Result<()> {
     let (store, name) = store(8)?;
     let builds = builds(40 * MIB, Place::Memory);
     let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));

@@ -2,7 +2,7 @@
 //!
 //! The store blocks, so separate threads append, load, find tombstones, write checkpoints, purge, measure logs and
 //! run trial merges. A read is answered only after the group that it may have seen is durable. Otherwise readers could hold
-//! changes that a power failure takes from the relay.
+//! changes that the relay loses in a power failure.
 
 mod append;
 mod groups;

@@ -30,7 +30,7 @@ use crate::telemetry::metrics::Metrics;
 /// The pause before a failed request is offered again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The same for a document whose rows are corrupt.
+/// The pause before a document with corrupt rows is retried.
 const CORRUPT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The least time between two listings.
@@ -62,7 +62,7 @@ pub(crate) enum Lane {
 
 /// A result for the event loop.
 pub(crate) enum Answer {
-    /// An outcome is `None` if its exchange failed. The lane, if given, has one batch fewer.
+    /// The outcomes of exchanges, with `None` for a failed one. If a lane is given, one of its batches has finished.
     Exchanged(Option<Lane>, Vec<(DocumentName, Option<Outcome>)>),
     /// The lane may start another batch.
     Rested(Lane),
@@ -159,7 +159,7 @@ impl Executor {
         &self.0.connections
     }
 
-    /// Starts the tasks that run for the life of the relay, and returns what the other relays say.
+    /// Starts the background tasks, and returns the receiver for bus events from other relays.
     pub(crate) fn start(&self, tasks: &mut JoinSet<()>) -> mpsc::Receiver<Vec<BusEvent>> {
         let (events, heard) = mpsc::channel(64);
         let [bus, health, checkpoints] = [(); 3].map(|()| Arc::clone(&self.0));
@@ -263,7 +263,7 @@ impl Executor {
         });
     }
 
-    /// Reads what a subscriber lacks of the version `upto`. After a failure the node asks again.
+    /// Reads the deltas that a subscriber lacks, from `since` to `upto`. After a failure the node asks again.
     pub(crate) fn load(
         &self,
         (link, document): (LinkId, DocumentName),

@@ -64,7 +64,7 @@ impl Storage {
                 }
             }
             Self::Shared(shared) => {
-                // Without it, they find the commits at their next poll.
+                // If this fails, the other relays find the commits at their next poll.
                 let _ = timeout(
                     LAST_BROADCAST_TIME,
                     shared.executor.connections().bus.flush(),

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 /// The reply channel of a write.
 pub(crate) type Answer = oneshot::Sender<Result<(), ProtocolError>>;
 
-/// The answer for an error that has no value.
+/// A local error with this code and no limit value.
 pub(crate) fn refusal<T>(code: ErrorCode) -> Result<T, ProtocolError> {
     Err(ProtocolError {
         code,
@@ -35,7 +35,7 @@ impl PendingCommits {
         self.answer(document, refusal(code), |_| true);
     }
 
-    /// Fails the write that would have raised `version`.
+    /// Fails the writes that the rejected `version` covers.
     pub(crate) fn rejected(
         &mut self,
         document: &DocumentName,

@@ -9,7 +9,7 @@ use driftwood_store::Store;
 use driftwood_sync::{DocumentName, LinkKind, Node, PurgeId, PurgeRecord, RelayId};
 use serde_json::json;
 
-/// Whether a purge is lifted, or else made.
+/// `true` to lift a purge, `false` to purge.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lift(pub(crate) bool);
 
@@ -70,7 +70,7 @@ impl PurgeStatus {
             let place = links.address(link.link);
             let place = place.map_or("linked".to_owned(), |address| format!("linked, {address}"));
             match link.relay {
-                // It runs on a copy of this folder, of which the mark says nothing.
+                // The peer runs on a copy of this folder and shares its relay ID, so the purge record does not track it.
                 Some(relay) if relay == own => {}
                 Some(relay) => drop(places.insert(relay, place)),
                 None => unreached.push(place),
@@ -109,7 +109,7 @@ impl PurgeStatus {
         self.relays.retain(|relay| relay.done || !is_gone(relay));
     }
 
-    /// Whether all relays that are known have carried it out.
+    /// Whether all known relays have confirmed.
     pub(crate) fn is_done(&self) -> bool {
         self.unreached.is_empty() && self.relays.iter().all(|relay| relay.done)
     }

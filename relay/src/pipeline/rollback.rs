@@ -5,7 +5,8 @@ use std::path::Path;
 use driftwood_net::clock;
 use driftwood_sync::{Node, Output, Time, RECOVERY_PERIOD};
 
-/// When a data folder was last found to be a copy. A failure is only logged, so that a relay starts on a full disk.
+/// Returns when the data folder was last detected to be a copy. A failure is only logged, so that a relay
+/// starts on a full disk.
 pub(crate) fn check_folder(folder: &Path) -> Option<Time> {
     let detected = driftwood_store::detect_rollback(folder, clock::now());
     detected.unwrap_or_else(|error| {

@@ -78,7 +78,7 @@ impl io::Write for EscapingStderr {
     }
 }
 
-/// Levels, and those of modules.
+/// Parses a filter of a default level and `target=level` directives.
 pub(crate) fn parse(filter: &str) -> Result<EnvFilter, LevelError> {
     let mut words = filter.split(',');
     let unknown = |word: &&str| {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_no_level_is_refused() {
+    fn unknown_level_is_refused() {
         for good in [
             "info",
             "WARN",

@@ -44,7 +44,7 @@ impl LabelledCounter {
     }
 }
 
-/// A latency histogram. That of `prometheus_client` does not expose its buckets.
+/// A latency histogram. The one in `prometheus_client` does not expose its buckets.
 #[derive(Default)]
 pub(crate) struct Latency(Mutex<Histogram>);
 
@@ -64,25 +64,25 @@ impl Latency {
 /// Gauges that the event loop computes on request.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// Documents that are held.
+    /// Documents that the node tracks.
     pub(crate) documents: usize,
     /// Documents that have used 75 % of their replica IDs.
     pub(crate) near_replica_limit: usize,
     /// Documents at 75 % of the size limit.
     pub(crate) near_size_limit: usize,
-    /// Links to clients, hellos or none.
+    /// Links to clients, including those that have not sent `Hello` yet.
     pub(crate) clients: usize,
     /// Links to other relays.
     pub(crate) relays: usize,
     /// Links of either kind that run over QUIC.
     pub(crate) over_quic: usize,
-    /// What waits to be sent, in bytes.
+    /// Bytes queued for sending.
     pub(crate) backlog_bytes: usize,
-    /// Links to which nothing is sent until they have read what waits.
+    /// Links that are paused by backpressure.
     pub(crate) congested: usize,
-    /// What waits for the disk, in bytes.
+    /// Bytes queued for the store.
     pub(crate) unstored_bytes: usize,
-    /// For how long the oldest change has been here that no other relay has yet.
+    /// The age of the oldest change that no other relay has acknowledged.
     pub(crate) gossip_lag: Duration,
     /// Documents without checkpoints; see `builds::set_aside`.
     pub(crate) set_aside: usize,
@@ -230,7 +230,7 @@ impl Metrics {
         }
     }
 
-    /// Counts what the node asks for.
+    /// Updates the counters for one output of the node.
     pub(crate) fn output(&self, output: &Output) {
         match output {
             Output::Send { frame, .. } => {
@@ -311,12 +311,12 @@ pub(crate) struct ReplicationLag {
 }
 
 impl ReplicationLag {
-    /// There should be other relays.
+    /// Starts tracking, because peers are configured.
     pub(crate) fn expect_relays(&mut self) {
         self.meshed = true;
     }
 
-    /// Whether there are other relays, or should be.
+    /// Whether a peer is configured or has sent an acknowledgement.
     pub(crate) fn is_meshed(&self) -> bool {
         self.meshed
     }
@@ -336,7 +336,7 @@ impl ReplicationLag {
         entry.or_insert_with(new).1.merge(missing);
     }
 
-    /// Another relay has these.
+    /// Records that another relay has acknowledged `version`.
     pub(crate) fn replicated(
         &mut self,
         document: &DocumentName,
@@ -358,13 +358,13 @@ impl ReplicationLag {
         }
     }
 
-    /// These were purged.
+    /// Stops tracking purged documents.
     pub(crate) fn forget(&mut self, ids: &[PurgeId]) {
         self.documents
             .retain(|document, _| !ids.contains(&PurgeId::of(document)));
     }
 
-    /// How long the oldest of them has been waiting. O(documents that wait).
+    /// The age of the oldest unacknowledged change. Linear in the number of tracked documents.
     pub(crate) fn lag(&self) -> Duration {
         let oldest = self.documents.values().map(|(since, _)| *since).min();
         oldest.map_or(Duration::ZERO, |since| since.elapsed())
@@ -377,7 +377,7 @@ mod tests {
     use driftwood_crdt::ReplicaId;
 
     #[test]
-    fn the_lag_ends_with_the_last_change_that_was_missing() {
+    fn lag_ends_when_all_changes_are_acknowledged() {
         let metrics = Metrics::default();
         let name = DocumentName::new("trip").expect("a name");
         let version = |pairs: &[(u64, u64)]| -> VersionVector {
@@ -385,7 +385,7 @@ mod tests {
             pairs.map(|&(id, seq)| (ReplicaId::new(id), seq)).collect()
         };
         let mut waiting = ReplicationLag::default();
-        assert!(!waiting.is_meshed(), "nobody is there");
+        assert!(!waiting.is_meshed(), "no peer is known yet");
         waiting.replicated(&name, &version(&[(1, 4)]), &metrics);
         assert!(waiting.is_meshed());
         waiting.flushed(&name, &version(&[(1, 5), (2, 1)]), &metrics);
@@ -398,13 +398,13 @@ mod tests {
             text.contains("driftwood_replication_seconds_count 1"),
             "{text}"
         );
-        // The other relay was faster.
+        // The peer acknowledged the change before the local flush.
         waiting.flushed(&name, &version(&[]), &metrics);
         assert_eq!(waiting.lag(), Duration::ZERO);
     }
 
     #[test]
-    fn the_dashboard_and_the_readme_name_what_there_is() {
+    fn dashboard_and_docs_match_the_exported_metrics() {
         let metrics = Metrics::default();
         metrics.refused(ErrorCode::Gap);
         metrics.login(true);

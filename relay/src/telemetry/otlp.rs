@@ -35,7 +35,7 @@ const BATCH_MAX: usize = 512;
 /// The timeout of the final export.
 const LAST_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The kinds of spans in OTLP, and the status of one that failed.
+/// OTLP's span kinds, and its status code for an error.
 const INTERNAL: u64 = 1;
 const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
@@ -65,7 +65,7 @@ struct ExportError {
     wait: Duration,
 }
 
-/// An exporter at work; dropped, it stops.
+/// A running exporter. Dropping it stops the export.
 pub(crate) struct Running {
     end: oneshot::Sender<Report>,
     task: JoinHandle<()>,
@@ -81,7 +81,7 @@ impl Running {
     }
 }
 
-/// Sends what there is, for as long as the relay runs.
+/// Exports metrics and spans for as long as the relay runs.
 pub(crate) struct Exporter {
     collector: Collector,
     resource: Message,
@@ -89,9 +89,9 @@ pub(crate) struct Exporter {
     traces: Traces,
     report: ReportSource,
     begun: u64,
-    /// When numbers go out next.
+    /// The time of the next metrics export.
     due: Instant,
-    /// These are being sent, or could not be.
+    /// The spans that are being sent or await a retry.
     sending: Vec<Span>,
     /// Set while exports fail.
     backoff: Option<Backoff>,
@@ -127,7 +127,7 @@ impl Exporter {
         }
     }
 
-    /// Exports from now on, in a task of its own.
+    /// Spawns the export task.
     pub(crate) fn start(self) -> Running {
         let (end, ended) = oneshot::channel();
         let task = tokio::spawn(self.run(ended));
@@ -142,7 +142,7 @@ impl Exporter {
                 () = self.round() => {}
             }
         };
-        // Without a word, whoever ran the relay has dropped it.
+        // The server was dropped without a shutdown, so there is no final report.
         let Ok(last) = last else { return };
         let sent = timeout(LAST_TIME_MAX, self.send(&last)).await;
         if sent.is_err() || self.backoff.is_some() {
@@ -150,7 +150,7 @@ impl Exporter {
         }
     }
 
-    /// Waits until there is something to do, and does it. Cancelling it loses nothing.
+    /// Waits until spans or metrics are due, and exports them. Cancel safe.
     async fn round(&mut self) {
         let gathered = async {
             self.traces.news().await;
@@ -165,7 +165,7 @@ impl Exporter {
             return self.note(taken);
         }
         self.due = Instant::now() + self.collector.period;
-        // It says nothing where it is in trouble, or ends.
+        // There is no report if the event loop is unresponsive or shutting down.
         if let Some(report) = (self.report)().await {
             self.send(&report).await;
         }
@@ -173,7 +173,7 @@ impl Exporter {
 
     async fn send(&mut self, report: &Report) {
         let numbers = self.send_metrics(report).await;
-        // There are collectors that take only spans.
+        // Some collectors accept only spans, so a permanent metrics error does not stop them.
         let spans = match numbers {
             Err(ExportError {
                 retryable: true, ..
@@ -193,7 +193,7 @@ impl Exporter {
         destination.post(message).await
     }
 
-    /// Those that may be taken another time are kept.
+    /// Sends the buffered spans. After a retryable error, the batch is kept for the next attempt.
     async fn send_spans(&mut self) -> Result<(), ExportError> {
         let Some(destination) = &self.collector.traces else {
             return Ok(());
@@ -243,7 +243,7 @@ impl Exporter {
         }
     }
 
-    /// A request with these metrics or spans: one resource with one scope, which both kinds number alike.
+    /// Wraps metrics or spans in a request with one resource and one scope. Both signals use the same field numbers.
     fn wrap(&self, items: &[Message]) -> Message {
         let scope = Message::new().text(1, env!("CARGO_PKG_NAME"));
         let scoped = Message::new().message(1, &scope);
@@ -255,7 +255,7 @@ impl Exporter {
     }
 }
 
-/// A `KeyValue`.
+/// Encodes an OTLP `KeyValue`.
 fn attribute(key: &str, value: &Value) -> Message {
     let value = match value {
         Value::Text(text) => Message::new().text(1, text),
@@ -265,7 +265,7 @@ fn attribute(key: &str, value: &Value) -> Message {
     Message::new().text(1, key).message(2, &value)
 }
 
-/// A `Span`.
+/// Encodes an OTLP `Span`.
 fn span(span: &Span) -> Message {
     let kind = match span.what {
         Operation::Connection | Operation::Request => SERVER,
@@ -300,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_collector_is_an_address_to_which_paths_are_added() {
+    fn collector_endpoint_must_be_an_http_base_url() {
         let options = crate::settings::Options::default();
         for good in ["http://localhost:4318", " https://otel.example/tenant/ "] {
             assert!(Collector::new(Some(good), &options).is_ok(), "{good}");

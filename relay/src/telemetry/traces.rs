@@ -32,11 +32,11 @@ const SLOW_MAX: u32 = 50;
 pub(crate) enum Operation {
     /// A connection, from its first to its last byte.
     Connection,
-    /// A token that was looked at.
+    /// The verification of a token.
     Login,
-    /// Changes that were stored together.
+    /// A group commit.
     Commit,
-    /// The sync of the disk among that.
+    /// The fsync within a group commit.
     Fsync,
     /// Reading the changes that a peer lacks.
     Load,
@@ -44,13 +44,13 @@ pub(crate) enum Operation {
     Gossip,
     /// Set reconciliation with another relay.
     Survey,
-    /// A request that came.
+    /// An incoming HTTP request.
     Request,
     /// A request to the webhook.
     Webhook,
 }
 
-/// How many there are.
+/// The number of `Operation` variants.
 const KINDS: usize = Operation::Webhook as usize + 1;
 
 impl Operation {
@@ -71,9 +71,9 @@ impl Operation {
     /// The sampling budget.
     fn per_second(self) -> u32 {
         match self {
-            // There are two hundred a second where people type.
+            // Continuous typing causes up to 200 commits per second.
             Self::Commit => 1,
-            // Only that of a commit that is noted.
+            // An fsync is recorded only if its commit was sampled.
             Self::Fsync => 1 + SLOW_MAX,
             _ => 20,
         }
@@ -114,7 +114,7 @@ impl From<usize> for Value {
 
 pub(crate) type Attribute = (&'static str, Value);
 
-/// Which span, of which trace.
+/// A span ID with its trace ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SpanId {
     pub(crate) trace: u128,
@@ -125,9 +125,9 @@ pub(crate) struct SpanId {
 pub(crate) enum Parent {
     /// The span starts a trace.
     Root,
-    /// The connection, whose own span comes when it ends.
+    /// The span is a child of a connection's span, which is recorded when the connection ends.
     Link(LinkId),
-    /// Another one.
+    /// The span is a child of this span.
     Span(SpanId),
 }
 
@@ -136,14 +136,14 @@ pub(crate) struct Span {
     pub(crate) what: Operation,
     pub(crate) id: SpanId,
     pub(crate) parent: Option<u64>,
-    /// In nanoseconds since 1970.
+    /// In nanoseconds since the Unix epoch.
     pub(crate) start: u64,
     pub(crate) end: u64,
     pub(crate) failed: bool,
     pub(crate) attributes: Vec<Attribute>,
 }
 
-/// When something began, how long it took, and whether it went well.
+/// An operation's start, duration and outcome.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timing {
     begun: Instant,
@@ -152,7 +152,7 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    /// It ends now, and went well.
+    /// A successful operation that ends now.
     pub(crate) fn since(begun: Instant) -> Self {
         Self::of(begun, begun.elapsed())
     }
@@ -179,7 +179,7 @@ impl Timing {
 pub(crate) struct Traces(Option<Arc<Shared>>);
 
 struct Shared {
-    /// Another for each process.
+    /// A random seed for this process's span and trace IDs.
     seed: u64,
     next: AtomicU64,
     begun: Instant,
@@ -196,7 +196,7 @@ struct SpanBuffer {
 }
 
 impl SpanBuffer {
-    /// Whether there is room for one more this second.
+    /// Counts a span, and returns whether it is within this second's sampling budget.
     fn admits(&mut self, what: Operation, is_slow: bool, second: u64) -> bool {
         let (at, others, slow) = &mut self.counts[what as usize];
         if *at != second {
@@ -299,20 +299,20 @@ impl Traces {
         noted.spans.drain(..count).collect()
     }
 
-    /// These could not be sent either.
+    /// Counts spans that could not be exported as lost.
     pub(crate) fn lose(&self, count: usize) {
         if let Some(shared) = &self.0 {
             shared.noted().lost += count as u64;
         }
     }
 
-    /// How many were lost since this was last asked.
+    /// Returns the number of lost spans and resets it.
     pub(crate) fn take_lost(&self) -> u64 {
         let shared = self.0.as_ref();
         shared.map_or(0, |shared| std::mem::take(&mut shared.noted().lost))
     }
 
-    /// Waits until something is noted.
+    /// Waits until a span is recorded.
     pub(crate) async fn news(&self) {
         match &self.0 {
             Some(shared) => shared.news.notified().await,
@@ -323,11 +323,12 @@ impl Traces {
 
 impl Shared {
     fn noted(&self) -> MutexGuard<'_, SpanBuffer> {
-        // Nothing panics between two writes.
+        // A panic cannot leave the data half updated, so poisoning is ignored.
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The id of a span, and what it is part of. A connection's is known before it is noted.
+    /// Returns a span's ID and its parent's. A connection's ID derives from its link, so its children
+    /// can be recorded first.
     fn place(&self, what: Operation, within: Parent) -> (SpanId, Option<u64>) {
         if let (Operation::Connection, Parent::Link(link)) = (what, within) {
             return (self.of_link(link), None);
@@ -356,7 +357,7 @@ impl Shared {
         u128::from(self.seed) << 64 | u128::from(low)
     }
 
-    /// A number that is not 0, another for each place and number (`SplitMix64`).
+    /// Derives a nonzero ID from the seed, the domain `place` and `number`, with `SplitMix64`.
     fn draw(&self, place: u64, number: u64) -> u64 {
         let seed = self.seed.wrapping_add(place << 60).wrapping_add(number);
         let mut z = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -379,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_so_many_a_second_and_slow_ones_beside_them() {
+    fn slow_and_fast_spans_have_separate_budgets_per_second() {
         let mut noted = SpanBuffer::default();
         let mut count = |slow, second| {
             let tried = (0..1_000).filter(|_| noted.admits(Operation::Commit, slow, second));
@@ -391,12 +392,12 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_takes_is_lost_beyond_a_bound() {
+    fn full_buffer_drops_and_counts_spans() {
         let traces = Traces::enabled();
-        let shared = traces.0.as_ref().expect("it is wanted");
+        let shared = traces.0.as_ref().expect("tracing is enabled");
         let mut noted = 0;
         while noted < SPANS_MAX {
-            // As if a second had gone by.
+            // Reset the sampling budget, as if a second had passed.
             shared.noted().counts = Default::default();
             noted += usize::from(
                 traces
@@ -415,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_connection_does_is_part_of_it() {
+    fn link_spans_are_children_of_the_connection_span() {
         let traces = Traces::enabled();
         let link = Parent::Link(LinkId(3));
         let login = traces.record(Operation::Login, link, quick(), || []);
@@ -426,7 +427,7 @@ mod tests {
             quick(),
             || [],
         );
-        let [login, own, other] = [login, own, other].map(|id| id.expect("there is room"));
+        let [login, own, other] = [login, own, other].map(|id| id.expect("the span is sampled"));
         assert_eq!(login.trace, own.trace);
         assert_ne!(own.trace, other.trace);
         let parents: Vec<_> = traces.take(2).into_iter().map(|it| it.parent).collect();
@@ -434,9 +435,9 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_wants_it_nothing_is_noted() {
+    fn disabled_tracing_records_nothing() {
         let traces = Traces::default();
-        let attributes = || -> [Attribute; 0] { panic!("nobody looks at these") };
+        let attributes = || -> [Attribute; 0] { panic!("attributes must not be evaluated") };
         assert!(traces
             .record(Operation::Load, Parent::Root, quick(), attributes)
             .is_none());

@@ -64,7 +64,7 @@ pub(super) fn append(
                     replica,
                     principal,
                 } => {
-                    // A note of lost changes comes without a delta.
+                    // A record of lost changes has no accompanying delta, so it must trigger the flush itself.
                     marked = true;
                     let bound = store.bind(&document, replica, &principal);
                     (document, bound.map(|()| None))

@@ -15,8 +15,8 @@ use crate::builds::{BuildError, Builds};
 /// The retry delay for a purge on a full disk.
 const SCRUB_AGAIN: Duration = Duration::from_secs(10);
 
-/// A document's next checkpoint waits this many times the duration of its last, because every erasure
-/// requests one.
+/// The delay before a document's next checkpoint, as a multiple of the last one's duration. Every erasure
+/// requests a checkpoint, so they must be rate limited.
 const REST: u32 = 20;
 
 /// The longest wait, because the duration may include contention.

@@ -32,7 +32,7 @@ struct Tail {
 }
 
 impl Recent {
-    /// Caches a delta that follows `held`. An erasure evicts the document's deltas instead.
+    /// Caches a delta that was appended at version `held`. An erasure evicts the document's deltas instead.
     pub(super) fn note(
         &self,
         document: &DocumentName,
@@ -62,7 +62,8 @@ impl Recent {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Tails::default();
     }
 
-    /// As [`Store::load_some`](driftwood_store::Store::load_some), if all that is lacked is here.
+    /// Like [`Store::load_some`](driftwood_store::Store::load_some). Returns `None` unless the cache
+    /// reaches back to `version`.
     pub(super) fn since(
         &self,
         document: &DocumentName,
@@ -126,21 +127,21 @@ mod tests {
     }
 
     #[test]
-    fn it_gives_what_follows_a_version_that_it_reaches_back_to() {
+    fn returns_deltas_since_a_version_only_if_all_are_cached() {
         let recent = Recent::default();
         let [trip, other] = ["trip", "other"].map(|name| DocumentName::new(name).expect("a name"));
-        assert_eq!(since(&recent, &trip, 9, 1), None, "nothing is known of it");
+        assert_eq!(since(&recent, &trip, 9, 1), None, "nothing is cached");
         for seq in 5..=8 {
             note(&recent, &trip, seq, 10);
         }
-        assert_eq!(since(&recent, &trip, 3, 100), None, "5 does not follow it");
+        assert_eq!(since(&recent, &trip, 3, 100), None, "delta 4 is not cached");
         assert_eq!(since(&recent, &trip, 4, 100), Some(vec![5, 6, 7, 8]));
         assert_eq!(since(&recent, &trip, 6, 100), Some(vec![7, 8]));
         assert_eq!(since(&recent, &trip, 8, 100), Some(vec![]));
-        assert_eq!(since(&recent, &trip, 4, 25), Some(vec![5, 6]), "some of it");
-        assert_eq!(since(&recent, &trip, 4, 1), Some(vec![5]), "one at least");
+        assert_eq!(since(&recent, &trip, 4, 25), Some(vec![5, 6]), "byte limit");
+        assert_eq!(since(&recent, &trip, 4, 1), Some(vec![5]), "at least one");
 
-        // Another document takes the room, the oldest goes first.
+        // Another document fills the cache, which evicts the oldest delta.
         note(&recent, &other, 1, BYTES_MAX - 4 * (10 + COST));
         assert_eq!(since(&recent, &trip, 4, 100), None);
         assert_eq!(since(&recent, &trip, 5, 100), Some(vec![6, 7, 8]));
@@ -150,6 +151,6 @@ mod tests {
         assert_eq!(since(&recent, &trip, 8, 100), Some(vec![9]));
         note(&recent, &other, 2, BYTES_MAX);
         assert_eq!(since(&recent, &trip, 7, 100), None);
-        assert_eq!(since(&recent, &other, 1, 100), None, "too much to keep");
+        assert_eq!(since(&recent, &other, 1, 100), None, "exceeds the cache");
     }
 }

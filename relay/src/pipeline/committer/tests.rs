@@ -12,7 +12,7 @@ fn builds() -> Builds {
     Builds::new(100 << 20, 20 << 20, SetAside::open(Place::Memory))
 }
 
-/// Shut, whoever comes waits.
+/// Blocks the threads that call `pass` while it is shut.
 #[derive(Default)]
 struct Gate {
     shut: Mutex<bool>,
@@ -39,7 +39,7 @@ impl Gate {
     }
 }
 
-/// A store whose syncs and reads can be held up.
+/// A store whose flushes and loads can be blocked.
 #[derive(Default)]
 struct Gated {
     inner: MemoryStore,
@@ -98,7 +98,7 @@ impl Store for Gated {
 }
 
 #[test]
-fn what_is_read_before_its_sync_is_handed_out_after_it() {
+fn load_is_answered_only_after_its_data_is_flushed() {
     let gated = Arc::new(Gated::default());
     let store: Arc<dyn Store> = Arc::clone(&gated) as Arc<dyn Store>;
     let (committer, mut results) =
@@ -110,7 +110,7 @@ fn what_is_read_before_its_sync_is_handed_out_after_it() {
     edit.text("body").insert(0, "not safe yet").expect("fits");
     let delta = edit.commit();
 
-    // A read is on its way when a change is appended whose sync takes long.
+    // A load is in progress when a delta is appended, and the flush of that delta is blocked.
     gated.loads.set(true);
     gated.flushes.set(true);
     committer.ask(Task::Load {
@@ -147,30 +147,30 @@ fn what_is_read_before_its_sync_is_handed_out_after_it() {
 }
 
 #[test]
-fn what_somebody_wrote_where_others_erased_reaches_everybody() {
+fn insert_concurrent_with_erase_reaches_all_replicas() {
     let [mut ada, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
     let note = |doc: &mut Doc, at, text| {
         let mut edit = doc.edit(1_000);
         edit.map("notes")
             .text("n1")
             .insert(at, text)
-            .expect("inside");
+            .expect("in range");
         edit.commit()
     };
     let made = note(&mut ada, 0, "Hello");
-    ben.merge(&made).expect("follows");
+    ben.merge(&made).expect("merged");
     let mut edit = ada.edit(2_000);
-    assert!(edit.map("notes").erase("n1").expect("it is there"));
+    assert!(edit.map("notes").erase("n1").expect("the key exists"));
     let erased = edit.commit();
     let typed = note(&mut ben, 5, " from Ben");
     let Err(MergeError::MissingAnchors { anchors }) = ada.merge(&typed) else {
-        panic!("her copy has let go of the names");
+        panic!("the erasure should have dropped Ada's tombstones");
     };
 
     let log = [made, erased, typed].map(|delta| delta.encode());
     let mut merged = empty_document();
     for bytes in &log {
-        merged.merge_quietly(bytes).expect("follows");
+        merged.merge_quietly(bytes).expect("merged");
     }
     let checkpoint = [merged.encode_whole()];
     let name = DocumentName::new("n").expect("a name");
@@ -178,14 +178,15 @@ fn what_somebody_wrote_where_others_erased_reaches_everybody() {
         let store = MemoryStore::default();
         let mut newcomer = empty_document();
         for bytes in log {
-            newcomer.merge_quietly(bytes).expect("follows");
+            newcomer.merge_quietly(bytes).expect("merged");
             let to = newcomer.version();
-            store.append(&name, bytes, to).expect("room");
+            store.append(&name, bytes, to).expect("appended");
         }
         let sent = with_anchors((&store, &builds()), &name, ada.version(), &anchors);
         let sent = sent.expect("readable").expect("a small document");
         let mut copy = ada.clone();
-        copy.merge_quietly(&sent[0]).expect("with what it hangs on");
+        copy.merge_quietly(&sent[0])
+            .expect("the delta includes its anchors");
         for doc in [&copy, &newcomer] {
             assert_eq!(doc.map("notes").text_at("n1").to_string(), " from Ben");
         }

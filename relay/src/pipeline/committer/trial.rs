@@ -1,6 +1,6 @@
 //! The threads that decide whether a write near a limit fits.
 //!
-//! If only the node's estimate of the decoded size is in the way, the log is measured, which is quick. Otherwise
+//! If only the node's estimate of the decoded size exceeds a limit, the log is measured, which is quick. Otherwise
 //! it is compacted, and the write is merged into a copy.
 
 use std::sync::{mpsc as blocking, Arc};
@@ -49,7 +49,7 @@ pub(super) fn run_trials(
     }
 }
 
-/// Measures and answers. Blocks.
+/// Runs one trial and sends its result. Blocks.
 pub(crate) fn run_trial(
     (store, builds): (&dyn Store, &Builds),
     mut trial: Box<Trial>,

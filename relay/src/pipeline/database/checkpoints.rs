@@ -1,4 +1,4 @@
-//! Writes the checkpoints that this relay's appends call for, and those that another relay left undone.
+//! Writes the checkpoints that become due after this relay's appends, and those that another relay left undone.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

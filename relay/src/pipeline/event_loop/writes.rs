@@ -80,7 +80,7 @@ impl EventLoop {
         self.drain();
     }
 
-    /// Decodes an HTTP write that the document's state allows, and returns its full size.
+    /// Checks an HTTP write against the document's purge state and version. Returns the decoded delta and its full size.
     fn decode_commit(&self, commit: &Commit) -> Result<(Delta, Growth), ProtocolError> {
         if self.node.is_purged(&commit.document) {
             return refusal(ErrorCode::Purged);

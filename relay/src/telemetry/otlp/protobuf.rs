@@ -46,7 +46,7 @@ impl Message {
         self.bytes(field, value.as_bytes())
     }
 
-    /// A message within this one.
+    /// An embedded message.
     pub(crate) fn message(self, field: u64, inner: &Self) -> Self {
         self.bytes(field, &inner.0)
     }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_those_of_the_protobuf_documentation() {
+    fn encoding_matches_the_protobuf_documentation() {
         assert_eq!(
             Message::new().varint(1, 150).into_bytes(),
             [0x08, 0x96, 0x01]

@@ -15,7 +15,7 @@ const SURVEY: u8 = 0x11;
 const SYMBOLS: u8 = 0x12;
 const UNMATCHED: u8 = 0x13;
 
-/// Loads and exchanges, to be noted when they end.
+/// The loads and exchanges in progress.
 pub(crate) struct OpenSpans {
     traces: Traces,
     loads: BTreeMap<(LinkId, DocumentName), Load>,
@@ -25,7 +25,7 @@ pub(crate) struct OpenSpans {
 
 struct Load {
     begun: Instant,
-    /// The other side had nothing of it.
+    /// Whether the peer had no earlier version of the document.
     is_first: bool,
 }
 
@@ -44,7 +44,7 @@ impl OpenSpans {
         }
     }
 
-    /// The node asks for this.
+    /// Starts or ends spans for an output of the node.
     pub(crate) fn output(&mut self, output: &Output) {
         if !self.traces.is_enabled() {
             return;
@@ -85,7 +85,7 @@ impl OpenSpans {
         }
     }
 
-    /// This came in.
+    /// Updates or ends an exchange's span for a received message.
     pub(crate) fn received(&mut self, link: LinkId, message: &[u8]) {
         match message.first() {
             Some(&CHANGES) => {
@@ -112,7 +112,7 @@ impl OpenSpans {
             });
     }
 
-    /// The store has answered a load.
+    /// Records the span of a load that the store has answered.
     pub(crate) fn loaded(&mut self, link: LinkId, document: &DocumentName, deltas: &[Arc<[u8]>]) {
         if self.loads.is_empty() {
             return;
@@ -134,7 +134,7 @@ impl OpenSpans {
             });
     }
 
-    /// The link is gone. Its loads are answered yet.
+    /// Drops a closed link's exchanges. Its loads are kept, because the store still answers them.
     pub(crate) fn gone(&mut self, link: LinkId) {
         self.asked.remove(&link);
         self.surveys.remove(&link);
@@ -147,7 +147,7 @@ mod tests {
     use driftwood_crdt::VersionVector;
 
     #[test]
-    fn exchanges_and_loads_are_noted_when_they_end() {
+    fn exchanges_and_loads_are_recorded_when_they_end() {
         let traces = Traces::enabled();
         let mut open_spans = OpenSpans::new(traces.clone());
         let [link, other] = [LinkId(1), LinkId(2)];
