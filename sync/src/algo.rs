@@ -1,4 +1,4 @@
-//! Data structures and algorithms that know nothing of messages.
+//! Data structures and algorithms that do not depend on the protocol's messages.
 
 pub(crate) mod congestion;
 pub(crate) mod peer_version;

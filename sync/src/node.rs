@@ -428,7 +428,7 @@ impl Node {
             .max()
     }
 
-    /// Bytes received, and estimated bytes in all, while the initial download from a relay runs.
+    /// The bytes received and the estimated total, while the initial download from a relay runs.
     pub fn download_progress(&self, document: &DocumentName) -> Option<(u64, u64)> {
         let loading = uplink::relay_peers(&self.cx, document).filter(|it| it.target.is_some());
         let downloads = loading.filter_map(|it| Some(&it.subscription.as_ref()?.download));
@@ -490,12 +490,12 @@ impl Node {
             .take_compactable(&mut self.cx, document, growth)
     }
 
-    /// How many documents have reached 75 % of the replica limit, and of the size limit. O(documents).
+    /// The numbers of documents that have reached 75 % of the replica limit and of the size limit. O(documents).
     pub fn documents_near_limits(&self) -> (usize, usize) {
         self.admission.documents_near_limits(&self.cx)
     }
 
-    /// The record of a document that was ever purged. O(name length + log records).
+    /// The document's purge record, if it was ever purged. O(name length + log records).
     pub fn purge_record(&self, document: &DocumentName) -> Option<&PurgeRecord> {
         self.purges.purge_record(document)
     }

@@ -107,7 +107,7 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
-    fn a_document_that_is_not_answered_fills_the_link_for_a_while() {
+    fn unacknowledged_parts_fill_the_window_until_they_expire() {
         let (mut flow, start) = (CongestionWindow::default(), Time::from_millis(0));
         let (silent, other) = (1, 2);
         flow.sent(silent, (WINDOW_FIRST, WINDOW_FIRST), start);

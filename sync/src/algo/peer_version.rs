@@ -37,7 +37,7 @@ impl PeerVersion {
         self.own.len()
     }
 
-    /// The highest seq of a replica.
+    /// The highest sequence number of a replica.
     pub(crate) fn get(&self, replica: ReplicaId) -> u64 {
         let shared = self.shared().map_or(0, |it| it.get(replica));
         shared.max(self.own.get(replica))
@@ -111,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn is_a_version_like_any_other(steps in prop::collection::vec((entries(), any::<bool>()), 1..12)) {
+        fn behaves_like_a_plain_version_vector(steps in prop::collection::vec((entries(), any::<bool>()), 1..12)) {
             let mut now = VersionVector::new();
             let mut known = Weak::new();
             let mut held = [PeerVersion::default(), PeerVersion::default()];

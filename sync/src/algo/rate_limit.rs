@@ -218,7 +218,7 @@ mod tests {
     const AT: Time = Time::from_millis(5_000);
 
     #[test]
-    fn a_bucket_warns_below_zero_and_gives_up_a_burst_later() {
+    fn a_bucket_warns_below_zero_and_is_exhausted_one_burst_lower() {
         let pace = Rate {
             per_second: 10,
             burst: 100,
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_stands_for_its_net() {
+    fn addresses_are_grouped_by_ipv4_address_or_ipv6_subnet() {
         let source = |text: &str| RateScope::address(text.parse().unwrap());
         assert_eq!(source("2001:db8::1"), source("2001:db8::2:3"));
         assert_ne!(source("2001:db8::1"), source("2001:db8:0:1::1"));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn only_sources_with_full_buckets_are_forgotten() {
+    fn only_full_buckets_are_evicted() {
         let limits = Limits::default();
         let mut meters = RateLimiter::default();
         let busy = RateScope::Principal("busy".into());
@@ -279,14 +279,22 @@ mod tests {
             assert_eq!(admit(0, 1, "ann", 1), None);
         }
         assert_eq!(admit(0, 1, "ann", 1), Some(3));
-        assert_eq!(admit(0, 2, "ann", 1), Some(3), "from elsewhere");
-        assert_eq!(admit(0, 1, "bob", 1), Some(3), "from the same place");
+        assert_eq!(
+            admit(0, 2, "ann", 1),
+            Some(3),
+            "same principal, other address"
+        );
+        assert_eq!(
+            admit(0, 1, "bob", 1),
+            Some(3),
+            "same address, other principal"
+        );
         // An amount above the burst passes once and leaves a debt.
         assert_eq!(admit(0, 3, "eve", 20_000), None);
         assert_eq!(
             admit(2, 1, "ann", 1),
             None,
-            "nothing that was refused counts"
+            "refused requests are not charged"
         );
         assert_eq!(admit(2, 3, "eve", 1), Some(15));
         assert_eq!(admit(18, 3, "eve", 1), None);

@@ -13,7 +13,7 @@ use crate::base::time::Time;
 
 /// Above this many transfers, a link may start only a few more, because each part scans all of them.
 const PARTIALS_MAX: usize = 2_048;
-/// How many transfers with less than one full part a link may always have.
+/// The number of barely started transfers (less than one full part received) that a link may always have.
 const BEGUN_MIN: usize = 2;
 
 /// Identifies a transfer by its document, hash and length.
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_make_the_whole_and_repeated_ones_do_no_harm() {
+    fn parts_are_reassembled_and_duplicates_are_ignored() {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         let bytes: Vec<u8> = (0..100).collect();
         let mut take = |from: usize, to: usize| {
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn another_link_waits_until_the_first_one_breaks_and_then_goes_on() {
+    fn a_second_link_resumes_a_transfer_only_after_the_first_closes() {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         let bytes = [7; 100];
         let name = subject(&bytes).document;
@@ -293,7 +293,7 @@ mod tests {
         assert_eq!(
             step,
             Assembled::Continue { held: 50 },
-            "what came before is still here"
+            "the first link's bytes are kept"
         );
         assembly.lose(LinkId(2), &name, 1);
         assert_eq!(assembly.deadline(&limits), Some(NOW + limits.assembly_time));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_bounded_and_leftovers_go_first() {
+    fn memory_is_bounded_and_interrupted_transfers_are_evicted_first() {
         let limits = Limits {
             delta_bytes: 100,
             assembly_bytes: 150,
@@ -334,18 +334,18 @@ mod tests {
         assert_eq!(
             of_another((LinkId(1), false), 20),
             Assembled::Wait,
-            "the link has its share"
+            "the per-link limit is reached"
         );
         assert_eq!(
             of_another((LinkId(9), true), 99),
             Assembled::Continue { held: 99 },
-            "so has a relay"
+            "a mesh link is exempt from the global limit"
         );
         assembly.forget(&DocumentName::new("b").expect("a short name"));
         assert_eq!(
             take(&mut assembly, 3, 2, 80),
             Assembled::Wait,
-            "all links together have"
+            "the global limit is reached"
         );
         assert!(assembly.lose(LinkId(1), &subject(&[1; 100]).document, 1));
         assert_eq!(
@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(
             take(&mut assembly, 1, 3, 10),
             Assembled::Continue { held: 10 },
-            "anew"
+            "the evicted transfer starts over"
         );
     }
 
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_what_was_announced_are_damaged() {
+    fn a_hash_mismatch_is_reported_as_damaged() {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         let wrong = TransferId {
             hash: 1,

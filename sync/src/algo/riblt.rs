@@ -138,9 +138,9 @@ impl SymbolIndexes {
 impl Iterator for SymbolIndexes {
     type Item = usize;
 
-    /// The gap to the next one is (i + 3/2)(u^(-1/2) - 1), rounded up, for a random u in (0, 1]. Divisions
-    /// and roots of doubles are the same on every machine (IEEE 754).
-    #[allow(clippy::cast_sign_loss)] // It is not below zero, and what is too large becomes the largest.
+    /// The gap after index i is (i + 3/2)(u^(-1/2) - 1), rounded up, for a random u in (0, 1]. IEEE 754
+    /// division and square root give the same result on every machine.
+    #[allow(clippy::cast_sign_loss)] // The gap is never negative, and the cast saturates.
     fn next(&mut self) -> Option<usize> {
         let place = self.next;
         let random = ((mix(self.state) >> 11) + 1) as f64 / (1u64 << 53) as f64;
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_depends_on_all_it_is_made_of() {
+    fn an_item_depends_on_name_digest_and_key() {
         let name = |text: &str| DocumentName::new(text).expect("a name");
         let items = [
             SECRET.item(&name("a"), 1),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn places_thin_out_as_they_should() {
+    fn symbol_indexes_follow_the_expected_distribution() {
         const ITEMS: u64 = 20_000;
         let mut hits = vec![0u64; 256];
         for item in 0..ITEMS {
@@ -217,7 +217,7 @@ mod tests {
         for place in [1, 2, 10, 100, 255] {
             let wanted = ITEMS as f64 / (1.0 + place as f64 / 2.0);
             let found = hits[place] as f64;
-            // By the rounding it is 0.64 and not 2/3 at place 1, and nearer further on.
+            // Rounding makes the probability 0.64 instead of 2/3 at index 1. The error shrinks at higher indexes.
             let off = (found - wanted).abs();
             let most = 0.05 * wanted + 4.0 * wanted.sqrt();
             assert!(off < most, "{place}: {found} for {wanted}");
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_symbols_are_needed_as_the_paper_says() {
+    fn decoding_overhead_matches_the_paper() {
         for (differ, most) in [(0, 1.0), (1, 1.0), (10, 3.0), (100, 1.8), (1_000, 1.5)] {
             let common = (0..5_000).map(mix);
             let more = (10_000..10_000 + differ).map(mix);
@@ -233,18 +233,18 @@ mod tests {
                 sketch(common.clone(), 2_000),
                 sketch(common.chain(more), 2_000),
             );
-            let len = needed(&ours, &theirs).expect("far more than enough");
+            let len = needed(&ours, &theirs).expect("2,000 symbols suffice");
             let bound = most * differ.max(1) as f64;
             assert!(len as f64 <= bound, "{differ} items took {len} symbols");
         }
     }
 
     #[test]
-    fn noise_is_not_taken_for_a_difference_and_ends() {
+    fn decoding_random_symbols_terminates_and_fails() {
         for seed in 0..200 {
             let noise = |at: u64| Symbol {
                 sum: mix(seed * 1_000 + at),
-                // Every second one looks like an item.
+                // Every second symbol has a valid checksum, so it appears to hold a single item.
                 check: if at.is_multiple_of(2) {
                     check(mix(seed * 1_000 + at))
                 } else {
@@ -267,7 +267,7 @@ mod tests {
             let (left, right) = (union(&ours), union(&theirs));
             let wanted: BTreeSet<u64> = left.symmetric_difference(&right).copied().collect();
             let (a, b) = (sketch(left, 600), sketch(right, 600));
-            for len in [600, needed(&a, &b).expect("enough")] {
+            for len in [600, needed(&a, &b).expect("600 symbols suffice")] {
                 let found = solve(&a.symbols()[..len], &b.symbols()[..len]);
                 prop_assert_eq!(found.as_ref(), Some(&wanted));
             }

@@ -16,8 +16,8 @@ pub(crate) enum Alarm {
     Poll,
 }
 
-/// Alarms in deadline order. Handlers check what is due and rearm, so an early alarm is harmless and
-/// traffic need not move one.
+/// Alarms in deadline order. Handlers check what is due and rearm, so an early alarm is harmless, and an
+/// alarm need not be rescheduled for every message.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     queue: BTreeSet<(Time, Alarm)>,
@@ -58,7 +58,7 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
-    fn gives_what_is_due_in_order_and_once() {
+    fn due_alarms_fire_once_in_deadline_order() {
         let mut timers = Timers::default();
         let (a, b) = (Alarm::Link(LinkId(1)), Alarm::Document(1));
         timers.set(a, Some(Time::from_millis(30)));

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_differ() {
+    fn different_seeds_give_different_delays() {
         let delays: std::collections::BTreeSet<_> = (0..64)
             .map(|seed| Backoff::new(seed).next_delay())
             .collect();

@@ -222,7 +222,8 @@ impl Usage {
         }
     }
 
-    /// The prefixes of a document whose usage is unknown or older than `age`. Known ones count as requested.
+    /// Returns the document's quota prefixes whose usage is unknown or older than `age`. An outdated report
+    /// is marked as requested at `now`.
     pub(crate) fn take_outdated(
         &mut self,
         name: &DocumentName,

@@ -31,7 +31,8 @@ pub struct RateLimit {
     pub bytes: Rate,
 }
 
-/// Bounds and periods. The defaults are those of docs/reference/protocol.md; tests make them smaller.
+/// Size limits, rate limits and timeouts. The defaults are those of docs/reference/protocol.md; tests make
+/// them smaller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The longest message. 1 MiB.
@@ -45,8 +46,8 @@ pub struct Limits {
     pub part_bytes: usize,
     /// The most unacknowledged bytes of one large delta. 512 KiB.
     pub window_bytes: usize,
-    /// The longest delta, and what one link may have in parts here. 64 MiB. From protocol version 3 on,
-    /// one delta from a relay or a sibling may be 16 times as long.
+    /// The longest delta, and the memory for incomplete deltas from one link. 64 MiB. From protocol version 3
+    /// on, one delta from a relay or a sibling tab may be 16 times as long.
     pub delta_bytes: usize,
     /// The memory for incomplete deltas from all links. 256 MiB.
     pub assembly_bytes: usize,
@@ -60,9 +61,9 @@ pub struct Limits {
     pub documents_mesh: usize,
     /// Replicas that may have written to one document. 32,768.
     pub replicas: usize,
-    /// The longest presence. 4 KiB.
+    /// The largest presence state. 4 KiB.
     pub presence_bytes: usize,
-    /// Participants of one document whose presence is kept. 1,024.
+    /// The most participants per document whose presence is kept. 1,024.
     pub presence_peers: usize,
     /// The documents in one page of the change feed. 2,048.
     pub listed: usize,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use driftwood_crdt::Delta;
 
-/// A delta counts at least its uncompressed length divided by this. Ordinary content compresses less.
+/// A delta's counted size is at least its uncompressed length divided by this. Ordinary content has a lower
+/// compression ratio.
 const COMPRESSION_MAX: usize = 8;
 
 /// A client accepts a delta of this decoded size, or of [`CLIENT_EXPANSION_MAX`] times its length.
@@ -41,11 +42,11 @@ pub(crate) type User = Option<Arc<str>>;
 pub struct MemoryLimits {
     /// The [decoded size](driftwood_crdt::Delta::decode_within) of one document.
     pub decoded_bytes: u64,
-    /// What one user may hold of each of these: connection state, uploads and downloads.
+    /// The limit for one user. It applies separately to connection state, uploads and downloads.
     pub user_bytes: u64,
     /// The connection state of all users: links, open documents, presence and subscriptions.
     pub state_bytes: u64,
-    /// The large deltas that all users are uploading, and again those that they are downloading.
+    /// The large deltas in transit for all users. It applies separately to uploads and downloads.
     pub transfer_bytes: u64,
     /// The index of stored documents, replica IDs and attachments.
     pub index_bytes: u64,

@@ -1,7 +1,7 @@
 //! Purge records: the tombstones of permanently deleted documents.
 //!
 //! A record holds only a hash of the name. The hash is unkeyed, because a key would be stored beside it;
-//! its holder can test a guessed name and learn nothing else.
+//! a record lets its holder confirm a guessed name, and reveals nothing else about the name.
 //!
 //! Records merge like a CRDT. The higher count wins, and equal counts merge their relay sets. Counts
 //! follow the wall clock, so the later of two concurrent commands wins.

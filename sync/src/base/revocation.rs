@@ -5,9 +5,9 @@ use crate::base::time::Time;
 /// One entry of the list of revoked users and tokens. The shell defines the meaning of its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevocationEntry {
-    /// The key.
+    /// The key that identifies the revoked user or token.
     pub subject: Vec<u8>,
-    /// The highest value of a subject wins.
+    /// Of two entries with the same subject, the one with the higher value wins.
     pub value: u64,
     /// When the entry may be deleted.
     pub expires: Time,

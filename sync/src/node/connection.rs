@@ -29,7 +29,7 @@ use crate::state::link::Link;
 /// The number of a heartbeat's ping.
 const HEARTBEAT: u64 = 0;
 
-/// The longest pause that a peer's `RATE_LIMITED` is obeyed for, in milliseconds.
+/// The longest pause that a peer's `RATE_LIMITED` can impose, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60_000;
 
 /// Truncates `text` to at most `max` bytes at a character boundary.
@@ -209,7 +209,7 @@ impl Node {
         self.cx.arm_link(link);
     }
 
-    /// Control messages are only believed when they come from a relay.
+    /// Handles a control message. It is ignored unless it comes from a relay.
     fn on_control(&mut self, link: LinkId, control: Control) {
         match control {
             Control::Status {
@@ -615,8 +615,8 @@ impl Node {
         }
     }
 
-    /// Counts a link's first login, and closes the link if there were too many. Each principal has its
-    /// own budget per address, and so have refused logins: neither can lock out another user.
+    /// Charges a link's first login to the rate limit, and closes the link if that is exhausted. Each address
+    /// has one budget per principal and one for refused logins, so no user can lock out another.
     fn within_login_rate(&mut self, link: LinkId, principal: Option<Arc<str>>) -> bool {
         let session = self.cx.links.get(&link).filter(|it| !it.is_ready());
         let Some(&RateScope::Address(address)) = session.and_then(|it| it.address.as_ref()) else {

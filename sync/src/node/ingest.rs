@@ -57,7 +57,7 @@ impl Node {
         let Some((delta, decoded_bytes)) = self.decode_delta(link, (channel, key), &bytes) else {
             return;
         };
-        // The peer's version, its pending acknowledgements and its withheld changes.
+        // Charge for the growth of the peer's version, pending acknowledgements and withheld changes.
         self.add_state(link, 4 * ENTRY_BYTES * delta.to().len() as u64);
         if RELAY && !self.cx.links.contains_key(&link) {
             return;
@@ -152,7 +152,7 @@ impl Node {
         if matches!(came, Arrival::Measured(_)) || error.code == ErrorCode::QUOTA_DOCUMENTS {
             self.cx.reject_for_now(link, key, error.code, error.value);
         } else if self.admission.wait_for_measurement(&self.cx, link, key) {
-            // The link is asked again after that measurement.
+            // Another delta is being measured. This one is requested again afterwards.
         } else if self.admission.can_hold(&self.cx)
             && self.has_upload_room(link, &name, bytes.len() as u64)
         {
@@ -226,7 +226,7 @@ impl Node {
         true
     }
 
-    /// Takes a new delta into the document.
+    /// Advances the document's version by a validated delta, and passes the delta to storage.
     pub(super) fn accept_delta(
         &mut self,
         key: DocumentKey,
@@ -318,7 +318,7 @@ impl Node {
         }
     }
 
-    /// A local commit.
+    /// Handles a local commit.
     pub(super) fn local(&mut self, name: &DocumentName, bytes: Arc<[u8]>) {
         let Some(key) = self.cx.documents.key(name) else {
             return;
@@ -442,8 +442,8 @@ impl Node {
         }
     }
 
-    /// A relay rolls back to the durable version and suspends the document. A client keeps it in memory,
-    /// and its shell retries.
+    /// Handles a failed write. A relay rolls back to the durable version and suspends the document. A client
+    /// keeps it in memory, and its shell retries.
     pub(super) fn store_failed(&mut self, name: &DocumentName, code: ErrorCode) {
         self.cx.outbox.problem(Some(name), None, code, 0);
         let Some(key) = self.cx.documents.key(name) else {

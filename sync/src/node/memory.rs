@@ -24,8 +24,8 @@ use crate::state::download_budget::DownloadBudget;
 /// The pause before a refused link may connect again, and between two errors about the limit on a link.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Presence keeps an empty document open on linked relays about this many times as long as a shared
-/// store tracks a closed one.
+/// Presence keeps an empty document open on linked relays after the client has left. That state lasts about
+/// this many times as long as the state of a closed document on a shared store, and is charged accordingly.
 const PRESENCE_LINGER_FACTOR: u64 = 4;
 
 impl Node {
@@ -143,7 +143,7 @@ impl Node {
     }
 
     /// Decodes a peer's delta and returns its decoded size. Returns `None` if the delta is invalid or too
-    /// large, and has been dealt with.
+    /// large to decode; the caller then has nothing left to do.
     pub(super) fn decode_delta(
         &mut self,
         link: LinkId,
@@ -209,7 +209,8 @@ impl Node {
         }
     }
 
-    /// Counts a client's link after its login, or closes it.
+    /// Charges a client's link to its user after the login. Closes the link and returns `false` if the memory
+    /// limit is exceeded.
     pub(super) fn admit_link(&mut self, link: LinkId) -> bool {
         let Some((budget, user)) = self
             .state_budget
@@ -255,12 +256,12 @@ impl Node {
                 let stored = known.map_or(0, |it| entries(&it.version));
                 let lingers = u64::from(known.is_none() && self.cx.is_shared()) * OPEN_BYTES;
                 if !self.has_open(link, document) && !self.has_state_room(link, lingers) {
-                    // A client takes the value as the number of documents that it may keep open.
+                    // A client reads the error's value as the number of documents that it may keep open.
                     let open = self.cx.links.get(&link).map_or(0, |it| it.channels.len());
                     let (code, max) = (ErrorCode::LimitDocuments, open.max(1) as u64);
                     return self.cx.refuse(link, document, *channel, code, max);
                 }
-                // The peer's version, its target and the pending acknowledgements.
+                // An Open adds three vectors: the peer's version, its target and the pending acknowledgements.
                 OPEN_BYTES + stored + 3 * entries(version)
             }
             Message::Presence {
@@ -330,8 +331,8 @@ impl Node {
         }
     }
 
-    /// Whether a link's user may add state, of which `lingering` bytes outlive a Shut. If not, the client
-    /// is told.
+    /// Whether a link's user may add state, of which `lingering` bytes remain after the document is closed.
+    /// If not, sends the client `LIMIT_MEMORY`.
     fn has_state_room(&mut self, link: LinkId, lingering: u64) -> bool {
         let Some((budget, user)) = self.state_budget.as_mut().zip(self.cx.user(link)) else {
             return true;
@@ -346,7 +347,8 @@ impl Node {
             .is_ok()
     }
 
-    /// Names the limit. Released clients do not know this code, so each refusal also has an older one.
+    /// Sends `LIMIT_MEMORY`, at most once per [`RETRY_PAUSE`]. Older clients do not know this code, so each
+    /// refusal also sends a code that they know.
     pub(super) fn report_limit(&mut self, link: LinkId, limit: u64) {
         let now = self.cx.now;
         let session = self.cx.links.get_mut(&link);
@@ -363,7 +365,8 @@ impl Node {
         self.fail(link, ErrorCode::RateLimited, RETRY_PAUSE.as_millis() as u64);
     }
 
-    /// Whether a client may start an upload, or have a delta held. A user without any other always may.
+    /// Whether a client may start an upload, or have a delta held for measurement. This is always allowed if
+    /// the user has no other upload or held delta.
     pub(super) fn has_upload_room(
         &self,
         link: LinkId,
@@ -384,7 +387,7 @@ impl Node {
         held == 0 || held + bytes <= limits.share(&user, all).min(all / 2)
     }
 
-    /// Continues what the memory limits have held back, and counts what has grown without a message.
+    /// Charges the growth of workspace backlogs, and resumes the loads that waited for memory.
     pub(super) fn settle_budgets(&mut self) {
         for (link, bytes) in self.listings.take_growth() {
             self.add_state(link, bytes);

@@ -211,8 +211,9 @@ impl Node {
         None
     }
 
-    /// Holds a load's answer back until the node has read every record in it. A client that was ahead of its
-    /// relay would upload other users' changes and be refused, and the relay would not notice their loss.
+    /// Delays loaded deltas until the node's cursor covers them. Otherwise the client would be ahead of its
+    /// relay: it would upload other users' changes and be refused, and the relay would not notice if the
+    /// store lost those changes.
     pub(super) fn read_before_sending(
         &mut self,
         link: LinkId,
@@ -307,7 +308,7 @@ impl Node {
         };
         let documents = &self.cx.documents;
         store.reads.retain(|&key| documents.get(key).is_some());
-        // A store that has not finished the last round gets no new one.
+        // Start a new round of polls only after the previous round has finished.
         if store.polls.is_empty() {
             store.polls = documents.open().collect();
         }

@@ -23,7 +23,8 @@ use crate::state::header_compression::HeaderTable;
 use crate::state::link_access::ParkedOpen;
 use crate::state::peer::SentAcks;
 
-/// A congested client may send this many Opens, or twice as many as it has documents open.
+/// While its link is congested, a client may send this many Opens, or twice its number of open documents if
+/// that is more.
 const UNREAD_OPENS_MIN: usize = 512;
 
 impl Node {
@@ -406,8 +407,8 @@ impl Node {
         let Some(theirs) = peer.theirs.as_ref().map(PeerVersion::version) else {
             return;
         };
-        // Versions cannot reveal a shared replica ID until one side is ahead. Browser builds skip this
-        // check, because a resumed tab briefly declares its old ID.
+        // Compare the declared replica IDs, because versions reveal a reused ID only once one side is ahead.
+        // Browser builds skip this check, because a resumed tab briefly declares its old ID.
         let shared = RELAY && peer.own.is_some() && peer.own == document.own;
         acks::owe_for_open(&mut self.cx, link, key, &theirs);
         if shared {

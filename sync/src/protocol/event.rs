@@ -35,7 +35,7 @@ pub enum Event {
         document: DocumentName,
         /// Bytes received so far.
         received: u64,
-        /// Estimated bytes in all. The last event has `total == received`.
+        /// The estimated total in bytes. The last event has `total == received`.
         total: u64,
     },
     /// A document has reached 75 % of a limit.

@@ -20,7 +20,8 @@ pub enum LinkKind {
     Down,
     /// A connection between two relays.
     Mesh,
-    /// A direct connection between two clients, such as browser tabs. Both ends must use this kind.
+    /// A direct connection between two clients, such as browser tabs. Such clients are called *siblings*.
+    /// Both ends must use this kind.
     Tab,
 }
 
@@ -51,7 +52,7 @@ pub enum Input {
         /// The purge record.
         mark: PurgeRecord,
     },
-    /// Permanently deletes a document on all relays, or lifts that.
+    /// Permanently deletes a document on all relays, or lifts an earlier purge.
     /// [`Node::purge_record`](crate::Node::purge_record) reports the progress. Relays only.
     Purge {
         /// The document.
@@ -124,7 +125,8 @@ pub enum Input {
         /// The link that delivered it.
         link: LinkId,
     },
-    /// A local commit that the shell's document already contains. The node has it stored, then sends it.
+    /// A local commit that the shell's document already contains. The node asks the shell to store it, and
+    /// sends it once it is durable.
     Local {
         /// The document.
         document: DocumentName,

@@ -121,7 +121,7 @@ pub enum ListingStatus {
 }
 
 impl ListingStatus {
-    /// By their byte on the wire.
+    /// All statuses, indexed by their byte on the wire.
     const ALL: [Self; 7] = [
         Self::Partial,
         Self::Complete,

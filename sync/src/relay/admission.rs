@@ -6,7 +6,7 @@
 //! shell compacts the log and test-merges it. Deltas from other relays count but are never refused:
 //! they have been acknowledged already.
 //!
-//! The limit on the decoded size works in the same way, from an estimate that only measurements lower.
+//! The limit on the decoded size works in the same way. It uses an upper estimate, which only a measurement can lower.
 
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ pub(crate) enum Arrival {
     InParts,
     /// From a sibling tab, outside the link's message order.
     Early,
-    /// Earlier, and was held until the shell had measured how much it adds.
+    /// It arrived earlier, and was held until the shell had measured how much it adds.
     Measured(Growth),
 }
 

@@ -122,8 +122,8 @@ pub(crate) fn on_since(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) 
     session.exchange().to_answer = Some(after);
     let (remote, initiates) = (session.remote, session.initiates(own));
     send_feed(cx, feed, link);
-    // Reciprocate a full comparison, or start one if we lack a cursor. The peer's primary link may be
-    // our standby.
+    // Request the peer's whole feed if the peer has requested ours, or if we lack a cursor. The peer's
+    // primary link may be our standby.
     let known = remote.is_some_and(|remote| feed.cursor(remote).is_some());
     let mut links = cx.links.iter();
     let first = links.find(|(_, it)| it.remote == remote && it.is_mesh() && it.pushes());

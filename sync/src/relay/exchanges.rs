@@ -23,7 +23,7 @@ const USAGE_AGE_AT_OPEN: Duration = Duration::from_secs(1);
 /// The most documents in one batch.
 const BATCH_DOCUMENTS_MAX: usize = 512;
 
-/// A record ends at this size, and so does a batch. A larger delta is appended alone.
+/// The size limit of a record, and of a batch. A larger delta is appended alone.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Within this distance of the replica limit, a record with a new replica ID must directly follow the cursor.
@@ -132,7 +132,7 @@ pub(crate) fn take_reads(cx: &mut Context, admission: &mut Admission) -> Vec<Exc
             continue;
         };
         tracking.in_reads &= wanted.is_none();
-        // A write reads too.
+        // A pending write also reads the log, so it needs no separate read.
         if !tracking.wants_write() && (wanted.is_none() || tracking.wants_read()) {
             batch.extend(start(cx, admission, key, None));
         }
@@ -156,7 +156,8 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         raises.merge(&queued.to);
     }
     owners.extend(notes.iter().map(|it| (it.id, it.note.encode())));
-    // An unread record may hold the changes that the testimony reports as missing.
+    // Testimony (see `recovery`) must directly follow the cursor, because an unread record may hold the
+    // changes that it reports as missing.
     let has_testimony = notes.iter().any(|it| it.note.is_testimony());
     let mut version = document.durable.clone();
     version.merge(&raises);

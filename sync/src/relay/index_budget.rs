@@ -22,7 +22,7 @@ pub(crate) const ATTACHMENT_BYTES: u64 = 1 << 10;
 /// A user who has added less than the limit divided by this may use the last quarter.
 const LIGHT_USER_DIVISOR: u64 = 64;
 
-/// The least time between two counts of all documents. A count notices purges.
+/// The least time between two recounts of all documents. A recount releases the bytes of purged documents.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]

@@ -38,7 +38,7 @@ const ITEMS_PER_MESSAGE: usize = 16;
 /// Bounds a `Documents` message. It leaves room for documents that grew after they were listed.
 const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
 
-/// The estimated bytes of a subscription, of a shared name in its backlog, and of a name in a `Fetch`.
+/// The estimated bytes of a subscription, of a reference-counted name in its backlog, and of a name in a `Fetch`.
 const SUBSCRIPTION_BYTES: usize = 2 << 10;
 const BACKLOG_NAME_BYTES: usize = 48;
 const FETCH_NAME_BYTES: usize = 304;
@@ -70,7 +70,8 @@ struct Subscription {
 /// What a subscriber has yet to receive.
 #[derive(Debug, Default)]
 struct Backlog {
-    /// Set until the first page, which is sent even if it is empty.
+    /// The items of the client's sketch that the relay lacks. `Some` until the first page, which is sent even
+    /// if it is empty.
     stale: Option<Vec<u64>>,
     names: BTreeSet<DocumentName>,
     fetches: VecDeque<Vec<DocumentName>>,
@@ -527,7 +528,7 @@ fn watch(cx: &mut Context, scopes: &[Scope]) -> bool {
     })
 }
 
-/// The names in the scopes that may be stored.
+/// The names in the scopes under which a document may exist.
 fn names_in(cx: &Context, scopes: &[Scope]) -> BTreeSet<DocumentName> {
     let mut names = BTreeSet::new();
     for scope in scopes {

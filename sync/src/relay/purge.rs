@@ -30,11 +30,11 @@ pub(crate) struct Purges {
     met: BTreeSet<RelayId>,
 }
 
-/// What follows from merging purge records.
+/// The result of merging purge records.
 pub(crate) struct MergedPurges {
     /// The records that changed.
     pub(crate) news: Vec<PurgeRecord>,
-    /// Those of them that hold more than their sender knew.
+    /// The changed records that differ from the received ones, to be returned to the sender.
     pub(crate) answer: Vec<PurgeRecord>,
     pub(crate) to_remove: BTreeSet<PurgeId>,
     pub(crate) lifted: BTreeSet<PurgeId>,

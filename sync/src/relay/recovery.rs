@@ -39,7 +39,7 @@ fn current_rollback(cx: &Context, document: &Document) -> Option<Time> {
     let recovery = document.recovery.as_deref();
     let known = cx.rollback.max(recovery.and_then(|it| it.notes.rollback));
     if recovery.is_some_and(|it| it.has_lost_records) {
-        // It must be later than every known rollback, whatever the other relays' clocks say.
+        // The new rollback time must be later than every known one, whatever the other relays' clocks say.
         let after_known = known.unwrap_or_default() + Duration::from_millis(1);
         return Some(cx.now.max(after_known));
     }
@@ -51,7 +51,8 @@ fn owns(cx: &Context, document: &Document, link: LinkId, replica: ReplicaId) -> 
     rights.is_some_and(|it| document.authors.get(&replica) == Some(&it.principal))
 }
 
-/// The entries of other users' replica IDs that the evidence does not let this link upload.
+/// The entries of `others` (other users' changes) that this link may not upload, because there is no evidence
+/// that the store has lost them.
 pub(crate) fn without_evidence(
     cx: &Context,
     link: LinkId,
@@ -77,7 +78,7 @@ pub(crate) fn without_evidence(
         .collect()
 }
 
-/// Takes the testimony of a writer whose delta was withheld.
+/// Records which changes a writer has beyond the relay's version, after its delta was withheld.
 pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let rights = cx.links.get(&link).and_then(|it| it.rights.as_ref());
     let (Some(rights), Some(document)) = (rights, cx.documents.get_mut(key)) else {
@@ -92,7 +93,8 @@ pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let recovery = document.recovery.get_or_insert_default();
     let (mut own, mut others) = (VersionVector::new(), VersionVector::new());
     for (replica, seq) in theirs.version().difference(&document.version) {
-        // No other user has received the edits that the client has made since its refusal.
+        // Do not extend earlier testimony: no other user has received the edits that the client has made
+        // since its refusal.
         let is_repeat = peer.has_testified
             && recovery.notes.written.get(replica) > document.version.get(replica);
         match document.authors.get(&replica) {

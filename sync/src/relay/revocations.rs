@@ -34,7 +34,7 @@ const BUCKETS: usize = 128;
 
 const SUBJECT_BYTES_MAX: usize = 2 << 10;
 
-/// The most that an entry's length, value and expiry take.
+/// The maximum encoded size of an entry's subject length, value and expiry.
 const ENTRY_OVERHEAD_BYTES: usize = 22;
 
 type Digests = [u64; BUCKETS];
@@ -92,7 +92,8 @@ impl Revocations {
         }
     }
 
-    /// Handles a [`message`](Self::message). A malformed one leaves the link open, because it may come from further away.
+    /// Handles a [`message`](Self::message). A malformed one leaves the link open, because the peer may only
+    /// have forwarded it.
     pub(crate) fn receive(&mut self, cx: &mut Context, link: LinkId, message: &[u8]) {
         match decode(message) {
             Ok(Message::Entries(entries)) => self.merge(cx, Some(link), entries),

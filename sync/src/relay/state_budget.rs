@@ -25,7 +25,8 @@ pub(crate) const ENTRY_BYTES: u64 = 32;
 
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time in which a user regains its whole allowance for documents that outlive their last Open.
+/// The time in which a user's allowance for lingering state refills completely. Lingering state stays in
+/// memory for a while after its document is closed.
 const LINGER_TIME: Duration = Duration::from_secs(10);
 
 /// How full a user's share is, or the limit for all users if that is fuller.
@@ -110,7 +111,7 @@ impl StateBudget {
         self.add(user, LINK_BYTES);
     }
 
-    /// Call it while the link's state still exists.
+    /// Releases a link's bytes. Call it while the link's state still exists.
     pub(crate) fn remove_link(&mut self, cx: &Context, listings: &Listings, link: LinkId) {
         let Some(user) = cx.user(link) else { return };
         let Some(account) = self.users.get_mut(&user) else {
@@ -179,8 +180,8 @@ impl StateBudget {
         }
     }
 
-    /// Admits state that stays for a while after the user has closed it. Returns the user's share if too
-    /// much of it may still exist.
+    /// Admits state that stays for a while after the user has closed it. Fails with the user's limit if too
+    /// much such state may still exist.
     pub(crate) fn linger(&mut self, now: Time, user: &User, bytes: u64) -> Result<(), u64> {
         let share = self.limits.share(user, self.limits.state_bytes).max(1);
         let now = Duration::from_millis(now.as_millis());

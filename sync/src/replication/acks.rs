@@ -48,8 +48,8 @@ pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) 
     }
 }
 
-/// Records the acknowledgements that an opener awaits. At the replicated level only its own replica
-/// counts, or a single relay would track every entry forever.
+/// Records the acknowledgements that a peer awaits after its Open. At the replicated level only the peer's
+/// own replica counts; otherwise a relay without peer relays would track every entry forever.
 pub(crate) fn owe_for_open(
     cx: &mut Context,
     link: LinkId,
@@ -95,7 +95,7 @@ fn note(
     }
 }
 
-/// Sends the awaited acknowledgements that have become true.
+/// Sends the awaited acknowledgements for changes that have reached their durability level.
 pub(crate) fn send_owed(cx: &mut Context, key: DocumentKey) {
     // Clients owe no acknowledgements.
     let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
@@ -151,7 +151,7 @@ pub(crate) fn on_ack(
             raise(cx, key, Level::Relay, version);
             raise(cx, key, Level::Replicated, version);
         }
-        // No other peer is an authority on durability.
+        // Acknowledgements from any other peer are not trusted.
         _ => {}
     }
 }

@@ -250,8 +250,8 @@ pub(crate) fn on_need_skeleton(cx: &mut Context, link: LinkId, channel: Channel,
     }
 }
 
-/// Requests collected elements, at the rate of [`Context::report_gap`]. Earlier requests are repeated: a
-/// reply is refused as a whole, so otherwise each reply could lack what the previous one had.
+/// Requests garbage-collected tombstones, at the rate of [`Context::report_gap`]. Earlier requests are
+/// repeated: a reply is refused as a whole, so otherwise each reply could lack what the previous one had.
 pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKey, dots: Vec<Dot>) {
     let document = cx.documents.get_mut(key);
     let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) else {

@@ -55,7 +55,7 @@ pub(crate) fn forked(cx: &mut Context, key: DocumentKey) {
 }
 
 /// Refuses a delta that contradicts a known change or follows one that did. A client stays refused for
-/// that replica until it reopens. A relay only gets the error, because it speaks for many clients.
+/// that replica until it reopens. A relay only gets the error, because it forwards the changes of many clients.
 pub(crate) fn is_conflict(
     cx: &mut Context,
     link: LinkId,

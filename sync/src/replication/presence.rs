@@ -204,7 +204,8 @@ pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
             },
         );
     }
-    // Otherwise only this path would know the newest count, and the presence would end with it.
+    // Send the new count on the other links too. Otherwise only this link would carry it, and the presence
+    // would end when this link closes.
     if let Some(own) = presences.own.clone() {
         let count = presences.count;
         spread(cx, key, cx.config.node, count, Some(own), Some(link));

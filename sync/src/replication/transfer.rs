@@ -11,7 +11,7 @@ use crate::state::outgoing::Transfer;
 
 /// The number of parts sent per call.
 const STEP_PARTS: usize = 2;
-/// The length of the first part. It is small because every reconnect repeats it for each document.
+/// The length of the first part, the *offer*. It is small because every reconnect repeats it for each document.
 const OFFER_BYTES: usize = 64;
 
 /// A document's outgoing transfer on a link.
@@ -55,7 +55,7 @@ pub(crate) fn resume_transfers(cx: &mut Context, link: LinkId) {
     }
 }
 
-/// Offers go first, then the transfer with the fewest remaining bytes.
+/// Picks the next transfer to send: first those that have not started, then the one with the fewest remaining bytes.
 fn next_transfer(cx: &Context, link: LinkId) -> Option<DocumentKey> {
     let session = cx.links.get(&link)?;
     let transfers = running(cx, link);

@@ -18,7 +18,7 @@ const PROGRESS_STEP_BYTES: u64 = 32 << 10;
 /// A refused upload is retried this long after the refusal if the document has changed on this device.
 const RETRY_AFTER_CHANGE: Duration = Duration::from_secs(1);
 
-/// The same after a change from a relay. Busy collaborators must not cause an upload every second.
+/// The retry delay after a change from a relay. Busy collaborators must not cause an upload every second.
 const RETRY_AFTER_REMOTE_CHANGE: Duration = Duration::from_secs(30);
 
 /// Otherwise the delay doubles between these bounds: room may appear elsewhere under a quota.
@@ -45,8 +45,8 @@ pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code:
     transfer::end_transfer(cx, link, key);
 }
 
-/// A client's host may still refuse the delta that completes a download. `Synced` therefore waits for
-/// the flush, or for the next tick if storage is slower.
+/// A client's shell may still refuse the delta that completes a download. `Synced` therefore waits for the
+/// flush, or for the next tick if storage is slower.
 pub(crate) fn check_synced_soon(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -212,7 +212,7 @@ pub(crate) fn retry_later(cx: &mut Context, link: LinkId, key: DocumentKey, code
     cx.arm_document(key);
 }
 
-/// Brings refused uploads forward, because a change to the document may have made room.
+/// Retries refused uploads sooner, because a change to the document may have made room.
 pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -232,7 +232,7 @@ pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
             }
             subscription.retry_at = Some(subscription.refused_at + RETRY_AFTER_CHANGE);
             subscription.retry_delay = Duration::ZERO;
-            // The relay has not judged the changed document yet.
+            // The refusal does not apply to the changed document.
             peer.refused = None;
         }
     }

@@ -42,7 +42,7 @@ pub(crate) struct Context {
     pub(crate) shared: Option<Box<SharedStore>>,
     /// When a relay's store was last found to be rolled back.
     pub(crate) rollback: Option<Time>,
-    /// Both are set on a relay that limits its memory.
+    /// This and `download_budget` are set on a relay that limits its memory.
     pub(crate) memory: Option<MemoryLimits>,
     pub(crate) download_budget: Option<Box<DownloadBudget>>,
 }
@@ -189,7 +189,7 @@ impl Context {
             .send_error(link, key, (code, Some(channel), value));
     }
 
-    /// The document on a peer's channel. An unknown channel is no error, because the message may have
+    /// The document on a peer's channel. An unknown channel is not an error, because the message may have
     /// crossed a Shut.
     pub(crate) fn key_of(&self, link: LinkId, channel: Channel) -> Option<DocumentKey> {
         self.links.get(&link)?.channels.get(&channel).copied()

@@ -97,7 +97,7 @@ pub(crate) struct Document {
     pub(crate) open: bool,
     /// Includes every delta passed to the shell.
     pub(crate) version: VersionVector,
-    /// The base that current peers' versions share.
+    /// The base vector that the versions of up-to-date peers share; see `PeerVersion`.
     pub(crate) shared: Weak<VersionVector>,
     /// The flushed part of `version`.
     pub(crate) durable: VersionVector,
@@ -126,7 +126,7 @@ pub(crate) struct Document {
     pub(crate) ack_batch: BTreeSet<ReplicaId>,
     /// When the batch is due.
     pub(crate) ack_batch_due: Option<Time>,
-    /// When a client reports `Synced` if its host has neither flushed nor refused the last delta.
+    /// When a client reports `Synced` if its shell has neither flushed nor refused the last delta.
     pub(crate) synced_due: Option<Time>,
     /// Whether the warning about the replica limit has been given.
     pub(crate) near_replica_limit: bool,
@@ -244,7 +244,7 @@ impl Document {
         self.unsent.push_back(unsent);
     }
 
-    /// Compacts a current peer's version against the shared base.
+    /// Compacts an up-to-date peer's version against the shared base.
     pub(crate) fn share(&mut self, link: LinkId) {
         let peer = self.peers.get_mut(&link);
         if let Some(theirs) = peer.and_then(|peer| peer.theirs.as_mut()) {
@@ -289,7 +289,7 @@ pub(crate) struct DecodedSize {
 }
 
 impl Size {
-    /// An estimate from above of the decoded size. The shell measures the log before a write is refused.
+    /// An upper estimate of the decoded size. The shell measures the log before a write is refused.
     pub(crate) fn decoded_bytes(&self) -> u64 {
         match self.decoded.measured {
             Some((bytes, at)) => bytes.saturating_add(self.decoded.counter.saturating_sub(at)),
@@ -318,7 +318,7 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
-    fn pending_acks_advance_and_end() {
+    fn pending_acks_report_progress_until_fully_acknowledged() {
         let replica = ReplicaId::new(1);
         let version = |seq| VersionVector::from_iter([(replica, seq)]);
         let mut owed = PendingAcks::default();

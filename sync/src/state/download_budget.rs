@@ -28,9 +28,9 @@ pub(crate) struct DownloadBudget {
 #[derive(Debug)]
 struct Reservation {
     user: User,
-    /// The loads that run, counted from the link's first large one.
+    /// The number of running loads. Counting starts with the link's first large load.
     loads: usize,
-    /// The sizes of their documents. It is released with the last load.
+    /// The bytes reserved for those loads. They are released when the last load ends.
     loading: u64,
     sending: u64,
 }
@@ -113,7 +113,7 @@ impl DownloadBudget {
         link
     }
 
-    /// Whether this link is the last one that the user has queued.
+    /// Whether this link is at the back of the user's queue.
     pub(crate) fn is_last_waiting(&self, user: &User, link: LinkId) -> bool {
         self.waiting.get(user).and_then(VecDeque::back) == Some(&link)
     }

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_made_once_while_it_is_kept() {
+    fn a_frame_is_reused_until_it_is_evicted() {
         let (mut frames, key) = (FrameCache::default(), key());
         let delta: Arc<[u8]> = vec![7; 100].into();
         let first = frames.of(key, &delta);
@@ -95,7 +95,7 @@ mod tests {
         let frame = frames.of(key, &large);
         assert!(frame.ends_with(&large));
         assert_eq!((frames.made.len(), frames.order.len()), (0, 0));
-        assert_eq!(frames.bytes, 0, "what is too much is not kept");
+        assert_eq!(frames.bytes, 0, "an oversized frame is not cached");
         assert!(!Arc::ptr_eq(&first, &frames.of(key, &delta)));
     }
 }

@@ -42,7 +42,7 @@ impl HeaderTable {
         let mut continues = false;
         self.0.retain(|old| {
             continues |= (old.header, old.last) == (step.header, step.seen);
-            // The next delta would match both entries.
+            // Drop an entry that is indistinguishable from the new one, or the next delta would match both.
             let is_alike = old.last == step.last && old.header.has_same_prefix(step.header);
             !is_alike && old.header.replica() != step.header.replica()
         });

@@ -19,7 +19,7 @@ use crate::protocol::message::VERSION_OF_NEXT;
 use crate::state::link_access::LinkAccess;
 use crate::state::mesh_link::AntiEntropyState;
 
-/// How many times `Limits::delta_bytes` a whole document may have in protocol version 3.
+/// From protocol version 3 on, a delta may be this many times as long as `Limits::delta_bytes`.
 const LARGE_DELTA_FACTOR: usize = 16;
 
 /// One connection.

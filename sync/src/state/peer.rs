@@ -44,7 +44,7 @@ pub(crate) struct Peer {
     pub(crate) conflict: Option<ReplicaId>,
     /// The other authors' changes that the peer's withheld delta waits for.
     pub(crate) withheld: Option<Box<VersionVector>>,
-    /// Whether the relay has taken this client's testimony about its own changes.
+    /// Whether the relay has recorded this client's testimony about its own changes; see `relay::recovery`.
     pub(crate) has_testified: bool,
     /// When the last unanswered Gap was sent.
     pub(crate) gap: Option<Time>,
@@ -230,9 +230,9 @@ impl UplinkState {
 /// Byte counts of the initial download.
 #[derive(Debug, Default)]
 pub(crate) struct Download {
-    /// Of the deltas that have arrived whole.
+    /// The total length of the deltas that have arrived completely.
     pub(crate) complete: u64,
-    /// The same plus the parts of the current delta.
+    /// `complete` plus the received parts of the current delta.
     pub(crate) received: u64,
     pub(crate) total: u64,
     pub(crate) reported: u64,

@@ -16,7 +16,7 @@ pub(crate) struct Presences {
     pub(crate) count: u64,
     /// When the last announcement was sent.
     pub(crate) announced: Option<Time>,
-    /// When it is due again.
+    /// When the next announcement is due.
     pub(crate) renew: Option<Time>,
     pub(crate) others: BTreeMap<PeerId, RemotePresence>,
 }

@@ -53,13 +53,13 @@ impl Note {
         }
     }
 
-    /// Whether the note rests on a client's word, and is true only while the store lacks certain changes.
+    /// Whether the note is based on a client's claim, which is true only while the store lacks certain changes.
     pub(crate) fn is_testimony(self) -> bool {
         matches!(self, Self::Written(..) | Self::Awaited(_))
     }
 }
 
-/// The sum of a document's stored notes.
+/// The combined content of a document's stored notes.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     pub(crate) rollback: Option<Time>,
@@ -88,13 +88,13 @@ impl Notes {
         }
     }
 
-    /// Whether the store has had all changes under an ID since a rollback.
+    /// Whether the store was shown to have all changes under an ID after this rollback.
     pub(crate) fn is_complete(&self, replica: ReplicaId, rollback: Time) -> bool {
         self.complete.get(&replica) >= Some(&rollback)
     }
 }
 
-/// What a refused client has beyond the store's version.
+/// The changes that a refused client claims to have beyond the store's version.
 #[derive(Debug)]
 pub(crate) struct Testimony {
     /// The entries of its user's replica IDs.

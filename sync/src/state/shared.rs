@@ -12,7 +12,7 @@ use crate::protocol::shared::Cursor;
 use crate::state::catalog::Catalog;
 use crate::state::recovery::Note;
 
-/// Stands for the other relays as the source of a presence.
+/// The placeholder link for a presence that came from another relay on the shared store.
 pub(crate) const BUS: LinkId = LinkId(u64::MAX);
 
 /// The memory that a queued delta takes besides its bytes.
@@ -27,12 +27,12 @@ pub(crate) struct SharedStore {
     pub(crate) polls: Vec<DocumentKey>,
     /// The total [`Queued::cost`] of all documents.
     pub(crate) queued_bytes: usize,
-    /// The number of stamps drawn.
+    /// The number of record stamps generated so far.
     pub(crate) stamps: u64,
     pub(crate) catalog: Catalog,
 }
 
-/// One document's relation to the store.
+/// One document's cursor, queued writes and pending requests.
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
     /// `None` until the store has answered for the first time.

@@ -40,7 +40,7 @@ pub(crate) struct Downloads {
     blocked: Names,
     /// The unanswered `Fetch` messages, oldest first.
     requests: Vec<(Time, Vec<DocumentName>)>,
-    /// How many more than one `Fetch` may be unanswered.
+    /// The maximum number of unanswered `Fetch` messages, minus one.
     window: usize,
     /// The sizes of the documents that are requested or being stored.
     fetching: BTreeMap<DocumentName, u64>,
@@ -48,7 +48,7 @@ pub(crate) struct Downloads {
     refreshing: Names,
     /// Documents that still differed after their job. The shell may have synced them with another relay.
     to_retry: Names,
-    /// Those of `to_retry` whose job failed.
+    /// The documents in `to_retry` whose job failed.
     failed: Names,
     retry_delay: Duration,
     pub(super) retry_at: Option<Time>,
@@ -102,7 +102,7 @@ impl Downloads {
         self.fetching.contains_key(name) || self.refreshing.contains(name)
     }
 
-    /// Sets a document aside if it is open or has a job, and returns whether it did.
+    /// Adds a document to `blocked` if it is open or has a job, and returns whether it did.
     fn block_if_busy(&mut self, cx: &Context, name: &DocumentName) -> bool {
         let is_busy = self.is_running(name) || cx.documents.by_name(name).is_some_and(|it| it.open);
         if is_busy {

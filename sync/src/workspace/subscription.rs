@@ -46,7 +46,7 @@ pub(crate) struct Workspace {
     keep: Keep,
     phase: Phase,
     symbols: usize,
-    /// Entries that are no longer listed, unless a page of the running listing has them.
+    /// Entries to mark as missing when the running listing completes, unless one of its pages contains them.
     unconfirmed: BTreeSet<DocumentName>,
 }
 
@@ -134,7 +134,8 @@ impl Workspace {
         }
     }
 
-    /// Sends the requests and starts the jobs that are due. `link` is a relay that can take more.
+    /// Sends the requests and starts the jobs that are due. `link` is the relay, or `None` if there is none
+    /// or it is busy.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context,

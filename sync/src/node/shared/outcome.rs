@@ -145,7 +145,7 @@ impl Node {
         queue
     }
 
-    /// Takes over the store's owners and sizes, and returns whether it has lost records.
+    /// Applies the replica owners and sizes that the store reports, and returns whether the store has lost records.
     fn adopt(&mut self, name: &DocumentName, key: DocumentKey, outcome: &Outcome) -> bool {
         if let Some(usage) = self.admission.usage_mut() {
             for it in &outcome.usage {

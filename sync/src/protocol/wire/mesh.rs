@@ -104,7 +104,7 @@ fn read_changes(input: &mut Reader<'_>) -> Result<FeedPage, DecodeError> {
         1 => true,
         _ => return Err(input.error("invalid `more` flag")),
     };
-    // An entry takes at least 11 bytes: a step, a length, a name and a digest.
+    // An entry takes at least 11 bytes: the increment of the feed number, the name's length, the name and a digest.
     let count = input.count(usize::MAX, "documents", 11)?;
     let mut documents = Vec::with_capacity(count);
     let mut last = after;
