@@ -58,7 +58,7 @@ pub(crate) fn execute(
         Request::Inspect { document } => inspect::run(store, files, document.as_deref(), out),
         Request::Names => names(store, out),
         Request::NearLimits { document_bytes } => near_limits(store, document_bytes, out),
-        Request::Purge { .. } => unreachable!("that is for whoever owns the node"),
+        Request::Purge { .. } => unreachable!("the caller handles purges"),
     }
 }
 

@@ -106,8 +106,9 @@ mod thread {
 #[cfg(not(target_os = "linux"))]
 pub(crate) use self::process::{create_with_owner_of, AsOwner};
 
-/// Other systems have no per-thread user ID.
-#[cfg(not(target_os = "linux"))]
+/// Other systems have no per-thread user ID. Test builds on Linux include this module, so that CI compiles it.
+#[cfg(any(not(target_os = "linux"), test))]
+#[cfg_attr(target_os = "linux", allow(dead_code))]
 mod process {
     use std::io;
     use std::path::Path;
@@ -123,9 +124,9 @@ mod process {
             if owner == 0 || !rustix::process::geteuid().is_root() {
                 return Ok(Self);
             }
-            Err(io::Error::non_root_owner(format!(
-                "the store in {} is not root's, and its relay could not open what root makes there; run this as its owner, with \
-                 `sudo -u '#{owner}'`",
+            Err(io::Error::other(format!(
+                "the store in {} belongs to another user, whose relay could not open files that root creates; run this as the \
+                 owner, with `sudo -u '#{owner}'`",
                 folder.display()
             )))
         }
