@@ -1,6 +1,6 @@
-//! All that the fuzz targets of this crate ever found, and what they began with.
+//! Replays the seeds of this crate's fuzz targets, and every failing input that they have found.
 
-// It reads files.
+// These tests need a file system.
 #![cfg(not(target_arch = "wasm32"))]
 
 mod checks;
@@ -14,7 +14,7 @@ use replay::{put, Target};
 const TARGETS: [Target; 2] = [("message", checks::message), ("parts", checks::parts)];
 
 #[test]
-fn nothing_that_was_found_happens_again() {
+fn fuzz_corpus_passes_all_checks() {
     replay::all(&TARGETS);
 }
 
@@ -33,7 +33,7 @@ fn corpus_stays_within_instruction_limit_needs_valgrind() {
     });
 }
 
-/// What fuzzing begins with: the golden messages, and a delta in parts.
+/// Writes the seed corpus: the golden messages, and a delta in parts.
 #[test]
 #[ignore = "writes fuzz/corpus"]
 fn write_seeds() {

@@ -1,5 +1,5 @@
-//! What must hold whatever the bytes: the targets in `fuzz/` call this with what they make up, and
-//! `crashes.rs` with all that was ever found.
+//! Invariants that must hold for any input. The targets in `fuzz/` check them on generated input,
+//! and `crashes.rs` on the saved corpus.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Bytes of memory that a byte of input may take, and what any input may take besides.
+/// A check may allocate `FACTOR` bytes per input byte, plus `FREE` bytes.
 const FACTOR: usize = 16;
 const FREE: usize = 1 << 20;
 
@@ -26,21 +26,21 @@ fn bounded<T>(len: usize, factor: usize, call: impl FnOnce() -> T) -> T {
     result
 }
 
-/// A message has one encoding.
+/// Checks that decoding uses bounded memory, and that a decoded message encodes to the same bytes.
 pub(crate) fn message(bytes: &[u8]) {
     if let Ok(Some(control)) = bounded(bytes.len(), FACTOR, || Control::decode(bytes)) {
-        assert!(*control.encode() == *bytes, "another encoding");
+        assert!(*control.encode() == *bytes, "the encoding is not canonical");
     }
     if let Ok(Some(message)) = bounded(bytes.len(), FACTOR, || WorkspaceMessage::decode(bytes)) {
-        assert!(*message.encode() == *bytes, "another encoding");
+        assert!(*message.encode() == *bytes, "the encoding is not canonical");
     }
     let decode = || Message::decode(bytes);
     if let Ok(message) = bounded(bytes.len(), FACTOR, decode) {
-        assert!(*message.encode() == *bytes, "another encoding");
+        assert!(*message.encode() == *bytes, "the encoding is not canonical");
     }
 }
 
-/// What two links do to a relay: see [`Step::read`].
+/// Drives a relay with two links through the steps that `bytes` encodes. See [`Step::read`].
 pub(crate) fn parts(bytes: &[u8]) {
     bounded(bytes.len(), PARTS_FACTOR, || {
         let mut relay = Relay::new();
@@ -52,21 +52,21 @@ pub(crate) fn parts(bytes: &[u8]) {
     });
 }
 
-/// Two bytes make a relay hold, and offer to others, a delta of 2 KB.
+/// The factor is large because two input bytes can make the relay hold and forward a delta of 2 KB.
 const PARTS_FACTOR: usize = 16 << 10;
 
-/// What one or two bytes and what follows them make happen.
+/// One action decoded from the fuzz input. The `u64` selects the link.
 #[derive(Clone, Copy)]
 enum Step<'a> {
-    /// A message of whatever bytes.
+    /// A message of arbitrary bytes.
     Raw(u64, &'a [u8]),
-    /// A part of a real delta, at a place, under the right hash or another.
+    /// A part of a valid delta: its scaled offset and length, and whether its hash is wrong.
     Part(u64, u8, u8, bool),
-    /// The link breaks and comes back.
+    /// The link disconnects and reconnects.
     Again(u64),
-    /// Seconds pass.
+    /// The clock advances by this many seconds.
     Wait(u8),
-    /// The store has written all.
+    /// The store flushes all writes.
     Flush,
 }
 
@@ -119,7 +119,9 @@ impl Relay {
         let mut doc = Doc::new(ReplicaId::new(7));
         let mut edit = doc.edit(1);
         let text = "driftwood ".repeat(200);
-        edit.text("body").insert(0, &text).expect("at the start");
+        edit.text("body")
+            .insert(0, &text)
+            .expect("index 0 is valid");
         let delta = edit.commit();
         let mut relay = Self {
             node: Node::new(config),
@@ -176,7 +178,7 @@ impl Relay {
                 Output::Store {
                     delta, from, to, ..
                 } => {
-                    let delta = Delta::decode(&delta).expect("what is stored was validated");
+                    let delta = Delta::decode(&delta).expect("the relay stores only valid deltas");
                     assert!(*delta.from() == from && *delta.to() == to);
                     self.stored.merge(&to);
                 }
@@ -189,7 +191,7 @@ impl Relay {
                     });
                 }
                 Output::Send { frame, .. } => {
-                    Message::decode(&frame).expect("what is sent can be read");
+                    Message::decode(&frame).expect("the relay sends only valid messages");
                 }
                 _ => {}
             }
@@ -228,7 +230,7 @@ impl Relay {
         }
     }
 
-    /// Whatever was said before: two links that come anew can still bring the delta.
+    /// Checks that, after any sequence of steps, a reconnected client can still upload the delta.
     fn check(&mut self) {
         if let Some((held, total)) = self.node.receiving(&notes()) {
             assert!(held <= total);
@@ -243,11 +245,11 @@ impl Relay {
         for from in (0..=255).step_by(8) {
             self.step(Step::Part(0, from, 8, false));
         }
-        assert_eq!(self.stored, self.to, "it cannot be brought any more");
+        assert_eq!(self.stored, self.to, "the delta can no longer be uploaded");
     }
 }
 
-/// FNV-1a, as docs/reference/protocol.md has it.
+/// FNV-1a, as specified in `docs/reference/protocol.md`.
 fn hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)

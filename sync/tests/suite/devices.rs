@@ -17,12 +17,13 @@ pub(crate) const PREFIX: &str = "notes/";
 pub(crate) struct Device {
     keep: Option<Keep>,
     persisted: BTreeMap<DocumentName, Vec<u8>>,
-    /// Documents that are open until they are synced and uploaded, and whether that is a job.
+    /// Documents that stay open until they are synced and uploaded. The value is true for a
+    /// workspace job.
     background: BTreeMap<DocumentName, bool>,
     pub(crate) changes: Vec<(String, ChangeKind)>,
     pub(crate) refreshes: usize,
     pub(crate) disk_is_full: bool,
-    /// On a relay: what its authorization endpoint answers.
+    /// On a relay, the response of its authorization endpoint.
     pub(crate) endpoint: Option<Right>,
 }
 

@@ -1,4 +1,5 @@
-//! A shell in memory: a disk that forgets what was not flushed, and documents on clients.
+//! An in-memory shell around a `Node`. Its disk can lose unflushed writes, and a client also holds
+//! documents.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use driftwood_sync::{
 use crate::devices::Device;
 use crate::random::Random;
 
-/// What one document left on disk.
+/// The stored deltas of one document.
 #[derive(Clone, Default)]
 pub(crate) struct Log {
     deltas: Vec<Arc<[u8]>>,
-    /// How many of them would survive a power cut.
+    /// The number of deltas that would survive a power failure.
     flushed: usize,
 }
 
@@ -68,13 +69,13 @@ fn rights(token: &Token) -> Rights {
     }
 }
 
-/// What a host asks the world to do.
+/// A network action that the world performs for a host.
 pub(crate) enum Effect {
     Send(LinkId, Option<Channel>, Frame),
     Close(LinkId, u16, ErrorCode),
 }
 
-/// Work that a host does when the world lets it.
+/// Asynchronous work, which runs when the world schedules it.
 pub(crate) enum Job {
     Flush(DocumentName),
     Load {
@@ -85,9 +86,9 @@ pub(crate) enum Job {
     },
     /// Measure a log for the delta that the node holds.
     Measure(DocumentName),
-    /// Nothing is to be left of these.
+    /// Delete all stored data of these documents.
     Purge(Vec<MarkId>),
-    /// What was loaded is on its way to the node, which may hear of other things before.
+    /// Deliver the result of a load. The node may receive other inputs first.
     Answer(Input),
 }
 
@@ -98,7 +99,7 @@ pub(crate) struct Host {
     pub(crate) disk: BTreeMap<DocumentName, Log>,
     pub(crate) docs: BTreeMap<DocumentName, Doc>,
     pub(crate) jobs: VecDeque<Job>,
-    /// Whose the replica ids are, on disk.
+    /// The stored owner of each replica ID.
     owners: Vec<(DocumentName, ReplicaId, Arc<str>)>,
     pub(crate) saved: BTreeMap<(DocumentName, Level), VersionVector>,
     pub(crate) present: BTreeMap<(DocumentName, PeerId), Arc<[u8]>>,
@@ -107,11 +108,11 @@ pub(crate) struct Host {
     pub(crate) problems: Vec<(ErrorCode, Reporter)>,
     pub(crate) last_error: Option<ProtocolError>,
     pub(crate) events: Vec<Event>,
-    /// Stores are refused with this.
+    /// If set, every write to the store fails with this code.
     pub(crate) broken: Option<ErrorCode>,
-    /// What others send contradicts what is here.
+    /// Whether every remote delta is refused with `DotConflict`.
     pub(crate) refuses: bool,
-    /// On disk, at once.
+    /// Purge records. They are durable as soon as they are written.
     pub(crate) marks: BTreeMap<MarkId, Mark>,
     pub(crate) stores: usize,
     pub(crate) loads: usize,
@@ -153,7 +154,7 @@ impl Host {
         self.node.set_memory_limits(limits);
     }
 
-    /// Hands one input to the node and carries out what stays inside the host.
+    /// Passes one input to the node, executes its local outputs and returns its network effects.
     pub(crate) fn handle(&mut self, now: Time, input: Input) -> Vec<Effect> {
         let outputs = self.node.handle(now, input).collect();
         self.drain(now, outputs)
@@ -347,7 +348,7 @@ impl Host {
                             anchors,
                         });
                     }
-                    Err(error) => panic!("the node knows what the document holds: {error}"),
+                    Err(error) => panic!("the node passed on a delta that does not merge: {error}"),
                 }
             }
         }
@@ -360,7 +361,7 @@ impl Host {
         self.jobs.push_back(Job::Flush(document));
     }
 
-    /// Does one job, which may be any: flushes and loads take their time.
+    /// Runs one pending job, chosen at random because flushes and loads can finish in any order.
     pub(crate) fn work(&mut self, now: Time, random: &mut Random) -> Vec<Effect> {
         let at = random.below(self.jobs.len());
         match self.jobs.remove(at).unwrap() {
@@ -392,7 +393,8 @@ impl Host {
             }
             Job::Answer(loaded) => self.handle(now, loaded),
             Job::Purge(ids) => {
-                // What was asked for before is answered before, or it does not matter.
+                // Drop the pending flushes and loads of these documents, so that none completes
+                // after the purge.
                 let meant = |document: &DocumentName| ids.contains(&MarkId::of(document));
                 self.jobs.retain(|job| match job {
                     Job::Flush(document)
@@ -447,7 +449,7 @@ impl Host {
         let doc = self
             .docs
             .get_mut(document)
-            .expect("only clients edit what they opened");
+            .expect("the host is a client with this document open");
         let mut edit = doc.edit(now.as_millis());
         change(&mut edit);
         let delta = edit.commit();
@@ -464,7 +466,7 @@ impl Host {
         )
     }
 
-    /// A client opens a document with what its disk has.
+    /// Opens a document on a client, loading it from the disk.
     pub(crate) fn open(&mut self, now: Time, document: &DocumentName) -> Vec<Effect> {
         let mut doc = Doc::new(self.replica);
         if let Some(log) = self.disk.get(document) {
@@ -485,7 +487,7 @@ impl Host {
         )
     }
 
-    /// A client closes a document in order.
+    /// Flushes and closes a document on a client.
     pub(crate) fn shut(&mut self, now: Time, document: &DocumentName) -> Vec<Effect> {
         let log = self.disk.entry(document.clone()).or_default();
         log.flushed = log.deltas.len();
@@ -494,7 +496,8 @@ impl Host {
         self.handle(now, Input::Shut { document })
     }
 
-    /// The power goes: of what was not flushed, some of the oldest may have reached the disk.
+    /// Simulates a power failure and a restart. A random prefix of each log's unflushed deltas
+    /// survives.
     pub(crate) fn crash(&mut self, now: Time, number: u64, random: &mut Random) {
         for log in self.disk.values_mut() {
             let unflushed = log.deltas.len() - log.flushed;
@@ -560,7 +563,7 @@ impl Host {
             .map_or_else(VersionVector::new, Log::durable)
     }
 
-    /// The document as whoever reads this host's copy would have it.
+    /// Returns the canonical encoding of this host's copy of the document.
     pub(crate) fn canonical(&self, document: &DocumentName) -> Vec<u8> {
         if let Some(doc) = self.docs.get(document) {
             return doc.canonical();

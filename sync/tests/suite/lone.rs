@@ -1,4 +1,4 @@
-//! A relay by itself, driven by hand.
+//! A single relay that a test drives directly, without a simulated world.
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
@@ -9,14 +9,14 @@ use crate::world::name;
 
 pub(crate) const LINK: LinkId = LinkId(1);
 
-/// A relay with one link, driven by hand.
+/// A relay with one incoming link, [`LINK`].
 pub(crate) struct Relay {
     pub(crate) node: Node,
     pub(crate) now: Time,
 }
 
 impl Relay {
-    /// Before any hello.
+    /// Returns a relay that has not yet received a `Hello`.
     pub(crate) fn strict() -> Self {
         Self::with(|_| {})
     }

@@ -1,5 +1,5 @@
-//! The protocol's tests: its bytes, its flows one by one, and a small world in which everything
-//! goes wrong.
+//! Tests of the sync protocol: the wire format, individual flows, and seeded simulations with
+//! injected faults.
 
 mod access;
 mod convergence;

@@ -1,4 +1,5 @@
-//! Hosts, the wires between them, and the time that passes: a world that follows from a seed.
+//! A deterministic simulation of hosts, the connections between them and the clock, driven by a
+//! seed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,10 +12,10 @@ use driftwood_sync::{
 use crate::host::{Effect, Host};
 use crate::random::Random;
 
-/// Frames that may be delivered twice: the first byte is the tag.
+/// The tags (first bytes) of the frames that may be delivered twice.
 const REPEATABLE: [u8; 4] = [0x04, 0x05, 0x06, 0x0a];
 
-/// The tags of a delta, and of one without its signature.
+/// The tags of `Delta`, and of `Next`, which is a delta without its header.
 const DELTA: u8 = 0x04;
 const NEXT: u8 = 0x15;
 
@@ -26,16 +27,16 @@ pub(crate) struct Route {
     pub(crate) kinds: (LinkKind, LinkKind),
 }
 
-/// Frames under way to one end: each document in a lane of its own, beside the others.
+/// The frames in flight to one end of a wire. Each document can have its own independent lane.
 #[derive(Default)]
 struct Queue {
-    /// What is about no document.
+    /// Frames that belong to no lane.
     common: VecDeque<Frame>,
-    /// How many bytes of the first of these have crossed a slow wire.
+    /// The bytes of the first frame in `common` that have already crossed a slow wire.
     carried: usize,
     pushed: u64,
     taken: u64,
-    /// With how much of the above was sent before.
+    /// Each frame is paired with the number of `common` frames that must be delivered before it.
     lanes: BTreeMap<Channel, VecDeque<(u64, Frame)>>,
 }
 
@@ -53,7 +54,7 @@ impl Queue {
         self.common.is_empty() && self.lanes.is_empty()
     }
 
-    /// The next frame of any lane that need not wait.
+    /// Takes the next frame from `common` or from a lane that is not blocked, chosen at random.
     fn pop(&mut self, random: &mut Random) -> Option<Frame> {
         let common = (!self.common.is_empty()).then_some(None);
         let ready = |(&channel, lane): (&Channel, &VecDeque<(u64, Frame)>)| {
@@ -74,12 +75,12 @@ impl Queue {
     }
 }
 
-/// A connection: both ends have the same number for it.
+/// A connection. Both ends use the same `LinkId` for it.
 struct Wire {
     route: Route,
-    /// What is under way to `to`, and to `from`.
+    /// The frames in flight to `route.to`, and to `route.from`.
     queues: [Queue; 2],
-    /// The node at that end closed it.
+    /// Whether the node at each end has closed the connection.
     closed: [bool; 2],
 }
 
@@ -94,17 +95,18 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     pub(crate) routes: Vec<Route>,
     pub(crate) random: Random,
-    /// How every host is set up that is added from now on.
+    /// Adjusts the configuration of every host that is added afterwards.
     pub(crate) setup: fn(&mut Config),
-    /// Whether one has to log in to relays.
+    /// Whether relays require authentication.
     pub(crate) guarded: bool,
-    /// Whether documents travel beside each other, as over QUIC, and arrive in any order.
+    /// Whether each document has its own stream, as over QUIC, so that frames of different
+    /// documents can be reordered.
     pub(crate) lanes: bool,
     wires: BTreeMap<LinkId, Wire>,
     last_number: u64,
-    /// Every frame that was delivered, by its tag; a delta counts as one however it came.
+    /// The number of delivered frames, by tag. `Next` counts as `Delta`.
     pub(crate) delivered: BTreeMap<u8, usize>,
-    /// The bytes of those with a delta.
+    /// The bytes of the delivered `Delta` and `Next` frames.
     pub(crate) delta_bytes: usize,
     /// The bytes of all delivered frames.
     pub(crate) bytes: usize,
@@ -174,7 +176,7 @@ impl World {
         self.add(Role::Relay, |_| {})
     }
 
-    /// A client of these relays that has this document open.
+    /// Adds a client of these relays, with this document open.
     pub(crate) fn client(&mut self, relays: &[usize], document: &str) -> usize {
         let client = self.add(Role::Client, |_| {});
         for &relay in relays {
@@ -205,7 +207,7 @@ impl World {
         self.apply(host, effects);
     }
 
-    /// Types at the end of the document's text.
+    /// Inserts `text` at the start of the document's text.
     pub(crate) fn type_text(&mut self, host: usize, document: &str, text: &str) {
         let document = name(document);
         let effects = self.hosts[host].edit(self.now, &document, |edit| {
@@ -220,13 +222,13 @@ impl World {
             .to_string()
     }
 
-    /// How many changes of its own a client has made to a document.
+    /// Returns the sequence number of a client's latest own change to a document.
     pub(crate) fn made(&self, client: usize, document: &str) -> u64 {
         let host = &self.hosts[client];
         host.docs[&name(document)].version().get(host.replica)
     }
 
-    /// How many of those are saved at a level, as far as `host` knows.
+    /// Returns the client's highest sequence number that `host` knows to be saved at `level`.
     pub(crate) fn saved(&self, client: usize, host: usize, document: &str, level: Level) -> u64 {
         let own = self.hosts[client].replica;
         self.hosts[host].node.saved(&name(document), level).get(own)
@@ -255,7 +257,7 @@ impl World {
                     if let Some(wire) = self.wires.get_mut(&link) {
                         let side = usize::from(wire.end(0) != host);
                         wire.closed[side] = true;
-                        // Nobody reads what was on its way here.
+                        // Frames in flight to the closing end are dropped.
                         wire.queues[side] = Queue::default();
                     }
                 }
@@ -310,7 +312,7 @@ impl World {
         );
     }
 
-    /// A wire breaks: what was under way is lost.
+    /// Breaks a wire and notifies both ends. Frames in flight are lost.
     pub(crate) fn cut(&mut self, link: LinkId) {
         if let Some(wire) = self.wires.remove(&link) {
             self.input(wire.route.from, Input::Disconnected { link });
@@ -318,7 +320,7 @@ impl World {
         }
     }
 
-    /// So it does, and only who dialled finds out.
+    /// Breaks a wire and notifies only the end that dialled.
     pub(crate) fn lose(&mut self, link: LinkId) {
         if let Some(wire) = self.wires.remove(&link) {
             self.input(wire.route.from, Input::Disconnected { link });
@@ -341,7 +343,7 @@ impl World {
         self.hosts[host].crash(self.now, number, &mut self.random);
     }
 
-    /// Delivers the next frame of some wire. False if there is none.
+    /// Delivers the next frame of a random wire. Returns false if there is nothing to deliver.
     pub(crate) fn deliver(&mut self, duplicates: bool) -> bool {
         let mut full = Vec::new();
         for (&link, wire) in &self.wires {
@@ -359,7 +361,7 @@ impl World {
         true
     }
 
-    /// Lets so many seconds pass in which each wire carries so many bytes a second each way.
+    /// Runs for `seconds`, with each wire limited to `rate` bytes per second in each direction.
     pub(crate) fn trickle(&mut self, rate: usize, seconds: usize) {
         const TICKS: usize = 10;
         for _ in 0..seconds * TICKS {
@@ -412,7 +414,7 @@ impl World {
         }
     }
 
-    /// Lets time pass, with a tick for whom it is due.
+    /// Advances the clock, and ticks every host whose deadline is due.
     pub(crate) fn pass(&mut self, duration: Duration) {
         self.now = self.now + duration;
         for host in 0..self.hosts.len() {
@@ -426,10 +428,10 @@ impl World {
         }
     }
 
-    /// Until nothing is under way and nobody has anything to do. No time passes.
+    /// Runs until no frame is in flight and no job is pending. The clock does not advance.
     pub(crate) fn settle(&mut self) {
         for step in 0.. {
-            assert!(step < 200_000, "it goes on for ever");
+            assert!(step < 200_000, "the world does not settle");
             let busy: Vec<usize> = (0..self.hosts.len())
                 .filter(|&host| !self.hosts[host].jobs.is_empty())
                 .collect();
@@ -442,7 +444,7 @@ impl World {
         }
     }
 
-    /// As [`Self::settle`], for so long, ticking as deadlines come.
+    /// Like [`Self::settle`], but runs for `duration` and ticks hosts at their deadlines.
     pub(crate) fn run(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
@@ -461,14 +463,19 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// What a client was told is saved must be on so many disks, flushed.
+    /// Asserts that every change reported to a client as saved is flushed on the disks that its
+    /// level requires.
     pub(crate) fn check_saved(&self) {
         for client in self.hosts.iter().filter(|host| host.role == Role::Client) {
             for ((document, level), version) in &client.saved {
                 for Host { node, .. } in &self.hosts {
                     let saved = node.saved(document, *level);
                     let unsaved = node.unsaved(document, *level, version);
-                    assert_eq!(unsaved, version.beyond(&saved).collect(), "two ways to ask");
+                    assert_eq!(
+                        unsaved,
+                        version.beyond(&saved).collect(),
+                        "`unsaved` agrees with `saved`"
+                    );
                 }
                 let relays = match level {
                     Level::Local => {
@@ -484,14 +491,15 @@ impl World {
                     let holding = disks.iter().filter(|disk| disk.get(replica) >= seq).count();
                     assert!(
                         holding >= relays,
-                        "{level:?}: {replica} {seq} is on {holding}"
+                        "{level:?}: {replica} {seq} is on {holding} disks"
                     );
                 }
             }
         }
     }
 
-    /// Equal versions and equal content everywhere, and all of it flushed on the relays.
+    /// Asserts that all relays, and all clients with the document open, have flushed the same
+    /// version and content.
     pub(crate) fn check_converged(&self, document: &str) {
         let document = name(document);
         let holders: Vec<&Host> = self

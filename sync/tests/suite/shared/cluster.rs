@@ -30,7 +30,7 @@ pub(super) enum Task {
     Broadcast(Broadcast),
 }
 
-/// A relay's own change, as from its HTTP API. Each has a replica ID of its own.
+/// A change that a relay makes itself, as for its HTTP API. Each one uses a new replica ID.
 pub(super) struct Commit {
     pub(super) document: DocumentName,
     pub(super) replica: ReplicaId,

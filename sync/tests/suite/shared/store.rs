@@ -14,7 +14,7 @@ pub(super) struct Log {
     purges: u64,
     /// The number of records that the checkpoint replaces.
     base: u64,
-    /// Those records as one, with the stamp of the last.
+    /// The replaced records merged into one, with the stamp of the last.
     checkpoint: Option<Append>,
     pub(super) records: Vec<Append>,
     pub(super) version: VersionVector,
