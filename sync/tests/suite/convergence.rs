@@ -1,6 +1,6 @@
-//! Random worlds: cut wires, crashes that lose what was not flushed, frames that come twice, slow
-//! disks, full sockets. After healing all copies are equal, and nothing that was shown as saved was
-//! ever missing.
+//! Randomised simulations with cut links, crashes that lose unflushed writes, duplicate frames,
+//! slow disks and congested sockets. After healing, all copies must be equal. A change that was
+//! reported as saved must never be missing.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ struct Shape {
     full: bool,
     clients: usize,
     tabs: bool,
-    /// Everybody logs in under a name of their own.
+    /// Whether relays require authentication. Each host is a separate principal.
     guarded: bool,
 }
 
@@ -28,14 +28,14 @@ fn build(seed: u64, shape: &Shape) -> World {
     world.guarded = shape.guarded;
     world.lanes = seed % 4 >= 2;
     if seed.is_multiple_of(3) {
-        // Nearly everything is too large for one message.
+        // With these limits, nearly every delta is sent in parts.
         world.setup = |config| {
             config.limits.chunk_bytes = 60;
             config.limits.part_bytes = 25;
             config.limits.window_bytes = 75;
         };
     }
-    // Some begin with a comparison of symbols, however little there is.
+    // Some relays always start with set reconciliation, however few documents they have.
     let relay = |number: usize, world: &mut World| {
         world.add(Role::Relay, |config| {
             if (seed / 2 + number as u64).is_multiple_of(2) {
@@ -48,7 +48,8 @@ fn build(seed: u64, shape: &Shape) -> World {
         .collect();
     for &a in &relays {
         for &b in &relays {
-            // Every second pair is configured on both sides, as people do.
+            // For even seeds, both relays of a pair dial each other, as operators often configure
+            // them.
             let linked = if shape.full {
                 a != b && (a < b || seed.is_multiple_of(2))
             } else {
@@ -170,7 +171,7 @@ fn step(world: &mut World) {
     }
 }
 
-/// All that waited has been sent.
+/// Clears the backpressure on every link and stream.
 fn drain(world: &mut World) {
     for link in world.links() {
         for host in 0..world.hosts.len() {
@@ -185,7 +186,7 @@ fn drain(world: &mut World) {
 fn heal(world: &mut World) {
     drain(world);
     world.connect_all();
-    // Time for those who believe in a dead link to notice, and for one audit.
+    // Allow time for dead links to time out, and for one anti-entropy round.
     for _ in 0..3 {
         world.run(Duration::from_secs(31));
         world.connect_all();
@@ -200,9 +201,12 @@ fn check(world: &World, relays: usize) {
     world.check_saved();
     for client in clients(world) {
         let host = &world.hosts[client];
-        assert!(host.forked.is_empty(), "no id was used twice");
+        assert!(host.forked.is_empty(), "no replica ID was reused");
         let conflict = |&(code, _): &(ErrorCode, _)| code == ErrorCode::DotConflict;
-        assert!(!host.problems.iter().any(conflict), "nor seemed to be");
+        assert!(
+            !host.problems.iter().any(conflict),
+            "no dot conflict was reported"
+        );
         for document in DOCUMENTS.map(name) {
             let made = host.docs[&document].version().get(host.replica);
             let levels: &[Level] = match relays {
@@ -225,7 +229,7 @@ fn run(seed: u64, shape: &Shape) {
     }
     heal(&mut world);
     check(&world, shape.relays);
-    // Only slowness ends a link here: a late hello, a late pong.
+    // Only timeouts may close a link here: a late `Hello` or a late `Pong`.
     let slow = |code| matches!(code, 4401 | 4408);
     assert!(
         world.closes.iter().all(|&(code, _)| slow(code)),
@@ -234,10 +238,10 @@ fn run(seed: u64, shape: &Shape) {
     );
 }
 
-/// Fewer in wasm, where the point is that the code runs there at all.
+/// Fewer on WebAssembly, where the test only needs to show that the code runs.
 const WORLDS: u64 = if cfg!(target_arch = "wasm32") { 10 } else { 40 };
 
-/// As many worlds as `DRIFTWOOD_WORLDS` says, or [`WORLDS`]: some seconds.
+/// Runs `DRIFTWOOD_WORLDS` seeds. The default, [`WORLDS`], takes a few seconds.
 fn run_all(shape: &Shape) {
     let worlds = std::env::var("DRIFTWOOD_WORLDS").map_or(WORLDS, |count| count.parse().unwrap());
     for seed in 0..worlds {
@@ -302,7 +306,7 @@ fn a_full_mesh() {
 }
 
 #[test]
-fn one_guarded_relay() {
+fn one_relay_with_authentication() {
     run_all(&Shape {
         relays: 1,
         full: true,
@@ -313,7 +317,7 @@ fn one_guarded_relay() {
 }
 
 #[test]
-fn a_guarded_mesh() {
+fn a_mesh_with_authentication() {
     run_all(&Shape {
         relays: 3,
         full: true,

@@ -109,7 +109,7 @@ fn an_older_client_gets_an_error_code_that_it_knows() {
 }
 
 #[test]
-fn synced_needs_a_successful_merge_but_no_working_disk() {
+fn synced_requires_a_merge_but_not_a_working_disk() {
     let mut world = relay_with(10);
     let [refusing, full] = [(); 2].map(|()| world.client(&[0], "album"));
     world.hosts[refusing].refuses = true;

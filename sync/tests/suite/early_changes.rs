@@ -62,7 +62,7 @@ struct Browser {
     guards: Vec<Guard>,
     /// Messages keep their order only between two tabs, and outlive their sender.
     in_flight: BTreeMap<(Session, Session), VecDeque<Message>>,
-    /// The changes that a sibling merged ahead of their regular message.
+    /// The number of changes that another tab merged before their regular message arrived.
     merged_early: usize,
 }
 

@@ -1,4 +1,4 @@
-//! One flow at a time, with nothing going wrong but what the test says.
+//! Individual protocol flows. The only faults are those that a test injects.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const ACK: u8 = 0x05;
 const GAP: u8 = 0x06;
 const NEED_SKELETON: u8 = 0x08;
 
-/// A relay and two clients with "notes" open, in step.
+/// Returns a relay and two synced clients that have "notes" open.
 fn three() -> (World, usize, usize, usize) {
     let mut world = World::new(1);
     let relay = world.relay();
@@ -26,7 +26,7 @@ fn three() -> (World, usize, usize, usize) {
 }
 
 #[test]
-fn what_one_types_the_other_reads() {
+fn edits_reach_the_other_client() {
     let (mut world, _, anna, ben) = three();
     world.type_text(anna, "notes", "hello");
     world.settle();
@@ -39,7 +39,7 @@ fn what_one_types_the_other_reads() {
 }
 
 #[test]
-fn nothing_leaves_a_client_before_it_is_durable() {
+fn a_client_sends_only_durable_changes() {
     let (mut world, _, anna, _) = three();
     world.delivered.clear();
     world.type_text(anna, "notes", "x");
@@ -50,7 +50,7 @@ fn nothing_leaves_a_client_before_it_is_durable() {
     assert_eq!(
         world.delivered.get(&DELTA),
         Some(&2),
-        "to the relay, and on to the other"
+        "one to the relay, one to the other client"
     );
 }
 
@@ -72,27 +72,27 @@ fn a_relay_forwards_at_once_and_acknowledges_when_flushed() {
 }
 
 #[test]
-fn nothing_is_echoed_and_both_sides_hear_that_it_is_saved() {
+fn deltas_are_not_echoed_and_both_clients_get_acks() {
     let (mut world, _, anna, ben) = three();
     world.delivered.clear();
     for _ in 0..10 {
         world.type_text(anna, "notes", "x");
         world.settle();
     }
-    assert_eq!(world.delivered[&DELTA], 20, "up once, down once each");
-    assert_eq!(world.delivered[&ACK], 10, "to the sender, at once");
-    world.run(Duration::from_secs(3));
     assert_eq!(
-        world.delivered[&ACK], 11,
-        "to who reads, what was saved meanwhile"
+        world.delivered[&DELTA], 20,
+        "each delta is uploaded once and forwarded once"
     );
+    assert_eq!(world.delivered[&ACK], 10, "the sender gets immediate acks");
+    world.run(Duration::from_secs(3));
+    assert_eq!(world.delivered[&ACK], 11, "the reader gets one batched ack");
     let made = world.made(anna, "notes");
     assert_eq!(world.saved(anna, ben, "notes", Level::Relay), made);
     assert_eq!(world.delivered.get(&GAP), None);
 }
 
 #[test]
-fn offline_edits_of_both_sides_meet() {
+fn offline_edits_of_both_clients_merge() {
     let (mut world, relay, anna, ben) = three();
     for client in [anna, ben] {
         let link = world.link_between(client, relay).unwrap();
@@ -112,7 +112,7 @@ fn offline_edits_of_both_sides_meet() {
 }
 
 #[test]
-fn a_relay_that_lost_its_power_is_filled_up_again() {
+fn clients_resend_changes_lost_in_a_relay_crash() {
     let (mut world, relay, anna, ben) = three();
     world.type_text(anna, "notes", "kept");
     world.settle();
@@ -129,7 +129,7 @@ fn a_relay_that_lost_its_power_is_filled_up_again() {
 }
 
 #[test]
-fn synced_comes_when_their_content_is_here() {
+fn a_new_client_gets_the_content_and_reports_synced() {
     let (mut world, relay, anna, _) = three();
     world.type_text(anna, "notes", "hello");
     world.settle();
@@ -142,9 +142,9 @@ fn synced_comes_when_their_content_is_here() {
 }
 
 #[test]
-fn a_delta_beyond_a_gap_is_asked_for_once_and_filled() {
+fn a_gap_is_requested_once_and_filled() {
     let (mut world, relay, anna, ben) = three();
-    // The relay's host lost the document behind the node's back.
+    // The relay's store loses the document while the node still holds its version.
     world.type_text(anna, "notes", "a");
     world.settle();
     let version = driftwood_crdt::VersionVector::new();
@@ -170,7 +170,7 @@ fn a_delta_beyond_a_gap_is_asked_for_once_and_filled() {
 }
 
 #[test]
-fn what_is_refused_is_not_sent_again_and_again() {
+fn a_refused_delta_is_not_resent_in_a_loop() {
     let (mut world, relay, anna, ben) = three();
     let link = world.link_between(ben, relay).unwrap();
     world.cut(link);
@@ -191,7 +191,8 @@ fn what_is_refused_is_not_sent_again_and_again() {
     assert_eq!(world.text(ben, "notes"), "yxxx");
 }
 
-/// One deletes a letter and forgets that it was there; meanwhile another has typed behind it.
+/// Host `forgets` deletes a letter and garbage-collects its tombstone. Concurrently, host `types`
+/// inserts after that letter.
 fn typed_behind_what_is_forgotten(world: &mut World, forgets: usize, types: usize, link: LinkId) {
     world.type_text(forgets, "notes", "abc");
     world.settle();
@@ -213,7 +214,7 @@ fn typed_behind_what_is_forgotten(world: &mut World, forgets: usize, types: usiz
     let mut edit = doc.edit(1);
     edit.text("body").delete(2..3).unwrap();
     let gone = edit.commit().encode().into();
-    assert_eq!(doc.reclaim(1, 0, &[]), 1, "the letter is forgotten");
+    assert_eq!(doc.reclaim(1, 0, &[]), 1, "the tombstone is collected");
     let document = name("notes");
     world.input(
         forgets,
@@ -225,7 +226,7 @@ fn typed_behind_what_is_forgotten(world: &mut World, forgets: usize, types: usiz
 }
 
 #[test]
-fn what_was_forgotten_is_asked_for_by_name() {
+fn a_collected_tombstone_is_requested_by_its_dot() {
     let (mut world, relay, anna, ben) = three();
     let link = world.link_between(ben, relay).unwrap();
     typed_behind_what_is_forgotten(&mut world, anna, ben, link);
@@ -241,7 +242,7 @@ fn what_was_forgotten_is_asked_for_by_name() {
 }
 
 #[test]
-fn who_has_forgotten_two_things_gets_both_at_once() {
+fn a_client_recovers_the_tombstones_of_two_erased_texts() {
     let (mut world, relay, anna, ben) = three();
     let edit = |world: &mut World, host: usize, change: &dyn Fn(&mut driftwood_crdt::Edit<'_>)| {
         let effects = world.hosts[host].edit(world.now, &name("notes"), change);
@@ -288,7 +289,10 @@ fn a_stale_load_does_no_harm() {
     };
     world.input(relay, loaded.clone());
     world.settle();
-    assert!(world.delivered.is_empty(), "they have it");
+    assert!(
+        world.delivered.is_empty(),
+        "the client already has the delta"
+    );
     world.cut(link);
     world.input(relay, loaded);
     world.settle();
@@ -337,15 +341,15 @@ fn idle_links_are_kept_alive_by_pings() {
     let pings = world.delivered[&0x0b];
     assert!(
         (18..=22).contains(&pings),
-        "one side asks, every ten seconds: {pings}"
+        "one side of each link pings every ten seconds: {pings}"
     );
 }
 
 #[test]
-fn a_silent_peer_is_given_up() {
+fn a_silent_peer_times_out() {
     let (mut world, relay, anna, _) = three();
     let link = world.link_between(anna, relay).unwrap();
-    // Nothing is delivered any more: only time passes.
+    // Advance the clock without delivering any frames.
     for _ in 0..19 {
         world.pass(Duration::from_secs(1));
     }
@@ -358,14 +362,15 @@ fn a_silent_peer_is_given_up() {
 }
 
 #[test]
-fn who_was_busy_takes_nobody_for_silent() {
+fn a_stalled_node_does_not_time_out_its_peer() {
     let (mut world, relay, anna, _) = three();
     let link = world.link_between(anna, relay).unwrap();
     let is_up = |world: &World| world.hosts[anna].node.links().any(|info| info.link == link);
     for _ in 0..12 {
         world.pass(Duration::from_secs(1));
     }
-    // Its ping is out. Whatever comes, it does not hear it for longer than it would wait.
+    // The client has sent a ping. It now stalls for longer than the timeout, so it could not have
+    // read a reply.
     world.pass(Duration::from_secs(30));
     assert!(is_up(&world));
     for _ in 0..9 {
@@ -373,7 +378,7 @@ fn who_was_busy_takes_nobody_for_silent() {
     }
     assert!(is_up(&world));
     world.pass(Duration::from_secs(1));
-    assert!(!is_up(&world), "nothing came since");
+    assert!(!is_up(&world), "no frame arrived after the stall");
 }
 
 #[test]
@@ -411,7 +416,7 @@ fn a_document_that_a_sibling_opened_before_is_synced_when_we_open_it() {
 }
 
 #[test]
-fn a_document_can_be_left_and_opened_again() {
+fn a_document_can_be_closed_and_reopened() {
     let (mut world, relay, anna, ben) = three();
     world.type_text(anna, "notes", "one ");
     world.settle();
@@ -426,7 +431,7 @@ fn a_document_can_be_left_and_opened_again() {
     world.delivered.clear();
     world.type_text(anna, "notes", "two ");
     world.settle();
-    assert_eq!(world.delivered[&DELTA], 1, "ben no longer takes part");
+    assert_eq!(world.delivered[&DELTA], 1, "ben has closed the document");
     world.open(ben, "notes");
     world.settle();
     assert_eq!(world.text(ben, "notes"), "two one ");
@@ -435,7 +440,7 @@ fn a_document_can_be_left_and_opened_again() {
 }
 
 #[test]
-fn a_relay_forgets_documents_that_nobody_wrote_to() {
+fn a_relay_unloads_empty_documents_when_all_clients_leave() {
     let (mut world, relay, anna, ben) = three();
     world.open(anna, "empty");
     world.settle();
@@ -448,11 +453,11 @@ fn a_relay_forgets_documents_that_nobody_wrote_to() {
 }
 
 #[test]
-fn an_id_that_was_used_twice_is_reported_once() {
+fn a_reused_replica_id_is_reported_once() {
     let (mut world, relay, anna, _) = three();
     world.type_text(anna, "notes", "a");
     world.settle();
-    // A backup from before: the disk is empty, the id is the same.
+    // Simulate restoring an old backup: the disk is empty, but the replica ID is the same.
     world.hosts[anna].disk.clear();
     world.crash(anna);
     let replica = world.hosts[anna].replica;
@@ -462,9 +467,9 @@ fn an_id_that_was_used_twice_is_reported_once() {
     assert_eq!(
         world.text(anna, "notes"),
         "a",
-        "the state is pulled all the same"
+        "the client still downloads the document"
     );
-    // It goes on under a new id.
+    // The client continues with a new replica ID.
     let fresh = ReplicaId::new(77);
     world.hosts[anna].replica = fresh;
     let document = name("notes");
@@ -490,7 +495,7 @@ fn an_id_that_was_used_twice_is_reported_once() {
 }
 
 #[test]
-fn a_full_disk_is_no_acknowledgement_and_is_made_good_later() {
+fn a_full_disk_delays_the_ack_until_a_retry_succeeds() {
     let (mut world, relay, anna, ben) = three();
     world.hosts[relay].broken = Some(ErrorCode::StorageFull);
     world.type_text(anna, "notes", "a");
@@ -504,7 +509,7 @@ fn a_full_disk_is_no_acknowledgement_and_is_made_good_later() {
         .contains(&(ErrorCode::StorageFull, Reporter::Peer)));
     assert_eq!(
         world.hosts[relay].stores, 1,
-        "it does not try again with every delta"
+        "the relay does not retry on every delta"
     );
     world.hosts[relay].broken = None;
     world.run(Duration::from_secs(11));
@@ -514,7 +519,7 @@ fn a_full_disk_is_no_acknowledgement_and_is_made_good_later() {
 }
 
 #[test]
-fn whose_clock_is_an_hour_ahead_is_heard_at_once_and_does_not_win_for_an_hour() {
+fn an_edit_from_a_fast_clock_syncs_at_once_and_can_be_overwritten() {
     let (mut world, _, anna, ben) = three();
     let document = name("notes");
     let write = |world: &mut World, who: usize, at, title: &str| {
@@ -539,7 +544,7 @@ fn whose_clock_is_an_hour_ahead_is_heard_at_once_and_does_not_win_for_an_hour() 
 }
 
 #[test]
-fn a_change_from_the_future_is_refused_with_the_relays_time() {
+fn a_change_from_the_future_is_refused_until_the_clock_catches_up() {
     let (mut world, relay, anna, ben) = three();
     let ahead = world.now + driftwood_sync::Limits::default().clock_ahead + Duration::from_secs(1);
     let document = name("notes");
@@ -553,7 +558,7 @@ fn a_change_from_the_future_is_refused_with_the_relays_time() {
         .contains(&(ErrorCode::ClockAhead, Reporter::Peer)));
     assert_eq!(world.hosts[relay].stores, 0);
     assert!(world.closes.is_empty());
-    // Time heals it: the relay asks again when it can take the change.
+    // The relay requests the change again once its timestamp is within the limit.
     world.run(Duration::from_secs(2));
     let document = &world.hosts[ben].docs[&document];
     assert!(document.map("meta").get("title").is_some());
@@ -561,7 +566,7 @@ fn a_change_from_the_future_is_refused_with_the_relays_time() {
 }
 
 #[test]
-fn big_documents_come_in_pieces() {
+fn a_new_client_downloads_a_log_of_many_deltas() {
     let (mut world, relay, anna, _) = three();
     for _ in 0..200 {
         world.type_text(anna, "notes", "a line of text\n");
@@ -575,7 +580,7 @@ fn big_documents_come_in_pieces() {
 }
 
 #[test]
-fn a_document_for_which_a_relay_had_no_room_is_taken_when_another_is_shut() {
+fn a_document_over_the_limit_syncs_when_another_closes() {
     let mut world = World::new(9);
     world.setup = |config| config.limits.documents = 2;
     let relay = world.relay();

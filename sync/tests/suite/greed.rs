@@ -1,4 +1,4 @@
-//! Who asks for much by saying little.
+//! Amplification: clients whose small requests cause much work for the relay.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::world::name;
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 #[test]
-fn who_does_not_read_is_not_answered_for_ever() {
+fn a_congested_client_that_repeats_opens_is_disconnected() {
     let mut relay = Relay::greeted();
     relay.open(1, "notes");
     let (channel, peer, count, state) = (1, NodeId(2), 1, Some(Arc::from(&b"here"[..])));
@@ -46,7 +46,7 @@ fn who_does_not_read_is_not_answered_for_ever() {
 }
 
 #[test]
-fn to_shut_a_document_makes_no_room_for_another_load() {
+fn closing_a_document_does_not_bypass_the_load_limit() {
     let mut relay = Relay::greeted();
     let (document, own) = (name("notes"), None);
     let (_, version) = Delta::span(&a_delta()).unwrap();
@@ -77,7 +77,7 @@ fn to_shut_a_document_makes_no_room_for_another_load() {
         })
     };
     assert_eq!(loads(answer(Vec::new())), 1);
-    // Which of them is for the last one nobody knows.
+    // The relay cannot tell which of the pending loads belongs to the last `Open`.
     (1..16).for_each(|_| drop(answer(Vec::new())));
     let last = sent(&answer(vec![a_delta().into()]));
     assert!(matches!(last[..], [Message::Delta { .. }]), "{last:?}");

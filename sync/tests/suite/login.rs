@@ -1,4 +1,4 @@
-//! Who has to log in, what that allows, and whose the replica ids are.
+//! Authentication, access rights and the ownership of replica IDs.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn rights(principal: &str, right: Right) -> Rights {
     }
 }
 
-/// A relay where one has to log in.
+/// A relay that requires authentication.
 struct Guarded {
     node: Node,
     now: Time,
@@ -73,7 +73,7 @@ impl Guarded {
         self.input(Input::Received { link, bytes })
     }
 
-    /// Somebody dials, says hello and is let in.
+    /// Connects a client and admits it with these rights.
     fn join(&mut self, link: LinkId, rights: Rights) {
         self.connect(link, LinkKind::Down);
         let outputs = self.say(link, &hello(Role::Client, 10 + link.0, Some("sesame")));
@@ -105,7 +105,7 @@ impl Guarded {
     }
 }
 
-/// A first change of a replica.
+/// Returns the first change of a replica.
 fn change(replica: u64) -> Vec<u8> {
     let mut doc = Doc::new(ReplicaId::new(replica));
     let mut edit = doc.edit(1_000);
@@ -113,7 +113,7 @@ fn change(replica: u64) -> Vec<u8> {
     edit.commit().encode()
 }
 
-/// The first change of a replica, and the state after the second.
+/// Returns the first change of a replica, and its whole state after a second change.
 fn two_changes(replica: u64) -> (Vec<u8>, Vec<u8>) {
     let mut doc = Doc::new(ReplicaId::new(replica));
     let mut changes = Vec::new();
@@ -152,7 +152,7 @@ const STRANGER: Option<(u16, ErrorCode)> = Some((4401, ErrorCode::Unauthenticate
 const FORGER: Option<(u16, ErrorCode)> = Some((4403, ErrorCode::ForgedReplica));
 
 #[test]
-fn without_a_token_or_with_a_bad_one_nobody_comes_in() {
+fn a_missing_or_invalid_token_closes_the_link() {
     let mut relay = Guarded::new();
     relay.connect(ADA, LinkKind::Down);
     let outputs = relay.say(ADA, &hello(Role::Client, 2, None));
@@ -166,7 +166,7 @@ fn without_a_token_or_with_a_bad_one_nobody_comes_in() {
 }
 
 #[test]
-fn what_comes_before_the_answer_is_not_listened_to() {
+fn a_message_before_admission_closes_the_link() {
     let mut relay = Guarded::new();
     relay.connect(ADA, LinkKind::Down);
     relay.say(ADA, &hello(Role::Client, 2, Some("sesame")));
@@ -174,18 +174,21 @@ fn what_comes_before_the_answer_is_not_listened_to() {
 }
 
 #[test]
-fn a_document_that_is_not_permitted_is_refused_and_others_are_not() {
+fn a_forbidden_document_does_not_block_other_documents() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Write));
     let outputs = relay.open(ADA, "plans", None);
     assert_eq!(told(&outputs), [(ErrorCode::Forbidden, Some(4))]);
-    assert!(relay.delta(ADA, change(5)).is_empty(), "nobody listens");
+    assert!(
+        relay.delta(ADA, change(5)).is_empty(),
+        "deltas on a refused channel are ignored"
+    );
     assert!(told(&relay.open(ADA, "notes/a", None)).is_empty());
     assert!(is_stored(&relay.delta(ADA, change(5))));
 }
 
 #[test]
-fn who_may_only_read_is_sent_changes_and_hands_in_none() {
+fn a_reader_cannot_upload_deltas_or_parts() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Read));
     relay.join(BOB, rights("bob", Right::Write));
@@ -207,7 +210,7 @@ fn who_may_only_read_is_sent_changes_and_hands_in_none() {
 }
 
 #[test]
-fn a_guarded_relay_passes_a_change_on_once_it_is_durable() {
+fn an_authenticating_relay_forwards_only_durable_changes() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Read));
     relay.join(BOB, rights("bob", Right::Write));
@@ -227,7 +230,7 @@ fn a_guarded_relay_passes_a_change_on_once_it_is_durable() {
 }
 
 #[test]
-fn a_login_ends_unless_it_is_renewed_by_the_same_person() {
+fn a_login_expires_unless_the_same_principal_renews_it() {
     let until = |relay: &Guarded, seconds| Rights {
         expires: Some(relay.now + Duration::from_secs(seconds)),
         ..rights("ada", Right::Write)
@@ -250,7 +253,7 @@ fn a_login_ends_unless_it_is_renewed_by_the_same_person() {
     relay.input(Input::Admitted { link: ADA, rights });
     relay.now = relay.now + Duration::from_secs(4);
     relay.input(Input::Tick);
-    assert!(relay.is_up(ADA), "the new one counts");
+    assert!(relay.is_up(ADA), "the new expiry applies");
     relay.now = relay.now + Duration::from_secs(1);
     assert_eq!(closed(&relay.input(Input::Tick)), STRANGER);
 
@@ -262,7 +265,7 @@ fn a_login_ends_unless_it_is_renewed_by_the_same_person() {
 }
 
 #[test]
-fn a_login_that_is_over_already_is_none() {
+fn an_expired_login_is_refused() {
     let mut relay = Guarded::new();
     relay.connect(ADA, LinkKind::Down);
     relay.say(ADA, &hello(Role::Client, 2, Some("old")));
@@ -275,7 +278,7 @@ fn a_login_that_is_over_already_is_none() {
 }
 
 #[test]
-fn a_new_token_may_say_less_or_more() {
+fn a_new_token_can_widen_or_narrow_the_rights() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Read));
     relay.open(ADA, "notes/a", None);
@@ -284,7 +287,7 @@ fn a_new_token_may_say_less_or_more() {
         link: ADA,
         rights: more,
     });
-    // What could not be handed in before is asked for now.
+    // The relay now requests the changes that the client could not upload as a reader.
     assert!(
         matches!(sent(&outputs)[..], [Message::Gap { .. }]),
         "{outputs:?}"
@@ -300,7 +303,7 @@ fn a_new_token_may_say_less_or_more() {
 }
 
 #[test]
-fn a_replica_belongs_to_whom_it_first_wrote_for() {
+fn a_replica_id_belongs_to_its_first_writer() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Write));
     relay.join(BOB, rights("bob", Right::Write));
@@ -317,7 +320,7 @@ fn a_replica_belongs_to_whom_it_first_wrote_for() {
         .position(|output| matches!(output, Output::Store { .. }));
     assert!(at(&bound).is_some() && at(&bound) < store, "{outputs:?}");
 
-    // Bob may hold Ada's change, but brings no news under her id.
+    // Bob may resend Ada's stored change, but may not upload new changes under her replica ID.
     relay.open(BOB, "notes/a", Some(6));
     assert!(closed(&relay.delta(BOB, change(5))).is_none());
     let (_, forged) = two_changes(5);
@@ -325,23 +328,24 @@ fn a_replica_belongs_to_whom_it_first_wrote_for() {
     assert_eq!(told(&outputs), [(ErrorCode::Forbidden, Some(4))]);
     assert!(!is_stored(&outputs) && relay.is_up(BOB));
 
-    // Neither does he say that he writes under it.
+    // Nor may he declare her replica ID as his own.
     let again = LinkId(3);
     relay.join(again, rights("bob", Right::Write));
     let outputs = relay.open(again, "notes/a", Some(5));
     assert_eq!(told(&outputs), [(ErrorCode::ForgedReplica, Some(4))]);
     assert_eq!(closed(&outputs), FORGER);
 
-    // Who administers the document may bring back what the relay has lost.
+    // An admin of the document may upload other users' changes, to restore what the relay has lost.
     let admin = LinkId(4);
     relay.join(admin, rights("root", Right::Admin));
     relay.open(admin, "notes/a", None);
     assert!(is_stored(&relay.delta(admin, forged)));
 }
 
-/// A relay stores its evidence of a rollback in the form of owners.
+/// A relay stores its rollback notes as ownership records, so a principal must not be able to
+/// imitate one.
 #[test]
-fn a_principal_that_looks_like_a_note_is_not_stored() {
+fn a_principal_named_like_a_rollback_note_is_not_bound() {
     let mut relay = Guarded::new();
     let principal = format!("\0note rollback 0 {}", relay.now.as_millis());
     relay.join(ADA, rights(&principal, Right::Write));
@@ -351,9 +355,9 @@ fn a_principal_that_looks_like_a_note_is_not_stored() {
     assert!(is_stored(&outputs) && !outputs.iter().any(binds));
 }
 
-/// They exchange changes by ways of their own as well, or one signs in where the other was.
+/// Bob can hold Ada's unsent changes if they also sync directly, or if he signs in on her device.
 #[test]
-fn what_hangs_on_what_others_have_not_handed_in_waits_for_them() {
+fn a_delta_with_another_users_unsent_changes_waits_for_that_user() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Write));
     relay.join(BOB, rights("bob", Right::Write));
@@ -377,16 +381,17 @@ fn what_hangs_on_what_others_have_not_handed_in_waits_for_them() {
 }
 
 #[test]
-fn two_do_not_wait_for_each_other() {
+fn users_with_each_others_unsent_changes_do_not_deadlock() {
     each_holds_the_others(false);
 }
 
 #[test]
-fn who_is_waited_for_brings_no_more_than_the_other_says() {
+fn a_mutual_upload_cannot_exceed_the_authors_own_version() {
     each_holds_the_others(true);
 }
 
-/// They were together on a relay that is gone.
+/// Ada and Bob each hold changes of the other that this relay lacks, as if they had synced through
+/// a relay that no longer exists.
 fn each_holds_the_others(is_forged: bool) {
     const EVE: LinkId = LinkId(3);
     let mut relay = Guarded::new();
@@ -413,12 +418,12 @@ fn each_holds_the_others(is_forged: bool) {
     assert!(!is_stored(&relay.delta(ADA, all(&ada))));
     assert!(
         !is_stored(&relay.delta(EVE, adas)),
-        "she does not wait for Eve"
+        "Ada's refused delta has no changes of Eve"
     );
     if is_forged {
         assert!(
             !is_stored(&relay.delta(BOB, all(&more))),
-            "she has not written so much"
+            "the delta has more changes of Ada than she has reported"
         );
         return;
     }
@@ -428,7 +433,7 @@ fn each_holds_the_others(is_forged: bool) {
 }
 
 #[test]
-fn who_was_first_to_wait_is_asked_when_it_is_waited_for() {
+fn a_refused_user_is_asked_again_when_the_wait_becomes_mutual() {
     let mut relay = Guarded::new();
     let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
     let mut states = Vec::new();
@@ -440,7 +445,7 @@ fn who_was_first_to_wait_is_asked_when_it_is_waited_for() {
         doc.merge_quietly(&both).unwrap();
         states.push(both);
     }
-    // She has only his; he has that of a third too.
+    // Ada holds Bob's unsent change. Bob holds Ada's, and also that of a third user.
     let mut outputs = Vec::new();
     for ((id, doc), count) in (1..).zip(&mut docs).zip([2, 3]) {
         for delta in &states[..count] {
@@ -459,7 +464,7 @@ fn sent_to(to: LinkId, outputs: &[Output]) -> Vec<Message> {
 }
 
 #[test]
-fn a_reader_may_hand_on_what_a_sibling_gave_them() {
+fn a_reader_may_forward_changes_that_the_relay_already_has() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Read));
     relay.join(BOB, rights("bob", Right::Write));
@@ -468,14 +473,15 @@ fn a_reader_may_hand_on_what_a_sibling_gave_them() {
     let (first, both) = two_changes(6);
     relay.delta(BOB, first.clone());
     assert_eq!(told(&relay.delta(ADA, first)), []);
-    // Where she is quicker than he, she is refused only until it has come.
+    // If Ada forwards Bob's change before he uploads it, she is refused only until his upload
+    // arrives.
     assert!(!is_stored(&relay.delta(ADA, both.clone())));
     let outputs = relay.delta(BOB, both);
     assert!(matches!(sent_to(ADA, &outputs)[..], [Message::Gap { .. }]));
 }
 
 #[test]
-fn nobody_is_present_under_the_number_of_another() {
+fn presence_under_another_users_node_id_is_dropped() {
     const EVE: LinkId = LinkId(3);
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Read));
@@ -502,7 +508,7 @@ fn nobody_is_present_under_the_number_of_another() {
 }
 
 #[test]
-fn whose_a_replica_is_outlives_the_process() {
+fn replica_ownership_survives_a_restart() {
     let mut relay = Guarded::new();
     relay.input(Input::Open {
         document: name("notes/a"),
@@ -519,7 +525,7 @@ fn whose_a_replica_is_outlives_the_process() {
 }
 
 #[test]
-fn a_client_that_is_told_of_a_forged_replica_takes_another() {
+fn a_client_changes_its_replica_id_after_a_forged_replica_error() {
     let mut client = Node::new(Config::new(Role::Client, NodeId(3)));
     let now = Time::from_millis(5_000);
     let (document, own) = (name("notes/a"), ReplicaId::new(5));
@@ -554,7 +560,7 @@ fn a_client_that_is_told_of_a_forged_replica_takes_another() {
         replica: own,
     };
     assert!(outputs.contains(&forked), "{outputs:?}");
-    // The relay hears under which it goes on.
+    // The client declares its new replica ID to the relay.
     let outputs = step(Input::Open {
         document,
         version: VersionVector::new(),
@@ -582,9 +588,9 @@ fn logins(outputs: &[Output]) -> usize {
 }
 
 #[test]
-fn relays_show_their_tokens_to_each_other_and_to_nobody_else() {
+fn a_relay_sends_its_token_only_to_other_relays() {
     let mut relay = Guarded::with(|config| config.token = Some(b"ours".to_vec()));
-    // Whoever dials is a stranger.
+    // An incoming peer is not yet authenticated, so the `Hello` carries no token.
     let outputs = relay.connect(ADA, LinkKind::Down);
     assert!(
         matches!(&sent(&outputs)[..], [Message::Hello(hello)] if hello.token.is_none()),
@@ -597,9 +603,9 @@ fn relays_show_their_tokens_to_each_other_and_to_nobody_else() {
     let first = sent(&outputs).into_iter().next();
     assert!(
         matches!(first, Some(Message::Login { .. })),
-        "before all else"
+        "`Login` is the first message"
     );
-    // A client sees nothing of it.
+    // A client never receives the relay's token.
     relay.connect(BOB, LinkKind::Down);
     relay.say(BOB, &hello(Role::Client, 8, Some("sesame")));
     let rights = self::rights("bob", Right::Admin);
@@ -608,7 +614,7 @@ fn relays_show_their_tokens_to_each_other_and_to_nobody_else() {
 }
 
 #[test]
-fn a_relay_that_was_dialled_has_to_log_in_too() {
+fn a_dialled_relay_must_authenticate_too() {
     let mut relay = Guarded::with(|config| config.token = Some(b"ours".to_vec()));
     let outputs = relay.connect(ADA, LinkKind::Mesh);
     assert!(
@@ -625,9 +631,9 @@ fn a_relay_that_was_dialled_has_to_log_in_too() {
     assert!(messages
         .iter()
         .any(|it| matches!(it, Message::Since { .. })));
-    assert_eq!(logins(&outputs), 0, "it was in the hello");
+    assert_eq!(logins(&outputs), 0, "the token was already sent in `Hello`");
 
-    // One that does not is not listened to.
+    // A dialled relay that sends another message before `Login` is disconnected.
     relay.connect(BOB, LinkKind::Mesh);
     relay.say(BOB, &hello(Role::Relay, 8, None));
     let ping = Message::Ping { number: 1 };
@@ -635,7 +641,7 @@ fn a_relay_that_was_dialled_has_to_log_in_too() {
 }
 
 #[test]
-fn a_persons_token_does_not_make_a_relay() {
+fn a_user_token_cannot_authenticate_a_relay() {
     let mut relay = Guarded::new();
     relay.connect(ADA, LinkKind::Down);
     relay.say(ADA, &hello(Role::Relay, 9, Some("sesame")));
@@ -645,7 +651,7 @@ fn a_persons_token_does_not_make_a_relay() {
 }
 
 #[test]
-fn connections_of_one_principal_or_address_share_what_they_may_bring() {
+fn connections_of_one_principal_or_address_share_a_rate_limit() {
     let small = Pace {
         per_second: 10,
         burst: 10,
@@ -673,16 +679,16 @@ fn connections_of_one_principal_or_address_share_what_they_may_bring() {
     };
     let principal: fn(&mut Config, Pace) = |config, pace| config.limits.principal.changes = pace;
     let address: fn(&mut Config, Pace) = |config, pace| config.limits.address.changes = pace;
-    // Each is warned once and closed once.
+    // Each connection gets one warning, and a second error when it is closed.
     assert_eq!(flood(principal, false, ["ada", "ada"]), (4, false, false));
     assert_eq!(flood(address, true, ["ada", "bob"]), (4, false, false));
-    // 14 each is more than is good, and not yet too much.
+    // With separate limits, 14 changes are enough for a warning but not for a disconnect.
     assert_eq!(flood(principal, false, ["ada", "bob"]), (2, true, true));
     assert_eq!(flood(address, false, ["ada", "bob"]), (0, true, true));
 }
 
 #[test]
-fn refused_logins_are_told_to_wait_and_lock_out_no_valid_token() {
+fn failed_logins_are_rate_limited_without_blocking_valid_tokens() {
     let mut relay = Guarded::with(|config| config.limits.address.changes = Pace::of(100));
     let mut guess = |link, address: [u8; 4], is_valid| {
         relay.connect(link, LinkKind::Down);
@@ -711,7 +717,7 @@ fn refused_logins_are_told_to_wait_and_lock_out_no_valid_token() {
 }
 
 #[test]
-fn bytes_are_counted_as_well() {
+fn the_rate_limit_also_counts_bytes() {
     let mut relay = Guarded::with(|config| {
         config.limits.principal.bytes = Pace {
             per_second: 100,
@@ -725,13 +731,13 @@ fn bytes_are_counted_as_well() {
         last = relay.open(ADA, &"x".repeat(256), None);
         messages += 1;
     }
-    // Two bursts of 1,000 bytes are 7 messages of 263.
+    // The link closes after twice the burst of 1,000 bytes, which covers 7 messages of 263 bytes.
     assert_eq!(messages, 8);
     assert_eq!(closed(&last), Some((4429, ErrorCode::RateLimited)));
 }
 
 #[test]
-fn a_new_token_of_ours_is_shown_at_once_and_what_was_refused_is_asked_for_again() {
+fn a_client_sends_a_new_token_at_once_and_reopens_refused_documents() {
     let mut client = Node::new(Config::new(Role::Client, NodeId(3)));
     let now = Time::from_millis(5_000);
     let mut step = |input| -> Vec<Output> { client.handle(now, input).collect() };
@@ -760,7 +766,7 @@ fn a_new_token_of_ours_is_shown_at_once_and_what_was_refused_is_asked_for_again(
     }));
     assert_eq!(messages[0], Message::Login { token });
     assert!(matches!(messages[1], Message::Open { .. }) && messages.len() == 2);
-    // And from now on in every hello.
+    // Every later `Hello` carries the new token.
     let link = BOB;
     let messages = sent(&step(Input::Connected { link, kind }));
     assert!(
@@ -769,7 +775,7 @@ fn a_new_token_of_ours_is_shown_at_once_and_what_was_refused_is_asked_for_again(
 }
 
 #[test]
-fn a_document_that_no_relay_takes_is_refused() {
+fn a_document_counts_as_refused_only_if_all_relays_refuse_it() {
     let (now, document) = (Time::from_millis(5_000), name("notes/a"));
     let mut client = Node::new(Config::new(Role::Client, NodeId(3)));
     let (version, own) = (VersionVector::new(), None);
@@ -810,10 +816,16 @@ fn a_document_that_no_relay_takes_is_refused() {
         version,
         own,
     };
-    assert!(!is_refused_after(ADA, opened), "one takes it");
-    assert!(!is_refused_after(BOB, refusal.clone()), "and still does");
+    assert!(
+        !is_refused_after(ADA, opened),
+        "one relay accepts the document"
+    );
+    assert!(
+        !is_refused_after(BOB, refusal.clone()),
+        "the first relay still accepts it"
+    );
     assert!(is_refused_after(ADA, refusal));
-    // Where it was opened, one is present all the same.
+    // The client still sends presence to the relay that had opened the document.
     let state = Some([1].into());
     let outputs: Vec<Output> = client
         .handle(now, Input::Presence { document, state })
@@ -826,7 +838,7 @@ fn a_document_that_no_relay_takes_is_refused() {
 }
 
 #[test]
-fn tokens_are_shown_by_no_debug() {
+fn debug_output_of_messages_hides_tokens() {
     let token = Token(b"sesame".to_vec());
     let shown = format!(
         "{:?} {:?} {:?} {:?}",
@@ -846,7 +858,7 @@ fn tokens_are_shown_by_no_debug() {
 }
 
 #[test]
-fn a_relay_that_was_dialled_shows_its_new_token_too() {
+fn a_dialled_relay_also_sends_its_new_token() {
     let mut relay = Guarded::with(|config| config.token = Some(b"old".to_vec()));
     relay.connect(ADA, LinkKind::Down);
     relay.say(ADA, &hello(Role::Relay, 9, Some("sesame")));

@@ -186,7 +186,7 @@ fn decoded_size_is_limited_also_after_a_restart() {
 }
 
 #[test]
-fn a_linked_relay_stores_what_it_cannot_decode() {
+fn a_peer_relays_delta_is_stored_despite_the_decoded_size_limit() {
     let mut world = world(6, |it| it.decoded_bytes = 100 * KIB);
     let larger = world.relay();
     world.route(larger, 0, (LinkKind::Mesh, LinkKind::Down));

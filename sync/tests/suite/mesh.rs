@@ -1,4 +1,4 @@
-//! Between relays.
+//! Replication between relays.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ const CHANGES: u8 = 0x09;
 const SINCE: u8 = 0x10;
 
 fn link(world: &mut World, a: usize, b: usize) {
-    // Whoever accepts a connection cannot know yet that a relay dialled.
+    // The accepting side does not yet know that its peer is a relay, so its link kind is `Down`.
     world.route(a, b, (LinkKind::Mesh, LinkKind::Down));
 }
 
 #[test]
-fn changes_cross_and_are_replicated() {
+fn changes_reach_the_other_relay_and_count_as_replicated() {
     let mut world = World::new(1);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -33,17 +33,21 @@ fn changes_cross_and_are_replicated() {
     assert_eq!(world.text(ben, "notes"), "hello");
     for host in [anna, a, b] {
         let saved = world.saved(anna, host, "notes", Level::Replicated);
-        assert_eq!(saved, world.made(anna, "notes"), "both relays know");
+        assert_eq!(
+            saved,
+            world.made(anna, "notes"),
+            "the writer and both relays know that it is replicated"
+        );
     }
     world.run(Duration::from_secs(3));
     let saved = world.saved(anna, ben, "notes", Level::Replicated);
     assert_eq!(
         saved,
         world.made(anna, "notes"),
-        "and so does who only reads"
+        "the reader knows that it is replicated"
     );
     world.check_saved();
-    // Once opened, a change costs one message a hop.
+    // Once the document is open, a change costs one message per hop.
     world.delivered.clear();
     world.type_text(ben, "notes", "x");
     world.settle();
@@ -51,13 +55,17 @@ fn changes_cross_and_are_replicated() {
     assert_eq!(world.delivered.get(&OPEN), None);
     for host in [ben, a, b] {
         let saved = world.saved(ben, host, "notes", Level::Replicated);
-        assert_eq!(saved, world.made(ben, "notes"), "host {host} knows again");
+        assert_eq!(
+            saved,
+            world.made(ben, "notes"),
+            "host {host} knows that it is replicated"
+        );
     }
     world.check_converged("notes");
 }
 
 #[test]
-fn what_a_relay_with_a_wrong_clock_took_reaches_the_others() {
+fn a_future_timestamp_accepted_by_one_relay_replicates() {
     let mut world = World::new(1);
     let day = Duration::from_secs(86_400);
     let a = world.add(Role::Relay, |config| config.limits.clock_ahead = day * 4);
@@ -81,7 +89,8 @@ fn what_a_relay_with_a_wrong_clock_took_reaches_the_others() {
     world.check_converged("notes");
 }
 
-/// A relay whose disk is slow holds something that it has not flushed when the link comes up.
+/// Returns two relays that are about to connect, and a client. The first relay holds an unflushed
+/// change.
 fn unflushed() -> (World, [usize; 3]) {
     let mut world = World::new(11);
     let (a, b) = (world.relay(), world.relay());
@@ -97,7 +106,7 @@ fn unflushed() -> (World, [usize; 3]) {
 }
 
 #[test]
-fn what_is_not_flushed_yet_crosses_all_the_same() {
+fn a_relay_with_unflushed_changes_syncs_with_a_new_peer() {
     let (mut world, [_, b, _]) = unflushed();
     world.connect_all();
     for _ in 0..20 {
@@ -109,9 +118,10 @@ fn what_is_not_flushed_yet_crosses_all_the_same() {
 }
 
 #[test]
-fn only_what_is_flushed_is_listed() {
+fn a_relay_lists_only_flushed_changes() {
     let (mut world, [a, b, anna]) = unflushed();
-    // The other relay has it already, flushed, by way of a client that was with both.
+    // The second relay receives the change through a tab link between the clients, and flushes it
+    // first.
     let ben = world.client(&[b], "notes");
     world.route(anna, ben, (LinkKind::Tab, LinkKind::Tab));
     let route = *world.routes.last().unwrap();
@@ -144,7 +154,7 @@ fn only_what_is_flushed_is_listed() {
 }
 
 #[test]
-fn nothing_is_called_replicated_before_the_second_relay_has_flushed() {
+fn a_change_is_replicated_only_after_the_second_relay_flushes() {
     let mut world = World::new(2);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -169,7 +179,7 @@ fn nothing_is_called_replicated_before_the_second_relay_has_flushed() {
 }
 
 #[test]
-fn who_reads_learns_of_the_second_relay_however_slow_it_is() {
+fn a_reader_gets_the_replicated_ack_from_a_slow_second_relay() {
     let mut world = World::new(12);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -194,7 +204,7 @@ fn who_reads_learns_of_the_second_relay_however_slow_it_is() {
 }
 
 #[test]
-fn a_relay_that_was_away_gets_only_what_differs() {
+fn a_reconnecting_relay_gets_only_the_changed_documents() {
     let mut world = World::new(3);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -225,14 +235,14 @@ fn a_relay_that_was_away_gets_only_what_differs() {
             assert_eq!(
                 saved,
                 world.made(anna, &document),
-                "equal digests say it is safe there"
+                "equal digests count as replicated"
             );
         }
     }
 }
 
 #[test]
-fn lists_come_page_by_page_and_show_what_either_side_lacks() {
+fn paginated_listings_find_documents_missing_on_either_side() {
     let mut world = World::new(4);
     let small = |config: &mut Config| config.limits.listed = 3;
     let (a, b) = (world.add(Role::Relay, small), world.add(Role::Relay, small));
@@ -255,11 +265,14 @@ fn lists_come_page_by_page_and_show_what_either_side_lacks() {
         world.check_converged(&format!("a{number}"));
     }
     world.check_converged("b0");
-    assert!(world.delivered[&CHANGES] >= 5, "four pages and one");
+    assert!(
+        world.delivered[&CHANGES] >= 5,
+        "four pages from one relay, one from the other"
+    );
 }
 
 #[test]
-fn an_hourly_audit_repairs_what_was_lost_without_a_trace() {
+fn hourly_reconciliation_repairs_silent_data_loss() {
     let mut world = World::new(5);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -289,7 +302,7 @@ fn an_hourly_audit_repairs_what_was_lost_without_a_trace() {
 }
 
 #[test]
-fn a_quiet_mesh_asks_what_is_new_and_nothing_else() {
+fn an_idle_mesh_only_polls_for_changes() {
     let mut world = World::new(6);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -326,7 +339,7 @@ fn two_links_between_two_relays_carry_a_change_once() {
         world.settle();
     }
     assert_eq!(world.delivered[&DELTA], 6);
-    // Either link may go: the other one takes over.
+    // If either link fails, the other one takes over.
     for client in [anna, ben] {
         let first = world.link_between(a, b).unwrap();
         world.cut(first);
@@ -339,7 +352,7 @@ fn two_links_between_two_relays_carry_a_change_once() {
 }
 
 #[test]
-fn two_that_dial_each_other_know_at_once_what_the_other_has() {
+fn relays_that_dial_each_other_sync_immediately() {
     for seed in 0..40 {
         let mut world = World::new(seed);
         let (a, b) = (world.relay(), world.relay());
@@ -351,7 +364,7 @@ fn two_that_dial_each_other_know_at_once_what_the_other_has() {
         world.settle();
         link(&mut world, a, b);
         link(&mut world, b, a);
-        // Each may see another one of the two links as the first.
+        // The relays may disagree about which link came up first.
         world.connect_all();
         world.settle();
         for document in ["notes", "trip"] {
@@ -361,7 +374,7 @@ fn two_that_dial_each_other_know_at_once_what_the_other_has() {
 }
 
 #[test]
-fn changes_go_through_a_ring_without_circling() {
+fn changes_do_not_loop_in_a_ring() {
     let mut world = World::new(8);
     let relays: Vec<usize> = (0..4).map(|_| world.relay()).collect();
     for at in 0..4 {
@@ -382,7 +395,7 @@ fn changes_go_through_a_ring_without_circling() {
 }
 
 #[test]
-fn a_relay_that_dials_itself_notices() {
+fn a_relay_that_dials_itself_closes_the_link() {
     let mut world = World::new(9);
     let twin = |config: &mut Config| config.node = NodeId(99);
     let (a, b) = (world.add(Role::Relay, twin), world.add(Role::Relay, twin));
@@ -394,7 +407,7 @@ fn a_relay_that_dials_itself_notices() {
 }
 
 #[test]
-fn two_relays_under_one_number_are_noticed_by_a_third() {
+fn a_third_relay_detects_a_duplicate_node_id() {
     let mut world = World::new(14);
     let twin = |config: &mut Config| config.node = NodeId(99);
     let (a, b) = (world.add(Role::Relay, twin), world.add(Role::Relay, twin));
@@ -468,7 +481,7 @@ fn relays_heal_on_reconnect_without_the_writers() {
 }
 
 #[test]
-fn one_relay_dies_and_the_other_brings_it_back() {
+fn a_crashed_relay_catches_up_from_its_peer() {
     let mut world = World::new(10);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -492,7 +505,7 @@ fn one_relay_dies_and_the_other_brings_it_back() {
 }
 
 #[test]
-fn acknowledgements_and_presence_cross_a_line_of_three() {
+fn acks_and_presence_cross_a_chain_of_three_relays() {
     let mut world = World::new(13);
     let relays: Vec<usize> = (0..3).map(|_| world.relay()).collect();
     link(&mut world, relays[0], relays[1]);
@@ -520,15 +533,19 @@ fn acknowledgements_and_presence_cross_a_line_of_three() {
     let seen: Vec<_> = world.hosts[ben].present.values().cloned().collect();
     assert_eq!(seen, [state]);
 
-    // The middle of the line goes without a word: nobody says that she has left.
+    // Only the middle relay sees the link drop, so no message withdraws Anna's presence from the
+    // last relay.
     let broken = world.link_between(relays[1], relays[2]).unwrap();
     world.input(relays[1], Input::Disconnected { link: broken });
     world.run(Duration::from_secs(36));
-    assert!(world.hosts[ben].present.is_empty(), "it has expired");
+    assert!(
+        world.hosts[ben].present.is_empty(),
+        "the presence has expired"
+    );
 }
 
 #[test]
-fn what_a_relay_has_lost_comes_back_from_one_that_is_linked() {
+fn a_lost_document_is_restored_from_a_peer_relay() {
     let mut world = World::new(1);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -536,7 +553,7 @@ fn what_a_relay_has_lost_comes_back_from_one_that_is_linked() {
     world.connect_all();
     world.type_text(anna, "notes", "hello");
     world.settle();
-    // On the new link it is not open.
+    // Reconnect, so that the document is not open on the link between the relays.
     world.cut(world.link_between(a, b).unwrap());
     world.connect_all();
     world.settle();

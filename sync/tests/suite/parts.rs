@@ -14,7 +14,7 @@ const GAP: u8 = 0x06;
 const PART: u8 = 0x0d;
 const PART_BYTES: usize = 100;
 
-/// Deltas over 300 bytes go in parts of 100, 400 bytes at a time.
+/// Sends deltas over 300 bytes in parts of 100 bytes, with a window of 400 bytes.
 fn small(config: &mut Config) {
     config.limits.chunk_bytes = 3 * PART_BYTES;
     config.limits.part_bytes = PART_BYTES;
@@ -36,7 +36,7 @@ fn three(seed: u64) -> (World, usize, [usize; 2]) {
     (world, relay, clients)
 }
 
-/// As long as a word so many times, but any ASCII after it: hardly anything gets smaller by compression.
+/// Returns `10 * words` characters: "driftwood ", then pseudo-random ASCII that barely compresses.
 pub(crate) fn noise(words: usize) -> String {
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
     let characters = std::iter::repeat_with(|| {
@@ -57,7 +57,7 @@ fn delivered(world: &World, tag: u8) -> usize {
 }
 
 #[test]
-fn a_large_delta_comes_in_parts_and_as_one() {
+fn a_large_delta_is_sent_in_parts_and_stored_whole() {
     let (mut world, relay, [anna, ben]) = three(1);
     world.type_text(anna, "notes", &noise(200));
     world.settle();
@@ -69,7 +69,11 @@ fn a_large_delta_comes_in_parts_and_as_one() {
         (36..=44).contains(&parts),
         "2,000 bytes to the relay and on to ben: {parts}"
     );
-    assert_eq!(delivered(&world, DELTA), 2, "the short one");
+    assert_eq!(
+        delivered(&world, DELTA),
+        2,
+        "only the short delta is sent whole"
+    );
     assert_eq!(world.hosts[relay].stores, 2);
     world.check_converged("notes");
     world.check_saved();
@@ -80,7 +84,7 @@ fn a_large_delta_comes_in_parts_and_as_one() {
 }
 
 #[test]
-fn what_builds_on_a_large_delta_waits_for_it() {
+fn later_deltas_wait_for_a_large_delta() {
     let (mut world, _, [anna, ben]) = three(7);
     world.type_text(anna, "notes", &noise(200));
     for round in 0..40 {
@@ -97,7 +101,7 @@ fn what_builds_on_a_large_delta_waits_for_it() {
 }
 
 #[test]
-fn a_broken_link_goes_on_where_it_stopped() {
+fn a_transfer_resumes_after_a_reconnect() {
     for seed in 0..20 {
         let (mut world, relay, [anna, ben]) = three(seed);
         world.type_text(anna, "notes", &noise(500));
@@ -116,13 +120,13 @@ fn a_broken_link_goes_on_where_it_stopped() {
                 world.cut(link);
             }
             cuts += 1;
-            assert!(cuts < 30, "it starts over each time");
+            assert!(cuts < 30, "the transfer restarts instead of resuming");
             world.connect_all();
         }
         assert!(cuts >= 4, "the parts were cut off {cuts} times");
         world.settle();
         assert_eq!(world.text(ben, "notes"), world.text(anna, "notes"));
-        // After each cut the first part comes again, and what was under way.
+        // After each cut, the first part and the parts that were in flight are sent again.
         let parts = delivered(&world, PART);
         assert!(parts <= 2 * 52 + 6 * cuts, "{parts} parts, {cuts} cuts");
         world.check_converged("notes");
@@ -130,7 +134,7 @@ fn a_broken_link_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn what_a_broken_link_left_is_given_up_after_a_while() {
+fn an_abandoned_partial_delta_expires() {
     let (mut world, relay, [anna, _]) = three(2);
     world.type_text(anna, "notes", &noise(100));
     for _ in 0..8 {
@@ -141,7 +145,7 @@ fn what_a_broken_link_left_is_given_up_after_a_while() {
     let (held, total) = world.hosts[relay]
         .node
         .receiving(&notes)
-        .expect("it has begun");
+        .expect("the transfer has started");
     assert!(held >= PART_BYTES as u64 && held < total);
     world.routes.clear();
     let link = world.link_between(anna, relay).unwrap();
@@ -156,7 +160,7 @@ fn what_a_broken_link_left_is_given_up_after_a_while() {
 }
 
 #[test]
-fn small_changes_pass_by_and_a_second_sender_waits() {
+fn a_large_delta_from_two_relays_is_stored_once() {
     let mut world = World::new(4);
     let relays = [(); 2].map(|()| world.add(Role::Relay, small));
     let anna = world.add(Role::Client, small);
@@ -167,18 +171,18 @@ fn small_changes_pass_by_and_a_second_sender_waits() {
     world.connect_all();
     world.type_text(anna, "notes", &noise(100));
     world.settle();
-    // A newcomer gets it from both relays at once, and stores it once.
+    // Both relays offer the delta to a new client at the same time.
     let ben = newcomer(&mut world, relays);
     world.settle();
     assert_eq!(world.hosts[ben].stores, 1);
     assert_eq!(world.text(ben, "notes"), world.text(anna, "notes"));
     world.check_converged("notes");
     let synced = world.hosts[ben].synced.len();
-    assert_eq!(synced, 2, "with either relay");
+    assert_eq!(synced, 2, "synced with both relays");
 }
 
 #[test]
-fn who_waits_takes_over_from_a_link_that_breaks() {
+fn a_second_sender_takes_over_when_a_link_breaks() {
     for seed in 0..20 {
         let mut world = World::new(seed);
         let relays = [(); 2].map(|()| world.add(Role::Relay, small));
@@ -200,7 +204,8 @@ fn who_waits_takes_over_from_a_link_that_breaks() {
                 break;
             }
         }
-        // One of the two is bringing it: whichever that is, the other one ends it.
+        // One relay is sending the delta. Whichever link is cut, the remaining relay completes the
+        // transfer.
         let broken = relays[seed as usize % 2];
         let link = world.link_between(ben, broken).unwrap();
         world.cut(link);
@@ -210,7 +215,7 @@ fn who_waits_takes_over_from_a_link_that_breaks() {
     }
 }
 
-/// A client of both relays that is just connecting.
+/// Adds a client of both relays and starts its connections.
 fn newcomer(world: &mut World, relays: [usize; 2]) -> usize {
     let client = world.add(Role::Client, small);
     for relay in relays {
@@ -222,7 +227,7 @@ fn newcomer(world: &mut World, relays: [usize; 2]) -> usize {
 }
 
 #[test]
-fn several_large_documents_come_side_by_side_within_the_limits() {
+fn several_large_documents_sync_within_the_assembly_limit() {
     for room in [2_000, 64 << 20] {
         let (mut world, relay, [anna, ben]) = {
             let mut world = World::new(3);
@@ -280,7 +285,7 @@ fn parts_wait_for_a_congested_link() {
 }
 
 #[test]
-fn a_delta_over_the_limit_is_refused_and_not_tried_for_ever() {
+fn a_delta_over_the_limit_is_refused_and_not_retried() {
     let mut world = World::new(6);
     let relay = world.add(Role::Relay, |config| {
         small(config);
@@ -303,7 +308,7 @@ fn a_delta_over_the_limit_is_refused_and_not_tried_for_ever() {
     assert!(world.closes.is_empty());
 }
 
-/// A delta in parts of `size`, as a client would send it.
+/// Splits a delta into `Part` messages of `size` bytes, as a client would.
 fn cut(delta: &[u8], hash: u64, size: usize) -> Vec<Message> {
     let parts = delta.chunks(size).enumerate().map(|(at, bytes)| {
         let (total, offset) = (delta.len() as u64, (at * size) as u64);
@@ -319,7 +324,7 @@ fn cut(delta: &[u8], hash: u64, size: usize) -> Vec<Message> {
 }
 
 #[test]
-fn bytes_that_do_not_fit_their_name_are_asked_for_again() {
+fn a_delta_with_a_wrong_hash_is_requested_again() {
     let mut relay = Relay::greeted();
     relay.open(1, "a");
     let parts = cut(&a_delta(), 12_345, 20);
@@ -337,13 +342,16 @@ fn bytes_that_do_not_fit_their_name_are_asked_for_again() {
 }
 
 #[test]
-fn parts_out_of_turn_are_ignored() {
+fn out_of_order_parts_are_ignored() {
     let mut relay = Relay::greeted();
     relay.open(1, "a");
     let parts = cut(&a_delta(), 12_345, 20);
-    assert!(relay.say(&parts[1]).is_empty(), "the first one is missing");
+    assert!(relay.say(&parts[1]).is_empty(), "the first part is missing");
     assert_eq!(sent(&relay.say(&parts[0])).len(), 1);
-    assert!(relay.say(&parts[2]).is_empty(), "a hole");
+    assert!(
+        relay.say(&parts[2]).is_empty(),
+        "the second part is missing"
+    );
     let want = Message::Want {
         channel: 1,
         hash: 12_345,

@@ -1,4 +1,4 @@
-//! Who is here.
+//! Presence: propagation, renewal and expiry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ fn leave(world: &mut World, host: usize) {
     );
 }
 
-/// Who `host` sees, as texts.
+/// Returns the presence states that `host` sees, as strings.
 fn seen(world: &World, host: usize) -> Vec<String> {
     let states = world.hosts[host].present.values();
     states
@@ -53,7 +53,7 @@ fn four() -> (World, [usize; 2], [usize; 2]) {
 }
 
 #[test]
-fn is_seen_through_relays_and_leaves() {
+fn updates_and_departures_cross_relays() {
     let (mut world, _, [anna, ben]) = four();
     announce(&mut world, anna, "anna");
     world.settle();
@@ -72,7 +72,7 @@ fn is_seen_through_relays_and_leaves() {
 }
 
 #[test]
-fn whoever_comes_later_sees_who_is_there() {
+fn a_late_joiner_sees_existing_presence() {
     let (mut world, relays, [anna, _]) = four();
     announce(&mut world, anna, "anna");
     world.settle();
@@ -85,7 +85,7 @@ fn whoever_comes_later_sees_who_is_there() {
 }
 
 #[test]
-fn a_cut_link_takes_them_away_and_brings_them_back() {
+fn a_disconnect_clears_presence_and_a_reconnect_restores_it() {
     let (mut world, [a, _], [anna, ben]) = four();
     announce(&mut world, anna, "anna");
     world.settle();
@@ -95,11 +95,15 @@ fn a_cut_link_takes_them_away_and_brings_them_back() {
     assert!(seen(&world, ben).is_empty());
     world.connect_all();
     world.settle();
-    assert_eq!(seen(&world, ben), ["anna"], "at once");
+    assert_eq!(
+        seen(&world, ben),
+        ["anna"],
+        "restored without waiting for a renewal"
+    );
 }
 
 #[test]
-fn whoever_opens_a_document_again_is_seen_at_once() {
+fn presence_is_visible_immediately_after_a_reopen() {
     let (mut world, _, [anna, ben]) = four();
     for place in 0..10 {
         announce(&mut world, anna, &format!("anna at {place}"));
@@ -116,9 +120,10 @@ fn whoever_opens_a_document_again_is_seen_at_once() {
     assert_eq!(seen(&world, ben), ["anna is back"]);
 }
 
-/// Each moves all the time; what is heard does not grow with the square of how many they are.
+/// Every client updates its presence constantly. Traffic must not grow quadratically with the
+/// number of clients.
 #[test]
-fn a_crowd_does_not_drown_in_its_own_moves() {
+fn updates_are_throttled_with_many_clients() {
     const PEOPLE: usize = 40;
     let mut world = World::new(7);
     let relay = world.relay();
@@ -141,7 +146,7 @@ fn a_crowd_does_not_drown_in_its_own_moves() {
     let heard = (world.delivered[&PRESENCE] - before) / PEOPLE;
     assert!(
         (100..400).contains(&heard),
-        "each heard {heard} in a second"
+        "each client received {heard} updates in a second"
     );
     for &person in &people {
         let seen = seen(&world, person);
@@ -154,7 +159,7 @@ fn a_crowd_does_not_drown_in_its_own_moves() {
 }
 
 #[test]
-fn is_renewed_for_as_long_as_it_holds() {
+fn presence_is_renewed_while_it_is_set() {
     let (mut world, _, [anna, ben]) = four();
     announce(&mut world, anna, "anna");
     for _ in 0..20 {
@@ -164,11 +169,11 @@ fn is_renewed_for_as_long_as_it_holds() {
 }
 
 #[test]
-fn expires_when_nobody_renews_it() {
+fn presence_expires_without_renewal() {
     let (mut world, _, [anna, ben]) = four();
     announce(&mut world, anna, "anna");
     world.settle();
-    // The other relay falls silent, without a word and without a closed connection.
+    // Deliver no frames, so that the other relay is silent without closing its connection.
     for _ in 0..36 {
         world.pass(Duration::from_secs(1));
     }
@@ -176,7 +181,7 @@ fn expires_when_nobody_renews_it() {
 }
 
 #[test]
-fn does_not_circle_in_a_ring() {
+fn presence_does_not_loop_in_a_ring() {
     let mut world = World::new(2);
     let relays: Vec<usize> = (0..4).map(|_| world.relay()).collect();
     for at in 0..4 {
@@ -203,7 +208,7 @@ fn does_not_circle_in_a_ring() {
 }
 
 #[test]
-fn a_mesh_link_that_breaks_does_not_take_away_who_is_still_reachable() {
+fn presence_returns_through_another_relay_after_a_link_breaks() {
     let mut world = World::new(3);
     let relays: Vec<usize> = (0..3).map(|_| world.relay()).collect();
     let anna = world.client(&[relays[0]], "notes");
@@ -216,7 +221,8 @@ fn a_mesh_link_that_breaks_does_not_take_away_who_is_still_reachable() {
     world.settle();
     announce(&mut world, anna, "anna");
     world.settle();
-    // Both others heard it from anna's own relay before they met.
+    // The other two relays already have Anna's presence from her relay when they connect to each
+    // other.
     world.route(relays[1], relays[2], (LinkKind::Mesh, LinkKind::Down));
     world.connect_all();
     world.settle();
@@ -233,11 +239,15 @@ fn a_mesh_link_that_breaks_does_not_take_away_who_is_still_reachable() {
     assert_eq!(seen(&world, carol), ["anna"]);
     assert!(seen(&world, ben).is_empty());
     world.run(Duration::from_secs(16));
-    assert_eq!(seen(&world, ben), ["anna"], "by way of the third relay");
+    assert_eq!(
+        seen(&world, ben),
+        ["anna"],
+        "renewed through the third relay"
+    );
 }
 
 #[test]
-fn who_is_on_two_relays_stays_when_one_goes_and_leaves_with_both() {
+fn presence_on_two_relays_lasts_until_both_links_close() {
     for seed in 0..16 {
         let mut world = World::new(seed);
         let relays = [world.relay(), world.relay()];
@@ -262,7 +272,7 @@ fn who_is_on_two_relays_stays_when_one_goes_and_leaves_with_both() {
 }
 
 #[test]
-fn nobody_speaks_for_somebody_else() {
+fn presence_for_another_node_id_is_ignored() {
     let (mut world, [a, _], [anna, ben]) = four();
     let link = world.link_between(anna, a).unwrap();
     let forged = driftwood_sync::Message::Presence {
@@ -283,7 +293,7 @@ fn nobody_speaks_for_somebody_else() {
 }
 
 #[test]
-fn tabs_see_each_other_whatever_becomes_of_the_relay() {
+fn tabs_see_each_other_across_relay_disconnects() {
     let mut world = World::new(4);
     let relay = world.relay();
     let anna = world.client(&[relay], "notes");
@@ -300,14 +310,14 @@ fn tabs_see_each_other_whatever_becomes_of_the_relay() {
         world.settle();
         assert_eq!(seen(&world, anna), ["ben"]);
         assert_eq!(seen(&world, ben), ["anna"]);
-        // The relay is told anew who is here, and tells the other one.
+        // On reconnect, the tab resends its presence, and the relay forwards it to the other tab.
         world.connect_all();
         world.settle();
     }
 }
 
 #[test]
-fn relays_forget_an_empty_document_that_everybody_has_left() {
+fn relays_unload_an_empty_document_after_all_clients_close_it() {
     for at_once in [false, true] {
         let (mut world, relays, [anna, ben]) = four();
         let shut = |world: &mut World, host: usize| {

@@ -1,4 +1,4 @@
-//! Documents that are deleted for good, and nobody who brings them back.
+//! Purges: permanent deletion that no client or relay can undo by uploading its copy.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 
 const MARKS: u8 = 0x14;
 
-/// So many relays in a line, each with a client.
+/// Returns a chain of `relays` relays, each with one client.
 fn line(seed: u64, relays: usize) -> World {
     let mut world = World::new(seed);
     for relay in 0..relays {
@@ -31,7 +31,7 @@ fn line(seed: u64, relays: usize) -> World {
     world
 }
 
-/// All links are new ones.
+/// Reconnects every link and runs the world for 70 seconds.
 fn redial(world: &mut World) {
     for link in world.links() {
         world.cut(link);
@@ -60,7 +60,7 @@ fn was_told(world: &World, host: usize) -> bool {
 }
 
 #[test]
-fn all_relays_of_a_line_purge_and_say_so() {
+fn a_purge_reaches_every_relay_and_client_of_a_chain() {
     let mut world = line(1, 3);
     world.connect_all();
     for client in 3..6 {
@@ -69,23 +69,27 @@ fn all_relays_of_a_line_purge_and_say_so() {
     }
     world.settle();
     purge(&mut world, 0, false);
-    let at_once = mark(&world, 0).expect("known at once");
+    let at_once = mark(&world, 0).expect("the purge is recorded immediately");
     assert!(at_once.is_purged() && !at_once.is_done());
     world.settle();
     for relay in 0..3 {
         assert!(is_gone(&world, relay));
-        let mark = mark(&world, relay).expect("everybody knows");
+        let mark = mark(&world, relay).expect("every relay has the purge record");
         assert!(mark.is_purged() && mark.by == RelayId(0));
         let relays: Vec<_> = mark.relays.iter().map(|(id, done)| (id.0, *done)).collect();
         assert_eq!(relays, [(0, true), (1, true), (2, true)]);
     }
     for client in 3..6 {
         assert!(was_told(&world, client));
-        assert!(world.text(client, "trip").contains("secret"), "theirs");
+        assert!(
+            world.text(client, "trip").contains("secret"),
+            "clients keep their own copies"
+        );
     }
     world.check_converged("work");
 
-    // Who has it cannot bring it back, by writing, by coming back or by being new there.
+    // No client can restore the document: not by editing, by reconnecting, or by connecting for the
+    // first time.
     world.type_text(4, "trip", "again ");
     for link in world.links() {
         world.cut(link);
@@ -100,7 +104,7 @@ fn all_relays_of_a_line_purge_and_say_so() {
     }
     assert!(was_told(&world, late));
 
-    // Asked again, nothing happens; lifted, it is a document like any other.
+    // A repeated purge sends nothing. After a lift, the document syncs normally again.
     world.delivered.clear();
     purge(&mut world, 1, false);
     world.settle();
@@ -108,7 +112,7 @@ fn all_relays_of_a_line_purge_and_say_so() {
     purge(&mut world, 1, true);
     world.settle();
     for relay in 0..3 {
-        let mark = mark(&world, relay).expect("everybody knows");
+        let mark = mark(&world, relay).expect("every relay has the purge record");
         assert!(!mark.is_purged() && mark.is_done() && mark.relays.len() == 3);
     }
     redial(&mut world);
@@ -117,7 +121,7 @@ fn all_relays_of_a_line_purge_and_say_so() {
 }
 
 #[test]
-fn a_relay_that_was_away_learns_of_it_and_of_nobody_else() {
+fn an_offline_relay_is_pending_until_it_reconnects_and_purges() {
     let mut world = line(2, 3);
     world.connect_all();
     world.type_text(5, "trip", "secret ");
@@ -129,28 +133,30 @@ fn a_relay_that_was_away_learns_of_it_and_of_nobody_else() {
     world.type_text(5, "trip", "more ");
     world.settle();
     let open: Vec<u64> = mark(&world, 0)
-        .expect("known")
+        .expect("the relay has the purge record")
         .relays
         .iter()
         .filter_map(|(id, done)| (!done).then_some(id.0))
         .collect();
-    assert_eq!(open, [2], "its neighbour knows that it is missing");
+    assert_eq!(open, [2], "the offline relay is listed as pending");
     assert!(!is_gone(&world, 2));
-    // It goes down with the power, and comes back with all it had.
+    // The offline relay crashes and restarts with all of its data.
     world.crash(2);
     world.connect(route);
     world.connect_all();
     world.settle();
     assert!((0..3).all(|relay| is_gone(&world, relay)));
     assert!(
-        mark(&world, 0).expect("known").is_done(),
-        "told all along the line"
+        mark(&world, 0)
+            .expect("the relay has the purge record")
+            .is_done(),
+        "completion reaches the first relay"
     );
     assert!(was_told(&world, 5));
 }
 
 #[test]
-fn a_relay_that_crashes_in_the_middle_brings_it_to_its_end() {
+fn a_purge_completes_after_a_crash() {
     let mut world = line(3, 1);
     world.connect_all();
     world.type_text(1, "trip", "secret ");
@@ -158,18 +164,25 @@ fn a_relay_that_crashes_in_the_middle_brings_it_to_its_end() {
     purge(&mut world, 0, false);
     assert!(
         !world.hosts[0].jobs.is_empty(),
-        "the store has yet to do it"
+        "the store has not run the purge yet"
     );
     world.crash(0);
-    assert!(!mark(&world, 0).expect("kept").is_done());
+    assert!(!mark(&world, 0)
+        .expect("the purge record survives the crash")
+        .is_done());
     world.connect_all();
     world.settle();
-    assert!(is_gone(&world, 0) && mark(&world, 0).expect("kept").is_done());
+    assert!(
+        is_gone(&world, 0)
+            && mark(&world, 0)
+                .expect("the purge record survives the crash")
+                .is_done()
+    );
     assert!(was_told(&world, 1));
 }
 
 #[test]
-fn nothing_is_taken_while_the_store_gets_rid_of_it() {
+fn a_lift_takes_effect_only_after_the_store_has_purged() {
     let mut world = line(4, 1);
     world.connect_all();
     world.type_text(1, "trip", "secret ");
@@ -182,7 +195,7 @@ fn nothing_is_taken_while_the_store_gets_rid_of_it() {
     assert!(is_gone(&world, 0));
 }
 
-/// Two relays that have a document and have told each other all; then their link is down.
+/// Returns two relays that have synced a document, with all links cut.
 fn parted(seed: u64) -> World {
     let mut world = line(seed, 2);
     world.connect_all();
@@ -200,7 +213,7 @@ fn link_relays(world: &mut World) {
 }
 
 #[test]
-fn the_later_word_counts_however_many_came_before() {
+fn the_latest_purge_or_lift_wins_regardless_of_count() {
     let mut world = parted(5);
     for (relay, lift) in [(0, false), (0, true), (1, false)] {
         purge(&mut world, relay, lift);
@@ -208,12 +221,14 @@ fn the_later_word_counts_however_many_came_before() {
     }
     link_relays(&mut world);
     for relay in 0..2 {
-        assert!(mark(&world, relay).expect("known").is_purged());
+        assert!(mark(&world, relay)
+            .expect("the relay has the purge record")
+            .is_purged());
     }
 }
 
 #[test]
-fn a_relay_that_missed_a_purge_and_its_lifting_gives_the_document_back() {
+fn a_relay_that_missed_a_purge_and_its_lift_restores_the_document() {
     let mut world = parted(6);
     for lift in [false, true] {
         purge(&mut world, 0, lift);
@@ -226,10 +241,10 @@ fn a_relay_that_missed_a_purge_and_its_lifting_gives_the_document_back() {
 }
 
 #[test]
-fn what_is_written_right_after_a_lift_reaches_a_relay_that_was_still_purging() {
+fn an_edit_after_a_lift_reaches_a_relay_that_was_still_purging() {
     let mut world = parted(7);
     link_relays(&mut world);
-    // Only the store of the second does nothing.
+    // Runs only the jobs of `hosts`, so that the second relay's store stalls.
     let talk = |world: &mut World, hosts: &[usize]| {
         for _ in 0..200 {
             for &host in hosts {
@@ -242,19 +257,23 @@ fn what_is_written_right_after_a_lift_reaches_a_relay_that_was_still_purging() {
         purge(&mut world, 0, lift);
         talk(&mut world, &[0]);
     }
-    assert!(!mark(&world, 0).expect("known").is_done());
+    assert!(!mark(&world, 0)
+        .expect("the relay has the purge record")
+        .is_done());
     let client = world.client(&[0], "trip");
     world.connect(*world.routes.last().expect("just added"));
     world.type_text(client, "trip", "new");
     talk(&mut world, &[0, client]);
     world.settle();
-    assert!(mark(&world, 0).expect("known").is_done());
+    assert!(mark(&world, 0)
+        .expect("the relay has the purge record")
+        .is_done());
     let replicated = world.saved(client, client, "trip", Level::Replicated);
     assert_eq!(replicated, world.made(client, "trip"));
 }
 
 #[test]
-fn marks_merge_to_the_same_in_any_order() {
+fn purge_records_merge_to_the_same_result_in_any_order() {
     let mut random = Random::new(5);
     let id = MarkId::of(&name("trip"));
     assert_ne!(id, MarkId::of(&name("trap")));
@@ -286,11 +305,11 @@ fn marks_merge_to_the_same_in_any_order() {
     }
 }
 
-/// Purged and lifted here and there, while links break and relays lose power.
+/// Random relays purge and lift while links break and relays crash.
 #[test]
-fn whatever_happens_all_relays_agree_in_the_end() {
+fn relays_agree_on_a_purge_after_random_faults() {
     let mut purged = 0;
-    // Fewer in wasm, where the point is that the code runs there at all.
+    // Fewer on WebAssembly, where the test only needs to show that the code runs.
     let worlds = if cfg!(target_arch = "wasm32") { 15 } else { 60 };
     for seed in 0..worlds {
         let mut world = line(seed, 3);
@@ -348,7 +367,7 @@ fn whatever_happens_all_relays_agree_in_the_end() {
             purged += 1;
             assert!((0..3).all(|relay| is_gone(&world, relay)), "seed {seed}");
         } else {
-            // Clients were told and do not ask again until they are back.
+            // A client that has received `Purged` reopens the document only after a reconnect.
             redial(&mut world);
             world.check_converged("trip");
         }

@@ -1,4 +1,4 @@
-//! What a peer may not do, and what it is told.
+//! Protocol violations and exceeded limits, and the errors that the peer receives.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-/// The link was closed like this, after it was told why.
+/// Asserts that the node sent this error and then closed the link with this close code.
 fn assert_closed(outputs: &[Output], code: u16, reason: ErrorCode, value: u64) {
     let told = Message::Error {
         code: reason,
@@ -47,18 +47,18 @@ fn assert_refused(outputs: &[Output], code: ErrorCode, about: Channel, value: u6
 }
 
 #[test]
-fn a_first_message_that_is_no_hello() {
+fn a_first_message_other_than_hello_closes_the_link() {
     let mut relay = Relay::strict();
     assert_closed(&relay.open(1, "notes"), 4401, ErrorCode::Unauthenticated, 0);
     assert!(!relay.is_up());
     assert!(
         relay.open(1, "notes").is_empty(),
-        "a closed link is not listened to"
+        "messages on a closed link are ignored"
     );
 }
 
 #[test]
-fn a_late_hello() {
+fn a_missing_hello_closes_the_link_at_the_deadline() {
     let mut relay = Relay::strict();
     relay.now = relay.now + Duration::from_secs(5);
     assert_eq!(relay.node.next_deadline(), Some(relay.now));
@@ -71,13 +71,14 @@ fn a_late_hello() {
 }
 
 #[test]
-fn whom_a_client_called_is_slow_and_no_stranger() {
+fn a_client_reports_a_missing_hello_as_a_timeout() {
     for kind in [LinkKind::Up, LinkKind::Tab] {
         let mut node = Node::new(Config::new(Role::Client, NodeId(3)));
         let mut now = Time::from_millis(5_000);
         let connected = Input::Connected { link: LINK, kind };
         node.handle(now, connected).for_each(drop);
-        // The page was busy, or the computer asleep: it has not looked what came.
+        // The page was busy or the computer was asleep, so the client has not read its incoming
+        // messages.
         now = now + Duration::from_secs(60);
         assert_eq!(node.handle(now, Input::Tick).count(), 0);
         now = now + Duration::from_secs(5);
@@ -88,20 +89,20 @@ fn whom_a_client_called_is_slow_and_no_stranger() {
 }
 
 #[test]
-fn a_second_hello() {
+fn a_second_hello_closes_the_link() {
     let mut relay = Relay::greeted();
     assert_closed(&relay.say(&hello()), 4400, ErrorCode::BadFrame, 0);
 }
 
 #[test]
-fn a_version_that_is_not_spoken_here() {
+fn an_unsupported_version_closes_the_link() {
     let mut relay = Relay::strict();
     let outputs = relay.receive(&[0x01, 7, 9, 1, 2, 4]);
     assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 4);
 }
 
 #[test]
-fn text_garbage_and_parts() {
+fn text_and_malformed_frames_close_the_link() {
     assert_closed(
         &Relay::greeted().input(Input::ReceivedText { link: LINK }),
         4400,
@@ -130,7 +131,7 @@ fn text_garbage_and_parts() {
 }
 
 #[test]
-fn a_damaged_delta_is_reported_where_it_is_damaged() {
+fn a_damaged_delta_is_reported_with_an_offset() {
     let mut relay = Relay::greeted();
     relay.open(300, "notes");
     let delta = a_delta();
@@ -155,7 +156,7 @@ fn a_damaged_delta_is_reported_where_it_is_damaged() {
 }
 
 #[test]
-fn every_part_of_a_delta_is_an_error_and_nothing_more() {
+fn a_truncated_delta_closes_the_link_and_is_not_stored() {
     let delta = a_delta();
     for end in 0..delta.len() {
         let mut relay = Relay::greeted();
@@ -174,7 +175,7 @@ fn every_part_of_a_delta_is_an_error_and_nothing_more() {
 }
 
 #[test]
-fn messages_that_are_too_long() {
+fn an_oversized_message_closes_the_link() {
     let big = vec![0u8; (16 << 10) + 1];
     assert_closed(
         &Relay::strict().receive(&big),
@@ -192,7 +193,7 @@ fn messages_that_are_too_long() {
 }
 
 #[test]
-fn too_many_documents() {
+fn an_open_over_the_document_limit_is_refused() {
     let mut relay = Relay::with(|config| config.limits.documents = 256);
     relay.say(&hello());
     for channel in 0..256 {
@@ -200,14 +201,14 @@ fn too_many_documents() {
     }
     let outputs = relay.open(256, "one more");
     assert_refused(&outputs, ErrorCode::LimitDocuments, 256, 256);
-    // Shutting one makes room.
+    // Closing a document frees its slot.
     relay.say(&Message::Shut { channel: 7 });
     assert_eq!(sent(&relay.open(256, "one more")).len(), 1);
 }
 
-/// Each would take the place of a document until the link ends.
+/// Otherwise each late reply would occupy a document slot until the link closes.
 #[test]
-fn answers_to_what_was_shut_meanwhile_count_nothing() {
+fn open_replies_for_closed_documents_do_not_count_towards_the_limit() {
     let config = Config::new(Role::Client, NodeId(2));
     let mut client = Relay {
         node: Node::new(config),
@@ -231,12 +232,15 @@ fn answers_to_what_was_shut_meanwhile_count_nothing() {
         assert!(client.open(number, &format!("d{number}")).is_empty());
     }
     client.input(open(301));
-    assert!(sent(&client.open(301, "d301")).is_empty(), "it is no news");
+    assert!(
+        sent(&client.open(301, "d301")).is_empty(),
+        "the reply needs no response"
+    );
     assert_eq!(client.node.links().count(), 1);
 }
 
 #[test]
-fn a_channel_that_means_two_documents() {
+fn using_one_channel_for_two_documents_closes_the_link() {
     let mut relay = Relay::greeted();
     relay.open(1, "a");
     assert_closed(&relay.open(1, "b"), 4400, ErrorCode::BadFrame, 0);
@@ -250,14 +254,20 @@ fn opening_twice_is_answered_once() {
     assert_eq!(
         sent(&relay.open(2, "a")).len(),
         1,
-        "a later number: their Shut is under way"
+        "a higher channel reopens the document while its `Shut` is in flight"
     );
-    assert!(sent(&relay.open(1, "a")).is_empty(), "that was before");
+    assert!(
+        sent(&relay.open(1, "a")).is_empty(),
+        "an `Open` on the older channel is stale"
+    );
     let delta = Message::Delta {
         channel: 1,
         delta: a_delta().into(),
     };
-    assert!(relay.say(&delta).is_empty(), "the old number is free");
+    assert!(
+        relay.say(&delta).is_empty(),
+        "the old channel is no longer in use"
+    );
     let delta = Message::Delta {
         channel: 2,
         delta: a_delta().into(),
@@ -266,7 +276,7 @@ fn opening_twice_is_answered_once() {
 }
 
 #[test]
-fn what_is_not_for_a_client_to_say_is_left_alone() {
+fn unexpected_messages_from_a_client_are_ignored() {
     let mut relay = Relay::greeted();
     relay.open(1, "a");
     let version = VersionVector::from_iter([(ReplicaId::new(5), 9)]);
@@ -336,7 +346,7 @@ fn what_is_not_for_a_client_to_say_is_left_alone() {
 }
 
 #[test]
-fn a_presence_that_is_too_large() {
+fn oversized_presence_is_refused() {
     let mut relay = Relay::greeted();
     relay.open(4, "a");
     let state = Some(vec![0; 5_000].into());
@@ -350,7 +360,7 @@ fn a_presence_that_is_too_large() {
 }
 
 #[test]
-fn a_client_that_talks_too_much_is_warned_and_then_closed() {
+fn a_client_over_the_rate_limit_is_warned_and_then_disconnected() {
     let mut relay = Relay::with(|config| {
         config.limits.messages = Pace {
             per_second: 10,
@@ -370,7 +380,7 @@ fn a_client_that_talks_too_much_is_warned_and_then_closed() {
     assert_eq!(told.len(), 1);
     let (code, wait) = told[0];
     assert_eq!(code, ErrorCode::RateLimited);
-    // Whoever waits as told is welcome again.
+    // A client that waits for the requested time may send again.
     relay.now = relay.now + Duration::from_millis(wait) + Duration::from_secs(20);
     for _ in 0..100 {
         relay.say(&Message::Ping { number: 0 });
@@ -387,7 +397,7 @@ fn a_client_that_talks_too_much_is_warned_and_then_closed() {
 }
 
 #[test]
-fn a_client_told_to_wait_holds_its_documents_back() {
+fn a_rate_limited_client_delays_its_uploads() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(2)));
     let now = Time::from_millis(5_000);
     let mut doc = Doc::new(ReplicaId::new(5));
@@ -459,7 +469,7 @@ fn a_client_told_to_wait_holds_its_documents_back() {
 }
 
 #[test]
-fn an_id_that_the_relay_knows_more_of_is_retired_before_anything_is_sent() {
+fn a_replica_id_is_retired_before_uploading_if_the_relay_is_ahead() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(2)));
     let now = Time::from_millis(5_000);
     let (own, document) = (ReplicaId::new(5), name("a"));
@@ -497,10 +507,10 @@ fn an_id_that_the_relay_knows_more_of_is_retired_before_anything_is_sent() {
 }
 
 #[test]
-fn two_clients_that_write_under_one_id_both_hear_of_it_when_they_meet() {
+fn two_tabs_with_the_same_replica_id_both_report_a_fork() {
     let (now, own) = (Time::from_millis(5_000), ReplicaId::new(7));
     let document = name("notes");
-    // A copied device: the same id, the same version.
+    // A cloned device has the same replica ID and the same version.
     let version = VersionVector::from_iter([(own, 3)]);
     let mut nodes = [3, 4].map(|id| Node::new(Config::new(Role::Client, NodeId(id))));
     let open = |own| Input::Open {
@@ -522,7 +532,7 @@ fn two_clients_that_write_under_one_id_both_hear_of_it_when_they_meet() {
                     let bytes = frame.to_vec();
                     inputs.push_back((1 - at, Input::Received { link, bytes }));
                 }
-                // Each goes on under an id of its own.
+                // Each client continues with a new replica ID.
                 Output::Forked { replica, .. } => {
                     assert_eq!(replica, own);
                     forked[at] += 1;
@@ -536,7 +546,7 @@ fn two_clients_that_write_under_one_id_both_hear_of_it_when_they_meet() {
 }
 
 #[test]
-fn a_link_that_is_not_what_it_was_dialled_for() {
+fn a_peer_with_the_wrong_role_is_disconnected() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(3)));
     let now = Time::from_millis(5_000);
     node.handle(
@@ -555,14 +565,14 @@ fn a_link_that_is_not_what_it_was_dialled_for() {
 }
 
 #[test]
-fn tokens_are_shown_to_nobody() {
+fn debug_output_of_config_and_node_hides_the_token() {
     let mut config = Config::new(Role::Client, NodeId(3));
     config.token = Some(b"sesame".to_vec());
     let shown = format!("{config:?} {:?}", Node::new(config.clone()));
     assert!(!shown.contains("sesame") && !shown.contains("115, 101"));
 }
 
-/// A change of `r` that says something, after so many others.
+/// Returns the delta in which `replica` inserts `text`, after `before` earlier changes.
 fn a_change(replica: u64, before: usize, text: &str) -> Message {
     let mut doc = Doc::new(ReplicaId::new(replica));
     let mut delta = Vec::new();
@@ -579,7 +589,7 @@ fn a_change(replica: u64, before: usize, text: &str) -> Message {
 }
 
 #[test]
-fn a_known_change_that_says_something_else() {
+fn a_known_dot_with_different_content_is_refused() {
     let mut relay = Relay::greeted();
     relay.open(1, "notes");
     let stores = |outputs: &[Output]| {
@@ -590,7 +600,7 @@ fn a_known_change_that_says_something_else() {
     };
     assert_eq!(stores(&relay.say(&a_change(5, 0, "x"))), 1);
     assert_eq!(stores(&relay.say(&a_change(5, 1, "y"))), 1);
-    // The same again is no trouble, and another one is.
+    // An exact duplicate is accepted. Different content under the same dot is a conflict.
     assert!(!sent(&relay.say(&a_change(5, 1, "y")))
         .iter()
         .any(|message| matches!(message, Message::Error { .. })));
@@ -600,12 +610,12 @@ fn a_known_change_that_says_something_else() {
         1,
         0,
     );
-    // What follows on it is not taken either, but what others wrote is.
+    // Later changes of that replica are refused too, but changes of other replicas are stored.
     let outputs = relay.say(&a_change(5, 2, "z"));
     assert_eq!(stores(&outputs), 0);
     assert_refused(&outputs, ErrorCode::DotConflict, 1, 0);
     assert_eq!(stores(&relay.say(&a_change(6, 0, "x"))), 1);
-    // They have taken another id, and may bring back what is held of the old one.
+    // The client reopens with a new replica ID. It may then upload changes of the old ID again.
     relay.open(1, "notes");
     assert_eq!(stores(&relay.say(&a_change(7, 0, "x"))), 1);
     assert_eq!(stores(&relay.say(&a_change(5, 2, "z"))), 1);

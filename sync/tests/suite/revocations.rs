@@ -202,7 +202,8 @@ fn digests_that_differ_are_answered_once() {
     let mut mesh = Mesh::new(1, 2, &[(0, 1)]);
     mesh.revoke(1, vec![entry("eve", 1)]);
     mesh.heal();
-    // Both kinds get the entries. Only a question also gets the relay's own digests.
+    // The relay answers both kinds of digest message with its entries. It adds its own digests only
+    // for a request (kind 0).
     for (kind, notices) in [(0, 2), (1, 1)] {
         mesh.world.delivered.clear();
         mesh.pass_on(&[&b"revocations 1\n"[..], &[kind], &[0; 1_024]].concat());

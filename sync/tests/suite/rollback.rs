@@ -107,7 +107,7 @@ pub(crate) struct Team<D: Deployment> {
     pub(crate) site: D,
     pub(crate) users: Vec<usize>,
     forger: usize,
-    /// The time that each relay is told after a restart.
+    /// When the rollback was detected. Each relay is given this time after a restart.
     detected: Option<Time>,
 }
 
@@ -273,7 +273,7 @@ impl<D: Deployment> Team<D> {
         self.restart_all();
     }
 
-    /// Every user can write on, and all copies become equal.
+    /// Asserts that every user can keep writing, and that all copies converge.
     pub(crate) fn assert_convergence(&mut self) {
         for user in self.users.clone() {
             let relay = self.any_relay();
@@ -291,8 +291,8 @@ impl<D: Deployment> Team<D> {
         }
     }
 
-    /// One visit restores all that a user has, although no other user is there or ever returns. This holds
-    /// again for a second rollback.
+    /// One connection restores everything that a user has, even if no other user ever reconnects.
+    /// The same holds after a second rollback.
     pub(crate) fn recovers_from_detected_rollbacks(mut self) {
         for _ in 0..2 {
             self.lose_some_turns();
@@ -399,7 +399,7 @@ fn teams() -> impl Iterator<Item = Team<Mesh>> {
 }
 
 #[test]
-fn any_writer_restores_what_a_detected_rollback_lost() {
+fn any_writer_restores_changes_after_a_detected_rollback() {
     teams().for_each(Team::recovers_from_detected_rollbacks);
 }
 
@@ -409,7 +409,7 @@ fn a_refusal_ends_when_the_rollback_is_detected() {
 }
 
 #[test]
-fn the_authors_restore_what_an_undetected_rollback_lost() {
+fn authors_restore_their_changes_after_an_undetected_rollback() {
     teams().for_each(Team::recovers_from_an_undetected_rollback);
 }
 

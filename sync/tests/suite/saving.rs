@@ -12,7 +12,7 @@ use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-/// The versions that were acknowledged at level relay.
+/// Returns the versions that were acknowledged at `Level::Relay`.
 fn acks(outputs: &[Output]) -> Vec<VersionVector> {
     let acks = sent(outputs)
         .into_iter()
@@ -34,7 +34,7 @@ fn loads(outputs: &[Output]) -> usize {
         .count()
 }
 
-/// Two deltas, one after the other, and the versions after each.
+/// Returns two consecutive deltas, and the version after each.
 fn two_deltas() -> ([Message; 2], [VersionVector; 2]) {
     let mut doc = Doc::new(ReplicaId::new(5));
     let mut type_text = || {
@@ -61,7 +61,7 @@ fn flush(relay: &mut Relay, version: &VersionVector) -> Vec<Output> {
 }
 
 #[test]
-fn what_is_flushed_is_acknowledged_and_nothing_else() {
+fn only_flushed_changes_are_acknowledged() {
     let (deltas, versions) = two_deltas();
     let mut relay = Relay::greeted();
     relay.open(1, "a");
@@ -94,7 +94,7 @@ fn a_duplicate_is_acknowledged_again_but_not_before_it_is_flushed() {
 }
 
 #[test]
-fn a_load_that_brought_nothing_is_tried_again_after_the_next_flush() {
+fn an_empty_load_is_retried_after_the_next_flush() {
     let (deltas, versions) = two_deltas();
     let mut relay = Relay::greeted();
     relay.open(1, "a");
@@ -104,7 +104,7 @@ fn a_load_that_brought_nothing_is_tried_again_after_the_next_flush() {
         version: VersionVector::new(),
     };
     assert_eq!(loads(&relay.say(&gap)), 1);
-    assert_eq!(loads(&relay.say(&gap)), 0, "one is under way");
+    assert_eq!(loads(&relay.say(&gap)), 0, "a load is already pending");
     let nothing = Input::Loaded {
         link: LINK,
         document: name("a"),
@@ -115,7 +115,7 @@ fn a_load_that_brought_nothing_is_tried_again_after_the_next_flush() {
 }
 
 #[test]
-fn loads_of_documents_that_are_shut_meanwhile_leave_room_for_others() {
+fn a_finished_load_of_a_closed_document_frees_its_slot() {
     let (_, versions) = two_deltas();
     let mut relay = Relay::greeted();
     let opened = Input::Open {
@@ -136,7 +136,7 @@ fn loads_of_documents_that_are_shut_meanwhile_leave_room_for_others() {
 }
 
 #[test]
-fn only_so_many_loads_are_under_way_on_a_link() {
+fn concurrent_loads_are_limited_per_link() {
     let (_, versions) = two_deltas();
     let mut relay = Relay::greeted();
     let names: Vec<String> = (0..40).map(|number| format!("d{number}")).collect();
@@ -164,9 +164,9 @@ fn only_so_many_loads_are_under_way_on_a_link() {
     assert_eq!(asked, 40);
 }
 
-/// How far one id came says nothing of another one.
+/// The sequence number acknowledged for the old replica ID must not suppress acks for the new one.
 #[test]
-fn who_goes_on_under_another_id_hears_how_that_one_stands() {
+fn a_client_that_changes_its_replica_id_gets_acks_for_the_new_id() {
     let (deltas, versions) = two_deltas();
     let mut relay = Relay::greeted();
     let open = |version: &VersionVector, own| Message::Open {
@@ -187,7 +187,7 @@ fn who_goes_on_under_another_id_hears_how_that_one_stands() {
     later(&mut relay);
     relay.say(&open(&versions[1], 7));
 
-    // What it wrote as 7 comes by way of somebody else.
+    // The client's change as replica 7 reaches the relay through another client.
     let (link, kind) = (LinkId(2), LinkKind::Down);
     relay.input(Input::Connected { link, kind });
     let Message::Hello(mut other) = hello() else {
@@ -212,7 +212,7 @@ fn who_goes_on_under_another_id_hears_how_that_one_stands() {
 }
 
 #[test]
-fn what_a_sibling_says_of_a_document_that_is_closed_is_told_when_it_is_open() {
+fn a_tabs_ack_for_a_closed_document_does_not_suppress_a_later_saved() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(3)));
     let mut input = |input| -> Vec<Output> {
         let outputs = node.handle(Time::from_millis(5_000), input);
@@ -250,7 +250,7 @@ fn what_a_sibling_says_of_a_document_that_is_closed_is_told_when_it_is_open() {
             told = input(Input::Received { link, bytes });
         }
         if kind == LinkKind::Tab {
-            assert_eq!(told, [], "it is not open");
+            assert_eq!(told, [], "the document is not open");
             let (document, version) = (document.clone(), version.clone());
             input(Input::Open {
                 document,

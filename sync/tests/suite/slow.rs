@@ -1,4 +1,4 @@
-//! Links that carry a few KB a second, and do not last.
+//! Slow, unreliable links that carry a few KB per second.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use crate::world::{name, Route, World};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-/// Bytes a second.
+/// The link speed, in bytes per second.
 const RATE: usize = 8_000;
-/// The host that is made first.
+/// The relay is the first host that is added.
 const RELAY: usize = 0;
 
-/// A client that has written so many KB in each of these documents, and is not linked yet to its relay.
+/// Returns a client that has written `kilobytes` KB to each document and has not yet connected to
+/// its relay.
 fn offline(documents: &[&str], kilobytes: usize) -> (World, usize) {
     offline_with(|_| {}, documents, kilobytes)
 }
@@ -27,7 +28,7 @@ fn offline_with(setup: fn(&mut Config), documents: &[&str], kilobytes: usize) ->
     let anna = world.client(&[relay], "notes");
     for document in documents {
         world.open(anna, document);
-        // Seven bits of each are left by compression.
+        // Compression leaves about seven bits per character.
         world.type_text(anna, document, &noise(kilobytes * 800 / 7));
     }
     world.settle();
@@ -45,9 +46,9 @@ fn redial(world: &mut World) {
     world.connect_all();
 }
 
-/// Only a whole message is a sign of life, and one has to come every 20 s.
+/// Only a complete message resets the idle timeout, so one must arrive every 20 seconds.
 #[test]
-fn a_link_of_32_kbit_is_not_taken_for_dead() {
+fn a_32_kbit_link_does_not_time_out() {
     let (mut world, anna) = offline(&["a"], 100);
     world.connect_all();
     world.trickle(4_000, 30);
@@ -55,7 +56,7 @@ fn a_link_of_32_kbit_is_not_taken_for_dead() {
 }
 
 #[test]
-fn large_documents_come_one_after_the_other_over_links_that_break() {
+fn large_documents_upload_one_at_a_time_across_reconnects() {
     let documents = ["a", "b", "c", "d"];
     let (mut world, anna) = offline(&documents, 100);
     let mut saved = Vec::new();
@@ -65,12 +66,13 @@ fn large_documents_come_one_after_the_other_over_links_that_break() {
         let all = documents.iter();
         saved.push(all.filter(|it| is_saved(&world, anna, it)).count());
     }
-    // The first link begins with whichever is answered first.
+    // The count after the first connection varies, because it starts with whichever `Open` is
+    // answered first.
     assert_eq!(saved[1..], [2, 3, 4]);
 }
 
 #[test]
-fn who_types_meanwhile_does_not_begin_again() {
+fn typing_during_an_upload_does_not_restart_it() {
     let (mut world, anna) = offline(&["a"], 200);
     for _ in 0..4 {
         world.type_text(anna, "a", "x");
@@ -82,7 +84,7 @@ fn who_types_meanwhile_does_not_begin_again() {
 }
 
 #[test]
-fn a_keystroke_waits_for_seconds_and_not_for_a_large_delta() {
+fn a_keystroke_overtakes_a_large_delta_within_seconds() {
     let (mut world, anna) = offline(&["a"], 400);
     world.connect_all();
     world.trickle(RATE, 10);
@@ -92,19 +94,25 @@ fn a_keystroke_waits_for_seconds_and_not_for_a_large_delta() {
         assert!(is_saved(&world, anna, "notes") && !is_saved(&world, anna, "a"));
     }
     world.trickle(RATE, 12);
-    assert!(is_saved(&world, anna, "a"), "and the link is never idle");
+    assert!(
+        is_saved(&world, anna, "a"),
+        "the large delta uses the remaining bandwidth"
+    );
 }
 
 #[test]
-fn a_quick_link_is_filled_soon() {
+fn the_window_grows_quickly_on_a_fast_link() {
     let (mut world, anna) = offline(&["a"], 400);
     world.connect_all();
     world.trickle(100 << 20, 1);
-    assert!(is_saved(&world, anna, "a"), "in ten round trips");
+    assert!(
+        is_saved(&world, anna, "a"),
+        "the upload takes at most ten round trips"
+    );
 }
 
 #[test]
-fn many_long_deltas_do_not_take_a_round_trip_each() {
+fn many_large_deltas_do_not_take_a_round_trip_each() {
     let (mut world, anna) = offline(&["a"], 0);
     world.connect_all();
     for _ in 0..12 {
@@ -118,7 +126,7 @@ fn many_long_deltas_do_not_take_a_round_trip_each() {
 }
 
 #[test]
-fn what_was_written_goes_first() {
+fn documents_with_unsent_changes_sync_first() {
     let (mut world, anna) = offline(&[], 0);
     let names: Vec<String> = (0..200).map(|number| format!("{number:>100}")).collect();
     for name in &names {
@@ -133,7 +141,7 @@ fn what_was_written_goes_first() {
 }
 
 #[test]
-fn what_a_sibling_has_erased_is_not_offered_again() {
+fn content_erased_by_another_tab_is_dropped_from_a_resumed_upload() {
     let (mut world, anna) = offline(&["a"], 100);
     let edit = |world: &mut World, host: usize, change: &dyn Fn(&mut Edit<'_>)| {
         let effects = world.hosts[host].edit(world.now, &name("a"), change);
@@ -168,7 +176,7 @@ fn what_a_sibling_has_erased_is_not_offered_again() {
 }
 
 #[test]
-fn a_link_that_is_dead_unnoticed_holds_up_nothing() {
+fn a_half_open_link_does_not_block_an_upload() {
     let (mut world, anna) = offline(&["a"], 100);
     world.connect_all();
     world.trickle(RATE, 8);
@@ -179,7 +187,7 @@ fn a_link_that_is_dead_unnoticed_holds_up_nothing() {
 }
 
 #[test]
-fn what_has_come_of_one_is_kept_while_a_shorter_one_passes() {
+fn a_partial_delta_does_not_expire_while_a_shorter_one_is_sent() {
     let (mut world, anna) = offline_with(
         |it| it.limits.assembly_time = Duration::from_secs(10),
         &["a"],
@@ -194,7 +202,7 @@ fn what_has_come_of_one_is_kept_while_a_shorter_one_passes() {
 }
 
 #[test]
-fn no_more_is_loaded_while_much_waits_to_be_sent() {
+fn loads_pause_while_the_send_backlog_is_large() {
     let documents = ["a", "b", "c", "d", "e"];
     let setup = |it: &mut Config| (it.limits.delta_bytes, it.limits.loads) = (150_000, 1);
     let (mut world, anna) = offline_with(setup, &documents, 100);

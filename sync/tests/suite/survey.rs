@@ -1,4 +1,4 @@
-//! Two relays that compare what they store: what it costs, and that nothing is overlooked.
+//! Set reconciliation between two relays: its cost, and that it finds every difference.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-/// Two relays that have versions and no deltas, and all that they say.
+/// Two relays that hold only versions and no deltas, with statistics about their traffic.
 struct Pair {
     now: Time,
     nodes: [Node; 2],
     link: LinkId,
-    /// Bytes by tag, both ways.
+    /// The bytes sent in both directions, by message tag.
     bytes: BTreeMap<u8, usize>,
-    /// What either side opened, or asked for, on the link.
+    /// The documents for which each side sent `Open`.
     opened: [BTreeSet<String>; 2],
-    /// Documents that were listed.
+    /// The number of documents listed in `Changes` messages.
     listed: usize,
 }
 
@@ -51,7 +51,7 @@ impl Pair {
         }
     }
 
-    /// What this one stores of a document.
+    /// Sets the version of a document that relay `side` stores.
     fn hold(&mut self, side: usize, document: &str, seq: u64) {
         let input = Input::Open {
             document: name(document),
@@ -81,7 +81,7 @@ impl Pair {
         }
     }
 
-    /// They meet, or meet again, and talk until there is nothing more to say.
+    /// Connects or reconnects the relays, and delivers messages until both are idle.
     fn meet(&mut self) {
         self.part();
         self.link = LinkId(self.link.0 + 1);
@@ -103,7 +103,7 @@ impl Pair {
         self.opened.iter_mut().for_each(BTreeSet::clear);
     }
 
-    /// Time passes.
+    /// Advances the clock and delivers the resulting messages.
     fn pass(&mut self, duration: Duration) {
         self.now = self.now + duration;
         let mut wire = VecDeque::new();
@@ -116,7 +116,7 @@ impl Pair {
     fn talk(&mut self, mut wire: VecDeque<(usize, Vec<u8>)>) {
         while let Some((side, bytes)) = wire.pop_front() {
             *self.bytes.entry(bytes[0]).or_default() += bytes.len();
-            match Message::decode(&bytes).expect("they speak our protocol") {
+            match Message::decode(&bytes).expect("the relays send valid messages") {
                 Message::Open { document, .. } => {
                     let document: &DocumentName = &document;
                     self.opened[1 - side].insert(document.as_str().to_owned());
@@ -129,7 +129,8 @@ impl Pair {
         }
     }
 
-    /// What it took to find what differs: all but what is then said of it.
+    /// Returns the bytes spent on finding the differing documents, excluding the messages that then
+    /// sync them.
     fn search_bytes(&self) -> usize {
         (0x09..=0x13).filter_map(|tag| self.bytes.get(&tag)).sum()
     }
@@ -140,7 +141,8 @@ impl Pair {
     }
 }
 
-/// So many documents, of which so many differ: one side has more of them, or the other has none at all.
+/// Returns two relays with `documents` documents, and the names of the `differ` documents that are
+/// newer or missing on one side.
 fn differing(documents: usize, differ: usize) -> (Pair, BTreeSet<String>) {
     let mut pair = Pair::new(|_| {});
     let mut wanted = BTreeSet::new();
@@ -173,9 +175,12 @@ fn check_search(documents: usize, differ: usize, bytes_max: usize) {
     let bytes = pair.search_bytes();
     println!("{documents} documents, {differ} differ: found in {bytes} bytes");
     let opened = &pair.opened[0] | &pair.opened[1];
-    assert!(opened == wanted, "not what differs");
+    assert!(
+        opened == wanted,
+        "exactly the differing documents are opened"
+    );
     assert!(bytes <= bytes_max, "{bytes} bytes to find them");
-    // All others are known to be safe on both sides, little by little.
+    // All other documents are marked as replicated on both sides, in batches.
     for _ in 0..=documents / 2_048 {
         pair.pass(Duration::from_millis(10));
     }
@@ -189,19 +194,19 @@ fn check_search(documents: usize, differ: usize, bytes_max: usize) {
 
 #[cfg(not(target_arch = "wasm32"))]
 #[test]
-fn a_hundred_of_a_hundred_thousand_are_found_in_ten_kilobytes() {
+fn finds_100_differences_among_100_000_documents_in_10_kb() {
     check_search(100_000, 100, 10_000);
 }
 
 #[cfg(not(target_arch = "wasm32"))]
 #[test]
 #[ignore = "takes a gigabyte and minutes when it is not optimised"]
-fn a_thousand_of_a_million_are_found_in_sixty_kilobytes() {
+fn finds_1000_differences_among_a_million_documents_in_60_kb() {
     check_search(1_000_000, 1_000, 60_000);
 }
 
 #[test]
-fn nothing_is_found_where_nothing_differs() {
+fn equal_stores_open_no_documents() {
     let (mut pair, _) = differing(1_000, 1);
     pair.hold(0, &document(0), 9);
     pair.hold(1, &document(0), 9);
@@ -212,7 +217,7 @@ fn nothing_is_found_where_nothing_differs() {
 }
 
 #[test]
-fn where_most_differs_a_list_takes_over() {
+fn falls_back_to_a_listing_when_most_documents_differ() {
     for (left, right) in [
         (1_500, 300),
         (300, 1_500),
@@ -240,7 +245,7 @@ fn where_most_differs_a_list_takes_over() {
 }
 
 #[test]
-fn who_meets_again_hears_of_what_changed_and_of_nothing_else() {
+fn a_reconnect_lists_only_changed_documents() {
     let (mut pair, _) = differing(1_000, 1);
     pair.meet();
     pair.pass(Duration::from_secs(61));
@@ -250,22 +255,22 @@ fn who_meets_again_hears_of_what_changed_and_of_nothing_else() {
     pair.hold(1, &document(19), 20);
     pair.hold(0, &document(19), 20);
     pair.meet();
-    // The first one differed from the beginning, and nobody has brought it.
+    // Document 0 has differed from the start, and these relays have no deltas to repair it.
     let both: BTreeSet<_> = [0, 17, 18].map(document).into();
     assert_eq!(&pair.opened[0] | &pair.opened[1], both);
     assert!(pair.is_replicated(0, &document(19), 20));
     assert!(pair.is_replicated(1, &document(19), 20));
-    // Those two, that one from each side, and what had differed from the beginning.
+    // Documents 17 and 18 are listed once. Documents 19 and 0 may be listed by both sides.
     assert!(pair.listed <= 6, "{} were listed", pair.listed);
     assert_eq!(pair.bytes.get(&0x12), None, "no symbols");
 
-    // What differed and was not repaired, as the link broke, comes up again.
+    // Differences that were not repaired before the link broke are found again.
     pair.meet();
     assert_eq!(&pair.opened[0] | &pair.opened[1], both);
 }
 
 #[test]
-fn who_began_anew_is_compared_with_anew() {
+fn a_restarted_relay_is_reconciled_from_scratch() {
     let (mut pair, _) = differing(1_000, 1);
     pair.meet();
     pair.part();
@@ -273,7 +278,8 @@ fn who_began_anew_is_compared_with_anew() {
     let mut config = pair.nodes[0].config().clone();
     config.node = NodeId(3);
     pair.nodes[0] = Node::new(config);
-    // It comes back from an old copy: some is missing, some is older.
+    // The relay restarts from an old backup, in which some documents are missing and some are
+    // stale.
     for (number, document) in documents.iter().enumerate() {
         match number % 100 {
             50 => {}
@@ -285,7 +291,7 @@ fn who_began_anew_is_compared_with_anew() {
     let opened = &pair.opened[0] | &pair.opened[1];
     let wanted = (0..1_000).filter(|number| [50, 51].contains(&(number % 100)));
     let mut wanted: BTreeSet<_> = wanted.map(document).collect();
-    // The first one differed from the beginning.
+    // Document 0 has differed from the start.
     wanted.insert(document(0));
     assert!(
         opened.is_subset(&wanted) && opened.len() >= 20,
@@ -305,5 +311,8 @@ fn everything_is_compared_once_an_hour() {
     for _ in 0..3 {
         pair.pass(Duration::from_secs(60));
     }
-    assert!(pair.bytes.contains_key(&0x12), "symbols");
+    assert!(
+        pair.bytes.contains_key(&0x12),
+        "set reconciliation ran again"
+    );
 }

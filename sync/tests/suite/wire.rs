@@ -1,4 +1,4 @@
-//! The bytes: every message comes back from them, and nothing else is taken for one.
+//! The wire format: every message round-trips, and malformed input is rejected.
 
 use std::sync::Arc;
 
@@ -214,7 +214,7 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Fewer in wasm, where the point is that the code runs there at all.
+/// Fewer on WebAssembly, where the test only needs to show that the code runs.
 const CASES: u32 = if cfg!(target_arch = "wasm32") {
     100
 } else {
@@ -225,14 +225,15 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn a_message_comes_back(message in message()) {
+    fn messages_round_trip(message in message()) {
         let bytes = message.encode();
         prop_assert_eq!(Message::decode(&bytes).unwrap(), message);
     }
 
     #[test]
-    fn a_part_is_an_error(message in message()) {
-        // The bytes of a delta are whatever is left: cutting them off is for their own decoder.
+    fn a_truncated_message_is_an_error(message in message()) {
+        // A delta extends to the end of its message, so only the delta's own decoder can detect
+        // that it is truncated.
         let header = match &message {
             Message::Next { step, .. } => message.encode().len() - step.len(),
             Message::Delta { delta, .. } => message.encode().len() - delta.len(),
@@ -246,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_left_over_are_an_error(message in message(), extra: u8) {
+    fn trailing_bytes_are_an_error(message in message(), extra: u8) {
         prop_assume!(!matches!(message, Message::Delta { .. } | Message::Next { .. } | Message::Part(_)));
         let mut bytes = message.encode().to_vec();
         bytes.push(extra);
@@ -257,7 +258,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_an_error_or_a_message_in_its_only_form(
+    fn random_bytes_are_an_error_or_a_canonical_message(
         bytes in vec(any::<u8>(), 0..200),
         tag in 0..23u8,
     ) {
@@ -281,9 +282,9 @@ proptest! {
     }
 }
 
-/// What every later version must still read: the bytes of each as they were first released.
+/// Every later version must still decode each message's encoding as it was first released.
 #[test]
-fn the_golden_messages_have_the_bytes_they_always_had() {
+fn golden_messages_keep_their_encoding() {
     let golden = concat!(
         include_str!("../../../vectors/messages-v1.txt"),
         include_str!("../../../vectors/messages-v2.txt"),
@@ -303,11 +304,11 @@ fn the_golden_messages_have_the_bytes_they_always_had() {
         assert_eq!(message.encode().to_vec(), bytes, "{line}");
         tags.push(bytes[0]);
     }
-    assert_eq!(tags, (1..=21).collect::<Vec<u8>>(), "one of each");
+    assert_eq!(tags, (1..=21).collect::<Vec<u8>>(), "one message per tag");
 }
 
 #[test]
-fn counts_are_believed_only_as_far_as_there_are_bytes() {
+fn a_count_beyond_the_input_length_is_an_error() {
     let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
     for head in [
         &[0x02, 1, 1, b'a'][..],
@@ -325,7 +326,7 @@ fn counts_are_believed_only_as_far_as_there_are_bytes() {
 }
 
 #[test]
-fn what_relays_list_out_of_order_is_an_error() {
+fn out_of_order_listings_are_an_error() {
     let changes = |after, upto, numbers: &[u64]| {
         let listed = |&number: &u64| Listed {
             number,
@@ -341,7 +342,10 @@ fn what_relays_list_out_of_order_is_an_error() {
         Message::decode(&Message::Changes(changes).encode())
     };
     assert!(changes(3, 9, &[4, 9]).is_ok());
-    assert!(changes(3, 2, &[]).is_ok(), "of who has begun anew");
+    assert!(
+        changes(3, 2, &[]).is_ok(),
+        "a relay whose feed has restarted may send `upto` below `after`"
+    );
     assert!(changes(3, 9, &[3]).is_err());
     assert!(changes(3, 9, &[5, 5]).is_err());
     assert!(changes(3, 9, &[10]).is_err());
@@ -360,8 +364,8 @@ fn what_relays_list_out_of_order_is_an_error() {
 }
 
 #[test]
-fn a_hello_of_another_version_is_told_from_garbage() {
-    // What follows the versions is of a layout that we do not know.
+fn an_unsupported_hello_version_is_distinguished_from_garbage() {
+    // The bytes after the version range have an unknown layout.
     let error = Message::decode(&[0x01, 5, 9, 0xaa, 0xbb]).unwrap_err();
     assert_eq!(error, WireError::Version { min: 5, max: 9 });
     assert!(matches!(
@@ -371,7 +375,7 @@ fn a_hello_of_another_version_is_told_from_garbage() {
 }
 
 #[test]
-fn codes_have_one_number_and_one_name_each() {
+fn error_codes_have_unique_numbers_and_names() {
     let numbers: std::collections::BTreeSet<u16> =
         ErrorCode::ALL.iter().map(|code| code.to_u16()).collect();
     let names: std::collections::BTreeSet<&str> =

@@ -1,4 +1,4 @@
-//! Keystrokes that do not say whose they are.
+//! Header compression: `Next` messages, which omit the replica ID and minute of a compact delta.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 
 const READER: LinkId = LinkId(2);
 
-/// Somebody who types at the end of a text of their own.
+/// A replica that appends to its own copy of a text.
 struct Typist(Doc);
 
 impl Typist {
@@ -52,7 +52,7 @@ fn tell(relay: &mut Relay, link: LinkId, message: &Message) -> Vec<Output> {
     relay.input(Input::Received { link, bytes })
 }
 
-/// A relay with a writer, and a reader who speaks versions up to this one.
+/// Returns a relay with a writer, and a reader that supports protocol versions up to `version_max`.
 fn relay_for(version_max: u64) -> Relay {
     let mut relay = Relay::strict();
     let (link, kind) = (READER, LinkKind::Down);
@@ -75,12 +75,12 @@ fn relay_for(version_max: u64) -> Relay {
 }
 
 #[test]
-fn a_keystroke_takes_ten_bytes_at_most_up_and_down() {
+fn a_keystroke_takes_ten_bytes_in_each_direction() {
     let mut world = World::new(1);
     let relay = world.relay();
     let [anna, ben] = [(); 2].map(|()| world.client(&[relay], "notes"));
     world.connect_all();
-    // So that its seqs take three bytes, as those of a long session do.
+    // Make the sequence numbers three bytes long, as they are after much editing.
     world.type_text(anna, "notes", &"long ago ".repeat(2_000));
     world.settle();
     let keystroke = |world: &mut World| {
@@ -93,7 +93,10 @@ fn a_keystroke_takes_ten_bytes_at_most_up_and_down() {
     for _ in 0..3 {
         world.pass(Duration::from_secs(60));
         world.settle();
-        assert!(keystroke(&mut world) >= 20, "the first of a minute");
+        assert!(
+            keystroke(&mut world) >= 20,
+            "the first keystroke of a minute has a full header"
+        );
         for _ in 0..50 {
             assert_eq!(keystroke(&mut world), 10);
         }
@@ -104,7 +107,7 @@ fn a_keystroke_takes_ten_bytes_at_most_up_and_down() {
 }
 
 #[test]
-fn what_is_stored_is_signed_and_an_older_reader_is_sent_that() {
+fn the_header_is_restored_for_the_store_and_for_older_readers() {
     for (version, as_sent) in [(1, signed as fn(&[u8]) -> Message), (2, unsigned)] {
         let (mut relay, mut anna) = (relay_for(version), Typist::new(5));
         let (first, next) = (anna.keystroke(), anna.keystroke());
@@ -116,11 +119,11 @@ fn what_is_stored_is_signed_and_an_older_reader_is_sent_that() {
 }
 
 #[test]
-fn what_goes_on_from_nothing_that_came_is_asked_for_again() {
+fn a_headerless_delta_without_a_predecessor_is_requested_again() {
     let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
     let steps = [(); 3].map(|()| anna.keystroke());
     relay.say(&signed(&steps[0]));
-    // The relay has the second, but not from this link.
+    // The relay receives the second keystroke, but on another link.
     tell(&mut relay, READER, &signed(&steps[1]));
     let outputs = relay.say(&unsigned(&steps[2]));
     assert!(stored(&outputs).is_empty());
@@ -129,7 +132,7 @@ fn what_goes_on_from_nothing_that_came_is_asked_for_again() {
 }
 
 #[test]
-fn who_asks_again_is_told_whose_it_is() {
+fn the_first_delta_after_a_gap_has_a_full_header() {
     let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
     relay.say(&signed(&anna.keystroke()));
     let version = anna.0.version().clone();
@@ -146,7 +149,7 @@ fn who_asks_again_is_told_whose_it_is() {
 }
 
 #[test]
-fn two_with_one_initial_at_one_seq_are_not_taken_for_each_other() {
+fn replicas_with_the_same_id_byte_and_seq_are_not_confused() {
     let mut relay = relay_for(2);
     let [mut anna, mut ben] = [0x105, 0x205].map(Typist::new);
     relay.say(&signed(&anna.keystroke()));
@@ -160,7 +163,7 @@ fn two_with_one_initial_at_one_seq_are_not_taken_for_each_other() {
 }
 
 #[test]
-fn sixteen_who_write_in_turn_are_remembered_and_no_more() {
+fn the_header_table_holds_sixteen_writers() {
     for (count, as_sent) in [(16, unsigned as fn(&[u8]) -> Message), (17, signed)] {
         let mut relay = relay_for(2);
         let mut all: Vec<Typist> = (1..=count).map(Typist::new).collect();

@@ -68,7 +68,7 @@ fn the_loser_of_a_replica_id_gets_no_acknowledgement() {
 }
 
 #[test]
-fn the_losers_delta_is_not_held_against_the_winner() {
+fn a_rejected_delta_causes_no_dot_conflict_with_the_winner() {
     let mut cluster = Cluster::new(0, true);
     cluster.omits_deltas = true;
     let reader = cluster.join(1);

@@ -1,4 +1,5 @@
-//! The properties of `rollback.rs` on a shared store, and the evidence that only its relays have.
+//! Runs the properties of `rollback.rs` on a shared store, and tests the rollback evidence that is
+//! specific to it.
 
 use std::sync::Arc;
 
@@ -82,7 +83,7 @@ fn notes(cluster: &mut Cluster) -> usize {
 }
 
 #[test]
-fn any_writer_restores_what_a_detected_rollback_lost() {
+fn any_writer_restores_changes_after_a_detected_rollback() {
     teams().for_each(Team::recovers_from_detected_rollbacks);
 }
 
@@ -92,7 +93,7 @@ fn a_refusal_ends_when_the_rollback_is_detected() {
 }
 
 #[test]
-fn the_authors_restore_what_an_undetected_rollback_lost() {
+fn authors_restore_their_changes_after_an_undetected_rollback() {
     teams().for_each(Team::recovers_from_an_undetected_rollback);
 }
 
@@ -106,7 +107,8 @@ fn no_writer_forges_a_change_without_a_rollback() {
     teams().for_each(Team::resists_forgery);
 }
 
-/// The relay that sees the records disappear has only a bystander, and restarts before any user returns.
+/// The only client of the relay that detects the loss is a reader. That relay restarts before any
+/// writer reconnects.
 #[test]
 fn a_running_relay_tells_the_others_of_a_loss() {
     for mut team in teams() {
@@ -135,7 +137,7 @@ fn a_running_relay_tells_the_others_of_a_loss() {
 
 /// The client receives a change from one relay and uploads it, with its own, to a relay that has not read it.
 #[test]
-fn a_client_that_is_only_ahead_of_its_relay_leaves_no_testimony() {
+fn a_client_ahead_of_its_relay_leaves_no_recovery_note() {
     let mut cluster = Cluster::new(0, true);
     let (ada, eve) = (cluster.join(0), cluster.join(1));
     cluster.write(ada, "a");
@@ -174,7 +176,7 @@ fn a_client_that_is_only_ahead_of_its_relay_leaves_no_testimony() {
 }
 
 #[test]
-fn refused_users_who_keep_typing_do_not_fill_the_store_with_notes() {
+fn refused_users_who_keep_typing_add_no_recovery_notes() {
     let mut cluster = Cluster::new(0, true);
     let [ada, bob, absent] = RELAYS.map(|relay| cluster.join(relay));
     for user in [ada, bob, absent, absent, ada, bob] {

@@ -213,7 +213,8 @@ impl Simulation {
         }
     }
 
-    /// Each commit gets a true result, and a conditional one directly follows its version.
+    /// Each commit's result matches the store, and a conditional commit is stored exactly at its
+    /// expected version.
     fn check_commits(&self) {
         for (commit, committer) in self.cluster.commits.iter().zip(&self.committers) {
             assert!(commit.result.is_some() || committer.is_none(), "no result");
