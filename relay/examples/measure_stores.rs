@@ -1,8 +1,11 @@
-//! What each kind of store costs: `measure_stores ingest|fill|open log|redb|sled FOLDER [N]`.
+//! Measures each store backend: `measure_stores ingest|fill|open log|redb|sled FOLDER [N]`.
 //!
-//! `ingest` types 260,000 letters into one document, with a sync after every N of them (16), while
-//! checkpoints are made beside it. `fill` writes 100,000 documents of N bytes (10,240), `open` starts with
-//! what is there and reads one. CPU times are of the whole process, user and system; Linux only.
+//! - `ingest` makes 260,000 single-character edits in one document and flushes after every N edits (default 16).
+//!   A second thread writes checkpoints meanwhile.
+//! - `fill` writes 100,000 documents of N bytes each (default 10,240).
+//! - `open` opens an existing store and reads one document.
+//!
+//! CPU times are user plus system time of the whole process. Linux only.
 
 use std::error::Error;
 use std::fs;
@@ -76,7 +79,7 @@ fn ingest(store: &dyn Store, group: u64) -> Outcome<()> {
         let upkeep = scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
                 for document in store.due() {
-                    store.checkpoint(&document).expect("made");
+                    store.checkpoint(&document).expect("checkpointed");
                 }
                 store.tidy().expect("tidied");
                 std::thread::park();
@@ -127,7 +130,7 @@ fn fill(store: &dyn Store, length: u64) -> Outcome<()> {
     Ok(())
 }
 
-/// Of this process, in all threads; the kernel counts in hundredths.
+/// Returns the CPU time of all threads of this process. The kernel counts in hundredths of a second.
 fn cpu_seconds() -> Outcome<f64> {
     let text = fs::read_to_string("/proc/self/stat")?;
     let fields = text.rsplit(')').next().ok_or("no fields")?;

@@ -172,7 +172,7 @@ async fn request(relay: &Program, method: &str, document: &str, body: &str) -> S
 }
 
 #[tokio::test]
-async fn a_full_document_warns_refuses_and_takes_the_edit_after_a_deletion() {
+async fn the_size_limit_warns_then_refuses_edits_until_a_deletion() {
     let data = TempDir::new().expect("a folder");
     let relay = start(&data, &["--max-document-bytes", "100000"]);
     let mut writer = Device::open(&relay, 1, "album").await;

@@ -1,4 +1,4 @@
-//! What a checkpoint keeps for those who are behind it, and what it must not keep.
+//! Checkpoints: the catch-up deltas that they keep for outdated replicas, and the erased content that they must drop.
 
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::support::{name, noise, soon, until, Author, Guest, Relay};
 
 const SECRET: &str = "Rumpelstiltskin";
 
-/// Brings a copy up to date as a link would, a little at a time; how many bytes that took.
+/// Updates `copy` in small batches, as a connection would. Returns the number of bytes loaded.
 fn catch_up(store: &dyn Store, copy: &mut Doc) -> usize {
     let mut bytes = 0;
     loop {
@@ -35,13 +35,15 @@ fn catch_up(store: &dyn Store, copy: &mut Doc) -> usize {
 fn correct(doc: &mut Doc, number: usize) -> Delta {
     let at = number * 7_919 % doc.text("body").len();
     let mut edit = doc.edit(0);
-    edit.text("body").replace(at..at + 1, "x").expect("inside");
+    edit.text("body")
+        .replace(at..at + 1, "x")
+        .expect("in range");
     edit.commit()
 }
 
 fn set_secret(doc: &mut Doc) -> Delta {
     let mut edit = doc.edit(0);
-    edit.map("m").set("name", SECRET).expect("short");
+    edit.map("m").set("name", SECRET).expect("within limits");
     edit.commit()
 }
 
@@ -53,13 +55,13 @@ fn erase_secret(doc: &mut Doc) -> Delta {
 
 fn has_secret(deltas: &[Arc<[u8]>]) -> bool {
     deltas.iter().any(|bytes| {
-        let plain = Delta::decode(bytes).expect("whole").canonical();
+        let plain = Delta::decode(bytes).expect("intact").canonical();
         String::from_utf8_lossy(&plain).contains(SECRET)
     })
 }
 
 #[test]
-fn who_is_behind_a_checkpoint_is_not_sent_all() {
+fn a_replica_behind_a_checkpoint_catches_up_incrementally() {
     on_each(|store| {
         let mut author = Author::new(1);
         append(store, "trip", &author.write(&noise(0, 100_000)));
@@ -70,7 +72,7 @@ fn who_is_behind_a_checkpoint_is_not_sent_all() {
             }
             append(store, "trip", &correct(&mut author.doc, number));
             if number % 300 == 299 {
-                store.checkpoint(&name("trip")).expect("made");
+                store.checkpoint(&name("trip")).expect("checkpointed");
             }
         }
         for (lacked, mut copy) in copies {
@@ -84,7 +86,7 @@ fn who_is_behind_a_checkpoint_is_not_sent_all() {
 }
 
 #[test]
-fn what_is_kept_for_them_is_a_quarter_of_the_state_at_most() {
+fn catch_up_deltas_take_at_most_a_quarter_of_the_state_size() {
     on_each(|store| {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut first = None;
@@ -95,9 +97,9 @@ fn what_is_kept_for_them_is_a_quarter_of_the_state_at_most() {
             append(store, "trip", &edit.commit());
             first.get_or_insert_with(|| doc.clone());
         }
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         let stored = store.document(&name("trip")).expect("read").expect("known");
-        let sent = catch_up(store, &mut first.expect("there was one"));
+        let sent = catch_up(store, &mut first.expect("an early copy"));
         let state = doc.encode_whole().len();
         assert!(stored.bytes as usize <= sent + state / 4 + 1_000);
     });
@@ -106,9 +108,10 @@ fn what_is_kept_for_them_is_a_quarter_of_the_state_at_most() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Two write, at times long apart, and at times one hands in all that it has. Each step is (who, what).
+    /// Two replicas edit, sometimes diverge for long, and sometimes upload their full state. Each step is a replica
+    /// index and an action code.
     #[test]
-    fn every_copy_that_there_was_catches_up(steps in prop::collection::vec((0..2usize, 0..60u8), 1..120)) {
+    fn every_past_version_can_catch_up(steps in prop::collection::vec((0..2usize, 0..60u8), 1..120)) {
         let store = MemoryStore::new();
         let mut author = Author::new(1);
         append(&store, "trip", &author.write(&noise(0, 20_000)));
@@ -119,7 +122,7 @@ proptest! {
             let doc = &mut docs[who];
             let held = store.version(&name("trip")).expect("read").expect("known");
             match what {
-                0..=5 => store.checkpoint(&name("trip")).expect("made"),
+                0..=5 => store.checkpoint(&name("trip")).expect("checkpointed"),
                 6 => append(&store, "trip", &doc.whole()),
                 7..=20 => drop(catch_up(&store, doc)),
                 21..=30 => (0..8).for_each(|_| drop(correct(doc, number))),
@@ -134,11 +137,11 @@ proptest! {
             }
             copies.push(doc.clone());
         }
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         let all = replay(&store, "trip");
         for mut copy in copies {
             let mut wanted = copy.clone();
-            wanted.merge(&all.whole()).expect("from nothing");
+            wanted.merge(&all.whole()).expect("a full state merges");
             catch_up(&store, &mut copy);
             prop_assert!(copy.canonical() == wanted.canonical());
         }
@@ -146,7 +149,7 @@ proptest! {
 }
 
 #[test]
-fn after_an_erasure_nobody_is_sent_what_it_erased() {
+fn a_checkpoint_removes_erased_content() {
     on_each(|store| {
         let mut author = Author::new(1);
         append(store, "trip", &author.write(&noise(0, 50_000)));
@@ -155,14 +158,14 @@ fn after_an_erasure_nobody_is_sent_what_it_erased() {
         for number in 0..300 {
             append(store, "trip", &correct(&mut author.doc, number));
         }
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         let sent = |since| store.load_since(&name("trip"), since).expect("loaded");
         assert!(has_secret(&sent(&early)) && store.due().is_empty());
 
         append(store, "trip", &erase_secret(&mut author.doc));
         append(store, "trip", &author.write("after"));
         assert_eq!(store.due(), [name("trip")]);
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         assert!(!has_secret(&sent(&early)));
         assert!(!has_secret(&store.load(&name("trip")).expect("loaded")));
         assert_eq!(replay(store, "trip").canonical(), author.doc.canonical());
@@ -172,8 +175,8 @@ fn after_an_erasure_nobody_is_sent_what_it_erased() {
 }
 
 #[tokio::test]
-async fn an_erasure_is_seen_to_after_a_restart() {
-    // Nothing is written to the first kind any more.
+async fn a_pending_erasure_completes_after_a_restart() {
+    // The legacy sled store is only read, for migration.
     for (kind, open) in ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled") {
         for without_index in [false, true] {
             let folder = TempDir::new().expect("temporary folder");
@@ -183,12 +186,12 @@ async fn an_erasure_is_seen_to_after_a_restart() {
             append(&*store, "trip", &erase_secret(&mut doc));
             drop(store);
             if without_index && kind == "log" {
-                std::fs::remove_dir_all(folder.path().join("index")).expect("it has one");
+                std::fs::remove_dir_all(folder.path().join("index")).expect("the index exists");
             }
             let store: Arc<dyn Store> = open().into();
             let relay = Relay::start(Arc::clone(&store)).await;
             until_erased(&*store).await;
-            relay.stop().await.expect("a clean end");
+            relay.stop().await.expect("a clean shutdown");
             drop(store);
             assert!(open().due().is_empty(), "{kind}");
         }
@@ -196,18 +199,18 @@ async fn an_erasure_is_seen_to_after_a_restart() {
 }
 
 #[tokio::test]
-async fn an_erasure_is_seen_to_when_there_is_room_again() {
+async fn an_erasure_is_retried_after_a_full_disk() {
     let (store, mut doc) = (Arc::new(Staged::default()), Doc::new(ReplicaId::new(1)));
     append(&*store, "trip", &set_secret(&mut doc));
     append(&*store, "trip", &erase_secret(&mut doc));
     store.full_once.store(true, Ordering::Relaxed);
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     until_erased(&*store).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 async fn until_erased(store: &dyn Store) {
-    soon("the log has it no more", async {
+    soon("the secret is gone from the log", async {
         while has_secret(&store.load(&name("trip")).expect("loaded")) {
             tokio::task::yield_now().await;
         }
@@ -215,9 +218,10 @@ async fn until_erased(store: &dyn Store) {
     .await;
 }
 
-/// The second erasure comes while the document rests from the first checkpoint, and nothing after it.
+/// The second erasure arrives during the cooldown after the first checkpoint, and no later write triggers another
+/// checkpoint.
 #[tokio::test]
-async fn a_relay_sends_nobody_what_was_erased() {
+async fn a_new_client_does_not_receive_erased_content() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let relay = Relay::start(Arc::clone(&store)).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
@@ -241,5 +245,5 @@ async fn a_relay_sends_nobody_what_was_erased() {
     })
     .await;
     assert!(!has_secret(&bob.log("trip")));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }

@@ -1,4 +1,4 @@
-//! The real program, loaded, and killed with SIGKILL again and again.
+//! Kills the relay process repeatedly with SIGKILL while clients write. Also tests startup errors.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,17 +14,15 @@ use tokio::time::timeout;
 
 use crate::support::{name, noise, soon, until, Guest, Program};
 
-/// Those who write.
 const WRITERS: u64 = 4;
 
-/// What they all write to. The last one gets long pieces, and so a checkpoint every round or two.
+/// Every writer edits all of these. The last one gets large insertions, so it is checkpointed every one or two rounds.
 const DOCUMENTS: [&str; 3] = ["trip", "work", "archive"];
 
-/// After so many rounds the documents are let be, and others begun: one that grows for ever is another
-/// test.
+/// The writers switch to new documents after this many rounds, because this test is not about unbounded growth.
 const ROUNDS_A_SET: usize = 10;
 
-/// CI's number; `cargo xtask crash --rounds` sets the variable.
+/// Returns the number of crash rounds. CI uses the default; `cargo xtask crash --rounds` sets the variable.
 fn rounds() -> usize {
     std::env::var("DRIFTWOOD_CRASH_ROUNDS")
         .ok()
@@ -32,7 +30,7 @@ fn rounds() -> usize {
         .unwrap_or(20)
 }
 
-/// Someone who writes to all documents as fast as they are acknowledged, until told to stop.
+/// A client that writes to all documents continuously until it is stopped.
 struct Writer {
     guest: Guest,
     documents: Vec<String>,
@@ -65,7 +63,7 @@ impl Writer {
                 if self.pieces.is_multiple_of(4) {
                     self.guest.write(&large, &noise(self.pieces, 12_000));
                 }
-                // Some changes go out together, some apart.
+                // Vary how many changes are sent in one batch.
                 for _ in 0..self.pieces % 4 {
                     let _ = timeout(Duration::from_millis(2), self.guest.client.step()).await;
                 }
@@ -81,16 +79,17 @@ impl Writer {
             .saved(&name(document), Level::Relay)
     }
 
-    /// Reads what the relay still said, and leaves.
+    /// Processes the killed relay's remaining messages, then stops reconnecting.
     async fn leave(&mut self, address: SocketAddr) {
         let offline = |[guest]: &[&mut Guest; 1]| guest.client.node().links().count() == 0;
         until("the link breaks", [&mut self.guest], offline).await;
         self.guest.hang_up(address);
-        until("nobody dials", [&mut self.guest], offline).await;
+        until("the client is offline", [&mut self.guest], offline).await;
     }
 }
 
-/// What a relay that was just started has of the documents, and nobody else is there to bring.
+/// Checks that a new client receives at least the `wanted` versions. No other client is connected, so the data must
+/// come from the relay's disk.
 async fn what_is_kept(address: SocketAddr, documents: &[String], wanted: &[VersionVector]) {
     let mut stranger = Guest::new(1_000);
     for document in documents {
@@ -98,7 +97,7 @@ async fn what_is_kept(address: SocketAddr, documents: &[String], wanted: &[Versi
     }
     stranger.dial(address);
     until(
-        "the stranger has what was acknowledged",
+        "a new client has all acknowledged changes",
         [&mut stranger],
         |[stranger]| {
             let mut both = documents.iter().zip(wanted);
@@ -175,7 +174,7 @@ async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
             writers.push(writer);
         }
 
-        // Nobody but the relay's disk can bring this.
+        // The writers are offline, so only the relay's disk can supply these changes.
         let documents = writers[0].documents.clone();
         let acknowledged: Vec<VersionVector> = documents
             .iter()
@@ -198,7 +197,7 @@ async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
     println!("looked for {changes} changes that were acknowledged");
     assert!(changes > 0, "nothing was ever acknowledged");
 
-    // In the end all have everything.
+    // Finally, all writers reconnect and converge.
     for writer in &mut writers {
         writer.guest.dial(address);
     }
@@ -260,7 +259,7 @@ async fn a_second_process_on_the_same_folder_is_refused_with_a_clear_message() {
 }
 
 #[test]
-fn settings_that_cannot_be_used_are_said_to_be_so() {
+fn invalid_settings_exit_with_an_error_message() {
     let folder = tempfile::tempdir().expect("temporary folder");
     std::fs::write(folder.path().join("holiday.jpg"), "not ours").expect("written");
     let data = folder.path().to_str().expect("utf-8");

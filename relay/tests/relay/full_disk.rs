@@ -1,4 +1,4 @@
-//! A store that cannot take more, or has lost a document.
+//! Storage failures: a full disk, a damaged document and a failed fsync.
 
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::staged::Staged;
 use crate::support::{name, until, Guest, Relay};
 
 #[tokio::test]
-async fn a_full_disk_is_said_nothing_is_acknowledged_and_it_recovers_by_itself() {
+async fn a_full_disk_is_reported_and_pauses_acknowledgements_until_space_is_freed() {
     let store = Arc::new(Staged::default());
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
@@ -20,14 +20,14 @@ async fn a_full_disk_is_said_nothing_is_acknowledged_and_it_recovers_by_itself()
 
     store.full.store(true, Ordering::Relaxed);
     ann.write("trip", "while full. ");
-    until("ann is told", [&mut ann], |[ann]| {
+    until("ann gets an error", [&mut ann], |[ann]| {
         ann.problems().contains(&ErrorCode::StorageFull)
     })
     .await;
     ann.write("trip", "still full. ");
     assert_eq!(ann.client.node().saved(&name("trip"), Level::Relay), before);
 
-    // Reading goes on.
+    // Reads still work.
     let mut bob = Guest::at(relay.address, 2, "trip");
     until("bob reads", [&mut ann, &mut bob], |[_, bob]| {
         bob.version("trip").includes(&before)
@@ -42,11 +42,11 @@ async fn a_full_disk_is_said_nothing_is_acknowledged_and_it_recovers_by_itself()
         |[ann, bob]| ann.saved("trip", Level::Relay) && bob.body("trip") == ann.body("trip"),
     )
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_damaged_document_is_refused_and_the_others_go_on() {
+async fn a_damaged_document_is_refused_without_affecting_others() {
     let store = Arc::new(Staged::default());
     *store.damaged.lock().expect("not poisoned") = Some(name("trip"));
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
@@ -63,11 +63,11 @@ async fn a_damaged_document_is_refused_and_the_others_go_on() {
         .node()
         .saved(&name("trip"), Level::Relay)
         .is_empty());
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_sync_that_fails_ends_the_relay_and_nothing_is_acknowledged() {
+async fn a_failed_fsync_stops_the_relay_without_acknowledging() {
     let store = Arc::new(Staged::default());
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
@@ -82,12 +82,12 @@ async fn a_sync_that_fails_ends_the_relay_and_nothing_is_acknowledged() {
     })
     .await;
     assert_eq!(ann.client.node().saved(&name("trip"), Level::Relay), before);
-    let error = relay.ended().await.expect_err("it cannot go on");
+    let error = relay.ended().await.expect_err("a failed fsync is fatal");
     assert!(error.to_string().contains("staged"), "{error}");
 }
 
 #[tokio::test]
-async fn a_client_whose_own_disk_is_full_sends_nothing_that_it_has_not_saved() {
+async fn a_client_with_a_full_disk_does_not_send_unsaved_changes() {
     let relay = Relay::start(Arc::new(Staged::default())).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     let mut bob = Guest::at(relay.address, 2, "trip");
@@ -115,5 +115,5 @@ async fn a_client_whose_own_disk_is_full_sends_nothing_that_it_has_not_saved() {
         |[ann, bob]| ann.saved("trip", Level::Relay) && bob.body("trip") == ann.body("trip"),
     )
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }

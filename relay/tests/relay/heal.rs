@@ -1,4 +1,4 @@
-//! A document of which a record is damaged comes back from those who hold it, and the others go on.
+//! Clients and peer relays restore a document that has a damaged record. Other documents keep working.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ fn store(folder: &Path) -> Arc<dyn Store> {
     Arc::new(LogStore::open(folder).expect("a store"))
 }
 
-/// Changes a byte in the log where this text is.
+/// Flips a bit at the first occurrence of `text` in the log.
 fn hurt(folder: &Path, text: &str) {
     let log = segments(folder).remove(0);
     let at = find(&log, text);
@@ -34,7 +34,7 @@ fn stored(store: &dyn Store, document: &str) -> (bool, bool) {
 }
 
 #[test]
-fn a_damaged_document_is_begun_anew_and_heals_as_it_comes_back() {
+fn a_damaged_document_restarts_empty_and_heals_as_deltas_are_resent() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let deltas = ["first ", "second ", "third "].map(|text| author.write(text));
@@ -49,7 +49,7 @@ fn a_damaged_document_is_begun_anew_and_heals_as_it_comes_back() {
     hurt(folder.path(), "second");
 
     let again = store(folder.path());
-    // The index says that all is well, until somebody reads it.
+    // The index does not show the damage until the document is read.
     let read = again.load(&name("trip"));
     assert!(matches!(read, Err(StoreError::Corrupt { .. })), "{read:?}");
     assert_eq!(stored(&*again, "trip"), (true, false));
@@ -57,7 +57,7 @@ fn a_damaged_document_is_begun_anew_and_heals_as_it_comes_back() {
     assert_eq!(
         stored(&*again, "trip"),
         (false, true),
-        "some is missing yet"
+        "some changes are still missing"
     );
     drop(again);
 
@@ -74,12 +74,12 @@ fn a_damaged_document_is_begun_anew_and_heals_as_it_comes_back() {
     std::fs::remove_dir_all(folder.path().join("index")).expect("removed");
     let again = store(folder.path());
     assert_eq!(stored(&*again, "trip"), (false, false), "without the index");
-    assert_eq!(again.load(&name("trip")).expect("whole").len(), 3);
+    assert_eq!(again.load(&name("trip")).expect("intact").len(), 3);
     assert_eq!(again.documents().expect("listed").len(), 1);
 }
 
 #[tokio::test]
-async fn clients_bring_a_damaged_document_back_after_a_restart() {
+async fn clients_restore_a_damaged_document_after_a_restart() {
     let folder = TempDir::new().expect("temporary folder");
     let relay = Relay::start(store(folder.path())).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
@@ -87,9 +87,9 @@ async fn clients_bring_a_damaged_document_back_after_a_restart() {
     ann.write("trip", "boots ");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     ann.hang_up(relay.address);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
     hurt(folder.path(), "passports");
-    // Whoever reads it through finds out, as the next start does.
+    // Reading the whole document detects the damage, and the next start remembers it.
     assert!(store(folder.path()).load(&name("trip")).is_err());
 
     let relay = Relay::start(store(folder.path())).await;
@@ -100,18 +100,18 @@ async fn clients_bring_a_damaged_document_back_after_a_restart() {
     })
     .await;
     let mut bob = Guest::at(relay.address, 2, "trip");
-    until("all is back", [&mut ann, &mut bob], |[ann, bob]| {
+    until("restored", [&mut ann, &mut bob], |[ann, bob]| {
         bob.body("trip") == ann.body("trip")
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
     assert_eq!(stored(&*store(folder.path()), "trip"), (false, false));
 }
 
 #[tokio::test]
-async fn a_relay_that_finds_damage_while_it_runs_asks_those_who_are_there() {
+async fn connected_clients_repair_damage_found_at_runtime() {
     let folder = TempDir::new().expect("temporary folder");
-    // What was appended last is in memory: only after a restart is it read from the disk.
+    // Recent appends are cached in memory. The relay reads them from disk only after a restart.
     let relay = Relay::start(store(folder.path())).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     ann.open("work");
@@ -122,19 +122,23 @@ async fn a_relay_that_finds_damage_while_it_runs_asks_those_who_are_there() {
     })
     .await;
     ann.hang_up(relay.address);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 
     let relay = Relay::start(store(folder.path())).await;
     hurt(folder.path(), "passports");
     ann.dial(relay.address);
     let mut bob = Guest::at(relay.address, 2, "trip");
     bob.open("work");
-    until("ann is told", [&mut ann, &mut bob], |[ann, bob]| {
-        let told = |guest: &Guest| guest.problems().contains(&ErrorCode::StoreCorrupt);
-        (told(ann) || told(bob)) && bob.body("work") == "fine "
-    })
+    until(
+        "a client gets an error",
+        [&mut ann, &mut bob],
+        |[ann, bob]| {
+            let told = |guest: &Guest| guest.problems().contains(&ErrorCode::StoreCorrupt);
+            (told(ann) || told(bob)) && bob.body("work") == "fine "
+        },
+    )
     .await;
-    until("all is back", [&mut ann, &mut bob], |[ann, bob]| {
+    until("restored", [&mut ann, &mut bob], |[ann, bob]| {
         bob.body("trip") == ann.body("trip")
     })
     .await;
@@ -143,12 +147,12 @@ async fn a_relay_that_finds_damage_while_it_runs_asks_those_who_are_there() {
         ann.saved("trip", Level::Relay) && bob.body("trip") == ann.body("trip")
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
     assert_eq!(stored(&*store(folder.path()), "trip"), (false, false));
 }
 
 #[tokio::test]
-async fn another_relay_brings_a_damaged_document_back() {
+async fn a_peer_relay_restores_a_damaged_document() {
     let folders = [(); 2].map(|()| TempDir::new().expect("temporary folder"));
     let first = Relay::start(store(folders[0].path())).await;
     let link = Config {
@@ -164,13 +168,13 @@ async fn another_relay_brings_a_damaged_document_back() {
     .await;
     let text = ann.body("trip");
     drop(ann);
-    second.stop().await.expect("a clean end");
+    second.stop().await.expect("a clean shutdown");
     hurt(folders[1].path(), "passports");
     assert!(store(folders[1].path()).load(&name("trip")).is_err());
 
     let second = Relay::start_with(&link, store(folders[1].path())).await;
     let mut bob = Guest::at(second.address, 2, "trip");
     until("it is back", [&mut bob], |[bob]| bob.body("trip") == text).await;
-    second.stop().await.expect("a clean end");
-    first.stop().await.expect("a clean end");
+    second.stop().await.expect("a clean shutdown");
+    first.stop().await.expect("a clean shutdown");
 }

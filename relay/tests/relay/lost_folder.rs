@@ -1,4 +1,4 @@
-//! A relay whose data folder is deleted under it.
+//! A relay whose data folder is deleted while it runs.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::operation::get;
 use crate::support::{until, Guest, Program};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_without_its_folder_ends_says_why_and_can_be_started_again() {
+async fn a_relay_exits_with_an_error_when_its_folder_is_deleted_and_can_restart() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let log = folder.path().join("log");
@@ -28,7 +28,7 @@ async fn a_relay_without_its_folder_ends_says_why_and_can_be_started_again() {
     let before = ann.saved_seq("trip", Level::Relay);
 
     fs::remove_dir_all(&data).expect("deleted");
-    // Nobody is told that it is ready: it says why not, until it has ended.
+    // Until the relay exits, the readiness probe fails and gives the reason.
     let mut answer = String::new();
     if let Ok(mut stream) = TcpStream::connect(program.address).await {
         let _ = stream.write_all(get("/readyz").as_bytes()).await;
@@ -37,7 +37,7 @@ async fn a_relay_without_its_folder_ends_says_why_and_can_be_started_again() {
     let says = answer.starts_with("HTTP/1.1 503") && answer.contains("was deleted");
     assert!(says || answer.is_empty(), "{answer}");
 
-    // Nor that what they write is safe.
+    // The relay acknowledges no more writes.
     ann.write("trip", "map ");
     until("the link is gone", [&mut ann], |[ann]| {
         ann.client.node().links().count() == 0
@@ -53,12 +53,12 @@ async fn a_relay_without_its_folder_ends_says_why_and_can_be_started_again() {
         last.starts_with("driftwood-relay: ") && last.contains("was deleted"),
         "{log}"
     );
-    assert!(!data.exists(), "nothing is left there");
+    assert!(!data.exists(), "the folder must not be recreated");
 
-    // The next one begins with what clients hold.
+    // Clients restore the document on a restarted relay.
     let program = Program::start(&data, &address.to_string(), &[]);
     let mut bob = Guest::at(program.address, 2, "trip");
-    until("all is back", [&mut ann, &mut bob], |[ann, bob]| {
+    until("restored", [&mut ann, &mut bob], |[ann, bob]| {
         ann.saved("trip", Level::Relay) && bob.body("trip") == "boots map "
     })
     .await;

@@ -1,4 +1,4 @@
-//! Documents that are deleted for good: from the disk, from all relays, and so that nobody brings them back.
+//! Purging: a document is permanently deleted from the disks of all relays, and clients cannot upload it again.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,10 +17,10 @@ use crate::operation::command;
 use crate::store_contract::{append, replay, Open, ON_DISK};
 use crate::support::{copy_folder, name, soon, until, Author, Guest, Program, Relay};
 
-/// Letters that compression leaves as they are in a short delta.
+/// Content that compression leaves intact in a short delta, so that tests can search files for it.
 const SECRET: &str = "Qz7Secret";
 
-/// The same in the name.
+/// A document name that tests can search files for.
 const NAME: &str = "dossier-Xk42";
 
 fn mark(count: u64) -> Mark {
@@ -33,7 +33,7 @@ fn mark(count: u64) -> Mark {
     }
 }
 
-/// The files of a folder that have these bytes.
+/// Returns the files under `folder` that contain `bytes`.
 fn holding(folder: &Path, bytes: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).expect("readable") {
@@ -61,7 +61,7 @@ fn fill(store: &dyn Store, author: &mut Author) {
         append(store, "other", &other.write("kept "));
         if number % 150 == 149 {
             store.flush().expect("flushed");
-            store.checkpoint(&name(NAME)).expect("made");
+            store.checkpoint(&name(NAME)).expect("checkpointed");
             store.tidy().expect("tidied");
         }
     }
@@ -83,14 +83,14 @@ fn nothing_of_a_purged_document_is_left_on_disk() {
         drop(store);
         assert!(
             !holding(folder.path(), SECRET).is_empty(),
-            "a test that can fail"
+            "the secret must be on disk before the purge"
         );
         assert!(!holding(folder.path(), NAME).is_empty());
         let store = open(folder.path(), &options).expect("a store");
         store.mark(&mark(1)).expect("marked");
         store.purge(&BTreeSet::from([mark(1).id])).expect("purged");
         store.flush().expect("flushed");
-        assert!(store.scrub().expect("room"));
+        assert!(store.scrub().expect("scrubbed"));
         let check = |store: &dyn Store| {
             assert_eq!(holding(folder.path(), SECRET), Vec::<PathBuf>::new());
             assert_eq!(holding(folder.path(), NAME), Vec::<PathBuf>::new());
@@ -107,7 +107,7 @@ fn nothing_of_a_purged_document_is_left_on_disk() {
         let store = open(folder.path(), &options).expect("a store");
         check(&*store);
         assert_eq!(store.marks().expect("read"), [mark(1)]);
-        // The name can be used again, and what came before stays away.
+        // After the purge is lifted, the name can be reused and the old content does not return.
         store.mark(&mark(2)).expect("marked");
         let mut again = Author::new(3);
         append(&*store, NAME, &again.write("new"));
@@ -120,9 +120,10 @@ fn nothing_of_a_purged_document_is_left_on_disk() {
     }
 }
 
-/// The process ends between the two steps: the document is gone, and the rest is made up for.
+/// The store closes between `purge` and `scrub`. The document is gone after a restart, and `tidy` removes its remaining
+/// bytes.
 #[test]
-fn a_purge_that_was_cut_off_is_brought_to_its_end() {
+fn an_interrupted_purge_completes_after_a_restart() {
     for (kind, open) in with_marks() {
         println!("{kind}");
         let folder = TempDir::new().expect("temporary folder");
@@ -144,10 +145,10 @@ fn a_purge_that_was_cut_off_is_brought_to_its_end() {
     }
 }
 
-/// Runs a command on a data folder, which may take its time.
+/// Runs a command on a data folder, on a blocking thread and without a timeout.
 async fn run(data: &Path, args: &'static [&'static str]) -> (bool, String) {
     let data = data.to_owned();
-    let task = tokio::task::spawn_blocking(move || command(&data, args).expect("it works"));
+    let task = tokio::task::spawn_blocking(move || command(&data, args).expect("the command runs"));
     task.await.expect("no panic")
 }
 
@@ -160,7 +161,7 @@ fn start(data: &Path, listen: &str, peer: Option<SocketAddr>) -> Program {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_line_of_relays_purges_also_the_one_that_was_away() {
+async fn a_purge_reaches_every_relay_in_a_chain_including_an_offline_one() {
     let folder = TempDir::new().expect("temporary folder");
     let [a, b, c] = ["a", "b", "c"].map(|name| folder.path().join(name));
     let first = start(&a, "127.0.0.1:0", None);
@@ -182,7 +183,7 @@ async fn a_line_of_relays_purges_also_the_one_that_was_away() {
     let away = third.kill();
     assert!(!holding(&c, SECRET).is_empty());
 
-    // One of them is down: the others do it and say who is missing.
+    // One relay is down. The others purge the document, and the command lists the missing relay.
     let (done, said) = run(&a, &["purge", NAME, "--wait", "1"]).await;
     assert!(!done, "{said}");
     assert_eq!(said.matches("purged           relay").count(), 2, "{said}");
@@ -195,21 +196,21 @@ async fn a_line_of_relays_purges_also_the_one_that_was_away() {
         assert_eq!(holding(data, SECRET), Vec::<PathBuf>::new());
         assert_eq!(holding(data, NAME), Vec::<PathBuf>::new());
     }
-    until("ann is told", [&mut ann], |[ann]| {
+    until("ann is refused", [&mut ann], |[ann]| {
         ann.problems().contains(&ErrorCode::Purged)
     })
     .await;
-    // What she writes now stays with her, also when she comes back.
+    // Ann's new edits stay local, even after she reconnects.
     ann.write(NAME, SECRET);
     ann.hang_up(first.address);
     ann.dial(second.address);
-    until("ann is told again", [&mut ann], |[ann]| {
+    until("ann is refused again", [&mut ann], |[ann]| {
         let told = ann.problems().into_iter();
         told.filter(|code| *code == ErrorCode::Purged).count() > 1
     })
     .await;
 
-    // It comes back with what it had, and nobody gets it from there. To wait forever is no trouble.
+    // The third relay returns with its old data and must not spread it. The largest `--wait` value must not overflow.
     let third = start(&c, &away.to_string(), Some(second.address));
     let (done, said) = run(&a, &["purge", NAME, "--wait", "18446744073709551615"]).await;
     assert!(
@@ -221,7 +222,7 @@ async fn a_line_of_relays_purges_also_the_one_that_was_away() {
         assert_eq!(holding(data, NAME), Vec::<PathBuf>::new());
     }
 
-    // Killed and started again, they still know; lifted at one of them, it can be used at another.
+    // The purge survives a crash. Lifting it on one relay makes the name usable on the others.
     let address = first.kill();
     let first = start(&a, &address.to_string(), None);
     let answer = http(first.address, &get(&format!("/api/documents/{NAME}"))).await;
@@ -234,15 +235,15 @@ async fn a_line_of_relays_purges_also_the_one_that_was_away() {
     let mut cyd = Guest::at(first.address, 3, NAME);
     let mut dan = Guest::at(third.address, 4, NAME);
     cyd.write(NAME, "new");
-    until("it is a document again", [&mut cyd, &mut dan], |[_, dan]| {
+    until("the name works again", [&mut cyd, &mut dan], |[_, dan]| {
         dan.body(NAME) == "new"
     })
     .await;
 }
 
-/// It goes by the number of the relay whose folder it was, so that nobody misses it.
+/// A copied folder has the original's relay ID, so the purge cannot list the copy as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copied_folder_is_not_said_to_be_purged_and_is_once_it_is_linked() {
+async fn purge_warns_about_copied_folders_and_reaches_a_copy_once_it_is_linked() {
     let folder = TempDir::new().expect("temporary folder");
     let [data, copy] = ["data", "copy"].map(|name| folder.path().join(name));
     let (_, open) = with_marks().next().expect("the log");
@@ -259,7 +260,7 @@ async fn a_copied_folder_is_not_said_to_be_purged_and_is_once_it_is_linked() {
 
     let other = start(&copy, "127.0.0.1:0", Some(relay.address));
     let path = get(&format!("/api/documents/{NAME}"));
-    soon("the copy hears of it", async {
+    soon("the copy is purged", async {
         while !http(other.address, &path).await.starts_with("HTTP/1.1 410")
             || !holding(&copy, SECRET).is_empty()
         {
@@ -272,7 +273,7 @@ async fn a_copied_folder_is_not_said_to_be_purged_and_is_once_it_is_linked() {
 }
 
 #[tokio::test]
-async fn a_request_purges_and_what_it_purged_is_gone() {
+async fn http_delete_purges_a_document_and_later_requests_get_410() {
     let store = Arc::new(MemoryStore::new());
     let relay = Relay::start_with(
         &Config {
@@ -306,11 +307,11 @@ async fn a_request_purges_and_what_it_purged_is_gone() {
     );
     let gone = http(relay.address, &post).await;
     assert!(gone.starts_with("HTTP/1.1 410"), "{gone}");
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[test]
-fn a_folder_is_purged_without_a_relay_and_a_backup_keeps_that() {
+fn an_offline_purge_survives_backup_restore_and_migration() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let (kind, open) = with_marks().next().expect("the log");
@@ -320,39 +321,39 @@ fn a_folder_is_purged_without_a_relay_and_a_backup_keeps_that() {
     drop(store);
     let lift = command(&data, &["purge", NAME, "--lift"]).expect_err("it was not purged");
     assert!(lift.contains("was not purged"), "{lift}");
-    let (_, said) = command(&data, &["purge", "misspelt"]).expect("it works");
+    let (_, said) = command(&data, &["purge", "misspelt"]).expect("the command runs");
     assert!(said.contains("never had a document `misspelt`"), "{said}");
-    command(&data, &["purge", "misspelt", "--lift"]).expect("it works");
-    let (done, said) = command(&data, &["purge", NAME]).expect("it works");
+    command(&data, &["purge", "misspelt", "--lift"]).expect("the command runs");
+    let (done, said) = command(&data, &["purge", NAME]).expect("the command runs");
     assert!(done && said.contains("this folder"), "{said}");
     assert!(!said.contains("never had"), "{said}");
     assert_eq!(holding(&data, SECRET), Vec::<PathBuf>::new());
-    let (_, said) = command(&data, &["inspect"]).expect("it works");
+    let (_, said) = command(&data, &["inspect"]).expect("the command runs");
     assert!(said.contains("1 documents, 1 purged"), "{said}");
     let said = command(&data, &["inspect", NAME]).expect_err("it is gone");
     assert!(said.contains("no data remains"), "{said}");
 
     let file = folder.path().join("backup");
     let file = file.to_str().expect("utf-8");
-    command(&data, &["backup", file]).expect("it works");
+    command(&data, &["backup", file]).expect("the command runs");
     let [new, newer] = ["new", "newer"].map(|name| folder.path().join(name));
-    command(&new, &["restore", file]).expect("it works");
+    command(&new, &["restore", file]).expect("the command runs");
     let (from, to) = (new.to_str().expect("utf-8"), newer.to_str().expect("utf-8"));
     command(
         &data,
         &["migrate", "--from", from, "--to", to, "--store", "redb"],
     )
-    .expect("it works");
+    .expect("the command runs");
     for data in [&new, &newer] {
-        let (whole, said) = command(data, &["verify"]).expect("it works");
+        let (whole, said) = command(data, &["verify"]).expect("the command runs");
         assert!(whole, "{said}");
-        let (_, said) = command(data, &["inspect"]).expect("it works");
+        let (_, said) = command(data, &["inspect"]).expect("the command runs");
         assert!(said.contains("1 documents, 1 purged"), "{said}");
     }
 }
 
 #[test]
-fn a_relay_that_is_gone_for_good_is_not_asked_for() {
+fn purge_does_not_wait_for_a_relay_marked_as_gone() {
     const LOST: &str = "00000000000000a7";
     let folder = TempDir::new().expect("temporary folder");
     let (_, open) = with_marks().next().expect("the log");
@@ -362,9 +363,9 @@ fn a_relay_that_is_gone_for_good_is_not_asked_for() {
     store.mark(&known).expect("marked");
     store.flush().expect("flushed");
     drop(store);
-    let (done, said) = command(folder.path(), &["purge", NAME]).expect("it works");
+    let (done, said) = command(folder.path(), &["purge", NAME]).expect("the command runs");
     assert!(!done && said.contains(LOST), "{said}");
     let gone = ["purge", NAME, "--gone", LOST];
-    let (done, said) = command(folder.path(), &gone).expect("it works");
+    let (done, said) = command(folder.path(), &gone).expect("the command runs");
     assert!(done && !said.contains(LOST), "{said}");
 }

@@ -50,7 +50,7 @@ impl Team {
         }
     }
 
-    /// Runs the relay for another round of turns.
+    /// Starts the relay, lets each user write once more, and kills the relay.
     async fn write_more(&mut self) {
         let relay = self.start();
         self.take_turns(relay.address, "b").await;
@@ -118,7 +118,7 @@ fn run(command: &str, file: &Path, data: &Path) {
 }
 
 #[tokio::test]
-async fn one_user_restores_what_a_copy_of_the_folder_lacks() {
+async fn one_user_restores_changes_missing_from_an_old_folder_copy() {
     let mut team = Team::new().await;
     let (data, copy) = (team.path("data"), team.path("copy"));
     copy_folder(&data, &copy);
@@ -129,7 +129,7 @@ async fn one_user_restores_what_a_copy_of_the_folder_lacks() {
 }
 
 #[tokio::test]
-async fn one_user_restores_what_a_backup_lacks() {
+async fn one_user_restores_changes_missing_from_a_backup() {
     let mut team = Team::new().await;
     let (data, backup) = (team.path("data"), team.path("backup"));
     run("backup", &backup, &data);
@@ -148,7 +148,7 @@ async fn one_user_refills_a_wiped_folder() {
 }
 
 #[tokio::test]
-async fn stops_and_crashes_allow_no_forgery() {
+async fn forgery_is_refused_after_a_clean_stop_and_after_a_crash() {
     let mut team = Team::new().await;
     team.assert_forgery_is_refused(1).await;
     team.write_more().await;

@@ -85,7 +85,7 @@ fn doctor_finding(data: &Path) -> String {
 async fn a_checkpoint_that_killed_the_relay_is_not_repeated() -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     store_oversized(data.path())?;
-    // The relay is told of memory that it does not have, so it runs out during the checkpoint.
+    // `--memory` overstates the available memory, so the relay runs out during the checkpoint.
     let overstated = ["--memory", "64GiB"];
     assert!(!start_capped(data.path(), &overstated)
         .ended()
@@ -104,7 +104,7 @@ async fn a_checkpoint_that_killed_the_relay_is_not_repeated() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn an_oversized_document_is_served_but_not_built() -> anyhow::Result<()> {
+async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let stored = store_oversized(data.path())?;
     let relay = start_capped(data.path(), &[]);

@@ -1,4 +1,4 @@
-//! A store whose troubles a test decides.
+//! A store with fault injection.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -11,40 +11,40 @@ use driftwood_sync::DocumentName;
 #[derive(Default)]
 pub(crate) struct Staged {
     inner: MemoryStore,
-    /// Appends are refused for want of room.
+    /// Appends fail with `StoreError::Full`.
     pub(crate) full: AtomicBool,
-    /// So is the next checkpoint.
+    /// The next checkpoint fails with `StoreError::Full`.
     pub(crate) full_once: AtomicBool,
     /// Flushes fail.
     pub(crate) broken: AtomicBool,
     /// This document is damaged.
     pub(crate) damaged: Mutex<Option<DocumentName>>,
-    /// How many times it was flushed.
+    /// The number of `flush` calls.
     pub(crate) flushes: AtomicU64,
-    /// Of how many documents it has told.
+    /// The number of entries that `documents`, `document` and `names` have looked up.
     pub(crate) told: AtomicUsize,
-    /// How many times something was read.
+    /// The number of loads.
     pub(crate) loads: AtomicU64,
     held: Mutex<bool>,
     released: Condvar,
-    /// Who reads this document waits.
+    /// Loads of this document block.
     stuck: Mutex<Option<DocumentName>>,
     freed: Condvar,
 }
 
 impl Staged {
-    /// Flushes wait from now on.
+    /// Blocks flushes until `release_flushes` is called.
     pub(crate) fn hold_flushes(&self) {
         *self.held.lock().expect("not poisoned") = true;
     }
 
-    /// Flushes go on.
+    /// Unblocks flushes.
     pub(crate) fn release_flushes(&self) {
         *self.held.lock().expect("not poisoned") = false;
         self.released.notify_all();
     }
 
-    /// Who reads this document waits from now on; or nobody any more.
+    /// Blocks loads of `document`. `None` unblocks them.
     pub(crate) fn hold_loads(&self, document: Option<DocumentName>) {
         *self.stuck.lock().expect("not poisoned") = document;
         self.freed.notify_all();

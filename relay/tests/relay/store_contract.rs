@@ -1,4 +1,4 @@
-//! What every store must do, checked on each of them.
+//! The `Store` contract, checked on every backend.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use tempfile::TempDir;
 
 use crate::support::{name, noise, Author};
 
-/// How a kind of store on disk is opened.
+/// A function that opens an on-disk store.
 pub(crate) type Open = fn(&Path, &StoreOptions) -> Result<Box<dyn Store>, StoreError>;
 
-/// Those on disk, by name.
+/// The on-disk backends, by name.
 pub(crate) const ON_DISK: [(&str, Open); 3] = [
     ("log", |path, options| {
         Ok(Box::new(LogStore::open_with(path, options)?))
@@ -46,18 +46,18 @@ pub(crate) fn append(store: &dyn Store, document: &str, delta: &Delta) {
         .expect("appended");
 }
 
-/// The document that the store's deltas make.
+/// Rebuilds a document from its stored deltas.
 pub(crate) fn replay(store: &dyn Store, document: &str) -> Doc {
     let mut doc = Doc::new(ReplicaId::new(u64::MAX));
     for delta in store.load(&name(document)).expect("loaded") {
-        doc.merge(&Delta::decode(&delta).expect("whole"))
+        doc.merge(&Delta::decode(&delta).expect("intact"))
             .expect("no gap");
     }
     doc
 }
 
 #[test]
-fn what_was_appended_comes_back_in_order() {
+fn deltas_load_in_append_order() {
     on_each(|store| {
         let mut author = Author::new(1);
         let deltas: Vec<Delta> = (0..200).map(|at| author.write(&format!("{at} "))).collect();
@@ -73,7 +73,7 @@ fn what_was_appended_comes_back_in_order() {
 }
 
 #[test]
-fn documents_are_told_of_one_by_one_as_all_together() {
+fn single_lookups_and_name_pages_match_the_full_listing() {
     on_each(|store| {
         for (replica, document) in [(1, "b"), (2, "a/1"), (3, "a"), (4, "c")] {
             append(store, document, &Author::new(replica).write("x"));
@@ -92,7 +92,7 @@ fn documents_are_told_of_one_by_one_as_all_together() {
 }
 
 #[test]
-fn a_replica_has_the_owner_it_first_had() {
+fn a_replica_keeps_its_first_owner() {
     on_each(|store| {
         let ids = [("trip", 7, "ada"), ("trip", 8, "bob"), ("work", 7, "bob")];
         for (document, replica, principal) in ids {
@@ -116,7 +116,7 @@ fn a_replica_has_the_owner_it_first_had() {
 }
 
 #[test]
-fn only_what_is_missing_is_loaded() {
+fn load_since_returns_only_missing_deltas() {
     on_each(|store| {
         let mut author = Author::new(1);
         let mut seen = VersionVector::new();
@@ -154,14 +154,15 @@ fn a_long_log_can_be_loaded_piece_by_piece() {
             assert!(some.len() <= 4, "{} at once", some.len());
             for delta in some {
                 reader
-                    .merge(&Delta::decode(&delta).expect("whole"))
+                    .merge(&Delta::decode(&delta).expect("intact"))
                     .expect("no gap");
             }
             rounds += 1;
         }
         assert!(rounds >= 12, "{rounds}");
         assert_eq!(reader.canonical(), author.doc.canonical());
-        // Even when nothing fits, one comes: otherwise nobody would ever get on.
+        // A load returns at least one delta even if it exceeds the byte limit. Otherwise the reader could never make
+        // progress.
         let one = store
             .load_some(&name("trip"), &VersionVector::new(), 1)
             .expect("loaded");
@@ -205,7 +206,7 @@ fn an_unknown_document_is_empty() {
 }
 
 #[test]
-fn a_delta_of_megabytes_comes_back_whole() {
+fn a_multi_megabyte_delta_round_trips() {
     on_each(|store| {
         let mut author = Author::new(1);
         let large = author.write(&noise(0, 3_000_000));
@@ -219,7 +220,7 @@ fn a_delta_of_megabytes_comes_back_whole() {
 }
 
 #[test]
-fn a_checkpoint_shortens_the_log_and_keeps_what_it_says() {
+fn a_checkpoint_shortens_the_log_and_preserves_the_state() {
     on_each(|store| {
         let mut author = Author::new(1);
         let mut before_tail = VersionVector::new();
@@ -232,7 +233,7 @@ fn a_checkpoint_shortens_the_log_and_keeps_what_it_says() {
             }
         }
         assert_eq!(store.due(), [name("trip")]);
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         assert!(store.due().is_empty());
 
         let loaded = store.load(&name("trip")).expect("loaded").len() as u64;
@@ -248,14 +249,14 @@ fn a_checkpoint_shortens_the_log_and_keeps_what_it_says() {
         assert_eq!(
             missing.len(),
             3,
-            "someone who was away for a moment gets small deltas"
+            "a briefly offline client gets small deltas"
         );
 
-        // And again, on top of the first.
+        // A second checkpoint, on top of the first.
         for _ in 0..records {
             append(store, "trip", &author.write("more "));
         }
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         assert_eq!(
             store.load(&name("trip")).expect("loaded").len() as u64,
             TAIL_RECORDS + 1
@@ -267,26 +268,29 @@ fn a_checkpoint_shortens_the_log_and_keeps_what_it_says() {
 }
 
 #[test]
-fn many_bytes_call_for_a_checkpoint_as_well() {
+fn log_size_in_bytes_also_triggers_a_checkpoint() {
     on_each(|store| {
         let mut author = Author::new(1);
         for number in 0..200 {
             append(store, "trip", &author.write(&noise(number, 8 << 10)));
         }
         assert_eq!(store.due(), [name("trip")]);
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         assert!(store.due().is_empty());
         append(store, "trip", &author.write("one more"));
-        assert!(store.due().is_empty(), "a long tail alone is no reason");
+        assert!(
+            store.due().is_empty(),
+            "a large tail alone needs no checkpoint"
+        );
         assert_eq!(replay(store, "trip").canonical(), author.doc.canonical());
     });
 }
 
 #[test]
-fn of_a_large_value_not_all_that_it_was_is_kept() {
+fn a_checkpoint_drops_overwritten_large_values() {
     on_each(|store| {
         let mut doc = Doc::new(ReplicaId::new(1));
-        // The second time not even the last record is left as it is.
+        // In the second round the records are so large that the checkpoint also absorbs the last one.
         for (count, len) in [(80, 100_000), (20, 400_000)] {
             for number in 0..count {
                 let mut edit = doc.edit(0);
@@ -294,7 +298,7 @@ fn of_a_large_value_not_all_that_it_was_is_kept() {
                 append(store, "trip", &edit.commit());
             }
             assert_eq!(store.due(), [name("trip")]);
-            store.checkpoint(&name("trip")).expect("made");
+            store.checkpoint(&name("trip")).expect("checkpointed");
             assert!(store.due().is_empty());
             let loaded = store.load(&name("trip")).expect("loaded");
             assert!(loaded.iter().map(|delta| delta.len()).sum::<usize>() < 500_000);
@@ -304,34 +308,34 @@ fn of_a_large_value_not_all_that_it_was_is_kept() {
 }
 
 #[test]
-fn a_log_that_cannot_be_merged_is_said_to_be_damaged() {
+fn an_unmergeable_log_is_reported_as_corrupt() {
     let [mut ada, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
     let write = |doc: &mut Doc, at| {
         let mut edit = doc.edit(0);
-        edit.map("m").text("t").insert(at, "ab").expect("inside");
+        edit.map("m").text("t").insert(at, "ab").expect("in range");
         edit.commit()
     };
-    ben.merge(&write(&mut ada, 0)).expect("follows");
+    ben.merge(&write(&mut ada, 0)).expect("no gap");
     ada.edit(0).map("m").erase("t").expect("it is there");
-    // The store never had what he wrote in.
+    // Ben edits a text that the store never received, because Ada erased it before she uploaded her state.
     let log = [ada.whole(), write(&mut ben, 2)];
     on_each(|store| {
         append(store, "trip", &log[0]);
-        let merged = store.merged(&name("trip")).expect("whole");
+        let merged = store.merged(&name("trip")).expect("intact");
         assert_eq!(merged.version(), ada.version());
         append(store, "trip", &log[1]);
         let merged = store.merged(&name("trip"));
         assert!(matches!(merged, Err(StoreError::Corrupt { .. })));
         if store.begins_anew() {
             append(store, "trip", &ben.whole());
-            let merged = store.merged(&name("trip")).expect("whole");
+            let merged = store.merged(&name("trip")).expect("intact");
             assert_eq!(merged.canonical(), ben.canonical());
         }
     });
 }
 
 #[test]
-fn readers_and_a_writer_go_on_during_checkpoints() {
+fn reads_and_writes_continue_during_checkpoints() {
     on_each(|store| {
         let mut author = Author::new(1);
         for _ in 0..300 {
@@ -347,7 +351,7 @@ fn readers_and_a_writer_go_on_during_checkpoints() {
             });
             let checkpoints = scope.spawn(move || {
                 for _ in 0..20 {
-                    store.checkpoint(&name("trip")).expect("made");
+                    store.checkpoint(&name("trip")).expect("checkpointed");
                 }
             });
             for _ in 0..50 {
@@ -362,7 +366,7 @@ fn readers_and_a_writer_go_on_during_checkpoints() {
     });
 }
 
-/// Something done to a store.
+/// An operation on a store.
 #[derive(Debug, Clone)]
 enum Act {
     Append {
@@ -388,11 +392,12 @@ fn act() -> impl Strategy<Value = Act> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Whatever is done, the store on disk says what a document in memory says.
+    /// After any sequence of operations, an on-disk store matches an in-memory model.
     #[test]
     fn the_store_agrees_with_documents_in_memory(acts in prop::collection::vec(act(), 1..300)) {
         for (kind, open) in ON_DISK {
-            // Nothing is written to the old one any more, and a transaction takes its time.
+            // Skip the legacy sled store, which is only read. Run redb on a third of the cases, because its
+            // transactions are slow.
             if kind == "sled" || kind == "redb" && acts.len() % 3 > 0 {
                 continue;
             }
@@ -430,7 +435,8 @@ fn agrees_with_memory(
                 now.tidy().expect("tidied");
             }
             Act::Checkpoint(document) => {
-                now.checkpoint(&name(&document.to_string())).expect("made");
+                now.checkpoint(&name(&document.to_string()))
+                    .expect("checkpointed");
             }
             Act::Reopen => {
                 drop(store.take());

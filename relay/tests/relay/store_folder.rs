@@ -1,4 +1,4 @@
-//! What every store on disk owes its folder: other programs, newer formats, a full disk.
+//! How every on-disk store treats its folder: foreign files, newer formats, locking and a full disk.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -54,13 +54,13 @@ fn a_folder_keeps_its_earlier_format_until_it_has_a_checkpoint() {
         let mut author = Author::new(1);
         (0..100).for_each(|_| append(&*store, "trip", &author.write("x")));
         assert_eq!(fs::read_to_string(&mark).expect("read"), old);
-        store.checkpoint(&name("trip")).expect("made");
+        store.checkpoint(&name("trip")).expect("checkpointed");
         assert_eq!(fs::read_to_string(&mark).expect("read"), new);
     }
 }
 
 #[test]
-fn a_folder_of_someone_else_is_refused_and_left_alone() {
+fn a_folder_with_foreign_files_is_refused_and_unchanged() {
     for (_, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
         fs::write(folder.path().join("holiday.jpg"), "not ours").expect("written");
@@ -73,7 +73,7 @@ fn a_folder_of_someone_else_is_refused_and_left_alone() {
 
 #[cfg(unix)]
 #[test]
-fn nobody_else_can_look_into_a_new_folder_and_one_that_is_there_stays_as_it_is() {
+fn a_new_folder_is_owner_only_and_an_existing_one_keeps_its_mode() {
     use std::os::unix::fs::PermissionsExt as _;
     for (kind, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
@@ -89,9 +89,9 @@ fn nobody_else_can_look_into_a_new_folder_and_one_that_is_there_stays_as_it_is()
 }
 
 #[test]
-fn a_folder_that_was_deleted_keeps_nothing_more_and_can_be_made_anew() {
+fn flush_fails_after_the_folder_is_deleted_and_reopening_starts_empty() {
     for (kind, open) in ON_DISK {
-        // Nothing is written to the old one any more.
+        // The legacy sled store is only read, for migration.
         if kind == "sled" {
             continue;
         }
@@ -100,15 +100,15 @@ fn a_folder_that_was_deleted_keeps_nothing_more_and_can_be_made_anew() {
         let mut author = Author::new(1);
         let store = open(&path, &StoreOptions::default()).expect("a store");
         append(&*store, "trip", &author.write("kept"));
-        store.flush().expect("it is there");
+        store.flush().expect("the folder exists");
         fs::remove_dir_all(&path).expect("deleted");
-        // Another one in its place is not this one.
+        // The store must also detect the deletion if a new store has been created at the same path.
         let another = kind == "log";
         if another {
             drop(open(&path, &StoreOptions::default()).expect("a store"));
         }
         append(&*store, "trip", &author.write("lost"));
-        let error = store.flush().expect_err("it is gone");
+        let error = store.flush().expect_err("the folder is deleted");
         assert!(matches!(error, StoreError::Gone { .. }) && error.is_fatal());
         assert!(error.to_string().contains("was deleted"), "{error}");
         drop(store);
@@ -119,7 +119,7 @@ fn a_folder_that_was_deleted_keeps_nothing_more_and_can_be_made_anew() {
 }
 
 #[test]
-fn an_index_without_its_log_is_in_nobodys_way() {
+fn a_leftover_index_without_a_log_opens_as_an_empty_store() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path(), None).expect("a store");
     append(&*store, "trip", &Author::new(1).write("lost"));
@@ -134,7 +134,7 @@ fn an_index_without_its_log_is_in_nobodys_way() {
     let store = open(folder.path(), None).expect("a store");
     assert!(store.documents().expect("read").is_empty());
 
-    // A folder that is only called so is somebody else's.
+    // A folder that is merely named `index` belongs to another program.
     let folder = TempDir::new().expect("temporary folder");
     fs::create_dir(folder.path().join("index")).expect("made");
     let opened = open(folder.path(), None);
@@ -142,7 +142,7 @@ fn an_index_without_its_log_is_in_nobodys_way() {
 }
 
 #[test]
-fn a_folder_of_another_kind_is_refused_with_what_to_do() {
+fn a_folder_of_another_backend_is_refused_with_a_migration_hint() {
     for (kind, make) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
         drop(make(folder.path(), &StoreOptions::default()).expect("a store"));
@@ -156,7 +156,7 @@ fn a_folder_of_another_kind_is_refused_with_what_to_do() {
                 );
             }
         }
-        // A relay takes what is there; but not the old one.
+        // Without an explicit kind, `open` detects the backend. It refuses the legacy sled store.
         assert_eq!(open(folder.path(), None).is_ok(), kind != "sled");
     }
     let folder = TempDir::new().expect("temporary folder");
@@ -165,7 +165,7 @@ fn a_folder_of_another_kind_is_refused_with_what_to_do() {
 }
 
 #[test]
-fn a_folder_in_use_is_refused_and_free_again_afterwards() {
+fn a_folder_is_locked_until_its_store_is_dropped() {
     for (kind, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
         let options = StoreOptions {
@@ -181,7 +181,7 @@ fn a_folder_in_use_is_refused_and_free_again_afterwards() {
 }
 
 #[test]
-fn a_disk_without_room_takes_nothing_and_reads_on() {
+fn a_full_disk_refuses_appends_but_allows_reads() {
     for (kind, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
         let mut author = Author::new(1);

@@ -1,4 +1,4 @@
-//! What the log on disk can get wrong: restarts, a lost index, damage, space that does not come back.
+//! The log store: restarts, a lost index, corruption and reclaiming disk space.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ fn open(path: &Path) -> LogStore {
     LogStore::open(path).expect("a store")
 }
 
-/// The files of the log, in order.
+/// Returns the log's segment files, in order.
 pub(crate) fn segments(path: &Path) -> Vec<PathBuf> {
     let log = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
     files(path).into_keys().filter(log).collect()
@@ -33,7 +33,7 @@ fn flip(path: &Path, at: usize, bits: u8) {
     fs::write(path, bytes).expect("written");
 }
 
-/// Where a text stands in a file.
+/// Returns the offset of the first occurrence of `text` in a file.
 pub(crate) fn find(path: &Path, text: &str) -> usize {
     let bytes = fs::read(path).expect("read");
     let mut windows = bytes.windows(text.len());
@@ -42,14 +42,14 @@ pub(crate) fn find(path: &Path, text: &str) -> usize {
 }
 
 #[test]
-fn everything_is_there_after_a_restart_whatever_became_of_the_index() {
+fn documents_survive_a_restart_with_a_lost_or_damaged_index() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let store = open(folder.path());
     for at in 0..500 {
         append(&store, "trip", &author.write("word "));
         if at % 200 == 199 {
-            store.checkpoint(&name("trip")).expect("made");
+            store.checkpoint(&name("trip")).expect("checkpointed");
         }
     }
     let records = store.load(&name("trip")).expect("loaded").len();
@@ -77,9 +77,9 @@ fn everything_is_there_after_a_restart_whatever_became_of_the_index() {
     }
 }
 
-/// All of the document was read for it: 3 MB and 3,000 changes for one that somebody had missed.
+/// The test zeroes the older records, so the load fails if it reads them.
 #[test]
-fn who_lacks_the_last_changes_is_given_them_without_a_look_at_what_was_before() {
+fn loading_recent_changes_does_not_read_older_records() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path());
     let (mut author, mut other) = (Author::new(1), Author::new(2));
@@ -98,18 +98,20 @@ fn who_lacks_the_last_changes_is_given_them_without_a_look_at_what_was_before() 
     let mut bytes = fs::read(&log).expect("read");
     bytes[..older].fill(0);
     fs::write(&log, bytes).expect("written");
-    let loaded = store.load_since(&name("trip"), &seen).expect("it is whole");
+    let loaded = store.load_since(&name("trip"), &seen).expect("intact");
     let wanted: Vec<Arc<[u8]>> = last.iter().map(|delta| delta.encode().into()).collect();
     assert_eq!(loaded, wanted);
-    let now = store.version(&name("trip")).expect("whole");
+    let now = store.version(&name("trip")).expect("intact");
     let now = now.expect("it is there");
-    let nothing = store.load_since(&name("trip"), &now).expect("it is whole");
+    let nothing = store.load_since(&name("trip"), &now).expect("intact");
     assert!(nothing.is_empty());
-    store.load(&name("trip")).expect_err("that needs all of it");
+    store
+        .load(&name("trip"))
+        .expect_err("a full load reads the zeros");
 }
 
 #[test]
-fn a_half_written_end_is_dropped_and_its_place_is_not_used_again() {
+fn a_torn_last_record_is_dropped_and_appends_move_to_a_new_segment() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let store = open(folder.path());
@@ -141,7 +143,7 @@ fn a_half_written_end_is_dropped_and_its_place_is_not_used_again() {
 }
 
 #[test]
-fn every_damaged_byte_is_noticed_and_refuses_its_document_only() {
+fn any_damaged_byte_is_detected_and_affects_only_its_document() {
     let folder = TempDir::new().expect("temporary folder");
     let (mut damaged, mut whole) = (Author::new(1), Author::new(2));
     let store = open(folder.path());
@@ -156,7 +158,7 @@ fn every_damaged_byte_is_noticed_and_refuses_its_document_only() {
     append(&store, "damaged", &damaged.write("last "));
     append(&store, "whole", &whole.write("last "));
     store.flush().expect("flushed");
-    // By this record the start knows that those before were safe.
+    // This later record tells recovery that the earlier ones were flushed, so damage in them is not a torn write.
     append(&store, "whole", &whole.write("more "));
     drop(store);
     for lost in [false, true] {
@@ -169,7 +171,9 @@ fn every_damaged_byte_is_noticed_and_refuses_its_document_only() {
                 lose_index(scratch.path());
             }
             let store = open(scratch.path());
-            let error = store.load(&name("damaged")).expect_err("it must show");
+            let error = store
+                .load(&name("damaged"))
+                .expect_err("damage is detected");
             assert_eq!(error.code(), Some(ErrorCode::StoreCorrupt), "{error}");
             assert!(!error.is_fatal());
             assert!(store.checkpoint(&name("damaged")).is_err());
@@ -177,7 +181,7 @@ fn every_damaged_byte_is_noticed_and_refuses_its_document_only() {
             if at % 8 > 1 {
                 continue;
             }
-            // It is still known the next time, and when the byte is mended it is well.
+            // The damage is still reported after a restart. The document recovers once the byte is repaired.
             drop(store);
             let store = open(scratch.path());
             assert!(store.documents().expect("read")[0].damaged);
@@ -186,7 +190,7 @@ fn every_damaged_byte_is_noticed_and_refuses_its_document_only() {
                 let delta = Author::new(3).write("x");
                 append(&store, "damaged", &delta);
                 assert!(store.documents().expect("read")[0].healing);
-                both.merge(&delta).expect("it hangs on nothing");
+                both.merge(&delta).expect("it has no dependencies");
             }
             drop(store);
             flip(&log, at, 1 << (at % 8));
@@ -199,7 +203,7 @@ fn every_damaged_byte_is_noticed_and_refuses_its_document_only() {
 }
 
 #[test]
-fn no_damaged_byte_of_a_long_log_makes_it_say_something_wrong() {
+fn a_damaged_byte_in_a_long_log_never_yields_wrong_data() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path());
     let mut authors = [Author::new(1), Author::new(2)];
@@ -208,7 +212,7 @@ fn no_damaged_byte_of_a_long_log_makes_it_say_something_wrong() {
             append(&store, document, &author.write(&noise(number, 300)));
         }
         if number == 150 {
-            store.checkpoint(&name("one")).expect("made");
+            store.checkpoint(&name("one")).expect("checkpointed");
         }
         store.flush().expect("flushed");
     }
@@ -238,7 +242,7 @@ fn no_damaged_byte_of_a_long_log_makes_it_say_something_wrong() {
 }
 
 #[test]
-fn space_comes_back_and_what_is_left_of_a_file_is_moved() {
+fn tidy_reclaims_space_and_keeps_live_records() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path());
     let mut still = Author::new(1);
@@ -261,9 +265,9 @@ fn space_comes_back_and_what_is_left_of_a_file_is_moved() {
         }
         let length = author.doc.text("body").len();
         let mut edit = author.doc.edit(1_700_000_000_000);
-        edit.text("body").delete(0..length).expect("within");
+        edit.text("body").delete(0..length).expect("in range");
         append(&store, "long", &edit.commit());
-        store.checkpoint(&name("long")).expect("made");
+        store.checkpoint(&name("long")).expect("checkpointed");
         store.flush().expect("flushed");
         assert!(number < 20 || store.is_untidy() || used() < 2 << 20);
         store.tidy().expect("tidied");

@@ -1,4 +1,4 @@
-//! The old store, that is still read: what it can get wrong at restarts and by damage.
+//! The legacy sled store, which is still read for migration: restarts and corruption.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,8 @@ fn open(path: &Path) -> SledStore {
     SledStore::open(path).expect("a store")
 }
 
-/// The engine itself, to do damage. A thread of the one that was closed may hold its lock a little.
+/// Opens the sled database directly, to corrupt it. Retries, because a background thread of the closed instance may
+/// briefly keep the lock.
 pub(crate) fn engine(path: &Path) -> sled::Db {
     let started = Instant::now();
     loop {
@@ -33,14 +34,14 @@ fn first_number() -> [u8; 4] {
 }
 
 #[test]
-fn everything_is_there_after_a_restart_also_without_heads() {
+fn documents_survive_a_restart_even_without_head_records() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let store = open(folder.path());
     for at in 0..500 {
         append(&store, "trip", &author.write("word "));
         if at % 200 == 199 {
-            store.checkpoint(&name("trip")).expect("made");
+            store.checkpoint(&name("trip")).expect("checkpointed");
         }
     }
     let records = store.load(&name("trip")).expect("loaded").len();
@@ -70,8 +71,8 @@ fn everything_is_there_after_a_restart_also_without_heads() {
 
 #[test]
 fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
-    // The keys that the two logs have in common and apart tell every state a crash can leave: first
-    // the new pieces come one by one, then the old records go one by one.
+    // Comparing the keys with and without a checkpoint gives every state that a crash can leave. A checkpoint first
+    // writes its chunks one by one, then deletes the old records one by one.
     let build = |checkpoint: bool| {
         let folder = TempDir::new().expect("temporary folder");
         let mut author = Author::new(1);
@@ -80,7 +81,7 @@ fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
             append(&store, "trip", &author.write(&noise(number, 5_400)));
         }
         if checkpoint {
-            store.checkpoint(&name("trip")).expect("made");
+            store.checkpoint(&name("trip")).expect("checkpointed");
         }
         drop(store);
         (folder, author)
@@ -101,7 +102,7 @@ fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
         .collect();
     assert!(added.len() > 10, "{} keys", added.len());
 
-    // While the pieces are written, the head still tells of the log without them.
+    // While the chunks are written, the document's head record still describes the old log.
     for upto in 0..=added.len() {
         let engine = engine(before.path());
         let log = engine.open_tree("log").expect("opened");
@@ -117,14 +118,14 @@ fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
             "{upto} added"
         );
     }
-    // The next checkpoint is made as if nothing had happened.
+    // The next checkpoint gives the same result as an uninterrupted one.
     let store = open(before.path());
-    store.checkpoint(&name("trip")).expect("made");
+    store.checkpoint(&name("trip")).expect("checkpointed");
     assert_eq!(replay(&store, "trip").canonical(), author.doc.canonical());
     drop(store);
     assert!(keys(&before) == new);
 
-    // When the head tells of the checkpoint, any of the old records may still be there.
+    // Once the head record points to the checkpoint, any of the old records may still exist.
     let replaced: Vec<_> = old
         .iter()
         .filter(|(key, _)| !new.contains_key(*key))
@@ -179,7 +180,7 @@ fn a_half_written_record_at_the_end_is_dropped_and_one_in_the_middle_is_damage()
     remove_last_chunk();
     let store = open(folder.path());
     assert_eq!(replay(&store, "trip").canonical(), kept);
-    // Its place is taken again.
+    // The next append reuses the position of the dropped record.
     let mut other = Author::new(2);
     append(&store, "trip", &other.write(&noise(1, 15_000)));
     drop(store);
@@ -202,7 +203,7 @@ fn a_half_written_record_at_the_end_is_dropped_and_one_in_the_middle_is_damage()
 }
 
 #[test]
-fn every_damaged_record_is_noticed_and_refuses_its_document_only() {
+fn any_damaged_record_is_detected_and_affects_only_its_document() {
     let folder = TempDir::new().expect("temporary folder");
     let (mut damaged, mut whole) = (Author::new(1), Author::new(2));
     let store = open(folder.path());
@@ -232,7 +233,9 @@ fn every_damaged_record_is_noticed_and_refuses_its_document_only() {
             };
             change(4);
             let store = open(folder.path());
-            let error = store.load(&name("damaged")).expect_err("it must show");
+            let error = store
+                .load(&name("damaged"))
+                .expect_err("damage is detected");
             assert_eq!(error.code(), Some(ErrorCode::StoreCorrupt), "{error}");
             assert!(!error.is_fatal());
             let mut copy = Author::new(3);
@@ -274,7 +277,7 @@ fn a_damaged_database_is_a_clear_error() {
 }
 
 #[test]
-fn large_records_stay_out_of_the_engines_side_files() {
+fn large_records_are_not_stored_in_sled_blob_files() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path());
     let mut author = Author::new(1);
@@ -282,7 +285,7 @@ fn large_records_stay_out_of_the_engines_side_files() {
         append(&store, "trip", &author.write(&noise(number, 900 << 10)));
         store.flush().expect("flushed");
     }
-    store.checkpoint(&name("trip")).expect("made");
+    store.checkpoint(&name("trip")).expect("checkpointed");
     drop(store);
     let blobs = fs::read_dir(folder.path().join("log").join("blobs"))
         .expect("a folder")
