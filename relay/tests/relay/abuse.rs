@@ -1,6 +1,6 @@
-//! A relay, as it runs in earnest, under all that killed one of its kind (notes of how they behave: what
-//! is malformed, endless, half open, too large or forged), beside a hundred good clients. None of
-//! these is dropped, and no hostile connection costs much memory.
+//! Attacks a relay process with malformed, endless, half-open, oversized and forged input, while 100 well-behaved
+//! clients use it. Such input has crashed similar servers. The relay must keep every well-behaved client connected, and
+//! use little memory per hostile connection.
 
 use std::future::Future;
 use std::net::Ipv4Addr;
@@ -19,7 +19,7 @@ use crate::support::{Author, Program};
 
 const GOOD: usize = 100;
 
-/// So many do the same at one moment where memory is looked at.
+/// The number of concurrent attackers in a memory measurement.
 const TOGETHER: u8 = 16;
 
 const MALFORMED: usize = 10_000;
@@ -28,13 +28,13 @@ const HALF_OPEN: usize = 1_000;
 
 const MIB: u64 = 1 << 20;
 
-/// What one hostile connection may cost.
+/// The most relay memory that one hostile connection may use, in bytes.
 const COST_MAX: u64 = 2 * MIB;
 
-/// A replica that belongs to somebody.
+/// A replica ID that belongs to the victim.
 const OWNED: u64 = 1_000;
 
-/// A relay in a process of its own, what its enemies have, and what one has whom they rob.
+/// A relay process, the attackers' token, and the token of the victim whose replica ID they forge.
 struct Scene {
     relay: Program,
     token: String,
@@ -49,7 +49,7 @@ fn too_large() -> Ending {
     (vec![ErrorCode::FrameTooLarge], Some(1009))
 }
 
-/// An address for each of them.
+/// Returns a distinct loopback address for each attacker.
 fn address(number: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 1, (number / 250) as u8, (number % 250) as u8 + 1)
 }
@@ -73,28 +73,29 @@ impl Scene {
         Hostile::inside(self.relay.address, address(number), &self.token).await
     }
 
-    /// One with a document open under channel 1.
+    /// Returns a logged-in attacker that has a document open on channel 1.
     async fn writer(&self, number: usize) -> Hostile {
         let mut hostile = self.enter(number).await;
         hostile.say(&open(1, "hostile", None)).await;
         hostile
     }
 
-    /// A whole message once they are in.
+    /// Logs in, sends `bytes` as one message, and returns how the relay closed the connection.
     async fn message(&self, bytes: &[u8]) -> Ending {
         let mut hostile = self.writer(0).await;
         hostile.send(bytes).await;
         hostile.last_words().await
     }
 
-    /// A frame, or what is none, once they are in.
+    /// Logs in, sends `bytes` without WebSocket framing, and returns how the relay closed the connection.
     async fn bytes(&self, bytes: &[u8]) -> Ending {
         let mut hostile = self.enter(0).await;
         hostile.raw(bytes).await;
         hostile.last_words().await
     }
 
-    /// Many do something at one moment. What each of them cost at most, in bytes.
+    /// Runs `act` on `TOGETHER` connections at once. Checks how each one ends, and the relay's peak memory per
+    /// connection.
     async fn together<F: Future<Output = Ending>>(
         &self,
         what: &str,
@@ -118,7 +119,7 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_good_clients_notice_nothing_of_what_others_do() {
+async fn attacks_do_not_affect_a_hundred_well_behaved_clients() {
     let office = Office::new("hs256");
     let mut command = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
     command
@@ -168,13 +169,13 @@ async fn malformed_messages(scene: &Scene) {
     for count in [&most[..], &half, &some] {
         for head in [
             &[0x02, 1][..],                           // the length of a name
-            &[0x02, 1, 1, b'x'],                      // the entries of a version
-            &[0x05, 1, 1],                            // of an acknowledgement
-            &[0x06, 1],                               // of a gap
-            &[0x08, 1],                               // dots
-            &[0x09, 0, 0],                            // what only relays say
-            &[0x0a, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1], // a presence
-            &[0x0f],                                  // a token
+            &[0x02, 1, 1, b'x'],                      // the entry count of a version vector
+            &[0x05, 1, 1],                            // the same in an `Ack`
+            &[0x06, 1],                               // the same in a `Gap`
+            &[0x08, 1],                               // the dot count of a `NeedSkeleton`
+            &[0x09, 0, 0],                            // the entry count of a relay-only `Changes`
+            &[0x0a, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1], // the length of a presence state
+            &[0x0f],                                  // the length of a token
         ] {
             cases.push([head, count].concat());
         }
@@ -183,7 +184,7 @@ async fn malformed_messages(scene: &Scene) {
         let ending = scene.message(&case).await;
         assert_eq!(ending, bad_frame(), "{case:02x?}");
     }
-    // A count over a limit of the data is refused as that, and the link goes on.
+    // A count above a data limit is refused with that limit's error code, and the connection stays open.
     for (what, head, wanted) in [
         ("replicas", &[0x04, 1, 0x08][..], ErrorCode::LimitReplicas),
         (
@@ -246,7 +247,7 @@ async fn what_is_too_large(scene: &Scene) {
     scene
         .together("60 MB in unfinished fragments", too_large(), fragments)
         .await;
-    // What a delta of 64 MiB of nothing comes to when it is compressed, and one that says it were.
+    // A decompression bomb: 64 MiB of zeros, compressed, after a delta header that declares that size.
     let zeros = lz4_zeros(64 << 20);
     let bomb = delta(1, [&[0x10, 0x80, 0x80, 0x80, 0x20][..], &zeros].concat()).encode();
     assert!(bomb.len() < 1 << 20);
@@ -261,7 +262,7 @@ async fn what_is_too_large(scene: &Scene) {
         .together("64 MiB compressed", too_large(), bombed)
         .await;
 
-    // A delta that is larger than any may be, in parts: refused, and the link goes on.
+    // A multi-part delta above the size limit is refused, and the connection stays open.
     let mut hostile = scene.writer(0).await;
     hostile
         .say(&Message::Part(Part {
@@ -276,9 +277,9 @@ async fn what_is_too_large(scene: &Scene) {
     assert_eq!(refusal, ErrorCode::LimitDelta);
 }
 
-/// An LZ4 block (its format's own documentation) that is so many zeros.
+/// Returns an LZ4 block that decompresses to `bytes` zeros. See the LZ4 block format specification.
 fn lz4_zeros(bytes: usize) -> Vec<u8> {
-    // One literal, then a match of all that follows but five, one byte back, then five literals.
+    // One literal, then a match at offset 1 that covers all but the last five bytes, then five literals.
     let rest = bytes - 6 - 4 - 15;
     let mut block = vec![0x1f, 0, 1, 0];
     block.extend(std::iter::repeat_n(0xff, rest / 255));
@@ -288,8 +289,8 @@ fn lz4_zeros(bytes: usize) -> Vec<u8> {
 
 async fn forgeries(scene: &Scene) {
     let forged = (vec![ErrorCode::ForgedReplica], Some(4403));
-    // Written once and silent since: were it one of the crowd, it might itself have made the change
-    // that is forged here, and a change that is known already is nobody's crime.
+    // The victim writes once and then stays idle. A member of the crowd keeps writing, so it might already have used
+    // the forged change's ID, and the relay does not treat a known change as a forgery.
     let mut author = Author::new(OWNED);
     let mut owner = Hostile::inside(scene.relay.address, address(1), &scene.owner).await;
     owner.say(&open(1, "quiet", Some(OWNED))).await;
@@ -298,12 +299,12 @@ async fn forgeries(scene: &Scene) {
 
     let mut hostile = scene.enter(0).await;
     hostile.say(&open(1, "quiet", Some(OWNED))).await;
-    assert_eq!(hostile.last_words().await, forged, "somebody else's id");
+    assert_eq!(hostile.last_words().await, forged, "another user's ID");
 
     let mut hostile = scene.enter(0).await;
     hostile.say(&open(1, "quiet", Some(999))).await;
     hostile.say(&delta(1, author.write("yours").encode())).await;
-    let refusal = hostile.refusal("in somebody else's name").await;
+    let refusal = hostile.refusal("a forged change").await;
     assert_eq!(refusal, ErrorCode::Forbidden);
 
     let mut hostile = scene.writer(0).await;
@@ -320,7 +321,7 @@ async fn forgeries(scene: &Scene) {
     let mut hostile = scene.writer(0).await;
     let far = a_delta(8, 4_000_000_000_000).encode();
     hostile.say(&delta(1, far)).await;
-    let refusal = hostile.refusal("a far future").await;
+    let refusal = hostile.refusal("a far-future timestamp").await;
     assert_eq!(refusal, ErrorCode::ClockAhead);
     let fine = Author::new(9).write("x").encode();
     hostile.say(&open(2, "elsewhere", None)).await;
@@ -328,7 +329,7 @@ async fn forgeries(scene: &Scene) {
     hostile.acknowledged(9).await;
 }
 
-/// Frames that follow from a seed and are malformed in any way.
+/// Sends malformed messages, made by mutating the test vectors with a seeded random generator.
 async fn ten_thousand(scene: &Scene) {
     let seed = crate::support::seed();
     println!("malformed frames from DRIFTWOOD_SEED={seed}");
@@ -358,7 +359,7 @@ async fn ten_thousand(scene: &Scene) {
                     }
                 }
             }
-            // What is no message of a client's, whatever came before.
+            // Keep only input that is invalid from a client in every connection state.
             let attaches_a_sublink = matches!(bytes[..], [0x80, _, _]);
             if Message::decode(&bytes).is_err() && bytes.first() != Some(&1) && !attaches_a_sublink
             {
@@ -383,7 +384,7 @@ async fn half_open(scene: &Scene) {
     let relay = scene.relay.address;
     let before = scene.relay.memory("VmRSS");
     scene.relay.reset_peak();
-    // What the kernel has no room for in its queue would not be half open but nothing at all.
+    // Limit concurrent connection attempts. One that overflows the listen backlog would never reach the relay.
     let door = Semaphore::new(32);
     let door = &door;
     let one = |number: usize| async move {

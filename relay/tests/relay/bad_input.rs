@@ -1,4 +1,4 @@
-//! Frames that no well-behaved client sends: each gets its answer, and the others notice nothing.
+//! Invalid frames: each gets the right error, and other clients are unaffected.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ async fn connect(relay: SocketAddr) -> Socket {
         .0
 }
 
-/// What the relay says until it closes: the codes of its errors, and the close code.
+/// Reads until the relay closes the connection. Returns the error codes received and the close code.
 async fn last_words(mut socket: Socket) -> (Vec<ErrorCode>, Option<u16>) {
     let mut codes = Vec::new();
     while let Some(Ok(frame)) = soon("an answer", socket.next()).await {
@@ -56,7 +56,7 @@ async fn last_words(mut socket: Socket) -> (Vec<ErrorCode>, Option<u16>) {
     (codes, None)
 }
 
-/// A relay with a good client whose work must go on whatever others do.
+/// A relay and a well-behaved client, which must keep working whatever other connections send.
 struct Scene {
     relay: Relay,
     good: Guest,
@@ -67,7 +67,7 @@ impl Scene {
         let relay = Relay::start(Arc::new(MemoryStore::new())).await;
         let good = Guest::at(relay.address, 1, "trip");
         let mut scene = Self { relay, good };
-        scene.check("the beginning").await;
+        scene.check("startup").await;
         scene
     }
 
@@ -87,7 +87,7 @@ impl Scene {
 }
 
 #[tokio::test]
-async fn bad_messages_get_their_answer() {
+async fn invalid_messages_get_the_right_error_and_close_code() {
     let mut scene = Scene::start().await;
     let open = Message::Open {
         channel: 1,
@@ -108,7 +108,7 @@ async fn bad_messages_get_their_answer() {
     }
     let future = {
         let Message::Hello(hello) = hello() else {
-            unreachable!("it is one")
+            unreachable!("hello() returns a Hello")
         };
         Message::Hello(Hello {
             version_min: 90,
@@ -131,7 +131,7 @@ async fn bad_messages_get_their_answer() {
     for (what, frame, (code, close)) in logged_in {
         let mut socket = connect(scene.relay.address).await;
         socket.send(binary(hello().encode())).await.expect("sent");
-        // The relay may have closed before all of it was sent.
+        // The relay may close the connection before the whole frame is sent.
         let _ = socket.send(frame).await;
         assert_eq!(
             last_words(socket).await,
@@ -157,11 +157,11 @@ async fn bad_messages_get_their_answer() {
         );
         scene.check(what).await;
     }
-    scene.relay.stop().await.expect("a clean end");
+    scene.relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn every_cut_of_a_message_is_survived() {
+async fn a_message_truncated_at_any_length_is_refused() {
     let mut scene = Scene::start().await;
     let mut author = Author::new(7);
     let delta = author.write("some text").encode();
@@ -188,11 +188,11 @@ async fn every_cut_of_a_message_is_survived() {
             "{length}"
         );
     }
-    scene.check("all cuts").await;
-    scene.relay.stop().await.expect("a clean end");
+    scene.check("all truncations").await;
+    scene.relay.stop().await.expect("a clean shutdown");
 }
 
-/// Reads until a message that is asked for.
+/// Reads messages until `wanted` returns a value.
 async fn wait_for<T>(socket: &mut Socket, what: &str, wanted: impl Fn(Message) -> Option<T>) -> T {
     soon(what, async {
         loop {
@@ -204,7 +204,7 @@ async fn wait_for<T>(socket: &mut Socket, what: &str, wanted: impl Fn(Message) -
             let Frame::Binary(bytes) = frame else {
                 continue;
             };
-            if let Some(found) = wanted(Message::decode(&bytes).expect("it speaks our protocol")) {
+            if let Some(found) = wanted(Message::decode(&bytes).expect("a valid message")) {
                 return found;
             }
         }
@@ -213,7 +213,7 @@ async fn wait_for<T>(socket: &mut Socket, what: &str, wanted: impl Fn(Message) -
 }
 
 #[tokio::test]
-async fn deltas_that_cannot_be_taken_are_refused_and_the_link_stays() {
+async fn out_of_order_and_future_deltas_are_refused_without_disconnecting() {
     let mut scene = Scene::start().await;
     let mut socket = connect(scene.relay.address).await;
     socket.send(binary(hello().encode())).await.expect("sent");
@@ -272,10 +272,10 @@ async fn deltas_that_cannot_be_taken_are_refused_and_the_link_stays() {
     })
     .await;
     scene.check("refused deltas").await;
-    scene.relay.stop().await.expect("a clean end");
+    scene.relay.stop().await.expect("a clean shutdown");
 }
 
-/// A WebSocket whose frames are written by hand.
+/// Performs the WebSocket handshake and returns the TCP stream, for sending raw frames.
 async fn raw(relay: SocketAddr) -> TcpStream {
     let mut stream = TcpStream::connect(relay).await.expect("it listens");
     let request = "GET /sync HTTP/1.1\r\nHost: relay\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
@@ -309,15 +309,15 @@ async fn malformed_websocket_frames_close_their_own_connection_only() {
         let mut stream = raw(scene.relay.address).await;
         stream.write_all(&bytes).await.expect("sent");
         let mut rest = Vec::new();
-        // Reset or closed, as long as it ends.
+        // Both a reset and a clean close are acceptable.
         let _ = soon(what, stream.read_to_end(&mut rest)).await;
         scene.check(what).await;
     }
-    scene.relay.stop().await.expect("a clean end");
+    scene.relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn unfinished_fragments_are_counted_together() {
+async fn websocket_fragments_count_towards_one_size_limit() {
     let mut scene = Scene::start().await;
     let mut stream = raw(scene.relay.address).await;
     let length = [&[127][..], &(256u64 << 10).to_be_bytes()].concat();
@@ -329,9 +329,9 @@ async fn unfinished_fragments_are_counted_together() {
         }
     }
     let mut rest = Vec::new();
-    let _ = soon("the end", stream.read_to_end(&mut rest)).await;
+    let _ = soon("the connection closes", stream.read_to_end(&mut rest)).await;
     scene.check("fragments").await;
-    scene.relay.stop().await.expect("a clean end");
+    scene.relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
@@ -355,5 +355,5 @@ async fn half_open_handshakes_are_closed() {
     }
     assert!(String::from_utf8_lossy(&answers[2]).contains("UNAUTHENTICATED"));
     scene.check("half-open handshakes").await;
-    scene.relay.stop().await.expect("a clean end");
+    scene.relay.stop().await.expect("a clean shutdown");
 }

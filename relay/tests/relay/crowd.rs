@@ -1,4 +1,4 @@
-//! Good clients that write and read all the time, and notice when they are kept waiting.
+//! Well-behaved clients that read and write continuously, and record their acknowledgement latency.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ use tokio::task::JoinHandle;
 
 use crate::support::{soon, Guest};
 
-/// How often each of them writes.
+/// The interval between one client's writes.
 const WRITE_EVERY: Duration = Duration::from_millis(500);
 
-/// So many share a document.
+/// The number of clients per document.
 const SHARED_BY: usize = 10;
 
-/// When a change was written, and how long it took until it was acknowledged.
+/// For each change, the time of the write and its acknowledgement latency.
 type Waits = Vec<(Instant, Duration)>;
 
 struct Member {
@@ -28,7 +28,7 @@ struct Member {
     waits: Waits,
 }
 
-/// All of them, at work.
+/// A group of running clients.
 pub(crate) struct Crowd {
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<Member>>,
@@ -39,7 +39,7 @@ fn document(member: usize) -> String {
 }
 
 impl Crowd {
-    /// So many, each logged in with a token of its own.
+    /// Starts one client per token.
     pub(crate) fn start(relay: SocketAddr, tokens: &[String]) -> Self {
         let (stop, stopped) = watch::channel(false);
         let member = |(at, token): (usize, &String)| {
@@ -52,7 +52,7 @@ impl Crowd {
                 document,
                 waits: Waits::new(),
             };
-            // They do not all write at one moment.
+            // Stagger the clients' writes.
             let begin = WRITE_EVERY * at as u32 / tokens.len() as u32;
             tokio::spawn(member.work(begin, stopped.clone()))
         };
@@ -60,8 +60,8 @@ impl Crowd {
         Self { stop, tasks }
     }
 
-    /// No one writes any more: all that share a document come to hold the same, everything is saved, and
-    /// nobody was cut off or told of a problem. How long changes waited.
+    /// Stops the writes, and waits until all clients have converged and all changes are saved. Checks that no client
+    /// was disconnected or received an error. Returns the latencies.
     pub(crate) async fn finish(self) -> Waits {
         self.stop.send_replace(true);
         let mut members = Vec::new();
@@ -78,7 +78,7 @@ impl Crowd {
             *member.guest.version(&member.document) == written[&member.document]
                 && member.guest.saved(&member.document, Level::Relay)
         };
-        soon("all are whole", async {
+        soon("all clients converge", async {
             while !members.iter().all(is_whole) {
                 let steps = members.iter_mut();
                 select_all(steps.map(|member| Box::pin(member.guest.client.step()))).await;
@@ -128,15 +128,15 @@ impl Member {
             matches!(state, LinkState::Offline { .. })
         };
         let notices = &self.guest.client.host().notices;
-        assert_eq!(notices.iter().filter(offline).count(), 0, "cut off");
+        assert_eq!(notices.iter().filter(offline).count(), 0, "disconnected");
     }
 }
 
-/// The wait that so many in a hundred were below, of the changes written between two moments.
+/// Returns the `part`th percentile of the latencies of changes written between `from` and `to`.
 pub(crate) fn percentile(waits: &Waits, part: usize, from: Instant, to: Instant) -> Duration {
     let between = waits.iter().filter(|(at, _)| (from..to).contains(at));
     let mut sorted: Vec<Duration> = between.map(|&(_, wait)| wait).collect();
     sorted.sort_unstable();
-    assert!(!sorted.is_empty(), "somebody wrote meanwhile");
+    assert!(!sorted.is_empty(), "no writes in this interval");
     sorted[(sorted.len() - 1) * part / 100]
 }

@@ -1,4 +1,4 @@
-//! More connections than files may be open.
+//! More incoming connections than the relay's file descriptor limit allows.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::support::{noise, until, Guest, Program};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_opens_all_the_connections_there_can_be_stops_nobody_who_is_there() {
+async fn a_connection_flood_at_the_file_limit_does_not_affect_existing_clients() {
     let folder = TempDir::new().expect("temporary folder");
     let mut command = Command::new("sh");
     let limited = "ulimit -n 80 && exec \"$0\" --listen 127.0.0.1:0 --log error --data \"$1\"";
@@ -22,8 +22,8 @@ async fn whoever_opens_all_the_connections_there_can_be_stops_nobody_who_is_ther
     let crowd: Result<Vec<_>, _> = (0..120)
         .map(|_| TcpStream::connect(program.address))
         .collect();
-    let crowd = crowd.expect("they wait at the door");
-    // So much that the log needs further files.
+    let crowd = crowd.expect("the listen backlog holds them");
+    // Write enough that the log must open new segment files.
     for number in 0..12 {
         ann.write("trip", &noise(number, 100_000));
         until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;

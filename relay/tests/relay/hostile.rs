@@ -1,4 +1,4 @@
-//! A peer that means no good: its frames are written by hand.
+//! A hostile client that sends raw WebSocket frames.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -9,10 +9,10 @@ use tokio::net::{TcpSocket, TcpStream};
 
 use crate::support::{name, soon};
 
-/// How a relay ended a connection: what it said, and the close code.
+/// The error codes that the relay sent before it closed a connection, and the close code.
 pub(crate) type Ending = (Vec<ErrorCode>, Option<u16>);
 
-/// One connection of theirs.
+/// One hostile connection.
 pub(crate) struct Hostile {
     stream: TcpStream,
 }
@@ -47,23 +47,23 @@ pub(crate) fn frame(first: u8, length: &[u8], payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// The length of a frame in the form of eight bytes.
+/// Encodes a frame's payload length in the 64-bit form.
 pub(crate) fn long(bytes: u64) -> Vec<u8> {
     [&[127][..], &bytes.to_be_bytes()].concat()
 }
 
 impl Hostile {
-    /// Connected, and nothing more.
+    /// Opens a TCP connection and sends nothing.
     pub(crate) async fn tcp(relay: SocketAddr, from: Ipv4Addr) -> Self {
         let socket = TcpSocket::new_v4().expect("a socket");
-        socket.bind((from, 0).into()).expect("all of 127/8 is ours");
+        socket.bind((from, 0).into()).expect("127/8 is loopback");
         let stream = soon("connected", socket.connect(relay)).await;
         let stream = stream.expect("it listens");
         stream.set_nodelay(true).expect("a socket");
         Self { stream }
     }
 
-    /// Upgraded to a WebSocket.
+    /// Connects and completes the WebSocket handshake.
     pub(crate) async fn upgraded(relay: SocketAddr, from: Ipv4Addr) -> Self {
         let mut hostile = Self::tcp(relay, from).await;
         let request = "GET /sync HTTP/1.1\r\nHost: relay\r\nConnection: Upgrade\r\n\
@@ -78,14 +78,14 @@ impl Hostile {
         hostile
     }
 
-    /// Logged in with a token that is good.
+    /// Connects and logs in with a valid token.
     pub(crate) async fn inside(relay: SocketAddr, from: Ipv4Addr, token: &str) -> Self {
         let mut hostile = Self::upgraded(relay, from).await;
         hostile.say(&hello(Some(token))).await;
         hostile
     }
 
-    /// Sends bytes as they are. The relay may have closed before all of it was sent.
+    /// Sends bytes without framing. Ignores errors, because the relay may close the connection during the write.
     pub(crate) async fn raw(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
     }
@@ -100,13 +100,14 @@ impl Hostile {
         self.send(&message.encode()).await;
     }
 
-    /// Sends many bytes, until they are through or the relay has closed, and then listens.
+    /// Sends a frame header that declares `length`, then up to `bytes` zeros. Returns how the relay closed the
+    /// connection.
     pub(crate) async fn pour(mut self, first: u8, length: u64, bytes: usize) -> Ending {
         self.raw(&frame(first, &long(length), &[])).await;
         self.pour_on(&vec![0; 64 << 10], bytes >> 16).await
     }
 
-    /// Sends a piece so many times, while the relay takes it, and listens meanwhile.
+    /// Sends `piece` repeatedly, at most `times` times, while it reads. Returns how the relay closed the connection.
     pub(crate) async fn pour_on(self, piece: &[u8], times: usize) -> Ending {
         let (read, mut write) = self.stream.into_split();
         let pouring = async {
@@ -119,22 +120,22 @@ impl Hostile {
         };
         tokio::select! {
             ending = listen(read) => ending,
-            () = pouring => unreachable!("it pours for ever"),
+            () = pouring => unreachable!("the sender never completes"),
         }
     }
 
-    /// What the relay says until it closes.
+    /// Reads until the relay closes the connection.
     pub(crate) async fn last_words(self) -> Ending {
         let (read, _write) = self.stream.into_split();
         listen(read).await
     }
 
-    /// Reads up to an answer that is asked for.
+    /// Reads messages until `want` returns a value.
     pub(crate) async fn until<T>(&mut self, what: &str, want: impl Fn(Message) -> Option<T>) -> T {
         soon(what, async {
             loop {
-                let (_, payload) = read_frame(&mut self.stream).await.expect("it is open");
-                let message = Message::decode(&payload).expect("it speaks our protocol");
+                let (_, payload) = read_frame(&mut self.stream).await.expect("still connected");
+                let message = Message::decode(&payload).expect("a valid message");
                 if let Some(found) = want(message) {
                     return found;
                 }
@@ -143,7 +144,7 @@ impl Hostile {
         .await
     }
 
-    /// Waits until something of a replica is acknowledged.
+    /// Waits until the relay acknowledges any change of `replica`.
     pub(crate) async fn acknowledged(&mut self, replica: u64) {
         self.until("an acknowledgement", |message| match message {
             Message::Ack { version, .. } => {
@@ -186,7 +187,7 @@ async fn listen(mut stream: impl tokio::io::AsyncRead + Unpin) -> Ending {
     (codes, close)
 }
 
-/// A frame from the relay: its opcode and what is in it. None at the end.
+/// Reads a frame and returns its opcode and payload, or `None` at the end of the stream.
 async fn read_frame(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<(u8, Vec<u8>)> {
     let first = stream.read_u8().await.ok()?;
     let length = match stream.read_u8().await.ok()? {

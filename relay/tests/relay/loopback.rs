@@ -30,12 +30,13 @@ async fn two_clients_see_each_other() {
         ann.body("trip") == "from ann. from bob." && bob.saved("trip", Level::Relay)
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
-/// The client is told of both by ways of their own. Which it looks at first is chance, and shows where it is busy meanwhile.
+/// The client receives link states and messages on separate channels, which it polls in random order. A wrong order
+/// shows only when both are ready at once, so Bob's client is polled with pauses.
 #[tokio::test]
-async fn a_link_is_online_before_anything_comes_by_it() {
+async fn the_online_notice_precedes_the_synced_notice() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(relay.address, 1, "work");
     let is_synced = |notice: &Notice| matches!(notice, Notice::Synced { .. });
@@ -56,16 +57,16 @@ async fn a_link_is_online_before_anything_comes_by_it() {
                 ann.saved("work", Level::Relay)
             })
             .await;
-            soon("bob hears", bob.client.step()).await;
+            soon("bob's next event", bob.client.step()).await;
         }
         let notices = bob.client.host().notices.iter();
         assert!(notices.take_while(|it| !is_synced(it)).any(is_online));
     }
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn documents_do_not_mix_and_unopened_ones_do_not_come() {
+async fn a_client_receives_only_the_documents_it_opened() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     ann.open("work");
@@ -83,7 +84,7 @@ async fn documents_do_not_mix_and_unopened_ones_do_not_come() {
     )
     .await;
     assert_eq!(bob.client.node().documents().count(), 1);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
@@ -112,39 +113,38 @@ async fn edits_made_offline_converge() {
     })
     .await;
     assert_eq!(ann.body("trip"), bob.body("trip"));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_relay_that_ends_has_kept_everything() {
+async fn documents_survive_a_clean_restart() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let open = || Arc::new(LogStore::open(folder.path()).expect("a store"));
     let relay = Relay::start(open()).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     ann.write("trip", "kept");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 
     let relay = Relay::start(open()).await;
     let mut bob = Guest::at(relay.address, 2, "trip");
     until("bob has it", [&mut bob], |[bob]| bob.body("trip") == "kept").await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn nothing_is_acknowledged_before_the_flush_and_all_that_waited_shares_the_next() {
+async fn acknowledgements_wait_for_the_flush_and_queued_changes_share_one_flush() {
     let store = Arc::new(Staged::default());
     store.hold_flushes();
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     let mut bob = Guest::at(relay.address, 2, "trip");
-    until("both are there", [&mut ann, &mut bob], |[ann, bob]| {
+    until("both are connected", [&mut ann, &mut bob], |[ann, bob]| {
         ann.client.node().links().count() + bob.client.node().links().count() == 2
     })
     .await;
 
-    // The first reaches the disk and waits there; the others are passed on while they queue behind
-    // it.
+    // The first change blocks in its flush. The relay forwards the later ones while they queue behind it.
     let lines = 200;
     for _ in 0..lines {
         ann.write("trip", "x");
@@ -166,7 +166,7 @@ async fn nothing_is_acknowledged_before_the_flush_and_all_that_waited_shares_the
     .await;
     let flushes = store.flushes.load(Ordering::Relaxed);
     assert!(flushes <= 3, "{flushes} flushes for {lines} changes");
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 pub(crate) async fn http(relay: SocketAddr, request: &str) -> String {
@@ -180,7 +180,7 @@ pub(crate) async fn http(relay: SocketAddr, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn http_answers() {
+async fn http_routes_return_the_right_status_and_check_the_origin() {
     let config = Config {
         listen: "127.0.0.1:0".into(),
         allow_origins: vec!["https://notes.example".into()],
@@ -236,11 +236,11 @@ async fn http_answers() {
         .expect("received");
     assert_eq!(&head, b"HTTP/1.1 101");
     drop(stream);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn the_program_ends_cleanly_on_both_signals() {
+async fn the_relay_exits_cleanly_on_sigterm_and_sigint() {
     for signal in ["TERM", "INT"] {
         let folder = tempfile::tempdir().expect("temporary folder");
         let program = Program::start(folder.path(), "127.0.0.1:0", &[]);
@@ -256,7 +256,7 @@ async fn the_program_ends_cleanly_on_both_signals() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_terminal_that_is_closed_ends_the_program_cleanly_unless_it_is_to_go_on() {
+async fn the_relay_exits_cleanly_on_sighup_unless_the_signal_is_ignored() {
     for (as_with, goes_on) in [
         ("--default-signal=HUP", false),
         ("--ignore-signal=HUP", true),

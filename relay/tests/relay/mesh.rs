@@ -31,7 +31,7 @@ async fn two_relays_converge_and_one_that_was_killed_catches_up() {
     ann.write("trip", "one ");
     bob.write("trip", "two ");
     until(
-        "both have both, on two relays",
+        "both edits are replicated",
         [&mut ann, &mut bob],
         |[ann, bob]| {
             ann.version("trip") == bob.version("trip") && replicated(ann) && replicated(bob)
@@ -40,7 +40,7 @@ async fn two_relays_converge_and_one_that_was_killed_catches_up() {
     .await;
     assert_eq!(ann.body("trip"), bob.body("trip"));
 
-    // One relay alone can save, and says no more than that.
+    // A single relay acknowledges changes as saved, but not as replicated.
     let second_address = second.kill();
     ann.write("trip", "alone ");
     until("ann is saved on one relay", [&mut ann], |[ann]| {
@@ -65,8 +65,7 @@ async fn two_relays_converge_and_one_that_was_killed_catches_up() {
     .await;
     assert!(bob.body("trip").contains("alone ") && ann.body("trip").contains("offline "));
 
-    // The other way round: the one that was dialled goes away, and the one that dials finds it
-    // again.
+    // Now the relay that accepted the link is killed, and the dialling relay must reconnect.
     let first_address = first.kill();
     bob.write("trip", "more ");
     until("bob is saved on one relay", [&mut bob], |[bob]| {
@@ -82,12 +81,14 @@ async fn two_relays_converge_and_one_that_was_killed_catches_up() {
     drop(second);
 }
 
-/// Somebody who was never there before reads so much at a relay.
+/// Waits until a new client has received at least `wanted` from the relay.
 async fn reads(relay: &Program, replica: u64, wanted: &VersionVector) {
     let mut stranger = Guest::at(relay.address, replica, "trip");
-    until("a stranger has all of it", [&mut stranger], |[stranger]| {
-        stranger.version("trip").includes(wanted)
-    })
+    until(
+        "a new client has everything",
+        [&mut stranger],
+        |[stranger]| stranger.version("trip").includes(wanted),
+    )
     .await;
 }
 
@@ -104,7 +105,7 @@ async fn a_relay_that_was_restored_from_an_old_copy_is_healed() {
     assert!(first.signal("TERM").await.success());
     copy_folder(&data, &old);
 
-    // By a client: she has all that the relay had told her was safe.
+    // First a client repairs the relay: Ann still has every change that it acknowledged.
     let first = Program::start(&data, &listen, &[]);
     ann.write("trip", "new ");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
@@ -120,7 +121,7 @@ async fn a_relay_that_was_restored_from_an_old_copy_is_healed() {
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     reads(&first, 10, ann.version("trip")).await;
 
-    // By another relay, with nobody else there.
+    // Then a peer relay repairs it, after Ann has left.
     let second = Program::start(&other, "127.0.0.1:0", &[address]);
     until("on two relays", [&mut ann], |[ann]| replicated(ann)).await;
     let version = ann.version("trip").clone();
@@ -134,7 +135,7 @@ async fn a_relay_that_was_restored_from_an_old_copy_is_healed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_a_relay_is_one_more_relay() {
+async fn a_relay_started_from_a_copied_folder_acts_as_a_separate_relay() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let [data, clone] = ["data", "clone"].map(|name| folder.path().join(name));
     let first = Program::start(&data, "127.0.0.1:0", &[]);
@@ -149,9 +150,13 @@ async fn a_copy_of_a_relay_is_one_more_relay() {
     let mut bob = Guest::at(clone.address, 2, "trip");
     ann.write("trip", "ann's ");
     bob.write("trip", "bob's ");
-    until("both have both", [&mut ann, &mut bob], |[ann, bob]| {
-        ann.version("trip") == bob.version("trip") && replicated(ann) && replicated(bob)
-    })
+    until(
+        "both clients converge",
+        [&mut ann, &mut bob],
+        |[ann, bob]| {
+            ann.version("trip") == bob.version("trip") && replicated(ann) && replicated(bob)
+        },
+    )
     .await;
     assert_eq!(ann.body("trip").len(), "both ann's bob's ".len());
     assert_eq!(ann.problems(), []);
@@ -195,7 +200,7 @@ async fn relays_that_dial_each_other_and_a_third_in_a_ring_converge() {
         cat.write("trip", &format!("c{round} "));
     }
     until(
-        "all have all",
+        "all converge",
         [&mut ann, &mut bob, &mut cat],
         |[ann, bob, cat]| {
             ann.version("trip") == bob.version("trip")
@@ -208,12 +213,12 @@ async fn relays_that_dial_each_other_and_a_third_in_a_ring_converge() {
     assert_eq!(ann.body("trip"), bob.body("trip"));
     assert_eq!(ann.body("trip"), cat.body("trip"));
     for relay in relays {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn the_lag_goes_on_while_no_other_relay_is_reached() {
+async fn gossip_lag_grows_while_no_peer_is_reachable() {
     let (target, targets) = watch::channel(None);
     let proxy = Proxy::start(targets).await;
     let near = relay(&[&proxy]).await;
@@ -233,7 +238,7 @@ async fn the_lag_goes_on_while_no_other_relay_is_reached() {
 }
 
 #[tokio::test]
-async fn what_was_stored_before_the_link_is_exchanged() {
+async fn documents_stored_before_peering_are_replicated() {
     let alone = relay(&[]).await;
     let mut ann = Guest::at(alone.address, 1, "trip");
     ann.open("work");
@@ -247,16 +252,18 @@ async fn what_was_stored_before_the_link_is_exchanged() {
     let proxy = Proxy::start(target).await;
     let newcomer = relay(&[&proxy]).await;
     let mut bob = Guest::at(newcomer.address, 2, "work");
-    until("it has come over", [&mut ann, &mut bob], |[ann, bob]| {
-        bob.body("work") == "old too " && replicated(ann)
-    })
+    until(
+        "the new relay has the documents",
+        [&mut ann, &mut bob],
+        |[ann, bob]| bob.body("work") == "old too " && replicated(ann),
+    )
     .await;
-    newcomer.stop().await.expect("a clean end");
-    alone.stop().await.expect("a clean end");
+    newcomer.stop().await.expect("a clean shutdown");
+    alone.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_relay_that_reaches_itself_drops_the_link_and_serves_on() {
+async fn a_relay_that_dials_itself_drops_the_link_and_keeps_serving() {
     let (set_target, target) = watch::channel(None);
     let mut proxy = Proxy::start(target).await;
     let relay = relay(&[&proxy]).await;
@@ -271,11 +278,11 @@ async fn a_relay_that_reaches_itself_drops_the_link_and_serves_on() {
     let mut ann = Guest::at(relay.address, 1, "trip");
     ann.write("trip", "x");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
-    assert!(!replicated(&ann), "it is no second relay for itself");
+    assert!(!replicated(&ann), "a link to itself is not replication");
     assert_eq!(
         proxy.opened.load(Ordering::Relaxed),
         1,
         "and it is not dialled again"
     );
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }

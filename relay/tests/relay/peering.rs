@@ -1,4 +1,4 @@
-//! What an operator is told of the links between relays.
+//! Diagnostics for links between relays: `doctor` output and log messages.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -12,7 +12,7 @@ use crate::operation::command;
 use crate::support::Program;
 
 #[test]
-fn the_doctor_knocks_at_other_relays() {
+fn doctor_tests_peer_links() {
     let folder = TempDir::new().expect("temporary folder");
     let path = |name: &str| {
         let path = folder.path().join(name);
@@ -35,7 +35,7 @@ fn the_doctor_knocks_at_other_relays() {
     let doctor = |token: &str| {
         let (key, token) = (path("ours"), path(token));
         let flags = ["--auth-key", &key, "--peer-token", &token, "--peer", &peer];
-        command(&data, &[&["doctor"], &flags[..]].concat()).expect("it works")
+        command(&data, &[&["doctor"], &flags[..]].concat()).expect("the command runs")
     };
     let (good, said) = doctor("ours.token");
     assert!(good && said.contains("accepts this relay"), "{said}");
@@ -49,7 +49,7 @@ fn the_doctor_knocks_at_other_relays() {
     );
 }
 
-/// What a relay logs that dials a peer, while `answer` has that listener.
+/// Starts a relay that dials a mock peer, runs `answer` on the peer's listener, and returns the relay's log.
 fn logged_about(answer: impl FnOnce(&TcpListener)) -> String {
     let folder = TempDir::new().expect("temporary folder");
     let log = folder.path().join("log");
@@ -72,11 +72,11 @@ fn logged_about(answer: impl FnOnce(&TcpListener)) -> String {
     fs::read_to_string(log).expect("written")
 }
 
-/// It is dialled every second or two, and a line for each was all that the log had after a weekend.
+/// The relay redials every second or two. One line per attempt would flood the log.
 #[test]
-fn that_a_relay_is_away_is_logged_once() {
+fn an_unreachable_peer_is_logged_once() {
     let log = logged_about(|peer| {
-        // Somebody is there and hangs up on whoever calls.
+        // The peer accepts each connection and closes it.
         for _ in 0..4 {
             let (mut call, _) = peer.accept().expect("it dials again");
             drop(call.read(&mut [0; 4096]));
@@ -85,9 +85,10 @@ fn that_a_relay_is_away_is_logged_once() {
     assert_eq!(log.matches("peer link is down").count(), 1, "{log}");
 }
 
-/// It takes the connection before it looks at the token: the log said "linked" and "the connection ended" in turn, each second.
+/// The peer accepts the connection before it checks the token. The log must not report the link as up and down again on
+/// every retry.
 #[test]
-fn that_a_relay_does_not_take_the_token_is_logged_once() {
+fn a_refused_peer_token_is_logged_once() {
     let log = logged_about(|peer| {
         // Attachment requests arrive on the same port and fail the handshake.
         let calls = peer.incoming().map(|call| call.expect("it dials again"));
@@ -97,7 +98,7 @@ fn that_a_relay_does_not_take_the_token_is_logged_once() {
                 code: 4401.into(),
                 reason: "UNAUTHENTICATED".into(),
             };
-            socket.close(Some(refusal)).expect("said");
+            socket.close(Some(refusal)).expect("closed");
             while socket.read().is_ok() {}
         }
     });

@@ -1,4 +1,4 @@
-//! A hop between a client and a relay that a test can stop and watch.
+//! A TCP proxy that tests use to stall, cut and count connections to a relay.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,13 +9,13 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Small, so that little is under way when reading stops.
+/// A small buffer, so that little data is in flight when the proxy stops reading.
 const SOCKET_BUFFER_BYTES: u32 = 16 << 10;
 
 /// Forwards connections to one address.
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
-    /// Connections that came, and that have ended.
+    /// The number of accepted connections. `ended` counts those that have closed.
     pub(crate) opened: Arc<AtomicU64>,
     pub(crate) ended: watch::Receiver<u64>,
     stalled: watch::Sender<bool>,
@@ -24,7 +24,7 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Listens; `target` is asked for at each connection.
+    /// Starts listening. Each new connection is forwarded to the current value of `target`.
     pub(crate) async fn start(target: watch::Receiver<Option<SocketAddr>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
@@ -68,7 +68,7 @@ impl Proxy {
         }
     }
 
-    /// Nothing more is read from the target until [`resume`](Self::resume).
+    /// Stops reading from the target until [`resume`](Self::resume).
     pub(crate) fn stall(&self) {
         self.stalled.send_replace(true);
     }
@@ -77,7 +77,7 @@ impl Proxy {
         self.stalled.send_replace(false);
     }
 
-    /// Connections break, and new ones come to nothing until [`heal`](Self::heal).
+    /// Drops all connections. New ones are not forwarded until [`heal`](Self::heal).
     pub(crate) fn cut(&self) {
         self.cut.send_replace(true);
     }

@@ -39,7 +39,7 @@ fn guest(authority: &Authority, replica: u64, relay: SocketAddr) -> Guest {
     guest
 }
 
-/// What its links have run over so far.
+/// Returns the transport of each connection that the client has made so far.
 fn over(guest: &Guest) -> Vec<Transport> {
     let over = |notice: &Notice| match notice {
         Notice::Link {
@@ -80,7 +80,7 @@ async fn three_relays_and_their_clients_converge() {
         bob.write("trip", &format!("b{round} "));
         cat.write("trip", &format!("c{round} "));
     }
-    until("all have all", [&mut ann, &mut bob, &mut cat], |all| {
+    until("all converge", [&mut ann, &mut bob, &mut cat], |all| {
         let [ann, bob, cat] = all;
         ann.version("trip") == bob.version("trip")
             && bob.version("trip") == cat.version("trip")
@@ -94,26 +94,27 @@ async fn three_relays_and_their_clients_converge() {
         assert_eq!(guest.problems(), []);
     }
     for relay in [three, two, one] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_that_is_killed_again_and_again_loses_nothing_that_it_acknowledged() {
+async fn acknowledged_changes_survive_repeated_kills() {
     let authority = Authority::new();
     let data = tempfile::tempdir().expect("temporary folder");
     let config = authority.config();
     let flag = |name: &str, path: &Path| format!("--{name}={}", path.display());
     let files = [
-        flag("tls-cert", &config.tls_cert.expect("given")),
-        flag("tls-key", &config.tls_key.expect("given")),
+        flag("tls-cert", &config.tls_cert.expect("configured")),
+        flag("tls-key", &config.tls_key.expect("configured")),
     ];
     let more = files.each_ref().map(String::as_str);
     let mut program = Program::start_with(data.path(), "127.0.0.1:0", &more);
     let listen = program.address.to_string();
     let mut ann = guest(&authority, 1, program.address);
     for round in 0..4 {
-        // What was written before, the relay that is dead may have acknowledged with its last words.
+        // The killed relay may have acknowledged earlier writes just before it died, so wait for the acknowledgement of
+        // a new write.
         let before = ann.version("trip").get(ReplicaId::new(1));
         for piece in 0..10 {
             ann.write("trip", &format!("{round}.{piece} "));
@@ -126,9 +127,9 @@ async fn a_relay_that_is_killed_again_and_again_loses_nothing_that_it_acknowledg
         let acknowledged = ann.saved_seq("trip", Level::Relay);
         program.kill();
         program = Program::start_with(data.path(), &listen, &more);
-        // Somebody who was never there has all that ann was told is safe.
+        // A new client receives every change that the relay acknowledged to Ann.
         let mut stranger = guest(&authority, 100 + round, program.address);
-        until("a stranger reads", [&mut stranger], |[it]| {
+        until("a new client catches up", [&mut stranger], |[it]| {
             it.version("trip").get(ReplicaId::new(1)) >= acknowledged
         })
         .await;
@@ -139,12 +140,12 @@ async fn a_relay_that_is_killed_again_and_again_loses_nothing_that_it_acknowledg
     })
     .await;
     assert!(over(&ann).iter().all(|over| *over == Transport::Quic));
-    assert!(over(&ann).len() > 4, "it came back each time");
+    assert!(over(&ann).len() > 4, "ann reconnected each time");
     assert!(program.signal("TERM").await.success());
 }
 
 #[tokio::test]
-async fn a_token_is_needed_and_enough() {
+async fn tokens_authenticate_clients_and_peers() {
     let (authority, office) = (Authority::new(), Office::new("eddsa"));
     let guarded = |token: &str| Config {
         auth_keys: vec![office.key().to_owned()],
@@ -176,17 +177,17 @@ async fn a_token_is_needed_and_enough() {
     .await;
     let mut eve = Guest::with_token(3, "sesame");
     dial(&mut eve, authority.trust(), one.address);
-    until("eve is told", [&mut eve], |[eve]| {
+    until("eve is refused", [&mut eve], |[eve]| {
         eve.problems().contains(&ErrorCode::Unauthenticated)
     })
     .await;
     for relay in [two, one] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn a_new_certificate_is_taken_without_a_restart() {
+async fn a_new_certificate_is_loaded_without_a_restart() {
     let (old, new) = (Authority::new(), Authority::new());
     let config = old.config();
     let relay = relay(&config).await;
@@ -194,27 +195,29 @@ async fn a_new_certificate_is_taken_without_a_restart() {
     ann.write("trip", "x");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     new.sign(
-        &config.tls_cert.expect("given"),
-        &config.tls_key.expect("given"),
+        &config.tls_cert.expect("configured"),
+        &config.tls_key.expect("configured"),
     );
     let mut bob = Guest::new(2);
     bob.open("trip");
     bob.client.set_quic_pause(Duration::ZERO);
     dial(&mut bob, new.trust(), relay.address);
-    until("the new one is there", [&mut ann, &mut bob], |[_, bob]| {
-        bob.body("trip") == "x" && over(bob).last() == Some(&Transport::Quic)
-    })
+    until(
+        "the new certificate is used",
+        [&mut ann, &mut bob],
+        |[_, bob]| bob.body("trip") == "x" && over(bob).last() == Some(&Transport::Quic),
+    )
     .await;
     ann.write("trip", "y");
-    until("ann goes on", [&mut ann, &mut bob], |[_, bob]| {
+    until("ann still syncs", [&mut ann, &mut bob], |[_, bob]| {
         bob.body("trip") == "xy"
     })
     .await;
     assert_eq!(over(&ann), [Transport::Quic]);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
-/// Passes packets on between those who send to one port and another one, but for those of the first so many.
+/// Forwards UDP packets between `at` and `to`. Drops all packets from the first `unheard` source addresses.
 async fn hop(at: SocketAddr, to: SocketAddr, unheard: usize) -> JoinHandle<()> {
     let near = UdpSocket::bind(at).await.expect("the port is free");
     let far = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
@@ -243,7 +246,8 @@ async fn hop(at: SocketAddr, to: SocketAddr, unheard: usize) -> JoinHandle<()> {
     })
 }
 
-/// A relay whose QUIC is at another port than its TCP: both addresses, and what ends it.
+/// Starts a relay with different ports for TCP and QUIC. Returns the TCP address, the QUIC address, and a future that
+/// stops the relay.
 async fn apart(authority: &Authority) -> (SocketAddr, SocketAddr, impl Future<Output = ()>) {
     let config = Config {
         quic: Some("127.0.0.1:0".into()),
@@ -251,7 +255,7 @@ async fn apart(authority: &Authority) -> (SocketAddr, SocketAddr, impl Future<Ou
     };
     let server = Server::bind_with(&config, Arc::new(MemoryStore::new())).await;
     let server = server.expect("free ports");
-    let quic = server.quic_address().expect("it was asked for");
+    let quic = server.quic_address().expect("QUIC is enabled");
     let address = server.address();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let serving = tokio::spawn(server.serve(async {
@@ -260,18 +264,18 @@ async fn apart(authority: &Authority) -> (SocketAddr, SocketAddr, impl Future<Ou
     let end = async {
         drop(stop);
         let ended = soon("the relay ends", serving).await;
-        ended.expect("no panic").expect("a clean end");
+        ended.expect("no panic").expect("a clean shutdown");
     };
     (address, quic, end)
 }
 
 #[tokio::test]
-async fn a_relay_that_comes_while_quic_waits_for_it_is_not_a_websocket_for_long() {
+async fn a_client_soon_retries_quic_when_its_first_attempt_is_lost() {
     let authority = Authority::new();
     let (address, quic, end) = apart(&authority).await;
     let hop = hop(address, quic, 1).await;
     let mut ann = guest(&authority, 1, address);
-    until("it goes over to QUIC", [&mut ann], |[ann]| {
+    until("ann switches to QUIC", [&mut ann], |[ann]| {
         over(ann) == [Transport::WebSocket, Transport::Quic]
     })
     .await;
@@ -280,10 +284,10 @@ async fn a_relay_that_comes_while_quic_waits_for_it_is_not_a_websocket_for_long(
 }
 
 #[tokio::test]
-async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
+async fn a_client_falls_back_to_websocket_while_udp_is_blocked() {
     let authority = Authority::new();
     let (address, quic, end) = apart(&authority).await;
-    // Nobody answers at the port that the address names.
+    // Nothing listens on the UDP port of this address yet.
     let mut ann = Guest::new(1);
     ann.open("trip");
     ann.client.set_quic_pause(Duration::from_millis(200));
@@ -293,7 +297,7 @@ async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
     assert_eq!(over(&ann), [Transport::WebSocket]);
 
     let hop = hop(address, quic, 0).await;
-    until("it goes over to QUIC", [&mut ann], |[ann]| {
+    until("ann switches to QUIC", [&mut ann], |[ann]| {
         over(ann) == [Transport::WebSocket, Transport::Quic]
     })
     .await;
@@ -305,13 +309,13 @@ async fn where_udp_does_not_get_through_it_is_a_websocket_until_it_does() {
 }
 
 #[tokio::test]
-async fn a_relay_that_was_not_there_is_dialled_over_quic_when_it_is() {
+async fn a_client_uses_quic_when_an_offline_relay_returns() {
     let authority = Authority::new();
     let gone = relay(&authority.config()).await;
     let address = gone.address;
-    gone.stop().await.expect("a clean end");
+    gone.stop().await.expect("a clean shutdown");
     let mut ann = guest(&authority, 1, address);
-    until("nobody is there", [&mut ann], |[ann]| {
+    until("the first attempt fails", [&mut ann], |[ann]| {
         !reasons(ann).is_empty()
     })
     .await;
@@ -322,11 +326,11 @@ async fn a_relay_that_was_not_there_is_dialled_over_quic_when_it_is() {
     let back = relay(&config).await;
     until("linked", [&mut ann], |[ann]| !over(ann).is_empty()).await;
     assert_eq!(over(&ann), [Transport::Quic]);
-    back.stop().await.expect("a clean end");
+    back.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn quic_can_be_off_and_needs_a_certificate() {
+async fn quic_can_be_disabled_and_invalid_quic_settings_are_refused() {
     let authority = Authority::new();
     let off = Config {
         quic: Some("off".into()),
@@ -337,7 +341,7 @@ async fn quic_can_be_off_and_needs_a_certificate() {
     ann.write("trip", "x");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     assert_eq!(over(&ann), [Transport::WebSocket]);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 
     let plain = Config {
         listen: "127.0.0.1:0".into(),
@@ -353,14 +357,17 @@ async fn quic_can_be_off_and_needs_a_certificate() {
         ..authority.config()
     };
     let refused = Server::bind_with(&taken, Arc::new(MemoryStore::new())).await;
-    let said = refused.map(drop).expect_err("taken").to_string();
+    let said = refused.map(drop).expect_err("port in use").to_string();
     assert!(said.contains("`--quic off`"), "{said}");
     let everywhere = Config {
         quic: Some("0.0.0.0:0".into()),
         ..authority.config()
     };
     let refused = Server::bind_with(&everywhere, Arc::new(MemoryStore::new())).await;
-    let said = refused.map(drop).expect_err("nobody logs in").to_string();
+    let said = refused
+        .map(drop)
+        .expect_err("no authentication")
+        .to_string();
     assert!(said.contains("--auth-key"), "{said}");
 }
 
@@ -400,11 +407,11 @@ async fn a_large_document_does_not_hold_up_small_changes_of_another() {
     })
     .await;
     assert!(bob.body("large") == ann.body("large"));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
+async fn a_stalled_reader_does_not_block_others_and_catches_up() {
     let authority = Authority::new();
     let relay = relay(&authority.config()).await;
     let mut ann = guest(&authority, 1, relay.address);
@@ -419,7 +426,7 @@ async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
         let asked = framed(&open(channel, document, None), 1);
         lane.write_all(&asked).await.expect("written");
     }
-    // It does not read; others do.
+    // The slow client reads nothing, while other clients keep syncing.
     let mut bob = guest(&authority, 2, relay.address);
     until("bob has all", [&mut bob], |[bob]| {
         bob.version("trip") == ann.version("trip")
@@ -427,7 +434,7 @@ async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
     .await;
     ann.write("trip", "the end");
     ann.write("small", "x");
-    until("bob goes on", [&mut ann, &mut bob], |[ann, bob]| {
+    until("bob still syncs", [&mut ann, &mut bob], |[ann, bob]| {
         bob.version("trip") == ann.version("trip") && ann.saved("small", Level::Relay)
     })
     .await;
@@ -436,7 +443,7 @@ async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
     let mut channels = BTreeMap::new();
     let mut copy = Doc::new(ReplicaId::new(9));
     let (mut bytes, mut before_small) = (0, None);
-    soon("it has all as well", async {
+    soon("the slow client catches up", async {
         while copy.version() != ann.version("trip") || before_small.is_none() {
             let (lane, message) = messages.recv().await.expect("the connection is up");
             let (channel, delta) = match message {
@@ -461,8 +468,8 @@ async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
         }
     })
     .await;
-    // What was under way, what waited to be, and what had just been loaded: 500 KB, where the machine has time.
-    let before = before_small.expect("it came");
+    // Only data that was in flight, queued or just loaded precedes the small change: about 500 KB on an idle machine.
+    let before = before_small.expect("the small change arrived");
     println!("{before} of {bytes} bytes came before the small change");
     assert!(before < bytes / 2, "{before} of {bytes}");
     slow.say(&Message::Ping { number: 4 }).await;
@@ -472,5 +479,5 @@ async fn who_stops_reading_holds_up_nobody_and_misses_nothing() {
     .await;
     let stopping = tokio::spawn(relay.stop());
     assert_eq!(slow.refused().await, (1001, "GOING_AWAY".to_owned()));
-    stopping.await.expect("no panic").expect("a clean end");
+    stopping.await.expect("no panic").expect("a clean shutdown");
 }

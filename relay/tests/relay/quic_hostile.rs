@@ -1,4 +1,4 @@
-//! What a relay answers to those who do harm over QUIC, beside somebody who does not.
+//! Hostile QUIC clients: the relay refuses or limits them, and keeps serving a well-behaved client.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::stranger::{dial, framed, varint, Stranger};
 use crate::support::{until, Guest, Relay};
 use crate::tls::Authority;
 
-/// As many streams as anybody may open.
+/// The most streams that one connection may open.
 const STREAMS: usize = 257;
 
 async fn relay(authority: &Authority) -> Relay {
     Relay::start_with(&authority.config(), Arc::new(MemoryStore::new())).await
 }
 
-/// Somebody honest still gets through.
+/// Checks that a well-behaved client can still save a change.
 async fn serves(authority: &Authority, relay: SocketAddr, replica: u64) {
     let mut ann = Guest::new(replica);
     ann.client.set_trust(authority.trust());
@@ -33,7 +33,7 @@ async fn serves(authority: &Authority, relay: SocketAddr, replica: u64) {
 }
 
 #[tokio::test]
-async fn bad_input_gets_the_code_that_it_gets_over_a_websocket() {
+async fn bad_input_gets_the_same_close_codes_as_over_websocket() {
     let authority = Authority::new();
     let relay = relay(&authority).await;
     let ca = authority.ca();
@@ -41,12 +41,12 @@ async fn bad_input_gets_the_code_that_it_gets_over_a_websocket() {
     let frame = |bytes: &[u8]| [&varint(bytes.len() as u64)[..], bytes].concat();
     let first = [
         ("garbage", frame(&[0xff, 1, 2]), 4400),
-        ("a number in too many bytes", vec![0x81, 0x80, 0], 4400),
-        ("something else first", frame(&ping.encode()), 4401),
+        ("an overlong varint", vec![0x81, 0x80, 0], 4400),
+        ("a ping before the hello", frame(&ping.encode()), 4401),
         ("a hello that is too long", frame(&vec![1; 20_000]), 1009),
         ("too long to be read", varint((1 << 20) + 1), 1009),
         ("much too long to be read", varint(u64::MAX), 1009),
-        ("no number", vec![0xff; 10], 4400),
+        ("an unterminated varint", vec![0xff; 10], 4400),
     ];
     for (what, bytes, code) in first {
         let mut stranger = Stranger::silent(&ca, relay.address).await;
@@ -58,7 +58,7 @@ async fn bad_input_gets_the_code_that_it_gets_over_a_websocket() {
         ("garbage", [&varint(3)[..], &[1, 0xff, 1, 2]].concat(), 4400),
         ("a second hello", framed(&hello(None), 1), 4400),
         ("too long", [varint(2 << 20), varint(1)].concat(), 1009),
-        ("half of it", framed(&opened, 1)[..9].to_vec(), 4400),
+        ("truncated", framed(&opened, 1)[..9].to_vec(), 4400),
         ("before the hello", framed(&opened, 0), 4401),
     ];
     for (what, bytes, code) in then {
@@ -69,7 +69,7 @@ async fn bad_input_gets_the_code_that_it_gets_over_a_websocket() {
         }
         let mut lane = stranger.lane().await;
         if early {
-            // The first stream is the common one only if it is seen to be there.
+            // Start a message on the common stream, so that the relay sees that stream first.
             stranger.common.write_all(&[200, 1]).await.expect("written");
         }
         lane.write_all(&bytes).await.expect("written");
@@ -77,11 +77,11 @@ async fn bad_input_gets_the_code_that_it_gets_over_a_websocket() {
         assert_eq!(stranger.refused().await.0, code, "{what}");
     }
     serves(&authority, relay.address, 1).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_says_nothing_or_speaks_something_else_is_cut_off() {
+async fn silent_clients_and_other_protocols_are_disconnected() {
     let authority = Authority::new();
     let relay = relay(&authority).await;
     let other = dial(&authority.ca(), relay.address, b"h3").await;
@@ -96,7 +96,7 @@ async fn who_says_nothing_or_speaks_something_else_is_cut_off() {
         let wanted = (4401, "UNAUTHENTICATED".to_owned());
         assert_eq!(stranger.refused().await, wanted);
     }
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
@@ -107,7 +107,7 @@ async fn streams_are_bounded() {
     let mut lanes = Vec::new();
     for _ in 1..STREAMS {
         let mut lane = stranger.lane().await;
-        // What waits for something that never comes.
+        // The message waits for 2^40 common-stream messages, which never arrive.
         lane.write_all(&framed(&open(1, "trip", None), 1 << 40))
             .await
             .expect("written");
@@ -117,25 +117,25 @@ async fn streams_are_bounded() {
     let more = timeout(moment, stranger.connection.open_uni()).await;
     assert!(more.is_err(), "one too many");
     let both_ways = timeout(moment, stranger.connection.open_bi()).await;
-    assert!(both_ways.is_err(), "none of these");
+    assert!(both_ways.is_err(), "bidirectional streams are not allowed");
     serves(&authority, relay.address, 1).await;
     assert!(stranger.connection.close_reason().is_none());
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
-/// What somebody may cost who does nothing but harm.
+/// The most relay memory that one hostile connection may use, in bytes.
 #[cfg(target_os = "linux")]
 const HOSTILE_BYTES_MAX: u64 = 2 << 20;
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unfinished_messages_on_all_streams_cost_little() {
+async fn unfinished_messages_on_all_streams_use_bounded_memory() {
     use crate::support::Program;
 
     let authority = Authority::new();
     let data = tempfile::tempdir().expect("temporary folder");
     let config = authority.config();
-    let [cert, key] = [config.tls_cert, config.tls_key].map(|path| path.expect("given"));
+    let [cert, key] = [config.tls_cert, config.tls_key].map(|path| path.expect("configured"));
     let flags = [
         format!("--tls-cert={}", cert.display()),
         format!("--tls-key={}", key.display()),
@@ -149,11 +149,11 @@ async fn unfinished_messages_on_all_streams_cost_little() {
         let mut lanes = Vec::new();
         for number in 1..STREAMS {
             let mut lane = stranger.lane().await;
-            // Half of them are short ones, of which every stream may have one.
+            // Half of the messages are short, because the relay may buffer one short message per stream.
             let len = if number % 2 == 0 { 1 << 10 } else { 1 << 20 };
             let begun = [varint(len), varint(1), vec![7; len as usize - 1]].concat();
             let moment = Duration::from_millis(if lanes.len() < 4 { 200 } else { 2 });
-            // It ends when no more is taken.
+            // The write times out when the relay stops reading.
             let _ = timeout(moment, lane.write_all(&begun)).await;
             lanes.push(lane);
         }
@@ -169,7 +169,7 @@ async fn unfinished_messages_on_all_streams_cost_little() {
     let up = strangers
         .iter()
         .filter(|(stranger, _)| stranger.connection.close_reason().is_none());
-    assert_eq!(up.count(), strangers.len(), "they hold what they may");
+    assert_eq!(up.count(), strangers.len(), "all connections stay open");
     assert!(each <= HOSTILE_BYTES_MAX, "{each}");
     relay.kill();
 }

@@ -17,7 +17,7 @@ use crate::staged::Staged;
 use crate::support::{noise, soon, until, Guest, Program, Relay};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_reader_holds_up_nobody_and_misses_nothing() {
+async fn a_slow_reader_does_not_block_others_and_catches_up() {
     let store = Arc::new(Staged::default());
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     let (_target, target) = watch::channel(Some(relay.address));
@@ -27,7 +27,7 @@ async fn a_slow_reader_holds_up_nobody_and_misses_nothing() {
     let mut slow = Guest::at(proxy.address, 3, "trip");
     ann.write("trip", "start");
     until(
-        "all three are there",
+        "all three are synced",
         [&mut ann, &mut bob, &mut slow],
         |[ann, bob, slow]| {
             ann.saved("trip", Level::Relay)
@@ -61,20 +61,20 @@ async fn a_slow_reader_holds_up_nobody_and_misses_nothing() {
     })
     .await;
     assert_eq!(slow.body("trip"), ann.body("trip"));
-    // What it missed did not wait in a queue for it but was read again.
+    // The relay reloaded the missed changes from the store instead of queueing them.
     assert!(store.loads.load(Ordering::Relaxed) > loads);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
-/// What a hundred of them may cost, each.
+/// The most relay memory that each of 100 stalled readers may use.
 const STOPPED_BYTES_MAX: u64 = 512 << 10;
 
-/// Far more than one of them may cost.
+/// `PIECES * PIECE_BYTES` is well above `STOPPED_BYTES_MAX`.
 const PIECES: u32 = 32;
 
 const PIECE_BYTES: usize = 32 << 10;
 
-/// For how long a client is silent, at least, until its relay closes the link.
+/// The shortest silence after which the relay closes a client's connection.
 const SILENCE_MIN: Duration = Duration::from_secs(30);
 
 async fn write_much(writer: &mut Guest, document: &str, first: u32) {
@@ -92,17 +92,21 @@ async fn until_all(what: &str, guests: &mut [Guest], is_there: impl Fn(&Guest) -
         while !guests.iter().all(&is_there) {
             let steps = guests.iter_mut();
             select_all(steps.map(|guest| Box::pin(guest.client.step()))).await;
-            // The first that can go on does. Whoever always came last would be taken for gone.
+            // `select_all` returns at the first ready client. Rotate the order, or the last clients would starve and
+            // time out.
             guests.rotate_left(1);
         }
     })
     .await;
 }
 
-/// What somebody is told of a document, the relay may not have passed on to everybody yet. Readers that it has taken for gone on
-/// a slow machine are not waited for, as they cannot come back meanwhile; `others` clients do read.
+/// Waits until the relay counts every stalled reader as congested. One client can receive a change before the relay has
+/// sent it to all the others.
+///
+/// On a slow machine the relay may time out some readers. They cannot reconnect during the stall, so they are not
+/// waited for. `others` is the number of connected clients that still read.
 async fn until_all_are_congested(relay: &Program, others: f64, began: Instant) {
-    soon("nobody reads", async {
+    soon("all readers are congested", async {
         loop {
             let answer = http(relay.address, &get("/metrics")).await;
             let readers = if began.elapsed() > SILENCE_MIN {
@@ -121,7 +125,7 @@ async fn until_all_are_congested(relay: &Program, others: f64, began: Instant) {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
+async fn a_hundred_stalled_readers_use_bounded_memory_and_catch_up() {
     let began = Instant::now();
     let folder = tempfile::tempdir().expect("temporary folder");
     let relay = Program::start(folder.path(), "127.0.0.1:0", &[]);
@@ -132,18 +136,18 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
     writer.write("room", "start");
     let reader = |number: u64| Guest::at(proxy.address, 100 + number, "room");
     let mut readers: Vec<Guest> = (0..100).map(reader).collect();
-    until("it is there", [&mut writer], |[it]| {
+    until("saved", [&mut writer], |[it]| {
         it.saved("room", Level::Relay)
     })
     .await;
     until_all("they read", &mut readers, |it| it.body("room") == "start").await;
 
-    // What the store takes for as much that nobody reads.
+    // Baseline: the memory that the store uses for the same amount of data without readers.
     let before = relay.memory("VmRSS");
     write_much(&mut writer, "other", 0).await;
     let stored = relay.memory("VmRSS").saturating_sub(before) / 100;
 
-    // They stop while they read.
+    // Case 1: the readers stall while they receive live changes.
     proxy.stall();
     let before = relay.memory("VmRSS");
     write_much(&mut writer, "room", PIECES).await;
@@ -156,7 +160,7 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
     })
     .await;
 
-    // They stop when they have asked for much.
+    // Case 2: the readers stall after they request a large document.
     proxy.stall();
     let before = relay.memory("VmRSS");
     for reader in &mut readers {
@@ -164,7 +168,7 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
     }
     let mut last = Guest::at(relay.address, 2, "other");
     let wanted = writer.version("other").clone();
-    // What the relay reads for them, it has read before it does so for the last one.
+    // The relay loads in request order, so it has served the stalled readers once this last client has the document.
     until("the last one has it", [&mut last], |[it]| {
         *it.version("other") == wanted
     })
@@ -185,8 +189,8 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
         asking >> 10
     );
     for reader in &readers {
-        // All share one thread. On a slow machine some get no turn for so long that the relay takes them for gone, even before they
-        // have said who they are, until they are back; it never does so before.
+        // All readers share one thread. On a slow machine some starve until the relay times them out, even before their
+        // `Hello`, and then they reconnect. These errors are acceptable only after `SILENCE_MIN`.
         let is_slow = began.elapsed() > SILENCE_MIN;
         let gone = [ErrorCode::Timeout, ErrorCode::Unauthenticated];
         let gone = gone.map(|code| (code, Reporter::Peer));
@@ -199,12 +203,15 @@ async fn a_hundred_that_stop_reading_cost_little_and_miss_nothing() {
             assert!(reader.body(document) == writer.body(document), "{document}");
         }
     }
-    assert!(reading.max(asking) <= STOPPED_BYTES_MAX, "too much each");
+    assert!(
+        reading.max(asking) <= STOPPED_BYTES_MAX,
+        "too much memory per reader"
+    );
 }
 
-/// A program that computes for longer than an answer may take finds it there when it is done.
+/// An application that blocks for longer than the pong timeout must process the waiting pong instead of timing out.
 #[tokio::test]
-async fn who_was_busy_takes_nobody_for_silent() {
+async fn a_blocked_client_does_not_time_out_a_responsive_relay() {
     const ANSWER: Duration = Duration::from_secs(1);
     let data = tempfile::tempdir().expect("a folder");
     let relay = Program::start(data.path(), "127.0.0.1:0", &[]);
@@ -220,8 +227,8 @@ async fn who_was_busy_takes_nobody_for_silent() {
     })
     .await;
     for _ in 0..4 {
-        // Nothing else happens now than that it asks whether the relay is there, and hears that it is.
-        soon("it asks", guest.client.step()).await;
+        // The connection is idle, so this step only sends a ping or receives its pong.
+        soon("a ping", guest.client.step()).await;
         thread::sleep(ANSWER * 5 / 4);
     }
     guest.write("trip", "end");
@@ -234,7 +241,7 @@ async fn who_was_busy_takes_nobody_for_silent() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn memory_returns_after_a_stalled_reader_has_caught_up() {
+async fn memory_is_released_after_a_stalled_reader_catches_up() {
     const MEBIBYTES: u32 = 16;
     let folder = tempfile::tempdir().expect("temporary folder");
     let relay = Program::start(folder.path(), "127.0.0.1:0", &[]);
@@ -245,7 +252,7 @@ async fn memory_returns_after_a_stalled_reader_has_caught_up() {
     let are_equal =
         |[writer, reader]: &[&mut Guest; 2]| writer.version("room") == reader.version("room");
     writer.write("room", "start");
-    until("both are there", [&mut writer, &mut reader], are_equal).await;
+    until("both are connected", [&mut writer, &mut reader], are_equal).await;
     let before = relay.memory("RssAnon");
     proxy.stall();
     for round in 0..MEBIBYTES {

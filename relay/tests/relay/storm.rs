@@ -17,12 +17,12 @@ use tokio::task::JoinHandle;
 use crate::proxy::Proxy;
 use crate::support::{name, seed, soon, Guest, Program, Random};
 
-/// Of each shape.
+/// The duration of the fault phase for each topology.
 const STORM_TIME: Duration = Duration::from_secs(30);
 
 const WRITE_EVERY: Duration = Duration::from_millis(40);
 
-/// A relay that came up is left alone for so long, as those who dial it wait longer after each failure.
+/// The minimum uptime before a relay is stopped again, because its peers back off further after each failure.
 const REST_TIME: Duration = Duration::from_secs(6);
 
 const DOCUMENTS: [&str; 3] = ["plans", "notes", "trip"];
@@ -49,7 +49,7 @@ impl Node {
         }
     }
 
-    /// Killed, or ended in order.
+    /// Stops the relay with SIGKILL if `kill` is set, and with SIGTERM otherwise.
     async fn stop(&mut self, kill: bool) {
         let program = self.program.take().expect("it runs");
         if kill {
@@ -66,7 +66,7 @@ impl Node {
     }
 }
 
-/// Somebody who writes in all documents by turns until they are stopped.
+/// Writes to each document in turn until it is stopped.
 async fn write(mut guest: Guest, mut stopped: watch::Receiver<bool>) -> Guest {
     let mut writing = tokio::time::interval(WRITE_EVERY);
     let mut documents = DOCUMENTS.iter().cycle();
@@ -84,12 +84,12 @@ struct Storm {
     proxies: Vec<Proxy>,
     stop: watch::Sender<bool>,
     writers: Vec<JoinHandle<Guest>>,
-    // A proxy asks for its target as long as this is here.
+    // The proxies can look up their targets only while these senders are alive.
     _targets: Vec<watch::Sender<Option<SocketAddr>>>,
 }
 
 impl Storm {
-    /// `links` are who dials whom.
+    /// Each pair in `links` holds the index of a dialling relay and the index of its peer.
     async fn start(links: &[(usize, usize)]) -> Self {
         let (mut targets, mut proxies) = (Vec::new(), Vec::new());
         for _ in links {
@@ -152,7 +152,7 @@ impl Storm {
         println!("{cuts} cuts, {kills} killed, {ends} ended");
     }
 
-    /// Those who wrote are gone. What they had been told is safe.
+    /// Stops and disconnects the writers. Returns the acknowledged version of each document.
     async fn quiet(&mut self) -> BTreeMap<DocumentName, VersionVector> {
         self.stop.send_replace(true);
         let mut acknowledged: BTreeMap<_, VersionVector> = BTreeMap::new();
@@ -182,7 +182,7 @@ impl Storm {
         for proxy in &self.proxies {
             proxy.heal();
         }
-        soon("all have all", async {
+        soon("all converge", async {
             while !is_whole(&readers, acknowledged) {
                 let steps = readers.iter_mut();
                 select_all(steps.map(|reader| Box::pin(reader.client.step()))).await;
@@ -214,11 +214,11 @@ async fn storm(what: &str, links: &[(usize, usize)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn three_in_a_line_lose_nothing() {
+async fn a_chain_of_three_relays_loses_no_acknowledged_change() {
     storm("line", &[(0, 1), (1, 2)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn three_in_a_ring_lose_nothing() {
+async fn a_ring_of_three_relays_loses_no_acknowledged_change() {
     storm("ring", &[(0, 1), (1, 2), (2, 0)]).await;
 }

@@ -1,4 +1,4 @@
-//! Somebody who speaks QUIC by hand, message by message and stream by stream.
+//! A low-level QUIC client that gives tests control of each message and stream.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::support::soon;
 
 pub(crate) const PROTOCOL: &[u8] = b"driftwood/1";
 
-/// What a stranger lets come without reading it.
+/// The receive window: how much the relay can send while this client does not read.
 const WINDOW_BYTES: u32 = 384 << 10;
 
 /// A connection with its common stream.
@@ -32,7 +32,7 @@ pub(crate) struct Stranger {
     _endpoint: Endpoint,
 }
 
-/// A number as docs/reference/protocol.md has it.
+/// Encodes a varint as specified in docs/reference/protocol.md.
 pub(crate) fn varint(mut value: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     while value >= 0x80 {
@@ -43,7 +43,7 @@ pub(crate) fn varint(mut value: u64) -> Vec<u8> {
     bytes
 }
 
-/// Dials with a protocol's name.
+/// Connects with `protocol` as the ALPN name.
 pub(crate) async fn dial(
     ca: &Path,
     relay: SocketAddr,
@@ -55,11 +55,11 @@ pub(crate) async fn dial(
     let provider = Arc::new(ring::default_provider());
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
-        .expect("ring speaks it")
+        .expect("ring supports TLS 1.3")
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
-    let config = QuicClientConfig::try_from(config).expect("ring has what QUIC begins with");
+    let config = QuicClientConfig::try_from(config).expect("ring has QUIC's initial cipher suite");
     let endpoint = Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("a socket");
     let mut config = ClientConfig::new(Arc::new(config));
     let mut transport = TransportConfig::default();
@@ -68,15 +68,15 @@ pub(crate) async fn dial(
     transport.receive_window(window);
     config.transport_config(Arc::new(transport));
     let connecting = endpoint.connect_with(config, relay, "localhost");
-    let connection = soon("a handshake", connecting.expect("a good name")).await?;
+    let connection = soon("a handshake", connecting.expect("a valid server name")).await?;
     Ok((endpoint, connection))
 }
 
 impl Stranger {
-    /// One who has said nothing yet.
+    /// Connects and sends nothing.
     pub(crate) async fn silent(ca: &Path, relay: SocketAddr) -> Self {
-        let (endpoint, connection) = dial(ca, relay, PROTOCOL).await.expect("let in");
-        let common = connection.open_uni().await.expect("one is allowed");
+        let (endpoint, connection) = dial(ca, relay, PROTOCOL).await.expect("connected");
+        let common = connection.open_uni().await.expect("a first stream");
         Self {
             connection,
             common,
@@ -84,30 +84,30 @@ impl Stranger {
         }
     }
 
-    /// One who has said hello.
+    /// Connects and sends `Hello`.
     pub(crate) async fn greeted(ca: &Path, relay: SocketAddr) -> Self {
         let mut stranger = Self::silent(ca, relay).await;
         stranger.say(&hello(None)).await;
         stranger
     }
 
-    /// On the common stream.
+    /// Sends a message on the common stream.
     pub(crate) async fn say(&mut self, message: &Message) {
         let message = message.encode();
         let bytes = [&varint(message.len() as u64)[..], &message].concat();
         self.common.write_all(&bytes).await.expect("written");
     }
 
-    /// A new stream for documents.
+    /// Opens a lane, which is a stream for document messages.
     pub(crate) async fn lane(&self) -> SendStream {
         soon("another stream", self.connection.open_uni())
             .await
             .expect("the connection is up")
     }
 
-    /// How the relay ended it: the code and its name.
+    /// Waits until the relay closes the connection. Returns the close code and reason.
     pub(crate) async fn refused(&self) -> (u64, String) {
-        match soon("the end", self.connection.closed()).await {
+        match soon("the connection closes", self.connection.closed()).await {
             ConnectionError::ApplicationClosed(close) => {
                 let reason = String::from_utf8_lossy(&close.reason).into_owned();
                 (close.error_code.into_inner(), reason)
@@ -116,7 +116,7 @@ impl Stranger {
         }
     }
 
-    /// Reads all streams from now on: each message with the number of its stream, as they arrive.
+    /// Starts reading all streams. The channel yields each message with its stream's index, in arrival order.
     pub(crate) fn read(&self) -> mpsc::UnboundedReceiver<(usize, Message)> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let connection = self.connection.clone();
@@ -131,7 +131,7 @@ impl Stranger {
     }
 }
 
-/// Documents' messages begin with their length and what they wait for.
+/// Frames a message for a lane: its length, the number of further common-stream messages to wait for, and the message.
 pub(crate) fn framed(message: &Message, after: u64) -> Vec<u8> {
     let message = message.encode();
     [&varint(message.len() as u64)[..], &varint(after), &message].concat()
@@ -157,7 +157,7 @@ async fn read(
 ) {
     while let Some(len) = number(&mut stream).await {
         if lane > 0 {
-            number(&mut stream).await.expect("what it waits for");
+            number(&mut stream).await.expect("the waits field");
         }
         let mut bytes = vec![0; len as usize];
         stream

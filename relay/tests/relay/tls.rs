@@ -1,4 +1,4 @@
-//! TLS: relays with certificates, and who believes them.
+//! TLS: certificate validation and reloading, for clients and peer relays.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::loopback::http;
 use crate::operation::{get, metric};
 use crate::support::{soon, until, Guest, Relay};
 
-/// Somebody who vouches for relays, and a folder for what they sign.
+/// A test certificate authority, with a temporary folder for the certificates that it signs.
 pub(crate) struct Authority {
     folder: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -46,7 +46,7 @@ impl Authority {
         Trust::from_file(&self.ca()).expect("certificates")
     }
 
-    /// A certificate for this machine and its key, in these files.
+    /// Writes a certificate for `localhost` and `127.0.0.1` to `cert`, and its key to `key`.
     pub(crate) fn sign(&self, cert: &Path, key: &Path) {
         self.sign_for(&["localhost", "127.0.0.1"], cert, key);
     }
@@ -80,7 +80,7 @@ impl Authority {
     }
 }
 
-/// A guest who believes somebody, and dials by this name.
+/// Creates a client that dials `host` over TLS. Without `trust`, it uses the default root certificates.
 fn guest(trust: Option<Trust>, replica: u64, host: &str, relay: SocketAddr) -> Guest {
     let mut guest = Guest::new(replica);
     if let Some(trust) = trust {
@@ -92,7 +92,7 @@ fn guest(trust: Option<Trust>, replica: u64, host: &str, relay: SocketAddr) -> G
     guest
 }
 
-/// Why its links have ended so far.
+/// Returns the reason for each of the client's disconnections so far.
 pub(crate) fn reasons(guest: &Guest) -> Vec<&str> {
     let reason = |notice| match notice {
         &Notice::Link {
@@ -111,19 +111,19 @@ pub(crate) fn reasons(guest: &Guest) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_handshake_that_stops_is_closed() {
+async fn a_stalled_handshake_is_closed() {
     let relay = Authority::new().relay().await;
     let mut stream = TcpStream::connect(relay.address).await.expect("it listens");
-    // The beginning of a record, and of nothing more.
+    // Send a TLS record header without its body.
     stream.write_all(&[0x16, 3, 1, 2, 0]).await.expect("sent");
     let mut rest = Vec::new();
-    // Reset or closed, as long as it ends.
-    let _ = soon("the end", stream.read_to_end(&mut rest)).await;
-    relay.stop().await.expect("a clean end");
+    // Both a reset and a clean close are acceptable.
+    let _ = soon("the connection closes", stream.read_to_end(&mut rest)).await;
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_believes_the_certificate_gets_through_and_nobody_else_does() {
+async fn only_clients_that_trust_the_certificate_connect() {
     let authority = Authority::new();
     let relay = authority.relay().await;
     for (replica, host) in [(1, "localhost"), (2, "127.0.0.1")] {
@@ -133,7 +133,7 @@ async fn who_believes_the_certificate_gets_through_and_nobody_else_does() {
     }
     for trust in [None, Some(Authority::new().trust())] {
         let mut eve = guest(trust, 3, "localhost", relay.address);
-        until("not believed", [&mut eve], |[eve]| !reasons(eve).is_empty()).await;
+        until("rejected", [&mut eve], |[eve]| !reasons(eve).is_empty()).await;
         assert!(
             reasons(&eve)[0].contains("untrusted issuer"),
             "{:?}",
@@ -141,11 +141,11 @@ async fn who_believes_the_certificate_gets_through_and_nobody_else_does() {
         );
         assert_eq!(eve.body("trip"), "");
     }
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_certificate_for_another_name_is_not_believed() {
+async fn a_certificate_for_another_host_is_rejected() {
     let authority = Authority::new();
     let config = authority.config();
     let (Some(cert), Some(key)) = (&config.tls_cert, &config.tls_key) else {
@@ -154,7 +154,7 @@ async fn a_certificate_for_another_name_is_not_believed() {
     authority.sign_for(&["localhost"], cert, key);
     let relay = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
     let mut ann = guest(Some(authority.trust()), 1, "127.0.0.1", relay.address);
-    until("not believed", [&mut ann], |[ann]| !reasons(ann).is_empty()).await;
+    until("rejected", [&mut ann], |[ann]| !reasons(ann).is_empty()).await;
     assert!(
         reasons(&ann)[0].contains("not valid for name"),
         "{:?}",
@@ -163,24 +163,24 @@ async fn a_certificate_for_another_name_is_not_believed() {
     let mut bob = guest(Some(authority.trust()), 2, "localhost", relay.address);
     bob.write("trip", "x");
     until("saved", [&mut bob], |[bob]| bob.saved("trip", Level::Relay)).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_dials_with_or_without_tls_where_it_is_the_other_way_is_told() {
+async fn a_ws_or_wss_mismatch_error_suggests_the_right_scheme() {
     let authority = Authority::new();
     let sealed = authority.relay().await;
     let plain = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = guest(Some(authority.trust()), 1, "localhost", plain.address);
     let mut bob = Guest::at(sealed.address, 2, "trip");
-    until("both are told", [&mut ann, &mut bob], |[ann, bob]| {
+    until("both get an error", [&mut ann, &mut bob], |[ann, bob]| {
         !reasons(ann).is_empty() && !reasons(bob).is_empty()
     })
     .await;
     assert!(reasons(&ann)[0].contains("ws://"), "{:?}", reasons(&ann));
     assert!(reasons(&bob)[0].contains("wss://"), "{:?}", reasons(&bob));
     for relay in [sealed, plain] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
@@ -203,22 +203,22 @@ async fn relays_link_over_tls() {
     })
     .await;
     for relay in [two, one] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn a_new_certificate_is_taken_without_a_restart_and_a_bad_one_is_not() {
+async fn a_new_certificate_is_reloaded_and_an_invalid_one_is_ignored() {
     let (old, new) = (Authority::new(), Authority::new());
     let config = old.config();
     let relay = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
-    let cert = config.tls_cert.expect("given");
-    let key = config.tls_key.expect("given");
+    let cert = config.tls_cert.expect("configured");
+    let key = config.tls_key.expect("configured");
     let whole = std::fs::read(&cert).expect("read");
     std::fs::write(&cert, "half a certif").expect("written");
     let mut ann = guest(Some(old.trust()), 1, "localhost", relay.address);
     ann.write("trip", "x");
-    until("the old one stays", [&mut ann], |[ann]| {
+    until("the old certificate still works", [&mut ann], |[ann]| {
         ann.saved("trip", Level::Relay)
     })
     .await;
@@ -226,21 +226,23 @@ async fn a_new_certificate_is_taken_without_a_restart_and_a_bad_one_is_not() {
 
     new.sign(&cert, &key);
     let mut bob = guest(Some(new.trust()), 2, "localhost", relay.address);
-    until("the new one is there", [&mut ann, &mut bob], |[_, bob]| {
-        bob.body("trip") == "x"
-    })
+    until(
+        "the new certificate is used",
+        [&mut ann, &mut bob],
+        |[_, bob]| bob.body("trip") == "x",
+    )
     .await;
-    // Who was connected before stays so.
+    // Existing connections stay open.
     ann.write("trip", "y");
-    until("ann goes on", [&mut ann, &mut bob], |[_, bob]| {
+    until("ann still syncs", [&mut ann, &mut bob], |[_, bob]| {
         bob.body("trip") == "xy"
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_does_not_speak_tls_is_hung_up_on() {
+async fn plaintext_and_silent_connections_are_closed() {
     let authority = Authority::new();
     let relay = authority.relay().await;
     let mut plain = TcpStream::connect(relay.address).await.expect("it listens");
@@ -255,11 +257,11 @@ async fn who_does_not_speak_tls_is_hung_up_on() {
     let mut ann = guest(Some(authority.trust()), 1, "localhost", relay.address);
     ann.write("trip", "x");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn certificates_that_cannot_be_used_are_said_to_be_so() {
+async fn invalid_tls_settings_fail_at_startup_with_a_reason() {
     let (authority, other) = (Authority::new(), Authority::new());
     let good = authority.config();
     let key = |path: PathBuf| Config {
@@ -269,12 +271,12 @@ async fn certificates_that_cannot_be_used_are_said_to_be_so() {
     let nowhere = PathBuf::from("/nowhere/key");
     for (config, wanted) in [
         (
-            key(other.config().tls_key.expect("given")),
+            key(other.config().tls_key.expect("configured")),
             "does not match the certificate",
         ),
         (key(nowhere.clone()), "/nowhere/key"),
         (
-            key(good.tls_cert.clone().expect("given")),
+            key(good.tls_cert.clone().expect("configured")),
             "not a PEM private key",
         ),
         (
@@ -311,7 +313,7 @@ async fn certificates_that_cannot_be_used_are_said_to_be_so() {
 }
 
 #[tokio::test]
-async fn a_new_token_for_other_relays_is_shown_at_once() {
+async fn a_changed_peer_token_is_sent_without_a_restart() {
     let office = Office::new("eddsa");
     let config = Config {
         peer_token: Some(office.peer_token("relay-1")),
@@ -338,7 +340,7 @@ async fn a_new_token_for_other_relays_is_shown_at_once() {
         .await;
     };
     logins(1.0).await;
-    // The same name, another end.
+    // A token for the same subject, with a different expiry.
     std::fs::write(
         &path,
         office.token("relay-2", &["--relay", "--expires", "300d"]),
@@ -346,6 +348,6 @@ async fn a_new_token_for_other_relays_is_shown_at_once() {
     .expect("written");
     logins(2.0).await;
     for relay in [two, one] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }

@@ -1,18 +1,19 @@
-//! What a relay pays for a WebSocket with TLS and for QUIC. Not a test: prints figures, on request.
+//! Compares the relay's CPU and memory use for WebSocket over TLS and for QUIC. This is a measurement that prints its
+//! figures, and is ignored by default.
 
 use crate::support::{until, Guest, Program};
 use crate::tls::Authority;
 
 const MESSAGES: usize = 10_000;
 
-/// As many are under way at a time.
+/// The number of messages in flight at a time.
 const BATCH: usize = 10;
 
 const IDLE: u64 = 200;
 
 fn relay(authority: &Authority, data: &std::path::Path) -> Program {
     let config = authority.config();
-    let [cert, key] = [config.tls_cert, config.tls_key].map(|path| path.expect("given"));
+    let [cert, key] = [config.tls_cert, config.tls_key].map(|path| path.expect("configured"));
     let flags = [
         format!("--tls-cert={}", cert.display()),
         format!("--tls-key={}", key.display()),
@@ -30,7 +31,7 @@ fn guest(authority: &Authority, replica: u64, url: &str) -> Guest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures"]
-async fn what_a_relay_pays() {
+async fn measure_cpu_and_memory_per_transport() {
     for scheme in ["wss", "quic", "wss", "quic"] {
         let authority = Authority::new();
         let data = tempfile::tempdir().expect("temporary folder");
@@ -56,7 +57,7 @@ async fn what_a_relay_pays() {
             let mut guest = Guest::new(10 + number);
             guest.client.set_trust(authority.trust());
             guest.client.dial(&url).expect("an address");
-            until("there", [&mut guest], |[guest]| {
+            until("connected", [&mut guest], |[guest]| {
                 guest.client.node().links().any(|it| it.node.is_some())
             })
             .await;
