@@ -1,4 +1,4 @@
-//! Documents over HTTP: what a script sees that has no CRDT.
+//! The HTTP document API, as used by a script without a CRDT library.
 
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::staged::Staged;
 use crate::store_contract::append;
 use crate::support::{name, soon, until, Author, Guest, Relay};
 
-/// An answer: its status, its `ETag`, its body.
+/// An HTTP response. `tag` is its `ETag`.
 struct Answer {
     status: u16,
     tag: String,
@@ -31,7 +31,7 @@ async fn ask(relay: &Relay, method: &str, path: &str, headers: &[&str], body: &s
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {len}\r\n{headers}\r\n{body}"
     );
     let text = http(relay.address, &request).await;
-    let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+    let (head, body) = text.split_once("\r\n\r\n").expect("HTTP headers");
     let tag = head.lines().find_map(|line| line.strip_prefix("etag: "));
     Answer {
         status: head[9..12].parse().expect("a status"),
@@ -61,7 +61,7 @@ fn insert(text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn what_is_posted_is_stored_told_and_read_back() {
+async fn posted_changes_are_stored_broadcast_and_readable() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(relay.address, 1, "notes/trip");
     ann.write("notes/trip", "by Ann");
@@ -112,14 +112,14 @@ async fn what_is_posted_is_stored_told_and_read_back() {
     });
     assert_eq!(read.body, expected);
 
-    // A second request goes on where the first one ended, also inside of a list's element.
+    // A second request builds on the first, and can edit inside a list element.
     let change =
         json!([{ "op": "assign", "at": ["todos", 0, "done"], "kind": "counter", "value": 5 }]);
     let posted = post(&relay, "notes/trip", &[], change).await;
     assert_eq!(posted.status, 200, "{}", posted.body);
     let read = get(&relay, "notes/trip", &[]).await;
     assert_eq!(read.body["todos"], json!([{ "text": "pack", "done": 5 }]));
-    // What is so already is no change.
+    // Assigning the current value is not a change.
     let same =
         json!([{ "op": "assign", "at": ["body"], "kind": "text", "value": "Boots, ! by Ann" }]);
     let again = post(&relay, "notes/trip", &[], same).await;
@@ -148,11 +148,11 @@ async fn what_is_posted_is_stored_told_and_read_back() {
         "first. Boots, ! by Ann"
     );
 
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn what_is_written_after_a_purge_has_other_names_than_what_was_before() {
+async fn writes_after_a_purge_use_a_new_replica_id() {
     let store = Arc::new(MemoryStore::new());
     let relay = Relay::start(store.clone()).await;
     let version = || store.version(&name("trip")).expect("read").expect("there");
@@ -163,7 +163,7 @@ async fn what_is_written_after_a_purge_has_other_names_than_what_was_before() {
     assert_eq!(
         before.len(),
         1,
-        "one id serves for as long as nothing is gone"
+        "the relay keeps one replica ID until a purge"
     );
     store
         .purge(&[MarkId::of(&name("trip"))].into())
@@ -172,11 +172,11 @@ async fn what_is_written_after_a_purge_has_other_names_than_what_was_before() {
     assert!(version()
         .iter()
         .all(|(replica, _)| before.get(replica) == 0));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn documents_are_made_and_listed() {
+async fn documents_are_created_and_listed() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     for name in ["notes/trip", "notes/new", "a"] {
         assert_eq!(post(&relay, name, &[], insert("hello")).await.status, 200);
@@ -200,12 +200,12 @@ async fn documents_are_made_and_listed() {
         (&listed.body["documents"][0]["name"], &listed.body["next"]),
         (&json!("notes/trip"), &Value::Null)
     );
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
-/// For each page all documents were copied: 100,000 for one of ten.
+/// Listing one page must not read the metadata of all documents.
 #[tokio::test]
-async fn a_page_of_the_list_looks_at_what_is_on_it() {
+async fn listing_a_page_does_not_scan_all_documents() {
     let store = Arc::new(Staged::default());
     let mut author = Author::new(1);
     for number in 0..200 {
@@ -220,7 +220,7 @@ async fn a_page_of_the_list_looks_at_what_is_on_it() {
         let page = ask(&relay, "GET", &page, &[], "").await.body;
         assert_eq!(page["documents"][0]["name"], first);
         assert_eq!(page["documents"].as_array().map(Vec::len), Some(3));
-        next = page["next"].as_str().expect("there are more").to_owned();
+        next = page["next"].as_str().expect("a next page").to_owned();
     }
     let looked_at = store.told.load(Ordering::Relaxed);
     assert!(looked_at < 20, "{looked_at}");
@@ -228,11 +228,11 @@ async fn a_page_of_the_list_looks_at_what_is_on_it() {
     let last = ask(&relay, "GET", last, &[], "").await.body;
     assert_eq!(last["documents"].as_array().map(Vec::len), Some(2));
     assert_eq!(last["next"], Value::Null);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn many_at_once_are_all_kept() {
+async fn concurrent_posts_are_all_applied() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let posts = (0..20).map(|number| {
         let change = json!([
@@ -247,11 +247,11 @@ async fn many_at_once_are_all_kept() {
     let read = get(&relay, "counted", &[]).await.body;
     assert_eq!(read["sum"], 190);
     assert_eq!(read["all"].as_array().map(Vec::len), Some(20));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_writes_slowly_holds_up_nobody_who_writes_elsewhere() {
+async fn a_slow_write_does_not_block_other_documents() {
     let store = Arc::new(Staged::default());
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     store.hold_loads(Some(name("slow")));
@@ -260,7 +260,7 @@ async fn who_writes_slowly_holds_up_nobody_who_writes_elsewhere() {
         assert_eq!(answer.status, 200, "{}", answer.body);
     };
     let others = async {
-        soon("the slow one is at it", async {
+        soon("the slow request starts loading", async {
             while store.loads.load(Ordering::Relaxed) == 0 {
                 tokio::task::yield_now().await;
             }
@@ -271,11 +271,11 @@ async fn who_writes_slowly_holds_up_nobody_who_writes_elsewhere() {
         assert_eq!(answer.status, 200, "{}", answer.body);
     };
     tokio::join!(slow, others);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_writes_too_much_has_to_wait_and_others_have_not() {
+async fn writes_are_rate_limited_per_user_or_address() {
     let office = Office::new("hs256");
     let config = Config {
         rates: Rates {
@@ -297,9 +297,9 @@ async fn who_writes_too_much_has_to_wait_and_others_have_not() {
     assert!(refused.status == 429 && said.contains("retry in"), "{said}");
     assert_eq!(post(&relay, "b", &[&bob], insert("b")).await.status, 200);
     assert_eq!(get(&relay, "b", &[&ada]).await.body["body"], "b");
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 
-    // Where nobody logs in, their address counts.
+    // Without authentication, the limit applies per IP address.
     let config = Config {
         listen: "127.0.0.1:0".into(),
         rates: Rates {
@@ -322,11 +322,11 @@ async fn who_writes_too_much_has_to_wait_and_others_have_not() {
         .find_map(|line| line.strip_prefix("retry-after: "));
     let wait = wait.and_then(|wait| wait.parse::<u64>().ok());
     assert!(wait.is_some_and(|wait| wait > 100), "{refused}");
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_said_and_changes_nothing() {
+async fn failed_requests_return_an_error_and_change_nothing() {
     let store = Arc::new(Staged::default());
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     let made = post(&relay, "trip", &[], insert("boots")).await;
@@ -416,11 +416,11 @@ async fn what_cannot_be_is_said_and_changes_nothing() {
         get(&relay, "trip", &[]).await.body,
         json!({ "body": "more boots" })
     );
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn where_nothing_is_or_can_be_done_that_is_said() {
+async fn unknown_routes_return_404_and_wrong_methods_405() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let here = path("trip");
     for (status, method, path, why) in [
@@ -439,11 +439,11 @@ async fn where_nothing_is_or_can_be_done_that_is_said() {
     let put = format!("PUT {here} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     let put = http(relay.address, &put).await;
     assert!(put.contains("allow: GET,HEAD,POST,DELETE"), "{put}");
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn any_version_will_do_where_there_is_one() {
+async fn if_match_wildcard_requires_an_existing_document() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     for (seen, status) in [
         (&["If-Match: *"][..], 412),
@@ -453,13 +453,13 @@ async fn any_version_will_do_where_there_is_one() {
         let posted = post(&relay, "trip", seen, insert("boots ")).await;
         assert_eq!(posted.status, status, "{seen:?}");
     }
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn versions_are_named_one_by_one_or_in_lists_or_all_at_once() {
+async fn conditional_headers_accept_weak_etags_lists_and_wildcards() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
-    // Made only if nobody else has.
+    // `If-None-Match: *` creates the document only if it does not exist.
     for status in [200, 412] {
         let posted = post(&relay, "trip", &["If-None-Match: *"], insert("boots")).await;
         assert_eq!(posted.status, status);
@@ -479,11 +479,11 @@ async fn versions_are_named_one_by_one_or_in_lists_or_all_at_once() {
     let seen = format!("If-Match: \"0\", {tag}");
     let posted = post(&relay, "trip", &[&seen], insert("new ")).await;
     assert_eq!(posted.status, 200);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn what_is_there_is_not_hidden_by_something_of_another_kind() {
+async fn an_edit_of_the_wrong_container_type_is_refused() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let made = json!([
         { "op": "set", "at": ["meta"], "key": "title", "value": "Trip" },
@@ -519,7 +519,7 @@ async fn what_is_there_is_not_hidden_by_something_of_another_kind() {
     let after = get(&relay, "trip", &[]).await;
     assert_eq!((after.body, after.tag), (before.body, before.tag));
 
-    // As it says: once that is deleted, also by the same request, there is room.
+    // The key can hold a text once its value is deleted, even by the same request.
     let change = json!([
         { "op": "delete", "at": ["meta"], "key": "title" },
         { "op": "text", "at": ["meta", "title"], "index": 0, "insert": "My trip" },
@@ -527,15 +527,15 @@ async fn what_is_there_is_not_hidden_by_something_of_another_kind() {
     assert_eq!(post(&relay, "trip", &[], change).await.status, 200);
     let read = get(&relay, "trip", &[]).await;
     assert_eq!(read.body["meta"], json!({ "title": "My trip", "days": 3 }));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_are_kept_out() {
+async fn foreign_origins_and_hosts_are_refused() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let made = post(&relay, "trip", &[], insert("boots")).await;
     assert_eq!(made.status, 200);
-    // By their Origin, or by a name that was made to lead here.
+    // A foreign `Origin` is refused, and so is a foreign `Host` (DNS rebinding).
     assert_eq!(
         get(&relay, "trip", &["Origin: https://evil.example"])
             .await
@@ -547,11 +547,11 @@ async fn pages_of_other_sites_are_kept_out() {
     assert!(http(relay.address, rebound)
         .await
         .starts_with("HTTP/1.1 403"));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn where_other_pages_may_connect_this_machine_may_ask_all_the_same() {
+async fn allow_origin_still_accepts_localhost_and_refuses_foreign_hosts() {
     let config = Config {
         listen: "127.0.0.1:0".into(),
         allow_origins: vec!["https://notes.example".into()],
@@ -563,11 +563,11 @@ async fn where_other_pages_may_connect_this_machine_may_ask_all_the_same() {
         "GET /api/documents/trip HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\r\n";
     let answer = http(relay.address, rebound).await;
     assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_token_says_what_may_be_done() {
+async fn token_rights_restrict_reads_writes_and_listings() {
     let office = Office::new("eddsa");
     let relay = Relay::start_with(&office.config(), Arc::new(MemoryStore::new())).await;
     let bearer = |doc: &[&str]| {
@@ -622,36 +622,36 @@ async fn a_token_says_what_may_be_done() {
         .map(|it| &it["name"])
         .collect();
     assert_eq!(names, [&json!("notes/trip")]);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_way_without_end_is_refused() {
+async fn an_overlong_path_is_refused() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let at = |steps| json!([{ "op": "count", "at": vec!["a"; steps], "by": 1 }]);
     assert_eq!(post(&relay, "trip", &[], at(100_000)).await.status, 400);
     assert_eq!(post(&relay, "trip", &[], at(64)).await.status, 200);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_number_comes_back_as_it_was() {
+async fn a_float_round_trips_exactly() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let number = 945.270_695_553_922_3;
     let set = json!([{ "op": "set", "at": ["m"], "key": "k", "value": number }]);
     assert_eq!(post(&relay, "trip", &[], set).await.status, 200);
     let read = get(&relay, "trip", &[]).await;
     assert_eq!(read.body, json!({ "m": { "k": number } }));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_client_that_was_first_counts_also_before_its_change_is_stored() {
+async fn if_match_detects_a_client_change_that_is_not_yet_stored() {
     let store = Arc::new(Staged::default());
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
     let [mut ann, mut bob] = [1, 2].map(|replica| Guest::at(relay.address, replica, "trip"));
     ann.write("trip", "a");
-    until("both are there", [&mut ann, &mut bob], |[ann, bob]| {
+    until("both are connected", [&mut ann, &mut bob], |[ann, bob]| {
         ann.saved("trip", driftwood_sync::Level::Relay) && bob.body("trip") == "a"
     })
     .await;
@@ -663,7 +663,7 @@ async fn a_client_that_was_first_counts_also_before_its_change_is_stored() {
             bob.body("trip") == body
         })
         .await;
-        soon("the store is held up", async {
+        soon("a flush is blocked", async {
             while store.flushes.load(Ordering::Relaxed) == flushes {
                 tokio::task::yield_now().await;
             }
@@ -675,7 +675,7 @@ async fn a_client_that_was_first_counts_also_before_its_change_is_stored() {
     let posted = post(&relay, "trip", &[&seen], insert("x")).await;
     store.release_flushes();
     assert_eq!((&read.body["body"], posted.status), (&json!("ab"), 412));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]

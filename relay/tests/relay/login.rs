@@ -1,4 +1,4 @@
-//! Relays where one has to log in, with real keys, tokens and sockets.
+//! Authentication, with real keys, tokens and sockets.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::support::{name, until, Guest, Program, Relay};
 
-/// A folder with a key, and relays that believe it.
+/// A token issuer: a signing key in a temporary folder, with helpers to start relays that trust it.
 pub(crate) struct Office {
     pub(crate) folder: TempDir,
     key: PathBuf,
@@ -28,12 +28,12 @@ impl Office {
         Self { folder, key }
     }
 
-    /// Where the key is.
+    /// Returns the path of the key file.
     pub(crate) fn key(&self) -> &Path {
         &self.key
     }
 
-    /// A token, as the command makes it.
+    /// Issues a token with the `token` command.
     pub(crate) fn token(&self, sub: &str, more: &[&str]) -> String {
         let args = ["token", "--key", text(&self.key), "--sub", sub];
         command(&[&args[..], more].concat()).trim().to_owned()
@@ -63,7 +63,7 @@ impl Office {
         Relay::start_with(&self.config(), Arc::new(MemoryStore::new())).await
     }
 
-    /// Ada and bob have a trip open at a relay with these limits.
+    /// Starts a relay with these rate limits, and two clients, Ada and Bob, that have the document `trip` open.
     async fn two_at_a_relay(&self, rates: Rates) -> (Relay, [Guest; 2]) {
         let config = Config {
             rates,
@@ -89,19 +89,19 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("utf-8")
 }
 
-/// What a command prints.
+/// Runs a relay command in this process and returns its output.
 fn command(args: &[&str]) -> String {
     let args = std::iter::once("driftwood-relay").chain(args.iter().copied());
     let parsed = Args::try_parse_from(args).expect("flags parse");
     let (config, command) = parsed.split().expect("a configuration");
     let mut out = Vec::new();
     let command = command.expect("a command");
-    assert!(command.run(&config, &mut out).expect("it works"));
+    assert!(command.run(&config, &mut out).expect("the command runs"));
     String::from_utf8(out).expect("utf-8")
 }
 
 #[tokio::test]
-async fn a_token_for_another_relay_opens_nothing() {
+async fn a_token_with_a_wrong_or_missing_audience_is_refused() {
     let office = Office::new("eddsa");
     let config = Config {
         auth_audience: Some("notes".into()),
@@ -129,11 +129,11 @@ async fn a_token_for_another_relay_opens_nothing() {
             .all(|guest| guest.problems().contains(&ErrorCode::Unauthenticated))
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn who_has_a_token_comes_in_and_nobody_else() {
+async fn only_clients_with_a_valid_token_can_log_in() {
     for kind in ["hs256", "eddsa"] {
         let office = Office::new(kind);
         let relay = office.relay().await;
@@ -160,12 +160,12 @@ async fn who_has_a_token_comes_in_and_nobody_else() {
             .await;
             assert_eq!(stranger.body("notes/trip"), "");
         }
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn documents_and_writing_are_permitted_one_by_one() {
+async fn read_and_write_rights_apply_per_document() {
     let office = Office::new("eddsa");
     let relay = office.relay().await;
     let mut ada = office.guest(relay.address, 1, "ada", "*:write");
@@ -179,7 +179,7 @@ async fn documents_and_writing_are_permitted_one_by_one() {
     }
     bob.dial(relay.address);
     until(
-        "bob has what he may have",
+        "bob syncs the permitted documents",
         [&mut ada, &mut bob],
         |[ada, bob]| {
             ada.saved("trip", Level::Relay)
@@ -193,7 +193,7 @@ async fn documents_and_writing_are_permitted_one_by_one() {
     assert!(!bob.saved("trip", Level::Relay) && !bob.saved("secret", Level::Relay));
     assert_eq!(ada.body("trip"), "from ada");
 
-    // A new token, on the same connection, opens what was closed.
+    // A new token on the same connection grants the access that was refused.
     let token = office.token("bob", &["--doc", "*:write"]);
     let token = Token(token.into_bytes());
     bob.client.handle(Input::Token { token });
@@ -203,7 +203,7 @@ async fn documents_and_writing_are_permitted_one_by_one() {
             .all(|it| bob.saved(it, Level::Relay))
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
@@ -221,12 +221,15 @@ async fn a_login_that_expires_ends_the_connection() {
     let token = Token(office.token("ada", &["--doc", "*:write"]).into_bytes());
     ada.client.handle(Input::Token { token });
     ada.write("trip", "x");
-    until("back", [&mut ada], |[ada]| ada.saved("trip", Level::Relay)).await;
-    relay.stop().await.expect("a clean end");
+    until("reconnected", [&mut ada], |[ada]| {
+        ada.saved("trip", Level::Relay)
+    })
+    .await;
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_replica_keeps_its_owner_over_a_restart_and_a_forger_is_cut_off() {
+async fn replica_ownership_survives_a_restart_and_a_forger_is_disconnected() {
     let office = Office::new("eddsa");
     let data = TempDir::new().expect("temporary folder");
     let open = || Arc::new(LogStore::open(data.path()).expect("a store"));
@@ -237,26 +240,26 @@ async fn a_replica_keeps_its_owner_over_a_restart_and_a_forger_is_cut_off() {
     until("saved", [&mut ada], |[ada]| ada.saved("trip", Level::Relay)).await;
     let held = ada.version("trip").clone();
     ada.client.close().await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 
     let relay = Relay::start_with(&office.config(), open()).await;
-    // The same id and the same first words, and then some of his own.
+    // Bob uses Ada's replica ID, repeats her first change, and then adds his own.
     let mut bob = office.guest(relay.address, 7, "bob", "*:write");
     bob.open("trip");
     bob.write("trip", "mine");
     bob.write("trip", "not hers");
-    until("cut off", [&mut bob], |[bob]| {
+    until("bob is disconnected", [&mut bob], |[bob]| {
         bob.problems().contains(&ErrorCode::ForgedReplica)
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
     let store = open();
     let version = store.version(&name("trip")).expect("read").expect("there");
     assert_eq!(version, held);
 }
 
 #[tokio::test]
-async fn a_new_key_is_believed_without_a_restart() {
+async fn a_replaced_key_takes_effect_without_a_restart() {
     let (office, next) = (Office::new("eddsa"), Office::new("hs256"));
     let relay = office.relay().await;
     let mut ada = office.guest(relay.address, 1, "ada", "*:write");
@@ -266,7 +269,7 @@ async fn a_new_key_is_believed_without_a_restart() {
     std::fs::copy(&next.key, &office.key).expect("copied");
     let mut bob = next.guest(relay.address, 2, "bob", "*:write");
     bob.open("trip");
-    until("bob is in", [&mut ada, &mut bob], |[_, bob]| {
+    until("bob logs in", [&mut ada, &mut bob], |[_, bob]| {
         bob.body("trip") == "x"
     })
     .await;
@@ -274,11 +277,11 @@ async fn a_new_key_is_believed_without_a_restart() {
         ada.problems().contains(&ErrorCode::Unauthenticated)
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn a_key_that_is_deleted_opens_nothing_and_the_others_can_be_changed() {
+async fn deleting_a_key_file_revokes_it_and_other_keys_still_reload() {
     let offices = ["eddsa", "eddsa", "hs256"].map(Office::new);
     let [first, second, next] = &offices;
     let config = Config {
@@ -296,23 +299,23 @@ async fn a_key_that_is_deleted_opens_nothing_and_the_others_can_be_changed() {
     };
     let is_in = |guest: &Guest| guest.saved("trip", Level::Relay);
     let mut bob = guest(&token, 1);
-    until("bob is in", [&mut bob], |[bob]| is_in(bob)).await;
+    until("bob logs in", [&mut bob], |[bob]| is_in(bob)).await;
 
     std::fs::remove_file(&second.key).expect("deleted");
     std::fs::copy(&next.key, &first.key).expect("copied");
     let mut cid = guest(&next_token, 2);
-    until("cid is in", [&mut cid], |[cid]| is_in(cid)).await;
+    until("cid logs in", [&mut cid], |[cid]| is_in(cid)).await;
     let mut bob = guest(&token, 3);
-    until("bob is not", [&mut bob], |[bob]| {
+    until("bob is refused", [&mut bob], |[bob]| {
         bob.problems().contains(&ErrorCode::Unauthenticated)
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[cfg(unix)]
 #[test]
-fn only_keys_that_make_tokens_are_to_be_kept_secret() {
+fn only_signing_keys_trigger_the_file_permission_warning() {
     use std::os::unix::fs::PermissionsExt;
     let office = Office::new("eddsa");
     let public = office.folder.path().join("public");
@@ -358,24 +361,24 @@ async fn relays_log_in_to_each_other() {
     })
     .await;
 
-    // Without a token that other relays believe there is no mesh.
+    // With authentication on, a relay that has peers but no peer token refuses to start.
     let config = peer(office.config(), one.address);
     let refused = Server::bind_with(&config, store()).await;
     assert!(matches!(refused.map(drop), Err(ServeError::NoPeerToken)));
     for relay in [two, one] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn who_brings_too_much_is_told_to_wait_and_then_cut_off() {
+async fn only_the_user_above_the_change_rate_is_rate_limited() {
     let office = Office::new("hs256");
     let rates = Rates {
         principal_changes: 2,
         ..Rates::default()
     };
     let (relay, [mut ada, mut bob]) = office.two_at_a_relay(rates).await;
-    until("both are there", [&mut ada, &mut bob], |[ada, bob]| {
+    until("both are connected", [&mut ada, &mut bob], |[ada, bob]| {
         ada.client.node().links().count() + bob.client.node().links().count() == 2
     })
     .await;
@@ -384,7 +387,7 @@ async fn who_brings_too_much_is_told_to_wait_and_then_cut_off() {
         ada.write("trip", "a");
     }
     until(
-        "ada is told, bob is not",
+        "only ada is rate limited",
         [&mut ada, &mut bob],
         |[ada, bob]| {
             ada.problems().contains(&ErrorCode::RateLimited) && bob.saved("trip", Level::Relay)
@@ -392,11 +395,11 @@ async fn who_brings_too_much_is_told_to_wait_and_then_cut_off() {
     )
     .await;
     assert_eq!(bob.problems(), []);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn where_little_may_be_brought_one_can_log_in_all_the_same() {
+async fn login_works_under_the_lowest_rate_limits() {
     let office = Office::new("hs256");
     let rates = Rates {
         principal_changes: 1,
@@ -409,7 +412,7 @@ async fn where_little_may_be_brought_one_can_log_in_all_the_same() {
         bob.body("trip") == "boots" && ada.saved("trip", Level::Relay)
     })
     .await;
-    // A new token counts too, and for its principal.
+    // A token renewal also counts towards the principal's rate limit.
     let token = office.token("ada", &["--doc", "*:write"]).into_bytes();
     let token = Token(token);
     ada.client.handle(Input::Token { token });
@@ -419,11 +422,11 @@ async fn where_little_may_be_brought_one_can_log_in_all_the_same() {
     })
     .await;
     assert_eq!((ada.problems(), bob.problems()), (vec![], vec![]));
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[tokio::test]
-async fn without_keys_a_relay_listens_on_this_machine_only() {
+async fn without_keys_a_relay_listens_on_loopback_only() {
     let data = TempDir::new().expect("temporary folder");
     let config = Config {
         listen: "0.0.0.0:0".into(),
@@ -444,7 +447,7 @@ async fn without_keys_a_relay_listens_on_this_machine_only() {
     Server::bind(&insecure)
         .await
         .map(drop)
-        .expect("as they like");
+        .expect("the insecure flag allows it");
     let office = Office::new("hs256");
     let guarded = Config {
         auth_keys: vec![office.key.clone()],
@@ -453,7 +456,7 @@ async fn without_keys_a_relay_listens_on_this_machine_only() {
     Server::bind(&guarded)
         .await
         .map(drop)
-        .expect("it is guarded");
+        .expect("authentication allows it");
 }
 
 fn program(args: &[&str]) -> Output {
@@ -465,7 +468,7 @@ fn program(args: &[&str]) -> Output {
 }
 
 #[test]
-fn the_token_command_says_what_to_do() {
+fn the_token_command_explains_invalid_arguments() {
     let office = Office::new("hs256");
     let key = text(&office.key);
     for (args, wanted) in [
@@ -510,7 +513,7 @@ fn the_token_command_says_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_log_has_a_token_a_key_or_content() {
+async fn logs_contain_no_tokens_keys_or_document_content() {
     let office = Office::new("hs256");
     let folder = TempDir::new().expect("temporary folder");
     let log = std::fs::File::create(folder.path().join("log")).expect("a file");
@@ -529,7 +532,7 @@ async fn no_log_has_a_token_a_key_or_content() {
         guest.dial(program.address);
     }
     until(
-        "one is in, one is not",
+        "ada logs in and eve is refused",
         [&mut ada, &mut eve],
         |[ada, eve]| {
             ada.saved("trip", Level::Relay) && eve.problems().contains(&ErrorCode::Unauthenticated)

@@ -1,4 +1,4 @@
-//! The relay from outside: its stores, and real servers and clients over loopback.
+//! Integration tests of the relay: its stores, and real servers and clients over loopback.
 
 #[cfg(target_os = "linux")]
 mod abuse;

@@ -1,4 +1,4 @@
-//! What an operator does with a relay: look at it, back it up, ask what is wrong.
+//! Operating a relay: metrics, inspection, backups, migration and the `doctor` command.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +21,7 @@ use crate::store_contract::{append, replay};
 use crate::store_log::{find, segments};
 use crate::support::{name, soon, until, Author, Guest, Program, Relay};
 
-/// What a command on a data folder prints, and whether it found all well; or why it could not.
+/// Runs a command on a data folder. Returns whether it reported success and its output, or the error that stopped it.
 pub(crate) fn command(data: &Path, args: &[&str]) -> Result<(bool, String), String> {
     let data = data.to_str().expect("utf-8");
     let args = ["driftwood-relay"].into_iter().chain(args.iter().copied());
@@ -33,14 +33,14 @@ pub(crate) fn command(data: &Path, args: &[&str]) -> Result<(bool, String), Stri
     Ok((done, String::from_utf8(out).expect("utf-8")))
 }
 
-/// The same while a relay of this process runs.
+/// Runs `command` on a blocking thread, so that a relay in this process can answer it.
 async fn meanwhile(data: &Path, args: &[&'static str]) -> (bool, String) {
     let (data, args) = (data.to_owned(), args.to_vec());
     let task = tokio::task::spawn_blocking(move || command(&data, &args));
     soon("an answer", task)
         .await
         .expect("no panic")
-        .expect("it works")
+        .expect("the command runs")
 }
 
 pub(crate) fn metric(text: &str, name: &str) -> f64 {
@@ -56,7 +56,7 @@ pub(crate) fn get(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_happens_is_counted_and_nothing_is_named() {
+async fn metrics_count_activity_and_contain_no_document_names() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let config = Config {
         listen: "127.0.0.1:0".into(),
@@ -68,7 +68,7 @@ async fn what_happens_is_counted_and_nothing_is_named() {
     let mut bob = Guest::at(relay.address, 2, "secret-plans");
     for _ in 0..5 {
         ann.write("secret-plans", "whatever ");
-        until("saved twice", [&mut ann, &mut bob], |[ann, bob]| {
+        until("replicated", [&mut ann, &mut bob], |[ann, bob]| {
             ann.saved("secret-plans", Level::Replicated)
                 && bob.version("secret-plans") == ann.version("secret-plans")
         })
@@ -105,12 +105,12 @@ async fn what_happens_is_counted_and_nothing_is_named() {
     }
     assert!(!text.contains("secret"), "{text}");
     for relay in [second, relay] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn a_backup_of_a_running_relay_fills_a_new_one() {
+async fn a_backup_of_a_running_relay_restores_into_a_new_folder() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let config = Config {
@@ -156,22 +156,22 @@ async fn a_backup_of_a_running_relay_fills_a_new_one() {
     let (good, said) = meanwhile(&data, &["doctor"]).await;
     assert!(good && said.contains("in 2 documents"), "{said}");
     drop(stop);
-    soon("the end", serving)
+    soon("the relay stops", serving)
         .await
         .expect("no panic")
-        .expect("a clean end");
+        .expect("a clean shutdown");
     assert!(!data.join("relay.sock").exists());
 
-    // Stopped, the folder itself is read; and what is there already is left alone.
-    let (good, said) = command(&data, &["inspect"]).expect("it works");
+    // With the relay stopped, commands read the folder directly. They do not overwrite an existing backup or store.
+    let (good, said) = command(&data, &["inspect"]).expect("the command runs");
     assert!(good && said.contains("in 2 documents"), "{said}");
-    let again = command(&data, &["backup", path]).expect_err("it is there");
+    let again = command(&data, &["backup", path]).expect_err("the file exists");
     assert!(again.contains("choose another name"), "{again}");
     let full = command(&data, &["restore", path]).expect_err("it is not empty");
     assert!(full.contains("new folder"), "{full}");
 
     let new = folder.path().join("new");
-    let (good, said) = command(&new, &["restore", path]).expect("it works");
+    let (good, said) = command(&new, &["restore", path]).expect("the command runs");
     assert!(good && said.contains("2 documents"), "{said}");
     let store = Arc::new(LogStore::open(&new).expect("a store"));
     let relay = Relay::start(store).await;
@@ -180,7 +180,7 @@ async fn a_backup_of_a_running_relay_fills_a_new_one() {
         bob.body("trip") == "boots"
     })
     .await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
 #[test]
@@ -193,12 +193,12 @@ fn a_damaged_backup_restores_nothing() {
     drop(store);
     let file = folder.path().join("backup");
     let path = file.to_str().expect("utf-8");
-    command(&data, &["backup", path]).expect("it works");
+    command(&data, &["backup", path]).expect("the command runs");
     let whole = std::fs::read(&file).expect("read");
     std::fs::write(&file, &whole[..whole.len() - 1]).expect("written");
     let new = folder.path().join("new");
     for args in [["verify", path], ["restore", path]] {
-        let error = command(&new, &args).expect_err("it is cut off");
+        let error = command(&new, &args).expect_err("the backup is truncated");
         assert!(
             error.contains("cannot be used: the backup is truncated"),
             "{error}"
@@ -207,21 +207,21 @@ fn a_damaged_backup_restores_nothing() {
     assert!(!new.exists());
 }
 
-/// It has what everybody wrote.
+/// A backup contains every user's documents.
 #[cfg(unix)]
 #[test]
-fn only_who_makes_a_backup_can_read_it() {
+fn a_backup_is_readable_only_by_its_owner() {
     use std::os::unix::fs::PermissionsExt;
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     drop(LogStore::open(&data).expect("a store"));
-    // As an earlier one left it that was cut off.
+    // Simulate the leftover file of an interrupted backup.
     let partial = folder.path().join("backup.partial");
     std::fs::write(&partial, "half").expect("written");
     let open = PermissionsExt::from_mode(0o644);
     std::fs::set_permissions(&partial, open).expect("set");
     let file = folder.path().join("backup");
-    command(&data, &["backup", file.to_str().expect("utf-8")]).expect("it works");
+    command(&data, &["backup", file.to_str().expect("utf-8")]).expect("the command runs");
     let mode = file.metadata().expect("there").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 }
@@ -235,14 +235,14 @@ fn a_backup_that_fails_leaves_no_file() {
     let error = error.expect_err("there is nothing to back up");
     assert!(error.contains("there is no data folder"), "{error}");
     let empty = TempDir::new().expect("temporary folder");
-    let error = command(empty.path(), &["backup", path]).expect_err("nor here");
+    let error = command(empty.path(), &["backup", path]).expect_err("the folder is empty");
     assert!(error.contains("there is no store"), "{error}");
     let left = std::fs::read_dir(folder.path()).expect("a folder");
     assert_eq!(left.count(), 0);
 }
 
 #[test]
-fn a_damaged_document_is_named_and_the_others_are_backed_up() {
+fn a_damaged_document_is_reported_and_the_others_are_backed_up() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let store = LogStore::open(&data).expect("a store");
@@ -259,7 +259,7 @@ fn a_damaged_document_is_named_and_the_others_are_backed_up() {
     std::fs::write(&log, bytes).expect("written");
 
     for args in [&["verify"][..], &["doctor"], &["inspect"]] {
-        let (good, said) = command(&data, args).expect("it works");
+        let (good, said) = command(&data, args).expect("the command runs");
         assert!(!good && said.contains("hurt"), "{args:?}: {said}");
         assert!(
             args != ["doctor"] || said.contains("WRONG  hurt  DAMAGED: "),
@@ -268,16 +268,16 @@ fn a_damaged_document_is_named_and_the_others_are_backed_up() {
     }
     let file = folder.path().join("backup");
     let path = file.to_str().expect("utf-8");
-    let (good, said) = command(&data, &["backup", path]).expect("it works");
+    let (good, said) = command(&data, &["backup", path]).expect("the command runs");
     assert!(
         !good && said.contains("1 documents in 2 deltas, 1 damaged documents skipped"),
         "{said}"
     );
-    assert!(command(&data, &["verify", path]).expect("it is whole").0);
+    assert!(command(&data, &["verify", path]).expect("intact").0);
 }
 
 #[test]
-fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
+fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
     let folder = TempDir::new().expect("temporary folder");
     let [old, log, redb] = ["old", "log", "redb"].map(|name| folder.path().join(name));
     let store = SledStore::open(&old).expect("a store");
@@ -285,7 +285,7 @@ fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
     for at in 0..CHECKPOINT_RECORDS {
         append(&store, "trip", &author.write("boots "));
         if at == 900 {
-            store.checkpoint(&name("trip")).expect("made");
+            store.checkpoint(&name("trip")).expect("checkpointed");
         }
     }
     append(&store, "work", &Author::new(2).write("desk"));
@@ -295,15 +295,15 @@ fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
     drop(store);
 
     std::fs::write(old.join("relay-id"), "00000000000000a7\n").expect("written");
-    // As a relay that finds the old folder says.
-    let said = command(&old, &["inspect"]).expect_err("it is the old kind");
+    // A folder in the legacy format gives an error that recommends `migrate`.
+    let said = command(&old, &["inspect"]).expect_err("a legacy store");
     assert!(said.contains("driftwood-relay migrate --from"), "{said}");
     for (from, to, kind) in [(&old, &log, "log"), (&log, &redb, "redb")] {
         let [from, into] = [from, to].map(|path| path.to_str().expect("utf-8"));
         let args = ["migrate", "--from", from, "--to", into, "--store", kind];
-        let (good, said) = command(&old, &args).expect("it works");
+        let (good, said) = command(&old, &args).expect("the command runs");
         assert!(good && said.contains("2 documents"), "{said}");
-        let number = std::fs::read_to_string(to.join("relay-id")).expect("it has one");
+        let number = std::fs::read_to_string(to.join("relay-id")).expect("a relay ID");
         assert_eq!(number, "00000000000000a7\n");
         let again = command(&old, &args).expect_err("it has documents");
         assert!(again.contains("choose a new folder"), "{again}");
@@ -330,16 +330,16 @@ fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
         assert_eq!(replay(&*store, "trip").canonical(), author.doc.canonical());
         drop(store);
         for args in ["verify", "inspect", "doctor"] {
-            let (good, said) = command(to, &[args]).expect("it works");
+            let (good, said) = command(to, &[args]).expect("the command runs");
             assert!(good && said.contains("2 documents"), "{args}: {said}");
         }
         let file = folder.path().join(format!("backup of {kind}"));
         let path = file.to_str().expect("utf-8");
-        command(to, &["backup", path]).expect("it works");
+        command(to, &["backup", path]).expect("the command runs");
         let new = folder.path().join(format!("new {kind}"));
         let args = ["restore", path, "--store", kind];
         assert!(command(&new, &args)
-            .expect("it works")
+            .expect("the command runs")
             .1
             .contains("2 documents"));
         let store = store::open(&new, None).expect("a store");
@@ -348,10 +348,10 @@ fn a_folder_is_put_into_one_of_another_kind_with_all_that_is_in_it() {
 }
 
 #[test]
-fn the_doctor_says_what_is_wrong() {
+fn doctor_reports_invalid_settings() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
-    let (good, said) = command(&data, &["doctor"]).expect("it works");
+    let (good, said) = command(&data, &["doctor"]).expect("the command runs");
     assert!(good && said.contains("does not exist yet"), "{said}");
     let key = folder.path().join("key");
     std::fs::write(&key, "nonsense").expect("written");
@@ -365,7 +365,7 @@ fn the_doctor_says_what_is_wrong() {
         "0.0.0.0:4455",
         "--insecure-allow-anyone",
     ];
-    let (good, said) = command(&data, &everybody).expect("it works");
+    let (good, said) = command(&data, &everybody).expect("the command runs");
     assert!(good && said.contains("anyone has full access"), "{said}");
     let set = "http://127.0.0.1:1/keys";
     let logged_in = ["--auth-keys-url", set, "--peer", "ws://localhost"];
@@ -392,7 +392,7 @@ fn the_doctor_says_what_is_wrong() {
         (&data, &["--peer-ca", "/nowhere/ca"], "/nowhere/ca"),
         (&foreign, &[], "not a Driftwood store"),
     ] {
-        let (good, said) = command(data, &[&["doctor"], flags].concat()).expect("it works");
+        let (good, said) = command(data, &[&["doctor"], flags].concat()).expect("the command runs");
         let wrong = said
             .lines()
             .any(|line| line.starts_with("WRONG") && line.contains(wanted));
@@ -400,7 +400,8 @@ fn the_doctor_says_what_is_wrong() {
     }
 }
 
-/// A certificate for `localhost`, good from and to so many days from now, and its key.
+/// Writes a certificate for `localhost` and its key, and returns their paths. `from` and `upto` give the validity
+/// period in days from now.
 fn certificate(folder: &Path, from: i64, upto: i64) -> [String; 2] {
     let day = rcgen::date_time_ymd(1970, 1, 2) - rcgen::date_time_ymd(1970, 1, 1);
     let now = driftwood_relay::now().as_millis() / 86_400_000;
@@ -418,11 +419,11 @@ fn certificate(folder: &Path, from: i64, upto: i64) -> [String; 2] {
 }
 
 #[test]
-fn the_doctor_looks_at_the_certificate_and_at_other_servers() {
+fn doctor_checks_the_certificate_webhook_and_key_url() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let doctor = |flags: &[&str]| {
-        let said = command(&data, &[&["doctor"], flags].concat()).expect("it works");
+        let said = command(&data, &[&["doctor"], flags].concat()).expect("the command runs");
         println!("{}", said.1);
         said
     };
@@ -437,7 +438,7 @@ fn the_doctor_looks_at_the_certificate_and_at_other_servers() {
         let (is_good, words) = wanted.map_or_else(|it| (false, it), |it| (true, it));
         assert!(good == is_good && said.contains(words), "{said}");
     }
-    // As `openssl req -x509` makes them.
+    // A CA certificate, which is what `openssl req -x509` creates by default.
     let mut params = rcgen::CertificateParams::new(vec!["localhost".into()]).expect("a name");
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let pair = rcgen::KeyPair::generate().expect("a key");
@@ -460,7 +461,7 @@ fn the_doctor_looks_at_the_certificate_and_at_other_servers() {
         "{said}"
     );
 
-    // A port where nobody listens, and one where somebody does.
+    // One port with a listener, and one closed port.
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("bound");
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -498,7 +499,7 @@ fn the_doctor_looks_at_the_certificate_and_at_other_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_program_answers_its_commands_while_it_runs() {
+async fn admin_commands_work_while_the_relay_runs() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let program = Program::start(&data, "127.0.0.1:0", &[]);
@@ -529,16 +530,16 @@ async fn the_program_answers_its_commands_while_it_runs() {
         good && said.contains("listen = \"127.0.0.1:4455\""),
         "{said}"
     );
-    // Killed, it leaves its socket behind: nobody answers there, so the folder is read.
+    // A killed relay leaves a stale admin socket. The command gets no answer there and reads the folder directly.
     program.kill();
     let (good, said) = run(&["inspect"]);
     assert!(good && said.contains("trip"), "{said}");
 }
 
-/// The address of a socket has room for about 100 bytes.
+/// The path of a Unix socket is limited to about 100 bytes.
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_folder_with_a_long_path_is_looked_after_like_any_other() {
+async fn admin_commands_work_on_a_folder_with_a_long_path() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("long/".repeat(40)).join("data");
     let program = Program::start(&data, "127.0.0.1:0", &[]);
@@ -574,5 +575,5 @@ async fn refusals_are_counted() {
     let text = http(relay.address, &get("/metrics")).await;
     let refused = metric(&text, "driftwood_refusals_total{code=\"CLOCK_AHEAD\"}");
     assert!(refused >= 1.0);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }

@@ -1,4 +1,4 @@
-//! A collector of numbers and traces.
+//! OTLP export of metrics and traces, against a mock collector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -30,18 +30,18 @@ use crate::loopback::http;
 use crate::operation::{command, get, metric};
 use crate::support::{soon, until, Guest, Program, Relay};
 
-/// A server that keeps what it is sent.
+/// A mock OTLP collector and webhook receiver that records its requests.
 struct Collector {
     address: SocketAddr,
-    /// What it answers; 200 at first.
+    /// The HTTP status to respond with, initially 200.
     status: Arc<AtomicU16>,
     requests: mpsc::UnboundedReceiver<(String, Bytes)>,
     server: JoinHandle<()>,
-    /// All that it took, undecoded.
+    /// The raw bodies of all accepted OTLP requests.
     bytes: Vec<u8>,
     spans: Vec<Span>,
     relays: BTreeSet<String>,
-    /// The latest value of each, by its name and labels in the text of `/metrics`.
+    /// The latest value of each metric, keyed by its name and labels as `/metrics` prints them.
     numbers: BTreeMap<String, f64>,
     hooks: usize,
 }
@@ -86,7 +86,7 @@ impl Collector {
         }
     }
 
-    /// Takes in what comes until something is there.
+    /// Processes incoming requests until `is_there` returns true.
     async fn wait(&mut self, what: &str, is_there: impl Fn(&Self) -> bool) {
         soon(what, async {
             while !is_there(self) {
@@ -97,7 +97,7 @@ impl Collector {
         .await;
     }
 
-    /// Takes in what has come.
+    /// Processes the requests that have already arrived.
     fn take_all(&mut self) {
         while let Ok((path, body)) = self.requests.try_recv() {
             self.take(&path, &body);
@@ -109,7 +109,7 @@ impl Collector {
         match path {
             "/hook" => {
                 self.hooks += 1;
-                // Names of documents are all there is in it.
+                // A webhook body only lists document names, so leave it out of the recorded exports.
                 self.bytes.truncate(self.bytes.len() - body.len());
             }
             "/v1/traces" => {
@@ -118,7 +118,7 @@ impl Collector {
                     self.came_from(&resource.resource.expect("a resource").attributes);
                     let scopes = resource.scope_spans.into_iter();
                     for span in scopes.flat_map(|scope| scope.spans) {
-                        // What was not answered in time comes again.
+                        // The relay resends an export that timed out, so skip duplicate spans.
                         if self.spans.iter().all(|it| it.span_id != span.span_id) {
                             self.spans.push(span);
                         }
@@ -198,13 +198,13 @@ impl Collector {
         self.spans.iter().filter(|span| span.name == name).collect()
     }
 
-    /// How many changes were stored, as was told last.
+    /// Returns the last exported count of stored deltas.
     fn stored(&self) -> u64 {
         let count = self.numbers["driftwood_deltas_stored_total"];
         count.to_string().parse().expect("a whole number")
     }
 
-    /// What stands around these words in all that came, if they are there.
+    /// Searches the raw exports for `words`, and returns the first match with its context.
     fn around(&self, words: &str) -> Option<String> {
         let mut windows = self.bytes.windows(words.len());
         let at = windows.position(|window| window == words.as_bytes())?;
@@ -239,7 +239,7 @@ fn text(attributes: &[KeyValue], key: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_session_is_seen_at_the_collector_and_what_it_wrote_is_not() {
+async fn exports_contain_spans_and_metrics_but_no_content_or_credentials() {
     let mut collector = Collector::start().await;
     let office = Office::new("hs256");
     let config = Config {
@@ -249,7 +249,7 @@ async fn a_session_is_seen_at_the_collector_and_what_it_wrote_is_not() {
         ..collector.config()
     };
     let relay = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
-    // Long enough not to be found in a number by chance.
+    // The user name is long enough not to occur in binary data by chance.
     let token = office.token("ada-lovelace", &["--doc", "*:write"]);
     let [mut ann, mut bob] = [1, 2].map(|replica| Guest::with_token(replica, &token));
     ann.open("trip");
@@ -270,19 +270,19 @@ async fn a_session_is_seen_at_the_collector_and_what_it_wrote_is_not() {
     assert!(answer.contains("nobody's business"), "{answer}");
     collector.wait("the webhook", |it| it.hooks > 0).await;
     ann.hang_up(relay.address);
-    // While it runs, without anybody asking for it.
+    // The running relay exports spans on its own, before the flush at shutdown.
     collector
         .wait("spans", |it| !it.named("connection").is_empty())
         .await;
     let shown = http(relay.address, &get("/metrics")).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
     collector.take_all();
 
     for name in ["login", "commit", "fsync", "load", "request", "webhook"] {
         assert!(!collector.named(name).is_empty(), "{name}");
     }
     let connections = collector.named("connection");
-    assert_eq!(connections.len(), 2, "also that which lasted to the end");
+    assert_eq!(connections.len(), 2, "including the one open at shutdown");
     for connection in &connections {
         let all = &connection.attributes;
         assert_eq!(text(all, "driftwood.transport"), "WebSocket");
@@ -321,7 +321,8 @@ async fn a_session_is_seen_at_the_collector_and_what_it_wrote_is_not() {
         let sent = collector.numbers.get(name).copied();
         let sent = sent.unwrap_or_else(|| panic!("no {name}: {:?}", collector.numbers));
         let shown = metric(&shown, name);
-        // Acknowledgements may be under way, and connections come to their end.
+        // Byte and connection counts can change after the scrape: acknowledgements may be in flight, and connections
+        // close.
         let moves = name.contains("_bytes") || name.contains("connections");
         assert!(
             moves || sent.to_bits() == shown.to_bits(),
@@ -340,7 +341,7 @@ async fn a_session_is_seen_at_the_collector_and_what_it_wrote_is_not() {
 }
 
 #[tokio::test]
-async fn relays_that_ask_each_other_say_so() {
+async fn peer_relays_export_gossip_spans() {
     let mut collector = Collector::start().await;
     let config = collector.config();
     let first = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
@@ -351,27 +352,30 @@ async fn relays_that_ask_each_other_say_so() {
     let second = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(first.address, 1, "trip");
     ann.write("trip", "boots");
-    until("there", [&mut ann], |[ann]| {
+    until("replicated", [&mut ann], |[ann]| {
         ann.saved("trip", Level::Replicated)
     })
     .await;
     collector
         .wait("an exchange", |it| !it.named("gossip").is_empty())
         .await;
-    second.stop().await.expect("a clean end");
-    first.stop().await.expect("a clean end");
+    second.stop().await.expect("a clean shutdown");
+    first.stop().await.expect("a clean shutdown");
     collector.take_all();
     assert_eq!(collector.relays.len(), 2);
     let connections = collector.named("connection");
     let dialled = |it: &&&Span| text(&it.attributes, "driftwood.dialled") == "true";
-    let link = connections.iter().find(dialled).expect("one dialled");
+    let link = connections.iter().find(dialled).expect("an outgoing link");
     let exchanges = collector.named("gossip");
     let exchange = exchanges.iter().find(|it| it.trace_id == link.trace_id);
-    assert_eq!(exchange.expect("on it").parent_span_id, link.span_id);
+    assert_eq!(
+        exchange.expect("a gossip span").parent_span_id,
+        link.span_id
+    );
 }
 
 #[tokio::test]
-async fn a_collector_that_was_away_is_told_when_it_is_back() {
+async fn exports_resume_after_a_collector_outage() {
     let mut collector = Collector::start().await;
     collector.status.store(503, Ordering::SeqCst);
     let folder = TempDir::new().expect("temporary folder");
@@ -406,7 +410,7 @@ async fn a_collector_that_was_away_is_told_when_it_is_back() {
         until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     }
     collector.status.store(200, Ordering::SeqCst);
-    // Those of while it was away.
+    // The spans recorded during the outage arrive now.
     collector
         .wait("spans", |it| !it.named("commit").is_empty())
         .await;
@@ -418,7 +422,7 @@ async fn a_collector_that_was_away_is_told_when_it_is_back() {
     let seconds = begun.elapsed().as_secs();
     assert!(
         quick <= seconds + 2,
-        "{quick} in {seconds} s: a change does not cost a span"
+        "{quick} in {seconds} s: fast commits must be sampled"
     );
     assert!(collector.stored() >= 50);
 
@@ -433,7 +437,7 @@ async fn a_collector_that_was_away_is_told_when_it_is_back() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_collector_that_never_answers_holds_up_nobody() {
+async fn an_unresponsive_collector_blocks_neither_writes_nor_shutdown() {
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = silent.local_addr().expect("bound");
     let folder = TempDir::new().expect("temporary folder");
@@ -445,7 +449,7 @@ async fn a_collector_that_never_answers_holds_up_nobody() {
         .env("DRIFTWOOD_OTLP_ENDPOINT", format!("http://{address}"))
         .env("OTEL_EXPORTER_OTLP_TIMEOUT", "2592000000");
     let relay = Program::spawn(&mut program);
-    let connected = soon("it is asked", silent.accept()).await.expect("asked");
+    let connected = soon("an export", silent.accept()).await.expect("accepted");
     let mut ann = Guest::at(relay.address, 1, "trip");
     ann.write("trip", "boots");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
@@ -455,7 +459,7 @@ async fn a_collector_that_never_answers_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn an_endpoint_that_is_none_is_refused_and_doctor_asks_those_that_are() {
+async fn an_invalid_endpoint_is_refused_and_doctor_probes_a_valid_one() {
     let config = Config {
         listen: "127.0.0.1:0".into(),
         otlp_endpoint: Some("collector:4317".into()),
@@ -471,7 +475,7 @@ async fn an_endpoint_that_is_none_is_refused_and_doctor_asks_those_that_are() {
         let asked = tokio::task::spawn_blocking(move || {
             command(folder.path(), &["doctor", "--otlp-endpoint", &url])
         });
-        let (good, said) = asked.await.expect("no panic").expect("it works");
+        let (good, said) = asked.await.expect("no panic").expect("the command runs");
         let lines = said.lines();
         let lines = lines.filter(|line| line.contains("--otlp-endpoint"));
         (good, lines.collect::<String>())
@@ -480,12 +484,12 @@ async fn an_endpoint_that_is_none_is_refused_and_doctor_asks_those_that_are() {
     let (good, said) = doctor(url.clone()).await;
     assert!(good && said.ends_with("accepts exports"), "{said}");
     collector.take_all();
-    assert!(collector.bytes.is_empty(), "it is sent nothing");
+    assert!(collector.bytes.is_empty(), "doctor must export no data");
     collector.status.store(404, Ordering::SeqCst);
     let (good, said) = doctor(url.clone()).await;
     assert!(!good && said.contains("404"), "{said}");
     collector.server.abort();
-    soon("it is gone", async {
+    soon("the collector stops", async {
         while tokio::net::TcpStream::connect(collector.address)
             .await
             .is_ok()

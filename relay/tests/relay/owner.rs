@@ -1,4 +1,4 @@
-//! Commands that root runs on the folder of a relay that runs as somebody else.
+//! Admin commands that root runs on the data folder of a relay that runs as another user.
 
 use std::os::unix::fs::{chown, MetadataExt as _, PermissionsExt};
 use std::os::unix::process::CommandExt as _;
@@ -10,14 +10,14 @@ use tempfile::TempDir;
 
 use crate::support::{until, Guest, Program};
 
-/// No user of this machine has to have this number.
+/// The relay's user and group ID. No such account needs to exist.
 const SERVICE: u32 = 44_550;
 
 fn program() -> Command {
     Command::new(env!("CARGO_BIN_EXE_driftwood-relay"))
 }
 
-/// What is in a folder and not the service's.
+/// Returns the paths under `folder` that `SERVICE` does not own.
 fn strange(folder: &Path) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).expect("readable") {
@@ -39,7 +39,7 @@ async fn relay_starts_after_admin_commands_needs_root() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     std::fs::create_dir(&data).expect("made");
-    chown(&data, Some(SERVICE), Some(SERVICE)).expect("given");
+    chown(&data, Some(SERVICE), Some(SERVICE)).expect("chown");
     let open = |mode| {
         let mode = PermissionsExt::from_mode(mode);
         std::fs::set_permissions(folder.path(), mode).expect("set");
@@ -72,8 +72,8 @@ async fn relay_starts_after_admin_commands_needs_root() {
     let from = data.to_str().expect("utf-8");
     let again = folder.path().join("again");
     std::fs::create_dir(&again).expect("made");
-    chown(&again, Some(SERVICE), Some(SERVICE)).expect("given");
-    // Only root may pass here now, as to the volumes of containers.
+    chown(&again, Some(SERVICE), Some(SERVICE)).expect("chown");
+    // Now only root can traverse the parent folder, as with container volumes.
     open(0o700);
     for (data, args) in [
         (&data, &["inspect"][..]),
@@ -108,13 +108,13 @@ async fn relay_starts_after_admin_commands_needs_root() {
     }
 }
 
-/// As in a container that has a folder of its host.
+/// This happens when a container bind-mounts a folder of its host.
 #[test]
 #[ignore = "needs root"]
 fn store_in_another_users_folder_keeps_its_owner_needs_root() {
     let folder = TempDir::new().expect("temporary folder");
     drop(Program::start(folder.path(), "127.0.0.1:0", &[]));
-    chown(folder.path(), Some(SERVICE), Some(SERVICE)).expect("given");
+    chown(folder.path(), Some(SERVICE), Some(SERVICE)).expect("chown");
     let mut purge = program();
     purge.args(["purge", "trip", "--data"]).arg(folder.path());
     let ran = purge.output().expect("it runs");

@@ -1,4 +1,4 @@
-//! Settings that cannot be used: the program does not start, and says what to do.
+//! Relay settings: errors at startup, environment variables and help output.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-/// The last thing that the program says before it gives up.
+/// Checks that the relay refuses to start, and returns the last line of its stderr.
 fn refusal(data: &Path, flags: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
     command
@@ -24,14 +24,14 @@ fn refusal(data: &Path, flags: &[&str]) -> String {
         let _ = child.kill();
     }
     let output = child.wait_with_output().expect("it ends");
-    assert_eq!(line, "", "it runs with {flags:?}");
+    assert_eq!(line, "", "the relay started despite {flags:?}");
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8_lossy(&output.stderr);
     said.lines().last().unwrap_or_default().to_owned()
 }
 
 #[test]
-fn what_is_wrong_is_said_once_with_its_name() {
+fn an_invalid_setting_is_reported_once_and_by_name() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let other = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -74,7 +74,7 @@ fn what_is_wrong_is_said_once_with_its_name() {
 }
 
 #[test]
-fn a_data_folder_that_cannot_be_opened_is_named() {
+fn an_unusable_data_folder_is_reported_with_its_path() {
     let folder = TempDir::new().expect("temporary folder");
     let file = folder.path().join("file");
     std::fs::write(&file, "").expect("written");
@@ -85,7 +85,7 @@ fn a_data_folder_that_cannot_be_opened_is_named() {
     }
 }
 
-/// The settings that the program comes to with these variables.
+/// Returns the output of `--print-config` for these environment variables and flags.
 fn printed(variables: &[(&str, &str)], flags: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
     command.envs(variables.iter().copied()).args(flags);
@@ -96,7 +96,7 @@ fn printed(variables: &[(&str, &str)], flags: &[&str]) -> String {
 }
 
 #[test]
-fn variables_that_are_set_to_nothing_count_as_not_set() {
+fn empty_environment_variables_count_as_unset() {
     let names = [
         "LISTEN",
         "DATA",
@@ -116,7 +116,7 @@ fn variables_that_are_set_to_nothing_count_as_not_set() {
 }
 
 #[test]
-fn what_the_file_allows_a_variable_can_forbid() {
+fn variables_override_the_config_file_and_flags_override_variables() {
     let folder = TempDir::new().expect("temporary folder");
     let file = folder.path().join("relay.toml");
     std::fs::write(&file, "insecure-allow-anyone = true\n").expect("written");
@@ -137,14 +137,16 @@ fn what_the_file_allows_a_variable_can_forbid() {
     }
 }
 
-/// They stood among two dozen settings of the relay.
+/// A command's own options would be hard to find among the relay's many settings.
 #[test]
-fn the_options_of_a_command_come_first() {
+fn help_lists_command_options_before_relay_settings() {
     let help = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"))
         .args(["token", "--help"])
         .output();
     let help = String::from_utf8(help.expect("it runs").stdout).expect("utf-8");
-    let (own, settings) = help.split_once("Relay settings:").expect("apart");
+    let (own, settings) = help
+        .split_once("Relay settings:")
+        .expect("a settings section");
     for option in ["--key", "--sub", "--doc", "--expires", "--public"] {
         assert!(own.contains(&format!("\n      {option} ")), "{own}");
     }

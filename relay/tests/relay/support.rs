@@ -1,5 +1,5 @@
-//! A little world for tests: documents that write deltas, clients that keep them, relays in this
-//! process and apart.
+//! Shared test fixtures: documents that produce deltas, in-memory clients, and relays that run in this process or in a
+//! child process.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,18 +21,18 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Nothing that is waited for takes this long, also on a busy machine.
+/// The timeout for every wait. It is long enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn name(text: &str) -> DocumentName {
     DocumentName::new(text).expect("a name")
 }
 
-/// Waits for something, but not forever.
+/// Awaits `future`. Panics with `what` after `PATIENCE`.
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     match timeout(PATIENCE, future).await {
         Ok(value) => value,
-        Err(elapsed) => panic!("waited in vain ({elapsed}): {what}"),
+        Err(elapsed) => panic!("timed out ({elapsed}): {what}"),
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-/// Letters that compression makes hardly shorter, others for each number.
+/// Returns `len` pseudo-random ASCII characters that barely compress. `number` is the seed.
 pub(crate) fn noise(number: u32, len: usize) -> String {
     let mut state = (number + 1).wrapping_mul(0x9e37_79b9);
     let letter = |_| {
@@ -64,7 +64,7 @@ pub(crate) fn noise(number: u32, len: usize) -> String {
     (0..len).map(letter).collect()
 }
 
-/// What random tests begin with: `DRIFTWOOD_SEED`, or another number each time, which they print.
+/// Returns the seed for a randomized test: `DRIFTWOOD_SEED`, or else a random number. The caller prints it.
 pub(crate) fn seed() -> u64 {
     let given = std::env::var("DRIFTWOOD_SEED").ok();
     given.map_or_else(
@@ -73,7 +73,7 @@ pub(crate) fn seed() -> u64 {
     )
 }
 
-/// What follows from a seed (`SplitMix64`).
+/// A seeded random number generator (`SplitMix64`).
 pub(crate) struct Random(u64);
 
 impl Random {
@@ -91,7 +91,7 @@ impl Random {
     }
 }
 
-/// A document that is written to, delta by delta.
+/// A document that returns a delta for each write.
 pub(crate) struct Author {
     pub(crate) doc: Doc,
     now_ms: u64,
@@ -105,7 +105,7 @@ impl Author {
         }
     }
 
-    /// Adds a line to the text `body`.
+    /// Appends `text` to the text container `body`.
     pub(crate) fn write(&mut self, text: &str) -> Delta {
         self.now_ms += 1;
         let end = self.doc.text("body").len();
@@ -122,13 +122,13 @@ impl Author {
 /// Deltas, with the versions they lead to.
 type Log = Vec<(VersionVector, Arc<[u8]>)>;
 
-/// A client's program: documents in memory, and everything it was told.
+/// A client's `Host`: keeps documents in memory and records every notice.
 #[derive(Default)]
 pub(crate) struct Notebook {
     pub(crate) authors: BTreeMap<DocumentName, Author>,
     logs: BTreeMap<DocumentName, Log>,
     pub(crate) notices: Vec<Notice>,
-    /// Nothing can be appended.
+    /// Simulates a full disk: appends fail.
     pub(crate) full: bool,
 }
 
@@ -142,7 +142,7 @@ impl Host for Notebook {
         let author = self
             .authors
             .get_mut(document)
-            .expect("only open documents come");
+            .expect("the document is open");
         let delta = Delta::decode(delta).expect("the node has checked it");
         author.doc.merge(&delta).map(drop).map_err(|_| Refusal {
             code: ErrorCode::Gap,
@@ -208,14 +208,14 @@ impl Guest {
         }
     }
 
-    /// A guest that shows a token.
+    /// Creates a client that logs in with `token`.
     pub(crate) fn with_token(replica: u64, token: &str) -> Self {
         let mut config = driftwood_sync::Config::new(Role::Client, NodeId(0x1000 + replica));
         config.token = Some(token.as_bytes().to_vec());
         Self::with(config, replica)
     }
 
-    /// A guest of a relay with one document open.
+    /// Creates a client that opens `document` and dials `relay`.
     pub(crate) fn at(relay: SocketAddr, replica: u64, document: &str) -> Self {
         let mut guest = Self::new(replica);
         guest.open(document);
@@ -268,24 +268,24 @@ impl Guest {
         self.client.host().authors[&name(document)].doc.version()
     }
 
-    /// All that was written here or came, as it did.
+    /// Returns the document's local and received deltas, in the order in which they were stored.
     pub(crate) fn log(&self, document: &str) -> Vec<Arc<[u8]>> {
         let log = self.client.host().logs[&name(document)].iter();
         log.map(|(_, delta)| Arc::clone(delta)).collect()
     }
 
-    /// Whether everything written here is saved at a level. Relays acknowledge to each what it
-    /// sent.
+    /// Whether all of this client's own changes are saved at `level`. A relay acknowledges to a client only what that
+    /// client sent.
     pub(crate) fn saved(&self, document: &str, level: Level) -> bool {
         self.saved_seq(document, level) == self.made(document)
     }
 
-    /// How many changes were written here.
+    /// Returns the sequence number of this client's latest change.
     pub(crate) fn made(&self, document: &str) -> u64 {
         self.version(document).get(ReplicaId::new(self.replica))
     }
 
-    /// How many of them are saved at a level.
+    /// Returns the highest sequence number of this client that is saved at `level`.
     pub(crate) fn saved_seq(&self, document: &str, level: Level) -> u64 {
         let saved = self.client.node().saved(&name(document), level);
         saved.get(ReplicaId::new(self.replica))
@@ -304,7 +304,7 @@ impl Guest {
     }
 }
 
-/// Lets all guests act until a condition holds.
+/// Runs all clients until `condition` holds.
 pub(crate) async fn until<const N: usize>(
     what: &str,
     mut guests: [&mut Guest; N],
@@ -353,19 +353,19 @@ impl Relay {
         }
     }
 
-    /// Waits until it ends by itself.
+    /// Waits until the relay stops by itself.
     pub(crate) async fn ended(self) -> Result<(), ServeError> {
         soon("the relay ends", self.task).await.expect("no panic")
     }
 
-    /// Ends it in order.
+    /// Shuts the relay down gracefully.
     pub(crate) async fn stop(self) -> Result<(), ServeError> {
         let _ = self.stop.send(());
         soon("the relay ends", self.task).await.expect("no panic")
     }
 }
 
-/// The real program, in a process of its own. Killed when dropped.
+/// The relay binary, running in a child process. Killed when dropped.
 pub(crate) struct Program {
     child: Child,
     pub(crate) address: SocketAddr,
@@ -381,7 +381,7 @@ impl Program {
         Self::start_with(data, listen, &peers)
     }
 
-    /// Starts it with more flags.
+    /// Starts the relay with additional flags.
     pub(crate) fn start_with(data: &Path, listen: &str, more: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
         command
@@ -394,7 +394,7 @@ impl Program {
         Self::spawn(&mut command)
     }
 
-    /// Starts it as the command says.
+    /// Spawns `command` and waits until the relay prints its address.
     pub(crate) fn spawn(command: &mut Command) -> Self {
         let mut child = command
             .stdout(Stdio::piped())
@@ -404,7 +404,7 @@ impl Program {
         let stdout = child.stdout.take().expect("piped");
         BufReader::new(stdout)
             .read_line(&mut line)
-            .expect("it says where it listens");
+            .expect("the relay prints its address");
         let address = line
             .trim()
             .strip_prefix("listening on ")
@@ -416,8 +416,8 @@ impl Program {
         Self { child, address }
     }
 
-    /// A line of what the kernel says of the process's memory, in bytes: `VmRSS`, or `VmHWM` for the
-    /// most since [`reset_peak`](Self::reset_peak).
+    /// Reads a memory counter from `/proc/PID/status`, in bytes. For example, `VmRSS` is the resident size, and `VmHWM`
+    /// is its peak since [`reset_peak`](Self::reset_peak).
     pub(crate) fn memory(&self, line: &str) -> u64 {
         let status = format!("/proc/{}/status", self.child.id());
         let status = std::fs::read_to_string(status).expect("it runs");
@@ -428,12 +428,12 @@ impl Program {
             << 10
     }
 
-    /// The time that all its threads have had of a processor so far.
+    /// Returns the CPU time that the process has used so far, over all threads.
     #[cfg(target_os = "linux")]
     pub(crate) fn cpu(&self) -> Duration {
         let stat = format!("/proc/{}/stat", self.child.id());
         let stat = std::fs::read_to_string(stat).expect("it runs");
-        // After its name in brackets; `utime` and `stime` in hundredths of a second.
+        // The fields follow the process name in parentheses. `utime` and `stime` are in hundredths of a second.
         let fields = stat.rsplit(") ").next().expect("a name");
         let ticks = fields.split(' ').skip(11).take(2);
         let ticks = ticks.map(|text| text.parse::<u64>().expect("a number"));
@@ -448,26 +448,26 @@ impl Program {
         bytes.and_then(|it| it.parse().ok()).expect("a number")
     }
 
-    /// The peak of memory begins anew.
+    /// Resets the peak memory counter `VmHWM`.
     pub(crate) fn reset_peak(&self) {
         let path = format!("/proc/{}/clear_refs", self.child.id());
-        std::fs::write(path, "5").expect("it is ours");
+        std::fs::write(path, "5").expect("our child process");
     }
 
-    /// SIGKILL.
+    /// Kills the relay with SIGKILL, and returns the address that it listened on.
     pub(crate) fn kill(mut self) -> SocketAddr {
-        self.child.kill().expect("it is ours");
+        self.child.kill().expect("our child process");
         self.child.wait().expect("it ends");
         self.address
     }
 
-    /// A signal by name, then what became of the program.
+    /// Sends a signal, such as `TERM`, and waits for the process to exit.
     pub(crate) async fn signal(self, signal: &str) -> ExitStatus {
         self.send(signal);
         self.ended().await
     }
 
-    /// A signal by name.
+    /// Sends a signal, such as `TERM`.
     pub(crate) fn send(&self, signal: &str) {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill")
@@ -477,11 +477,11 @@ impl Program {
         assert!(sent.success());
     }
 
-    /// Waits until it ends, and says how.
+    /// Waits for the process to exit.
     pub(crate) async fn ended(mut self) -> ExitStatus {
         soon("the program ends", async {
             loop {
-                if let Some(status) = self.child.try_wait().expect("it is ours") {
+                if let Some(status) = self.child.try_wait().expect("our child process") {
                     return status;
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;

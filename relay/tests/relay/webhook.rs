@@ -1,4 +1,4 @@
-//! Other servers: one that is told what changes, one that publishes keys.
+//! The relay's outgoing HTTP requests: webhooks, and fetching a JSON Web Key Set.
 
 use std::fs::File;
 use std::process::Command;
@@ -19,7 +19,7 @@ use crate::login::Office;
 use crate::loopback::http;
 use crate::support::{soon, until, Guest, Program, Relay};
 
-/// A request as it came.
+/// A received HTTP request.
 struct Told {
     head: String,
     body: String,
@@ -49,7 +49,7 @@ async fn answer(server: &TcpListener, status: &str, with: &str) -> Told {
         let mut bytes = Vec::new();
         let (head, body) = loop {
             let read = stream.read_buf(&mut bytes).await.expect("read");
-            assert!(read > 0, "it ended early");
+            assert!(read > 0, "the request is incomplete");
             let text = String::from_utf8_lossy(&bytes).into_owned();
             let Some((head, body)) = text.split_once("\r\n\r\n") else {
                 continue;
@@ -72,7 +72,7 @@ async fn answer(server: &TcpListener, status: &str, with: &str) -> Told {
 }
 
 #[tokio::test]
-async fn changes_are_told_signed_and_again_until_they_are_taken() {
+async fn webhooks_are_signed_and_retried_until_accepted() {
     let office = Office::new("hs256");
     let server = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = server.local_addr().expect("bound");
@@ -102,9 +102,13 @@ async fn changes_are_told_signed_and_again_until_they_are_taken() {
         told.head
     );
     assert_eq!(told.header("host"), address.to_string());
-    assert_eq!(told.body, refused.body, "the same again, by its id");
+    assert_eq!(told.body, refused.body, "a retry has the same body and ID");
     let names = json!([{ "name": "trip" }, { "name": "work" }]);
-    assert_eq!(told.json()["documents"], names, "each once");
+    assert_eq!(
+        told.json()["documents"],
+        names,
+        "each document appears once"
+    );
 
     let key: Value =
         serde_json::from_slice(&std::fs::read(office.key()).expect("the key")).expect("JSON");
@@ -123,12 +127,12 @@ async fn changes_are_told_signed_and_again_until_they_are_taken() {
     let told = next(&server, "200 OK").await;
     assert_eq!(told.json()["documents"], json!([{ "name": "work" }]));
     assert_ne!(told.json()["id"], refused.json()["id"]);
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }
 
-/// It is sent again every few seconds, and there was a line for each.
+/// The relay retries every few seconds. One line per attempt would flood the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn that_a_webhook_is_not_taken_is_logged_once() {
+async fn a_failing_webhook_is_logged_once() {
     let folder = TempDir::new().expect("temporary folder");
     let log = folder.path().join("log");
     let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -154,7 +158,7 @@ async fn that_a_webhook_is_not_taken_is_logged_once() {
         next(&server, status).await;
     }
     let read = || std::fs::read_to_string(&log).expect("written");
-    soon("it is taken", async {
+    soon("delivery recovers", async {
         while !read().contains("delivery recovered") {
             tokio::task::yield_now().await;
         }
@@ -165,7 +169,7 @@ async fn that_a_webhook_is_not_taken_is_logged_once() {
 }
 
 #[tokio::test]
-async fn what_is_purged_is_told_also_by_a_relay_that_hears_of_it() {
+async fn a_purge_received_from_a_peer_triggers_the_webhook() {
     let office = Office::new("hs256");
     let server = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = server.local_addr().expect("bound");
@@ -194,12 +198,12 @@ async fn what_is_purged_is_told_also_by_a_relay_that_hears_of_it() {
     let expected = json!([{ "name": "trip", "purged": true }]);
     assert_eq!(told.json()["documents"], expected);
     for relay in [second, first] {
-        relay.stop().await.expect("a clean end");
+        relay.stop().await.expect("a clean shutdown");
     }
 }
 
 #[tokio::test]
-async fn a_webhook_that_cannot_be_is_refused_at_the_start() {
+async fn invalid_webhook_settings_fail_at_startup() {
     let office = Office::new("hs256");
     let config = |url: &str, key| Config {
         listen: "127.0.0.1:0".into(),
@@ -225,7 +229,7 @@ async fn a_webhook_that_cannot_be_is_refused_at_the_start() {
 }
 
 #[tokio::test]
-async fn keys_that_a_login_service_publishes_are_believed() {
+async fn keys_from_a_jwks_url_are_trusted() {
     let office = Office::new("eddsa");
     let server = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = server.local_addr().expect("bound");
@@ -240,7 +244,7 @@ async fn keys_that_a_login_service_publishes_are_believed() {
     ann.open("trip");
     ann.write("trip", "boots ");
     ann.dial(relay.address);
-    // Without any key yet, one has to log in all the same.
+    // Login is required even before the relay has fetched any key.
     until("ann is not let in", [&mut ann], |[ann]| {
         ann.problems().contains(&ErrorCode::Unauthenticated)
     })
@@ -255,5 +259,5 @@ async fn keys_that_a_login_service_publishes_are_believed() {
         asked.head
     );
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
-    relay.stop().await.expect("a clean end");
+    relay.stop().await.expect("a clean shutdown");
 }

@@ -46,7 +46,7 @@ async fn files_of_every_boundary_size_round_trip_within_their_document() {
 }
 
 #[tokio::test]
-async fn ranges_are_served_and_never_as_a_page() {
+async fn ranges_are_served_with_headers_that_prevent_rendering() {
     let data = folder();
     let (_relay, client) = start(&data, &[]);
     let file = File::new("trip", 100);

@@ -33,7 +33,7 @@ async fn stalled_upload(relay: &Program, file: &File, start: usize, end: usize) 
     stream
 }
 
-/// A line of `/proc/PID/status`. Other systems are not measured.
+/// Reads a memory counter from `/proc/PID/status`. Returns `None` on systems other than Linux.
 fn memory(relay: &Program, line: &str) -> Option<u64> {
     cfg!(target_os = "linux").then(|| relay.memory(line))
 }
@@ -47,7 +47,7 @@ fn assert_bounded_growth(label: &str, relay: &Program, before: Option<u64>) {
 }
 
 #[tokio::test]
-async fn a_large_file_survives_a_cut_and_a_kill_and_reaches_a_second_relay() {
+async fn a_large_upload_resumes_after_a_disconnect_and_a_crash_and_replicates() {
     let full_scale = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|value| value == "1");
     let size = if full_scale { 200_000_000 } else { 60_000_000 };
     let (file, third) = (File::new("film", size), size / 3 / PART * PART);
@@ -74,7 +74,7 @@ async fn a_large_file_survives_a_cut_and_a_kill_and_reaches_a_second_relay() {
 }
 
 #[tokio::test]
-async fn files_and_purges_cross_a_chain_in_both_directions() {
+async fn files_and_purges_replicate_both_ways_along_a_relay_chain() {
     let data = [(); 3].map(|()| folder());
     let (first, head) = start(&data[0], &[]);
     let files = [0, 2 * PART + 1, 7, 2 * PART].map(|size| File::new("trip", size));
@@ -108,7 +108,7 @@ async fn files_and_purges_cross_a_chain_in_both_directions() {
 }
 
 #[tokio::test]
-async fn an_empty_replacement_that_dials_back_is_refilled() {
+async fn an_empty_replacement_relay_is_refilled_by_its_peer() {
     let data = [(); 3].map(|()| folder());
     let (lost, _) = start(&data[0], &[]);
     let (survivor, client) = start(&data[1], &[&peer(&lost)]);
